@@ -2,7 +2,7 @@
 
     text.py SERVER SEARCH FOLDER [--peers tantivy,lancedb,qdrant,bm25s]
 
-SERVER is the release binary, SEARCH that of `benches/text.rs`, which searches the server's bucket without HTTP. FOLDER
+SERVER is the release binary, SEARCH that of `benches/engine/text.rs`, which searches the server's bucket without HTTP. FOLDER
 has `paragraphs.ndjson.gz` (`id`, `text`) and `queries.json`. All are loaded first, then asked one query at a time for its
 ten best rows, in rounds that take turns, and again where Elacsym could merge its segments; each peer runs in a
 process of its own. Words are cut at the bounds that each has by default, lower-cased, without stems.

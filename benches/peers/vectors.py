@@ -2,7 +2,7 @@
 
     vectors.py SERVER SEARCH FOLDER... [--peers faiss,svs,lancedb,qdrant,chroma]
 
-SERVER is the release binary, SEARCH that of `benches/nearest.rs`, which searches the server's bucket without HTTP. A
+SERVER is the release binary, SEARCH that of `benches/engine/nearest.rs`, which searches the server's bucket without HTTP. A
 FOLDER has `base.npy` (also gzipped), `queries.npy` and the exact neighbours of each query, `truth.npy` or `gt.npy`; with
 `topic.npy` or `photo.npy`, a group of alike rows for each row, searches are also filtered by it. The set is loaded over
 HTTP as an Arrow stream, then searched in one segment and in ten. For all else it is loaded by ordinary writes

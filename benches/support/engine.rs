@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use elacsym::config::CacheSettings;
-use elacsym::engine::{Compaction, Engine, EngineOptions, World};
-use elacsym::query::request::{Consistency, Include, Paging, Query, RankBy};
-use elacsym::runtime::memory::memory_bytes;
-use elacsym::runtime::{ComputePool, OsEntropy, SystemClock};
-use elacsym::store::local::LocalBucket;
-use elacsym::telemetry::Metrics;
-use elacsym::types::Clock;
-use elacsym::types::document::RawValue;
+use elacsym_engine::config::CacheSettings;
+use elacsym_engine::engine::{Compaction, Engine, EngineOptions, World};
+use elacsym_engine::query::request::{Consistency, Include, Paging, Query, RankBy};
+use elacsym_engine::runtime::memory::memory_bytes;
+use elacsym_engine::runtime::{ComputePool, OsEntropy, SystemClock};
+use elacsym_engine::store::local::LocalBucket;
+use elacsym_engine::telemetry::Metrics;
+use elacsym_engine::types::Clock;
+use elacsym_engine::types::document::RawValue;
 
 /// Opens a bucket with a server's default cache. Merges are left to any servers that share it.
 pub(crate) async fn opened(bucket: &Path) -> Engine {

@@ -1,31 +1,94 @@
 //! The Elacsym search engine as a library.
 //!
-#![doc = include_str!("../../docs/embedding.md")]
+// Cargo copies the readme into the package, and then names the copy.
+#![doc = include_str!(env!("CARGO_PKG_README"))]
 
+// The hidden modules are public for the server's crates.
+#[doc(hidden)]
 pub mod background;
 mod catalog;
-pub mod config;
+#[doc(hidden)]
 pub mod db;
+#[doc(hidden)]
 pub mod engine;
 mod history;
 mod maintain;
+#[doc(hidden)]
 pub mod manifest;
 mod namespace;
+#[doc(hidden)]
+pub mod node;
 mod read;
 mod repair;
-pub mod runtime;
+#[doc(hidden)]
 pub mod segment;
-pub mod store;
-pub mod telemetry;
+#[cfg(test)]
+mod tests;
+#[doc(hidden)]
 pub mod wal;
 mod write;
 
-pub use db::{
-    Attribute, Document, Elacsym, Filter, Hit, Literal, Namespace, Options, Query, Write, asc,
-    bm25, desc, hybrid, nearest, order_by, search,
-};
-pub use error::{Code, Error, ErrorKind, Result};
-pub use query::request::Consistency;
-pub use types::{DistanceMetric, DocId, IdKind, Language, ScalarType, Value};
-
+#[doc(hidden)]
 pub use elacsym_core::{error, filter, format, index, lsm, query, rows, text, types, vector};
+#[doc(hidden)]
+pub use elacsym_store::{config, runtime, store, telemetry};
+
+#[doc(inline)]
+pub use self::{
+    db::{
+        Aggregation, Attribute, Backups, Document, Elacsym, Feed, Filter, Group, Groups, Hit,
+        Literal, Namespace, Operation, Options, Page, Query, Write, aggregate, asc, at_snapshot,
+        at_time, bm25, desc, hybrid, nearest, order_by, scan, search, search_with,
+    },
+    engine::describe::{Description, LevelStats, SegmentStats, Stats},
+    engine::{
+        Backup, BackupList, BackupReport, Commits, Compaction, CompactionReport, CopyReport,
+        Estimate, Fields, Location, MergeReport, OnConflict, RecentMerges, Snapshot, StoreCost,
+        Undo, UndoReport, Version, Versions, WarmProgress,
+    },
+    error::{Code, Error, ErrorKind, Fact, Result},
+    query::facets::{FacetCounts, FacetValues},
+    query::reply::{Change, Coverage, QueryResponse, Total},
+    query::request::{AsOf, Consistency, OrderKey, Point, QueryRequest},
+    query::search::{Interpretation, SearchBox, SearchField},
+    types::document::WriteOutcome,
+    types::operation::OperationFailure,
+    types::settings::{
+        MergeSettings, MergeSettingsChange, Pinning, Settings as NamespaceSettings, SettingsChange,
+    },
+    types::{
+        AttributeSchema, AttributeType, DistanceMetric, DocId, Factor, FullTextChange, IdKind,
+        Language, NamespaceId, NamespaceSchema, ScalarType, Timestamp, Tokenizer, Value,
+        VectorElement, WalSeq,
+    },
+};
+
+/// The parts of a [`QueryRequest`], for what the builders do not cover.
+pub mod request {
+    #[doc(inline)]
+    pub use crate::{
+        query::facets::Facet,
+        query::plan::Plan,
+        query::request::{
+            Aggregate, Compute, Curve, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging,
+            Query, RankBy, Recall, ScoreExpr, Subquery,
+        },
+        query::search::SearchQuery,
+        text::{FragmentBy, HighlightOptions, OffsetUnit},
+        types::document::RawValue,
+        types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp},
+    };
+}
+
+/// The parts of a [`QueryResponse`].
+pub mod response {
+    #[doc(inline)]
+    pub use crate::{
+        query::cursor::Cursor,
+        query::reply::{
+            ComputedValue, Degradation, Dist, Explanation, GroundTruth, Group, Profile,
+            RecallReport, Row, SearchReport, SubqueryResult,
+        },
+        text::{Fragment, FragmentOffsets},
+    };
+}

@@ -1,12 +1,11 @@
-//! The Elacsym server: the HTTP API, file import and the command line, on top of `elacsym-engine`.
+//! The Elacsym server: HTTP, the console and the command line, as adapters of the service in `elacsym-api`.
 
-pub mod access;
 pub mod cli;
-pub mod files;
 pub mod http;
 pub mod observability;
-pub mod tenancy;
 
+#[doc(hidden)]
+pub use elacsym_api::{access, files, tenancy};
 #[doc(hidden)]
 pub use elacsym_engine::{
     background, config, db, engine, error, filter, format, index, lsm, manifest, query, rows,

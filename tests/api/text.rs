@@ -450,10 +450,11 @@ async fn hybrid_search_fuses_both_rankings() {
         {"rank_by": ["x", "BM25", "red fox"], "limit": 3},
     ]);
     for place in ["tail", "segment"] {
-        for (how, ids) in [
-            (json!({"rerank_by": ["RRF"]}), vec![1, 2, 3, 4]),
-            (json!({"fusion": {"alpha": 1}}), vec![1, 3, 2]),
-            (json!({"fusion": {"alpha": 0}}), vec![2, 1, 4]),
+        // A query of weight 0 explains nothing.
+        for (how, ids, explaining) in [
+            (json!({"rerank_by": ["RRF"]}), vec![1, 2, 3, 4], 0..2_usize),
+            (json!({"fusion": {"alpha": 1}}), vec![1, 3, 2], 0..1),
+            (json!({"fusion": {"alpha": 0}}), vec![2, 1, 4], 1..2),
         ] {
             let mut asked = json!({"queries": queries, "limit": 9, "explain": true});
             asked
@@ -469,11 +470,16 @@ async fn hybrid_search_fuses_both_rankings() {
             assert_eq!(found, ids, "{how} in the {place}");
             let second = rows.iter().find(|row| row["id"] == 2).expect("it is there");
             let explained = second["$explain"].as_array().expect("explanations");
-            if explained.len() == 2 {
-                assert_eq!(explained[0]["rank"], 3);
-                assert_eq!(explained[0]["filtered_out"], 1);
-                assert_eq!(explained[1]["terms"], json!(["fox", "red"]));
-                assert!(explained[1]["dist"].as_f64().expect("a score") > 1.0);
+            assert_eq!(explained.len(), explaining.len(), "{how} in the {place}");
+            for (explanation, query) in explained.iter().zip(explaining) {
+                assert_eq!(explanation["query"], query, "{how} in the {place}");
+                if query == 0 {
+                    assert_eq!(explanation["rank"], 3);
+                    assert_eq!(explanation["filtered_out"], 1);
+                } else {
+                    assert_eq!(explanation["terms"], json!(["fox", "red"]));
+                    assert!(explanation["dist"].as_f64().expect("a score") > 1.0);
+                }
             }
         }
         ask(&app, "POST", "/v1/namespaces/t/flush", json!({})).await;

@@ -10,13 +10,17 @@ use crate::client::Client;
 use crate::journal::Journal;
 use crate::kills::{FLUSHING, audit, nothing_else_is_left, setting};
 use crate::random::Random;
-use crate::server::{Process, sleep};
+use crate::server::{Process, Server, sleep};
 
 const NAMESPACE: &str = "beside";
 const WRITERS_EACH: u64 = 2;
 /// Duration of a default run; override with `ELACSYM_TEST_BESIDE_SECONDS`.
 const SECONDS: u64 = 5;
 const AUDIT_EVERY: Duration = Duration::from_secs(1);
+/// Maximum extension of a run in which the servers have not yet compacted and collected garbage.
+const EXTRA_SECONDS_MAX: u64 = 120;
+const COMPACTIONS: &str = "elacsym_compaction_merges_total";
+const GC_PASSES: &str = "elacsym_gc_passes_total";
 
 #[test]
 fn two_servers_that_flush_compact_and_gc_concurrently_lose_no_write() {
@@ -27,8 +31,18 @@ fn two_servers_that_flush_compact_and_gc_concurrently_lose_no_write() {
     let mut journals: Vec<Journal> = (0..2 * WRITERS_EACH)
         .map(|writer| Journal::new(writer, random.next()))
         .collect();
-    let seconds = setting("ELACSYM_TEST_BESIDE_SECONDS", SECONDS);
-    for _ in 0..seconds {
+    let seconds_min = setting("ELACSYM_TEST_BESIDE_SECONDS", SECONDS);
+    let total = |name: &str| -> u64 { servers.iter().map(|server| counter(server, name)).sum() };
+    let mut seconds = 0;
+    // Either server may lose every race, and a busy machine may need longer: only the sums are certain to grow.
+    while seconds < seconds_min || total(COMPACTIONS) == 0 || total(GC_PASSES) == 0 {
+        assert!(
+            seconds < seconds_min + EXTRA_SECONDS_MAX,
+            "{} compactions and {} garbage collection passes in {seconds} s",
+            total(COMPACTIONS),
+            total(GC_PASSES)
+        );
+        seconds += 1;
         let stop = AtomicBool::new(false);
         thread::scope(|scope| {
             for (place, journal) in journals.iter_mut().enumerate() {
@@ -57,24 +71,17 @@ fn two_servers_that_flush_compact_and_gc_concurrently_lose_no_write() {
         .sum();
     assert!(acknowledged > 0, "nothing was ever acknowledged");
     for (place, server) in servers.iter().enumerate() {
-        let client = Client::new(&server.url, NAMESPACE);
-        let metrics = client.get("/metrics").body;
-        let metrics = metrics.as_str().expect("text");
-        let told = |name: &str| {
-            let line = metrics.lines().find_map(|line| line.strip_prefix(name));
-            line.map_or("none", str::trim).to_owned()
-        };
         println!(
             "server {place}: {} merges, {} in vain; {} flushes failed; {} objects collected in {} passes, {} failed",
-            told("elacsym_compaction_merges_total"),
-            told("elacsym_compaction_failures_total"),
-            told("elacsym_flush_failures_total"),
-            told("elacsym_gc_deleted_objects_total"),
-            told("elacsym_gc_passes_total"),
-            told("elacsym_gc_failures_total"),
+            counter(server, COMPACTIONS),
+            counter(server, "elacsym_compaction_failures_total"),
+            counter(server, "elacsym_flush_failures_total"),
+            counter(server, "elacsym_gc_deleted_objects_total"),
+            counter(server, GC_PASSES),
+            counter(server, "elacsym_gc_failures_total"),
         );
-        let alarms = told("elacsym_divergence_alarms_total");
-        assert_eq!(alarms, "0", "manifests of one state differ");
+        let alarms = counter(server, "elacsym_divergence_alarms_total");
+        assert_eq!(alarms, 0, "manifests of one state differ");
     }
     println!("{acknowledged} writes acknowledged in {seconds} s");
     drop(servers);
@@ -82,6 +89,14 @@ fn two_servers_that_flush_compact_and_gc_concurrently_lose_no_write() {
     let last = start();
     let client = Client::new(&last.url, NAMESPACE);
     audit(&client, &mut journals, "after garbage was collected");
+}
+
+/// The value of a server's counter, which must exist.
+fn counter(server: &Server, name: &str) -> u64 {
+    let metrics = Client::new(&server.url, NAMESPACE).get("/metrics").body;
+    let mut lines = metrics.as_str().expect("text").lines();
+    let value = lines.find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    value.unwrap_or_else(|| panic!("no counter `{name}`"))
 }
 
 /// Requests an operation until stopped; it may fail only by losing a race.

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::{Append, AppendEvent, AppendStep, Entry, State};
-use elacsym::types::Nonce;
+use elacsym_core::lsm::{Append, AppendEvent, AppendStep, Entry, State};
+use elacsym_core::types::Nonce;
 
 use crate::catch_up::begin_advance;
 use crate::node::{CatchUpReason, Node, Phase};

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use elacsym::lsm::entry::{ClaimKind, Id16};
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{
+use elacsym_core::lsm::entry::{ClaimKind, Id16};
+use elacsym_core::lsm::state::Lifecycle;
+use elacsym_core::lsm::{
     ApplyOutcome, Checkpoint, Deletions, Entry, MergeInput, RestoreSource, Rotation, Segment,
     SegmentId, SlotHeader, Snapshot, State,
 };
-use elacsym::types::{Bound, FooterRef, Nonce, ObjectRef, Stats, Timestamp, WalSeq};
+use elacsym_core::types::{Bound, FooterRef, Nonce, ObjectRef, Stats, Timestamp, WalSeq};
 use stateright::{Model, Property};
 
 use crate::{ProtocolModel, explore};

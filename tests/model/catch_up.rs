@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::entry::Id16;
-use elacsym::lsm::state::BatchStatus;
-use elacsym::lsm::{Advance, AdvanceEvent, AdvanceStep, Anchor, State};
-use elacsym::types::{SlotName, WalSeq};
+use elacsym_core::lsm::entry::Id16;
+use elacsym_core::lsm::state::BatchStatus;
+use elacsym_core::lsm::{Advance, AdvanceEvent, AdvanceStep, Anchor, State};
+use elacsym_core::types::{SlotName, WalSeq};
 
 use crate::node::{CatchUpReason, Node, Op, Phase};
 use crate::open::check_reachable;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::State;
-use elacsym::lsm::state::Lifecycle;
+use elacsym_core::lsm::State;
+use elacsym_core::lsm::state::Lifecycle;
 
 use crate::node::{Node, Phase};
 use crate::scenario::Mutation;

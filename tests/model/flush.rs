@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::{State, truncate};
-use elacsym::types::SlotName;
+use elacsym_core::lsm::{State, truncate};
+use elacsym_core::types::SlotName;
 
 use crate::node::{Node, Phase};
 use crate::scenario::Mutation;

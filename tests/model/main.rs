@@ -1,4 +1,4 @@
-//! Explores the commit protocol: the machines of `elacsym::lsm` against a modelled object store that
+//! Explores the commit protocol: the machines of `elacsym_core::lsm` against a modelled object store that
 //! loses replies and executes late, with nodes that stall and die anywhere.
 //!
 //! Every scenario must be safe as it is, and every mutation must be caught. `ELACSYM_TEST_MODEL=full` explores

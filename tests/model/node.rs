@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::{
+use elacsym_core::lsm::Proof;
+use elacsym_core::lsm::{
     Advance, AdvanceStep, Anchor, Append, AppendStep, Entry, Probe, ProbeStep, State,
 };
-use elacsym::types::{Nonce, Timestamp, WalSeq};
-use elacsym::wal::Proof;
+use elacsym_core::types::{Nonce, Timestamp, WalSeq};
 
 use crate::world::{Batches, Manifest, Rows};
 

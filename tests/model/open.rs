@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{Advance, Entry, State};
-use elacsym::types::WalSeq;
-use elacsym::wal::Proof;
+use elacsym_core::lsm::Proof;
+use elacsym_core::lsm::state::Lifecycle;
+use elacsym_core::lsm::{Advance, Entry, State};
+use elacsym_core::types::WalSeq;
 
 use crate::catch_up::advancing;
 use crate::node::{CatchUpReason, Node, Phase};

@@ -1,7 +1,7 @@
 //! The strong read of an open node: the probe alone where nothing is new, else catching up.
 
-use elacsym::lsm::{Probe, ProbeEvent, ProbeStep};
-use elacsym::wal::Proof;
+use elacsym_core::lsm::Proof;
+use elacsym_core::lsm::{Probe, ProbeEvent, ProbeStep};
 
 use crate::catch_up::begin_advance;
 use crate::node::{CatchUpReason, Node, Phase};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::entry::{ClaimKind, Id16, WriteEntry};
-use elacsym::lsm::{AppendEvent, Entry, Rotation, State};
-use elacsym::types::{Nonce, WalSeq};
+use elacsym_core::lsm::entry::{ClaimKind, Id16, WriteEntry};
+use elacsym_core::lsm::{AppendEvent, Entry, Rotation, State};
+use elacsym_core::types::{Nonce, WalSeq};
 
 use crate::append::begin_append;
 use crate::node::{Node, Op, Phase};

@@ -1,14 +1,14 @@
-//! Actions of the model and their dispatch. Nodes run the state machines of `elacsym::lsm` and date their proofs with
-//! `elacsym::wal::Proof`; a mutation changes how they are driven, never the machines. Each phase of an operation has its own
+//! Actions of the model and their dispatch. Nodes run the state machines of `elacsym_core::lsm` and date their proofs with
+//! `elacsym_core::lsm::Proof`; a mutation changes how they are driven, never the machines. Each phase of an operation has its own
 //! file.
 
 use std::mem;
 
-use elacsym::lsm::entry::{ClaimKind, Id16, KeyedRequest, WriteEntry};
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{Anchor, AppendStep, Entry, State};
-use elacsym::types::Timestamp;
-use elacsym::wal::Proof;
+use elacsym_core::lsm::Proof;
+use elacsym_core::lsm::entry::{ClaimKind, Id16, KeyedRequest, WriteEntry};
+use elacsym_core::lsm::state::Lifecycle;
+use elacsym_core::lsm::{Anchor, AppendStep, Entry, State};
+use elacsym_core::types::Timestamp;
 use stateright::{Model, Property};
 
 use crate::append::begin_append;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use elacsym::lsm::entry::{Id16, SlotHeader};
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{ApplyOutcome, Entry, State};
-use elacsym::types::{Nonce, SlotName, Timestamp};
+use elacsym_core::lsm::entry::{Id16, SlotHeader};
+use elacsym_core::lsm::state::Lifecycle;
+use elacsym_core::lsm::{ApplyOutcome, Entry, State};
+use elacsym_core::types::{Nonce, SlotName, Timestamp};
 
 use crate::node::Node;
 

@@ -2,8 +2,8 @@
 
 mod store;
 
-use elacsym::runtime::OsEntropy;
-use elacsym::store::{CreateOutcome, GetOutcome, conformance};
+use elacsym_store::runtime::OsEntropy;
+use elacsym_store::store::{CreateOutcome, GetOutcome, conformance};
 use store::Store;
 
 #[tokio::test]

@@ -11,10 +11,10 @@
 
 use std::sync::Arc;
 
-use elacsym::runtime::{OsEntropy, SystemClock};
-use elacsym::store::retry::{RetryLayer, RetryPolicy};
-use elacsym::store::{Bucket, StoreOptions, open};
-use elacsym::types::Entropy;
+use elacsym_store::runtime::{OsEntropy, SystemClock};
+use elacsym_store::store::retry::{RetryLayer, RetryPolicy};
+use elacsym_store::store::{Bucket, StoreOptions, open};
+use elacsym_types::types::Entropy;
 
 /// An empty prefix of that store.
 pub(crate) struct Store {

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::store::cache::{Disk, PartKey, StoredPart};
+use elacsym_engine::store::cache::{Disk, PartKey, StoredPart};
+use harness::random::Random;
+use harness::world::World;
 use parking_lot::Mutex;
-
-use crate::random::Random;
-use crate::world::World;
 
 /// Rate of each fault on a failing disk, per thousand.
 const FAULTS: u64 = 60;

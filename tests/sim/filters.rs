@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::engine::Engine;
-use elacsym::query::request::Consistency;
-use elacsym::types::document::{AttributeSpec, RawValue, SchemaSpec};
-use elacsym::types::filter::{CompareOp, Filter};
-use elacsym::types::{AttributeType, ScalarType};
+use elacsym_engine::engine::Engine;
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::types::document::{AttributeSpec, RawValue, SchemaSpec};
+use elacsym_engine::types::filter::{CompareOp, Filter};
+use elacsym_engine::types::{AttributeType, ScalarType};
 
 use crate::client::{CallError, Client, NAMESPACES};
 use crate::shape::{document_of, name_of, query};

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::store::cache::Disk;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::cache::Disk;
+use harness::node::{Node, NodeOptions};
+use harness::store::Store;
+use harness::world::World;
 use parking_lot::Mutex;
-
-use crate::node::{Node, NodeOptions};
-use crate::store::Store;
-use crate::world::World;
 
 const DAY_MS: u64 = 86_400_000;
 

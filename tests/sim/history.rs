@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::types::WalSeq;
+use elacsym_engine::types::WalSeq;
 
 /// A document's value; each is written by one request only, so that a read names its writer.
 pub(crate) type WrittenValue = u64;

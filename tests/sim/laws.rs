@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::types::WalSeq;
+use elacsym_engine::types::WalSeq;
 
 use crate::history::{Change, History, NamespaceRead, Observation, WrittenValue};
 use crate::linear::{self, Verdict};

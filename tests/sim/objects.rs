@@ -5,18 +5,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use elacsym::error::{Code, Error, Result};
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{Rotation, State};
-use elacsym::manifest;
-use elacsym::types::{NamespaceId, NamespaceName, ObjectRef};
-use elacsym::wal::{AdvanceOutcome, Proof, Wal, WalOptions};
+use elacsym_engine::error::{Code, Error, Result};
+use elacsym_engine::lsm::state::Lifecycle;
+use elacsym_engine::lsm::{Rotation, State};
+use elacsym_engine::manifest;
+use elacsym_engine::types::{NamespaceId, NamespaceName, ObjectRef};
+use elacsym_engine::wal::{AdvanceOutcome, Proof, Wal, WalOptions};
+use harness::node::Node;
+use harness::store::Store;
+use harness::world::World;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
-
-use crate::node::Node;
-use crate::store::Store;
-use crate::world::World;
 
 /// Attempts to read a log that is being truncated concurrently.
 const TRIES_MAX: u32 = 4;

@@ -1,9 +1,9 @@
 //! Historical reads, which must match every other read at the same sequence.
 
-use elacsym::engine::Engine;
-use elacsym::query::reply::Reply;
-use elacsym::query::request::{AsOf, Consistency, QueryRequest};
-use elacsym::types::WalSeq;
+use elacsym_engine::engine::Engine;
+use elacsym_engine::query::reply::Reply;
+use elacsym_engine::query::request::{AsOf, Consistency, QueryRequest};
+use elacsym_engine::types::WalSeq;
 
 use crate::client::{CallError, Client, KEPT, NAMESPACES, NOT_RETAINED};
 use crate::history::NamespaceRead;

@@ -1,15 +1,19 @@
 //! Runs one seed from its first event to its verdict.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::background::BackgroundOptions;
-use elacsym::engine::{Compaction, GarbageCollection};
-use elacsym::lsm::Policy;
-use elacsym::query::request::Consistency;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::runtime::tasks::Tasks;
-use elacsym::store::StoreKind;
+use elacsym_engine::background::BackgroundOptions;
+use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::lsm::Policy;
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::tasks::Tasks;
+use elacsym_engine::store::StoreKind;
+use harness::link::Faults;
+use harness::node::{FlushOptions, LAST_TO_OPEN, NodeOptions};
+use harness::seeds::{Outcome, in_virtual_time};
+use harness::store::{Store, StoreDefect};
+use harness::world::World;
 use tokio::task::JoinSet;
 
 use crate::client::{Client, DOCUMENTS, DROPPED, KEPT, NAMESPACES, Records};
@@ -18,12 +22,8 @@ use crate::fleet::{Fleet, NodeFaults};
 use crate::history::Change;
 use crate::laws;
 use crate::ledger::{self, Keepers};
-use crate::link::Faults;
-use crate::node::{FlushOptions, LAST_TO_OPEN, NodeOptions};
 use crate::objects;
 use crate::shape::{batch_of, name_of};
-use crate::store::{Store, StoreDefect};
-use crate::world::World;
 
 /// Slots that fill a log's first block, so that some simulations cross into the next.
 const PREFILL: u32 = 253;
@@ -35,16 +35,6 @@ const REST_MS_MAX: u64 = 24 * HOUR_MS;
 const LOOK_MS: u64 = HOUR_MS / 2;
 /// An id that is deleted and never written.
 const NOBODY: u64 = 900;
-
-/// The result of one seed.
-#[derive(Debug)]
-pub(crate) struct Outcome {
-    pub(crate) violations: Vec<String>,
-    pub(crate) trace_hash: u128,
-    pub(crate) trace: Vec<String>,
-    pub(crate) counts: BTreeMap<&'static str, u64>,
-    pub(crate) virtual_ms: u64,
-}
 
 /// The parameters of a simulation, all derived from the seed except in negative controls.
 #[derive(Debug, Clone, Copy)]
@@ -158,16 +148,6 @@ impl Plan {
 /// Runs one seed in virtual time.
 pub(crate) fn simulate(seed: u64, broken: StoreDefect, keep_trace: bool) -> Outcome {
     in_virtual_time(simulate_in(seed, broken, keep_trace))
-}
-
-/// Runs a simulation on a virtual clock, which advances when all tasks are idle.
-pub(crate) fn in_virtual_time(simulation: impl Future<Output = Outcome>) -> Outcome {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .expect("a runtime starts");
-    runtime.block_on(simulation)
 }
 
 async fn simulate_in(seed: u64, broken: StoreDefect, keep_trace: bool) -> Outcome {

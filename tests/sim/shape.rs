@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::query::reply::{Reply, Row};
-use elacsym::query::request::{Consistency, Include, Paging, Query, RankBy};
-use elacsym::types::condition::Condition;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
-use elacsym::types::filter::{CompareOp, Filter};
-use elacsym::types::{DocId, NamespaceName, Value};
+use elacsym_engine::query::reply::{Reply, Row};
+use elacsym_engine::query::request::{Consistency, Include, Paging, Query, RankBy};
+use elacsym_engine::types::condition::Condition;
+use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::filter::{CompareOp, Filter};
+use elacsym_engine::types::{DocId, NamespaceName, Value};
 
 use crate::client::NAMESPACES;
 use crate::history::{Change, WrittenValue};

@@ -36,12 +36,12 @@ const IMPURE_IN_TESTS: &[&str] = &["std::env", "std::fs"];
 /// Exceptions to [`IMPURE`]: file, name, reason.
 const IMPURE_ALLOWED: &[(&str, &str, &str)] = &[
     (
-        "src/engine/config/load.rs",
+        "src/store/config/load.rs",
         "std::env",
         "reads the environment; only `cli` calls it",
     ),
     (
-        "src/engine/config/load.rs",
+        "src/store/config/load.rs",
         "std::fs",
         "reads the configuration file; only `cli` calls it",
     ),
@@ -65,17 +65,20 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
     ("clap", &["cli"], "take `Settings` as an argument"),
 ];
 
+/// Types that `http` reaches only through the service.
+const BEHIND_THE_SERVICE: &[&str] = &["Engine", "Node", "Tenancy"];
+
 /// Folders that may contain `unsafe`.
-const UNSAFE_FOLDERS: &[&str] = &["src/core/vector/kernel/"];
+const UNSAFE_FOLDERS: &[&str] = &["src/vector/kernel/"];
 
 /// Other files that may contain `unsafe`, with the reason.
 const UNSAFE_FILES: &[(&str, &str)] = &[
     (
-        "src/engine/runtime/allocator.rs",
+        "src/store/runtime/allocator.rs",
         "calls mimalloc, `madvise` and `sysconf`",
     ),
     (
-        "src/engine/runtime/scheduler.rs",
+        "src/store/runtime/scheduler.rs",
         "calls `sched_setscheduler` and `clock_gettime`",
     ),
 ];
@@ -126,15 +129,22 @@ pub(crate) fn check_exclusive(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
-/// Checks that HTTP handlers query and write only through `Tenant`, which applies row security policies and quotas.
-pub(crate) fn check_tenant(path: &str, text: &str) -> Vec<String> {
-    let code: String = code_only(text).split_whitespace().collect();
-    let is_handler = module_of(path) == Some("http") && !path.ends_with("/tenant.rs");
-    let calls = ["engine.query(", "engine.query_one(", "engine.write("].into_iter();
-    calls
-        .filter(|call| is_handler && code.contains(call))
-        .map(|call| format!("{path}: `{call})` bypasses `Tenant`"))
-        .collect()
+/// Checks that the HTTP adapter names nothing that would let it bypass the service's rules.
+pub(crate) fn check_adapter(path: &str, text: &str) -> Vec<String> {
+    if !is_shipped(path) || module_of(path) != Some("http") {
+        return Vec::new();
+    }
+    let (code, _) = split_tests(&code_only(text));
+    let mut violations = Vec::new();
+    for name in BEHIND_THE_SERVICE {
+        for at in words(&code, name) {
+            let line = line_of(&code, at);
+            violations.push(format!(
+                "{path}:{line}: `http` names `{name}`: call `Service`"
+            ));
+        }
+    }
+    violations
 }
 
 /// Checks that `unsafe` appears only in the listed files.
@@ -156,11 +166,12 @@ pub(crate) fn check_unsafe(path: &str, text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Checks that each `select!` in the engine is `biased`, except in `runtime`.
+/// Checks that each `select!` in the engine and the stores is `biased`, except in `runtime`.
 ///
 /// An unbiased one polls its branches in random order, so a simulation could not be replayed from its seed.
 pub(crate) fn check_select(path: &str, text: &str) -> Vec<String> {
-    if !is_shipped(path) || crate_of(path) != Some("engine") || module_of(path) == Some("runtime") {
+    let is_simulated = matches!(crate_of(path), Some("engine" | "store"));
+    if !is_shipped(path) || !is_simulated || module_of(path) == Some("runtime") {
         return Vec::new();
     }
     let (code, _) = split_tests(&code_only(text));
@@ -178,18 +189,18 @@ pub(crate) fn check_select(path: &str, text: &str) -> Vec<String> {
 #[test]
 fn clock_and_runtime_in_a_pure_module_are_found() {
     let text = "use std::time::SystemTime;\n#[tokio::test]\nasync fn f() {}\n";
-    assert_eq!(check_pure("src/core/vector/metric.rs", text).len(), 2);
-    assert_eq!(check_pure("src/engine/store/mod.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/vector/metric.rs", text).len(), 2);
+    assert_eq!(check_pure("src/store/store/mod.rs", text), [""; 0]);
     let text = "// tokio is not used here\nlet tokios = 1;\n";
-    assert_eq!(check_pure("src/core/vector/metric.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/vector/metric.rs", text), [""; 0]);
 }
 
 #[test]
 fn environment_outside_the_loader_is_found() {
     let text = "let home = std::env::var(name);\n";
-    assert_eq!(check_pure("src/engine/config/sections.rs", text).len(), 1);
-    assert_eq!(check_pure("src/engine/config/load.rs", text), [""; 0]);
-    assert_eq!(check_pure("src/engine/config/tests.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/store/config/sections.rs", text).len(), 1);
+    assert_eq!(check_pure("src/store/config/load.rs", text), [""; 0]);
+    assert_eq!(check_pure("src/store/config/tests.rs", text), [""; 0]);
     let inline = format!("#[cfg(test)]\nmod tests {{\n    {text}}}\n");
     assert_eq!(check_pure("src/core/format/wal.rs", &inline), [""; 0]);
 }
@@ -198,8 +209,9 @@ fn environment_outside_the_loader_is_found() {
 fn restricted_name_outside_its_owning_module_is_found() {
     let text = "use object_store::path::Path;\n";
     assert_eq!(check_exclusive("src/engine/wal/append.rs", text).len(), 1);
-    assert_eq!(check_exclusive("src/engine/store/s3.rs", text), [""; 0]);
+    assert_eq!(check_exclusive("src/store/store/s3.rs", text), [""; 0]);
     let text = "fn f() -> StatusCode {}\n";
+    assert_eq!(check_exclusive("src/api/service/mod.rs", text).len(), 1);
     assert_eq!(check_exclusive("src/engine/wal/mod.rs", text).len(), 1);
     assert_eq!(check_exclusive("src/server/http/error.rs", text), [""; 0]);
 }
@@ -207,11 +219,8 @@ fn restricted_name_outside_its_owning_module_is_found() {
 #[test]
 fn unsafe_outside_the_kernels_is_found() {
     let text = "fn f() { unsafe { g() } }\n";
-    assert_eq!(check_unsafe("src/engine/store/local.rs", text).len(), 1);
-    assert_eq!(
-        check_unsafe("src/core/vector/kernel/x86_64.rs", text),
-        [""; 0]
-    );
+    assert_eq!(check_unsafe("src/store/store/local.rs", text).len(), 1);
+    assert_eq!(check_unsafe("src/vector/kernel/x86_64.rs", text), [""; 0]);
     let text = "#![deny(unsafe_code)] // unsafe is confined\n";
     assert_eq!(check_unsafe("src/server/lib.rs", text), [""; 0]);
 }
@@ -221,12 +230,13 @@ fn unbiased_select_in_the_engine_is_found() {
     let path = "src/engine/wal/append.rs";
     let unbiased = "tokio::select! {\n    // biased;\n    () = a => {}\n}\n";
     assert_eq!(check_select(path, unbiased).len(), 1);
+    assert_eq!(check_select("src/store/store/hedge.rs", unbiased).len(), 1);
     let biased = "select! {\n    // Shutdown first.\n    biased;\n    () = a => {}\n}\n";
     assert_eq!(check_select(path, biased), [""; 0]);
     let inline = format!("#[cfg(test)]\nmod tests {{\n{unbiased}}}\n");
     assert_eq!(check_select(path, &inline), [""; 0]);
     for exempt in [
-        "src/engine/runtime/shutdown.rs",
+        "src/store/runtime/shutdown.rs",
         "src/engine/wal/tests.rs",
         "src/server/http/mod.rs",
     ] {
@@ -235,8 +245,13 @@ fn unbiased_select_in_the_engine_is_found() {
 }
 
 #[test]
-fn query_that_bypasses_the_tenant_is_found() {
-    let text = "state\n    .engine\n    .query(&name, &request)";
-    assert_eq!(check_tenant("src/server/http/export.rs", text).len(), 1);
-    assert_eq!(check_tenant("src/server/http/tenant.rs", text), [""; 0]);
+fn engine_node_and_tenancy_in_the_http_adapter_are_found() {
+    let path = "src/server/http/admin.rs";
+    let text = "fn f(a: Engine, b: &Node, c: Arc<Tenancy>, d: NodeHealth) {} // Engine\n";
+    assert_eq!(check_adapter(path, text).len(), 3);
+    let inline = format!("#[cfg(test)]\nmod tests {{\n{text}}}\n");
+    assert_eq!(check_adapter(path, &inline), [""; 0]);
+    for exempt in ["src/server/http/tests.rs", "src/server/cli/serve.rs"] {
+        assert_eq!(check_adapter(exempt, text), [""; 0]);
+    }
 }

@@ -8,6 +8,18 @@ use super::tree::{self, Tree, is_example};
 /// Maximum lines of a Rust file.
 const FILE_LINES_MAX: usize = 600;
 
+/// The root files of the libraries and the binary.
+const CRATE_ROOTS: &[&str] = &[
+    "src/types/lib.rs",
+    "src/vector/lib.rs",
+    "src/store/lib.rs",
+    "src/core/lib.rs",
+    "src/engine/lib.rs",
+    "src/api/lib.rs",
+    "src/server/lib.rs",
+    "src/server/main.rs",
+];
+
 /// Checks the length of a file.
 pub(crate) fn check_size(path: &str, text: &str) -> Vec<String> {
     let lines = text.lines().count();
@@ -22,12 +34,7 @@ pub(crate) fn check_size(path: &str, text: &str) -> Vec<String> {
 /// Checks that `mod` declarations reach every source file from a crate root.
 pub(crate) fn check_dead_files(files: &Tree) -> Vec<String> {
     let mut reached = BTreeSet::new();
-    let mut pending: Vec<String> = vec![
-        "src/core/lib.rs".into(),
-        "src/engine/lib.rs".into(),
-        "src/server/lib.rs".into(),
-        "src/server/main.rs".into(),
-    ];
+    let mut pending: Vec<String> = CRATE_ROOTS.iter().map(ToString::to_string).collect();
     while let Some(path) = pending.pop() {
         let Some(text) = files.get(&path) else {
             continue;
@@ -57,20 +64,35 @@ pub(crate) fn check_dead_files(files: &Tree) -> Vec<String> {
         .collect()
 }
 
-/// Checks that every test suite and benchmark is in `Cargo.toml`, where target discovery is off.
-pub(crate) fn check_dead_suites(cargo_toml: &str, paths: &[&str]) -> Vec<String> {
-    paths
-        .iter()
-        .filter(|path| {
-            let parts: Vec<&str> = path.split('/').collect();
-            matches!(
-                parts.as_slice(),
-                ["tests" | "benches", _] | ["tests" | "benches", _, "main.rs"]
-            ) && path.ends_with(".rs")
-        })
-        .filter(|path| !cargo_toml.contains(&format!("\"{path}\"")))
-        .map(|path| format!("{path}: not a target in Cargo.toml, so it never runs"))
-        .collect()
+/// Checks that every test suite and benchmark is a target of a package that `cargo test` and `cargo bench` select by default.
+pub(crate) fn check_dead_suites(files: &Tree) -> Vec<String> {
+    let workspace = &files["Cargo.toml"];
+    let default_members = workspace
+        .split_once("default-members")
+        .and_then(|(_, rest)| rest.split_once(']'))
+        .map_or("", |(members, _)| members);
+    let lists = |manifest: &str, name: &str| manifest.contains(&format!("\"{name}\""));
+    let mut violations = Vec::new();
+    for path in files.keys().filter(|path| path.ends_with(".rs")) {
+        let (folder, name) = path.rsplit_once('/').unwrap_or_default();
+        let package = files.get(&format!("{folder}/Cargo.toml"));
+        let parts: Vec<&str> = path.split('/').collect();
+        let is_suite = match parts[..] {
+            ["tests" | "benches", _] | ["tests" | "benches", _, "main.rs"] => true,
+            ["benches", _, _] => package.is_some(),
+            _ => false,
+        };
+        let is_target = match package {
+            Some(manifest) => lists(manifest, name) && lists(default_members, folder),
+            None => lists(workspace, path),
+        };
+        if is_suite && !is_target {
+            violations.push(format!(
+                "{path}: not a target of a default member, so it never runs"
+            ));
+        }
+    }
+    violations
 }
 
 #[test]
@@ -98,10 +120,32 @@ fn dead_file_is_found() {
 
 #[test]
 fn dead_suite_is_found() {
-    let cargo = "[[test]]\nname = \"tidy\"\npath = \"tests/tidy.rs\"\n";
-    let paths = ["tests/tidy.rs", "tests/api/main.rs", "tests/api/cases.rs"];
+    let workspace = r#"
+        members = ["tests/sim", "tests/model", "benches/vector"]
+        default-members = ["tests/sim", "benches/vector"]
+        path = "tests/kill/main.rs""#;
+    let files = tree::of(&[
+        ("Cargo.toml", workspace),
+        ("benches/support/slow.rs", ""),
+        ("benches/vector/Cargo.toml", r#"path = "kernel.rs""#),
+        ("benches/vector/kernel.rs", ""),
+        ("benches/vector/scan.rs", ""),
+        ("examples/main.rs", ""),
+        ("tests/api/cases.rs", ""),
+        ("tests/api/main.rs", ""),
+        ("tests/kill/main.rs", ""),
+        ("tests/model/Cargo.toml", r#"path = "main.rs""#),
+        ("tests/model/main.rs", ""),
+        ("tests/sim/Cargo.toml", r#"path = "main.rs""#),
+        ("tests/sim/main.rs", ""),
+    ]);
+    let dead = [
+        "benches/vector/scan.rs",
+        "tests/api/main.rs",
+        "tests/model/main.rs",
+    ];
     assert_eq!(
-        check_dead_suites(cargo, &paths),
-        ["tests/api/main.rs: not a target in Cargo.toml, so it never runs"]
+        check_dead_suites(&files),
+        dead.map(|path| format!("{path}: not a target of a default member, so it never runs"))
     );
 }

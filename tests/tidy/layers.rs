@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::syntax::{
-    closing, code_only, declarations, identifier, inherent_impls, line_of, split_tests, words,
-};
+use super::syntax::{code_only, declarations, inherent_impls, line_of, paths, split_tests, words};
 use super::tree::{self, Tree, crate_of, is_example, is_shipped, is_test_file, module_of};
 
 /// Modules from the bottom up, and their allowed imports. Modules of the same row may not import each other.
@@ -18,7 +16,6 @@ const LAYERS: &[(&str, &str)] = &[
     // Algorithms and formats
     ("rows vector text", "BASE"),
     ("filter",           "BASE rows text"),
-    ("files",            "BASE rows"),
     ("index",            "BASE rows filter"),
     ("lsm",              "BASE rows"),
     ("query",            "BASE rows text vector index filter"),
@@ -38,14 +35,21 @@ const LAYERS: &[(&str, &str)] = &[
     ("history",          "CORE IO STORAGE namespace read maintain write catalog"),
     ("engine",           "CORE IO namespace read maintain write catalog repair history"),
     ("background",       "CORE IO engine"),
-    ("db",               "CORE IO engine background"),
-    // Server. `http` needs `runtime` for the memory permits of request bodies, and `text` for highlights.
-    // `observability` needs `runtime` for a timer.
+    ("node",             "CORE IO engine background"),
+    ("db",               "CORE IO engine background node"),
+    // All its files are tests, which may import any lower layer.
+    ("tests",            ""),
+    // Service. `wire` needs `runtime` for the memory meter, and `text` for highlights.
+    ("files",            "BASE rows"),
     ("access",           "BASE config runtime store filter format"),
     ("tenancy",          "BASE config runtime store query format engine access"),
+    ("wire",             "BASE config runtime text filter query format engine files access tenancy"),
+    ("import",           "BASE config runtime query engine db files wire"),
+    ("service",          "BASE ENGINE config telemetry runtime query format access tenancy wire import"),
+    // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
-    ("http",             "BASE ENGINE config telemetry runtime text filter query format files access tenancy"),
-    ("cli",              "CORE IO STORAGE ENGINE files access tenancy observability http"),
+    ("http",             "BASE config telemetry runtime query format engine access tenancy wire import service"),
+    ("cli",              "CORE IO STORAGE ENGINE API observability http"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].
@@ -55,7 +59,19 @@ const GROUPS: &[(&str, &str)] = &[
     ("CORE",    "BASE rows vector text filter index lsm query format"),
     ("IO",      "config telemetry runtime store"),
     ("STORAGE", "wal manifest segment"),
-    ("ENGINE",  "engine background db"),
+    ("ENGINE",  "engine background node db"),
+    ("API",     "files access tenancy wire import service"),
+];
+
+/// The first segments of paths that start at the root of one of our crates.
+const CRATE_ROOTS: &[&str] = &[
+    "crate",
+    "elacsym_types",
+    "elacsym_vector",
+    "elacsym_store",
+    "elacsym_core",
+    "elacsym_engine",
+    "elacsym_api",
 ];
 
 /// The modules in a list of modules and groups.
@@ -74,7 +90,7 @@ fn layer_of(module: &str) -> Option<usize> {
         .position(|(modules, _)| expand(modules).contains(&module))
 }
 
-/// Checks that imports follow [`LAYERS`]. Tests may import any lower layer to build their fixtures.
+/// Checks that imports follow [`LAYERS`]. Tests may import any lower layer, and `tests`, to build their fixtures.
 pub(crate) fn check_imports(path: &str, text: &str) -> Vec<String> {
     let is_root = |module: &str| matches!(module, "lib" | "main") || is_example(path);
     let Some(module) = module_of(path).filter(|module| !is_root(module)) else {
@@ -93,7 +109,8 @@ pub(crate) fn check_imports(path: &str, text: &str) -> Vec<String> {
             let Some(target) = layer_of(name) else {
                 continue;
             };
-            let allowed = name == module || imports.contains(&name) || (is_test && target < layer);
+            let is_fixture = is_test && (target < layer || name == "tests");
+            let allowed = name == module || imports.contains(&name) || is_fixture;
             if !allowed {
                 violations.push(format!("{path}:{line}: `{module}` may not import `{name}`"));
             }
@@ -139,11 +156,23 @@ pub(crate) fn check_impls(files: &Tree) -> Vec<String> {
 /// Top-level modules that `code` names, with their lines: `crate::a`, `crate::{a, b}`, `super::..::a`.
 fn named_modules<'a>(path: &str, code: &'a str) -> Vec<(&'a str, usize)> {
     let mut found = Vec::new();
-    for root in ["crate", "elacsym_core", "elacsym_engine"] {
+    let is_in_api = crate_of(path) == Some("api");
+    for &root in CRATE_ROOTS {
+        let is_api = root == "elacsym_api" || (root == "crate" && is_in_api);
         for at in words(code, root) {
-            if let Some(rest) = code[at + root.len()..].strip_prefix("::") {
-                let line = line_of(code, at);
-                found.extend(first_names(rest).into_iter().map(|name| (name, line)));
+            let Some(rest) = code[at + root.len()..].strip_prefix("::") else {
+                continue;
+            };
+            for name in first_names(rest) {
+                // The types at the root of `elacsym_api` are re-exports from `service`.
+                let module = if is_api && name.starts_with(char::is_uppercase) {
+                    "service"
+                } else if root == "elacsym_vector" {
+                    "vector"
+                } else {
+                    name
+                };
+                found.push((module, line_of(code, at)));
             }
         }
     }
@@ -162,6 +191,7 @@ fn named_modules<'a>(path: &str, code: &'a str) -> Vec<(&'a str, usize)> {
             found.extend(first_names(rest).into_iter().map(|name| (name, line)));
         }
     }
+    found.dedup();
     found
 }
 
@@ -173,25 +203,7 @@ fn depth_of(path: &str) -> usize {
 
 /// The first names of a path tail: `a::b` gives `a`; `{a::b, c}` gives `a`, `c`.
 fn first_names(rest: &str) -> Vec<&str> {
-    if !rest.trim_start().starts_with('{') {
-        return vec![identifier(rest)];
-    }
-    let rest = rest.trim_start();
-    let inner = &rest[1..closing(rest.as_bytes()) - 1];
-    let (mut names, mut depth, mut start) = (Vec::new(), 0_i32, 0);
-    for (at, byte) in inner.bytes().enumerate() {
-        match byte {
-            b'{' => depth += 1,
-            b'}' => depth -= 1,
-            b',' if depth == 0 => {
-                names.push(identifier(&inner[start..at]));
-                start = at + 1;
-            }
-            _ => {}
-        }
-    }
-    names.push(identifier(&inner[start..]));
-    names
+    paths(rest).iter().map(|path| path[0]).collect()
 }
 
 #[test]
@@ -266,8 +278,8 @@ fn module_without_a_layer_is_found() {
 #[test]
 fn impl_outside_the_defining_module_is_found() {
     let files = tree::of(&[
-        ("src/engine/store/mod.rs", "pub struct Bucket;"),
-        ("src/engine/store/list.rs", "impl Bucket {}"),
+        ("src/engine/manifest/mod.rs", "pub struct Bucket;"),
+        ("src/engine/manifest/load.rs", "impl Bucket {}"),
         ("src/engine/segment/mod.rs", "enum Bucket {} impl Bucket {}"),
         ("src/engine/wal/mod.rs", "impl Log for Bucket {}"),
         ("src/engine/wal/tests.rs", "struct Bucket; impl Bucket {}"),
@@ -275,7 +287,7 @@ fn impl_outside_the_defining_module_is_found() {
     ]);
     assert_eq!(
         check_impls(&files),
-        [r#"src/engine/wal/append.rs:2: `impl Bucket` belongs in {"segment", "store"}"#]
+        [r#"src/engine/wal/append.rs:2: `impl Bucket` belongs in {"manifest", "segment"}"#]
     );
 }
 
@@ -283,4 +295,37 @@ fn impl_outside_the_defining_module_is_found() {
 fn forbidden_import_through_a_crate_name_is_found() {
     let text = "use elacsym_engine::store::Bucket;\nuse elacsym_core::{lsm, types};\n";
     assert_eq!(check_imports("src/server/http/mod.rs", text).len(), 2);
+}
+
+#[test]
+fn vector_crate_is_one_module() {
+    let text = "use crate::{kernel, types};\nuse elacsym_store::runtime;\n";
+    assert_eq!(
+        check_imports("src/vector/ivf/mod.rs", text),
+        ["src/vector/ivf/mod.rs:2: `vector` may not import `runtime`"]
+    );
+    let text = "use elacsym_vector::{TopK, kernel};\nuse elacsym_types::error;\n";
+    assert_eq!(
+        check_imports("src/core/lsm/state.rs", text),
+        ["src/core/lsm/state.rs:1: `lsm` may not import `vector`"]
+    );
+}
+
+#[test]
+fn type_at_the_root_of_the_api_crate_belongs_to_the_service() {
+    let text = "use elacsym_api::{Caller, Tenant};\n";
+    assert_eq!(check_imports("src/server/http/mod.rs", text), [""; 0]);
+    assert_eq!(
+        check_imports("src/server/observability/log.rs", text),
+        ["src/server/observability/log.rs:1: `observability` may not import `service`"]
+    );
+    let text = "use crate::Tenant;\n";
+    assert_eq!(check_imports("src/api/wire/mod.rs", text).len(), 1);
+}
+
+#[test]
+fn only_tests_may_import_the_test_module() {
+    let text = "use crate::tests::Rig;\n";
+    assert_eq!(check_imports("src/engine/read/tests.rs", text), [""; 0]);
+    assert_eq!(check_imports("src/engine/read/mod.rs", text).len(), 1);
 }

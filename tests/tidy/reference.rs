@@ -18,7 +18,8 @@ pub(crate) fn check_documented(path: &str, text: &str, metrics: &str, errors: &s
                 "{path}: error code `{word}` is not in docs/errors.md"
             ));
         }
-        let is_metric = plain && word.starts_with("elacsym_");
+        // Log targets start with the names of crates.
+        let is_metric = plain && word.starts_with("elacsym_") && !path.ends_with("/targets.rs");
         if is_metric && !lists_metric(metrics, word) {
             violations.push(format!("{path}: metric `{word}` is not in docs/metrics.md"));
         }
@@ -55,7 +56,7 @@ fn lists_metric(page: &str, name: &str) -> bool {
 fn undocumented_metric_and_error_code_are_found() {
     let text = "Self::TooOld => \"too_old\", counter(\"elacsym_x_total\", \"Help.\")";
     let check =
-        |metrics, errors| check_documented("src/core/error/code.rs", text, metrics, errors).len();
+        |metrics, errors| check_documented("src/types/error/code.rs", text, metrics, errors).len();
     assert_eq!(check("", ""), 2);
     assert_eq!(check("`elacsym_x_total{kind}`", "`too_old`"), 0);
     assert_eq!(check("`elacsym_x_total_more`", "`too_old`"), 1);

@@ -145,6 +145,40 @@ pub(crate) fn closing(code: &[u8]) -> usize {
     code.len()
 }
 
+/// The segments of each path in the path or `use` tree that `code` starts with: `a::{b, c::d}` gives `a b` and `a c d`.
+pub(crate) fn paths(code: &str) -> Vec<Vec<&str>> {
+    let code = code.trim_start();
+    if code.starts_with('{') {
+        return group_items(code).into_iter().flat_map(paths).collect();
+    }
+    let name = identifier(code);
+    let Some(rest) = code[name.len()..].strip_prefix("::") else {
+        return vec![vec![name]];
+    };
+    let tails = paths(rest).into_iter();
+    tails.map(|tail| [vec![name], tail].concat()).collect()
+}
+
+/// The comma-separated items in the braces that `code` starts with.
+fn group_items(code: &str) -> Vec<&str> {
+    let inner = &code[1..closing(code.as_bytes()) - 1];
+    let (mut items, mut depth, mut start) = (Vec::new(), 0_i32, 0);
+    for (at, byte) in inner.bytes().enumerate() {
+        match byte {
+            b'{' => depth += 1,
+            b'}' => depth -= 1,
+            b',' if depth == 0 => {
+                items.push(&inner[start..at]);
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    items.push(&inner[start..]);
+    items.retain(|item| !item.trim().is_empty());
+    items
+}
+
 /// Names and byte offsets of the items that `code` declares with one of the keywords.
 pub(crate) fn declarations<'a>(code: &'a str, keywords: &[&str]) -> Vec<(&'a str, usize)> {
     let mut found = Vec::new();
@@ -206,6 +240,13 @@ fn code_only_blanks_literals_and_keeps_code() {
     for blank in ["x'", "q", "// c", "f"] {
         assert!(!code.contains(blank), "kept {blank:?} in {code:?}");
     }
+}
+
+#[test]
+fn use_tree_expands_to_its_paths() {
+    let expanded = paths("a::{\n    b as x,\n    c::{self, D},\n};\nuse e::f;");
+    let expanded: Vec<String> = expanded.iter().map(|path| path.join(" ")).collect();
+    assert_eq!(expanded, ["a b", "a c self", "a c D"]);
 }
 
 #[test]

@@ -6,6 +6,9 @@ use std::path::Path;
 /// File contents by path from the repository root.
 pub(crate) type Tree = BTreeMap<String, String>;
 
+/// The repository's root. Cargo runs a test in its package's folder, wherever the binary was built.
+pub(crate) const ROOT: &str = "../..";
+
 /// Files and directories that are generated or written elsewhere.
 const SKIPPED: &[&str] = &[
     ".git",
@@ -18,8 +21,7 @@ const SKIPPED: &[&str] = &[
 
 /// Reads all text files of the repository. Pictures count as empty ones, so that pages can link to them.
 pub(crate) fn read() -> Tree {
-    // Cargo runs tests in the package root, wherever the binary was built.
-    let root = Path::new(".");
+    let root = Path::new(ROOT);
     let mut files = Tree::new();
     let mut folders = vec![root.to_path_buf()];
     while let Some(folder) = folders.pop() {
@@ -58,8 +60,11 @@ pub(crate) fn crate_of(path: &str) -> Option<&str> {
     Some(path.strip_prefix("src/")?.split_once('/')?.0)
 }
 
-/// The top-level module that a file belongs to: `wal` for `src/engine/wal/append.rs`.
+/// The top-level module that a file belongs to: `wal` for `src/engine/wal/append.rs`. The crate `vector` is one module.
 pub(crate) fn module_of(path: &str) -> Option<&str> {
+    if crate_of(path) == Some("vector") {
+        return Some("vector");
+    }
     let name = path.strip_prefix("src/")?.split('/').nth(1)?;
     Some(name.trim_end_matches(".rs"))
 }
@@ -84,9 +89,9 @@ fn walk_finds_the_sources() {
     let files = read();
     for path in [
         "src/server/lib.rs",
-        "src/core/error/mod.rs",
+        "src/types/error/mod.rs",
         "Cargo.toml",
-        "tests/tidy.rs",
+        "tests/tidy/main.rs",
     ] {
         assert!(files.contains_key(path), "the walk misses {path}");
     }

@@ -43,6 +43,7 @@ const NOUNS: &[&str] = &[
     "Billing",
     "Clustering",
     "Encoding",
+    "Feed",
     "Finding",
     "Heading",
     "Keyring",

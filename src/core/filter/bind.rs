@@ -202,8 +202,8 @@ impl<'a> Leaf<'a> {
             CompareOp::Gt => Comparison::Gt,
             CompareOp::Gte => Comparison::Gte,
         };
-        let list = matches!(self.shape, Shape::Array(_) | Shape::ArrayUnknown);
-        if list && comparison != Comparison::Eq {
+        let is_list = matches!(self.shape, Shape::Array(_) | Shape::ArrayUnknown);
+        if is_list && comparison != Comparison::Eq {
             let text = format!("type mismatch, {} does not work on arrays", self.op);
             return Err(filter_error(self.name, &text));
         }
@@ -251,17 +251,17 @@ impl<'a> Leaf<'a> {
                 };
                 let expected = format!("[]{}", element.name());
                 if raw::list_len(value).is_none() {
-                    return Err(self.mismatch(&expected, &shown(value)));
+                    return Err(self.mismatch(&expected, &format_operand(value)));
                 }
-                raw::elements(element, value, push, |found| {
-                    self.mismatch(&expected, &found.found)
+                raw::elements(element, value, push, |actual| {
+                    self.mismatch(&expected, &actual.found)
                 })?;
                 Ok(Some(Value::Array(items.into())))
             }
             Shape::ArrayUnknown => match raw::list_len(value) {
                 Some(0) => Ok(Some(Value::Array([].into()))),
                 Some(_) => Ok(None),
-                None => Err(self.mismatch("[]unknown", &shown(value))),
+                None => Err(self.mismatch("[]unknown", &format_operand(value))),
             },
             Shape::Scalar(_) | Shape::Id(_) => self.scalar(value).map(Some),
         }
@@ -273,12 +273,14 @@ impl<'a> Leaf<'a> {
                 Ok(DocId::Uint(id)) => Ok(Value::Uint(id)),
                 Ok(DocId::Uuid(id)) => Ok(Value::Uuid(id)),
                 Ok(DocId::String(id)) => Ok(Value::String(id.into())),
-                Err(_) => Err(self.mismatch(kind.map_or("an id", IdKind::name), &shown(value))),
+                Err(_) => {
+                    Err(self.mismatch(kind.map_or("an id", IdKind::name), &format_operand(value)))
+                }
             },
             Shape::Scalar(kind) | Shape::Array(kind) => {
-                raw::scalar(kind, value).map_err(|found| match value {
-                    RawValue::Float(_) => self.mismatch(kind.name(), &found.found),
-                    _ => self.mismatch(kind.name(), &shown(value)),
+                raw::scalar(kind, value).map_err(|actual| match value {
+                    RawValue::Float(_) => self.mismatch(kind.name(), &actual.found),
+                    _ => self.mismatch(kind.name(), &format_operand(value)),
                 })
             }
             // Nothing can be a member of lists that are all empty.
@@ -306,10 +308,10 @@ impl<'a> Leaf<'a> {
 
     fn list(&self, op: ListOp, value: &RawValue) -> Result<BoundFilter> {
         let Target::Attribute(attr) = self.target else {
-            return Err(self.not_for("an array attribute", "`id`"));
+            return Err(self.wrong_attribute_type("an array attribute", "`id`"));
         };
         if let Shape::Scalar(kind) = self.shape {
-            return Err(self.not_for("an array attribute", kind.name()));
+            return Err(self.wrong_attribute_type("an array attribute", kind.name()));
         }
         match op {
             ListOp::Contains => self.contains(std::slice::from_ref(value)),
@@ -324,8 +326,8 @@ impl<'a> Leaf<'a> {
     }
 
     fn contains(&self, values: &[RawValue]) -> Result<BoundFilter> {
-        if let Some(found) = values.iter().find(|value| !self.can_be_element(value)) {
-            return Err(self.mismatch("an element", &shown(found)));
+        if let Some(actual) = values.iter().find(|value| !self.can_be_element(value)) {
+            return Err(self.mismatch("an element", &format_operand(actual)));
         }
         self.is_in(values)
     }
@@ -351,7 +353,7 @@ impl<'a> Leaf<'a> {
         value: &RawValue,
     ) -> Result<BoundFilter> {
         if !self.can_be_element(value) {
-            return Err(self.mismatch("an element", &shown(value)));
+            return Err(self.mismatch("an element", &format_operand(value)));
         }
         let operand = self.scalar(value)?;
         if matches!(self.shape, Shape::ArrayUnknown) {
@@ -366,8 +368,8 @@ impl<'a> Leaf<'a> {
 
     /// Rejects nulls and nested lists when the element type is still unknown.
     fn can_be_element(&self, value: &RawValue) -> bool {
-        let unknown = matches!(self.shape, Shape::ArrayUnknown);
-        !unknown || (*value != RawValue::Null && raw::list_len(value).is_none())
+        let is_unknown = matches!(self.shape, Shape::ArrayUnknown);
+        !is_unknown || (*value != RawValue::Null && raw::list_len(value).is_none())
     }
 
     fn full_text(&self) -> Result<(AttrId, Analysis)> {
@@ -380,27 +382,27 @@ impl<'a> Leaf<'a> {
 
     fn tokens(&self, op: TokenOp, value: &RawValue, last_as_prefix: bool) -> Result<BoundFilter> {
         let (_, analysis) = self.full_text()?;
-        let asked = match text::parse(&analysis, value, last_as_prefix) {
-            Ok(asked) => asked,
+        let query_tokens = match text::parse(&analysis, value, last_as_prefix) {
+            Ok(query_tokens) => query_tokens,
             Err(TextQueryError::Type(expected)) => {
-                return Err(self.mismatch(expected, &shown(value)));
+                return Err(self.mismatch(expected, &format_operand(value)));
             }
             Err(TextQueryError::Length(length)) => {
-                let most = limits::TEXT_QUERY_CHARS_MAX;
+                let max_chars = limits::TEXT_QUERY_CHARS_MAX;
                 let text = format!(
-                    "{} takes at most {most} characters, found {length}",
+                    "{} takes at most {max_chars} characters, found {length}",
                     self.op
                 );
                 return Err(filter_error(self.name, &text));
             }
         };
-        self.terms(op, asked, 0)
+        self.terms(op, query_tokens, 0)
     }
 
-    fn terms(&self, op: TokenOp, asked: QueryTokens, slop: u32) -> Result<BoundFilter> {
+    fn terms(&self, op: TokenOp, query_tokens: QueryTokens, slop: u32) -> Result<BoundFilter> {
         let (attr, analysis) = self.full_text()?;
         // A query without tokens matches nothing.
-        if asked.is_empty() {
+        if query_tokens.is_empty() {
             return Ok(BoundFilter::Constant(false));
         }
         Ok(BoundFilter::Tokens {
@@ -408,7 +410,7 @@ impl<'a> Leaf<'a> {
             test: Arc::new(TokenTest {
                 analysis,
                 op,
-                asked,
+                asked: query_tokens,
                 slop,
             }),
         })
@@ -426,11 +428,11 @@ impl<'a> Leaf<'a> {
             return Err(filter_error(self.name, &text));
         }
         let RawValue::String(query) = value else {
-            return Err(self.mismatch("string", &shown(value)));
+            return Err(self.mismatch("string", &format_operand(value)));
         };
         let n_chars = query.chars().count();
-        let reached = edits.iter().filter(|(least, _)| *least <= n_chars);
-        match reached.map(|(_, edits)| *edits).max() {
+        let applicable = edits.iter().filter(|(min_chars, _)| *min_chars <= n_chars);
+        match applicable.map(|(_, edits)| *edits).max() {
             // The query is shorter than every `min_query_chars`.
             None => Ok(BoundFilter::Constant(false)),
             Some(edits) => self.matches(query, Syntax::Fuzzy { edits, fold_case }),
@@ -444,9 +446,11 @@ impl<'a> Leaf<'a> {
             | Shape::Array(ScalarType::String)
             | Shape::ArrayUnknown
             | Shape::Id(None | Some(IdKind::String)) => Ok(()),
-            Shape::Scalar(kind) => Err(self.not_for("text", kind.name())),
-            Shape::Array(kind) => Err(self.not_for("text", &format!("[]{}", kind.name()))),
-            Shape::Id(Some(kind)) => Err(self.not_for("text", kind.name())),
+            Shape::Scalar(kind) => Err(self.wrong_attribute_type("text", kind.name())),
+            Shape::Array(kind) => {
+                Err(self.wrong_attribute_type("text", &format!("[]{}", kind.name())))
+            }
+            Shape::Id(Some(kind)) => Err(self.wrong_attribute_type("text", kind.name())),
         }
     }
 
@@ -481,7 +485,7 @@ impl<'a> Leaf<'a> {
             return Err(filter_error(self.name, &text));
         }
         let RawValue::String(source) = value else {
-            return Err(self.mismatch("string", &shown(value)));
+            return Err(self.mismatch("string", &format_operand(value)));
         };
         let (syntax, negated) = match op {
             PatternOp::Regex => (Syntax::Regex, false),
@@ -494,17 +498,17 @@ impl<'a> Leaf<'a> {
         Ok(if negated { not(bound) } else { bound })
     }
 
-    fn not_for(&self, expected: &str, found: &str) -> Error {
+    fn wrong_attribute_type(&self, expected: &str, actual: &str) -> Error {
         let text = format!(
-            "type mismatch, {} works on {expected}, but `{}` is {found}",
+            "type mismatch, {} works on {expected}, but `{}` is {actual}",
             self.op, self.name
         );
         filter_error(self.name, &text)
     }
 
-    fn mismatch(&self, expected: &str, found: &str) -> Error {
+    fn mismatch(&self, expected: &str, actual: &str) -> Error {
         let text = format!(
-            "type mismatch, {} expects {expected}, but got {found}",
+            "type mismatch, {} expects {expected}, but got {actual}",
             self.op
         );
         filter_error(self.name, &text)
@@ -512,7 +516,7 @@ impl<'a> Leaf<'a> {
 }
 
 /// Formats an operand in the style of the API's messages: text and short lists in single quotes, `'[a, b]'`.
-fn shown(value: &RawValue) -> String {
+fn format_operand(value: &RawValue) -> String {
     const ELEMENTS_MAX: usize = 8;
     let element = |value: &RawValue| match value {
         RawValue::String(text) => text.chars().take(64).collect(),

@@ -113,15 +113,21 @@ fn join(children: &[Filter], operator: &str, empty: &str) -> String {
         }
         _ => describe(child),
     };
-    match children.is_empty() {
-        true => empty.to_owned(),
-        false => abridge(children, CHILDREN_MAX, operand).join(operator),
+    if children.is_empty() {
+        empty.to_owned()
+    } else {
+        abridge(children, CHILDREN_MAX, operand).join(operator)
     }
 }
 
-fn abridge<T>(items: &[T], most: usize, show: impl Fn(&T) -> String) -> Vec<String> {
-    let more = (items.len() > most).then(|| "...".to_owned());
-    items.iter().take(most).map(show).chain(more).collect()
+fn abridge<T>(items: &[T], max_items: usize, show: impl Fn(&T) -> String) -> Vec<String> {
+    let ellipsis = (items.len() > max_items).then(|| "...".to_owned());
+    items
+        .iter()
+        .take(max_items)
+        .map(show)
+        .chain(ellipsis)
+        .collect()
 }
 
 fn list(values: &[RawValue]) -> String {

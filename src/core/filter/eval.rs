@@ -50,7 +50,7 @@ pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
             operand,
         } => {
             let Some(column) = column(batch, *target) else {
-                return by_missing(*comparison, len);
+                return compare_absent_column(*comparison, len);
             };
             compare(column, *comparison, operand)
         }
@@ -66,8 +66,10 @@ pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
         ),
         BoundFilter::Tokens { attr, test } => column(batch, Target::Attribute(*attr))
             .map_or_else(|| RowMask::none(len), |column| has_tokens(column, test)),
-        BoundFilter::Matches { target, pattern } => column(batch, *target)
-            .map_or_else(|| RowMask::none(len), |column| fits(column, pattern)),
+        BoundFilter::Matches { target, pattern } => column(batch, *target).map_or_else(
+            || RowMask::none(len),
+            |column| matches_pattern(column, pattern),
+        ),
     }
 }
 
@@ -96,7 +98,7 @@ fn matches_missing(comparison: Comparison) -> bool {
     matches!(comparison, Comparison::Lt | Comparison::Lte)
 }
 
-fn by_missing(comparison: Comparison, len: usize) -> RowMask {
+fn compare_absent_column(comparison: Comparison, len: usize) -> RowMask {
     if matches_missing(comparison) {
         RowMask::all(len)
     } else {
@@ -122,21 +124,21 @@ fn compare(column: &dyn Array, comparison: Comparison, operand: &Value) -> RowMa
 
 fn compare_values(column: &dyn Array, comparison: Comparison, operand: &Value) -> RowMask {
     let len = column.len();
-    if let (Some(list), Value::Array(wanted)) = (column.as_list_opt::<i32>(), operand) {
-        return RowMask::from_fn(len, |row| list_equals(list, row, wanted));
+    if let (Some(list), Value::Array(operands)) = (column.as_list_opt::<i32>(), operand) {
+        return RowMask::from_fn(len, |row| list_equals(list, row, operands));
     }
     match (ScalarColumn::of(column), operand) {
         (Some(ScalarColumn::Int(array)), Value::Int(operand)) => {
-            loop_over(array.values(), *operand, comparison)
+            compare_numbers(array.values(), *operand, comparison)
         }
         (Some(ScalarColumn::Uint(array)), Value::Uint(operand)) => {
-            loop_over(array.values(), *operand, comparison)
+            compare_numbers(array.values(), *operand, comparison)
         }
         (Some(ScalarColumn::Float(array)), Value::Float(operand)) => {
-            loop_over(array.values(), *operand, comparison)
+            compare_numbers(array.values(), *operand, comparison)
         }
         (Some(ScalarColumn::Datetime(array)), Value::Datetime(operand)) => {
-            loop_over(array.values(), operand.0, comparison)
+            compare_numbers(array.values(), operand.0, comparison)
         }
         (Some(ScalarColumn::Bool(array)), Value::Bool(operand)) => {
             RowMask::from_fn(len, |row| holds(comparison, array.value(row).cmp(operand)))
@@ -156,7 +158,11 @@ fn compare_values(column: &dyn Array, comparison: Comparison, operand: &Value) -
 }
 
 /// Uses a separate loop per comparison, so that each is a tight numeric loop.
-fn loop_over<T: PartialOrd + Copy>(values: &[T], operand: T, comparison: Comparison) -> RowMask {
+fn compare_numbers<T: PartialOrd + Copy>(
+    values: &[T],
+    operand: T,
+    comparison: Comparison,
+) -> RowMask {
     let len = values.len();
     match comparison {
         Comparison::Eq => RowMask::from_fn(len, |row| values[row] == operand),
@@ -184,33 +190,35 @@ fn elements(list: &ListArray, row: usize) -> std::ops::Range<usize> {
     at(row)..at(row + 1)
 }
 
-fn list_equals(list: &ListArray, row: usize, wanted: &[Value]) -> bool {
+fn list_equals(list: &ListArray, row: usize, expected: &[Value]) -> bool {
     let range = elements(list, row);
-    if range.len() != wanted.len() {
+    if range.len() != expected.len() {
         return false;
     }
     let child = ScalarColumn::of(list.values().as_ref());
     range
-        .zip(wanted)
-        .all(|(element, wanted)| match (child, wanted) {
-            (Some(ScalarColumn::Int(array)), Value::Int(wanted)) => array.value(element) == *wanted,
-            (Some(ScalarColumn::Uint(array)), Value::Uint(wanted)) => {
-                array.value(element) == *wanted
+        .zip(expected)
+        .all(|(element, expected)| match (child, expected) {
+            (Some(ScalarColumn::Int(array)), Value::Int(expected)) => {
+                array.value(element) == *expected
             }
-            (Some(ScalarColumn::Float(array)), Value::Float(wanted)) => {
-                array.value(element) == *wanted
+            (Some(ScalarColumn::Uint(array)), Value::Uint(expected)) => {
+                array.value(element) == *expected
             }
-            (Some(ScalarColumn::Datetime(array)), Value::Datetime(wanted)) => {
-                array.value(element) == wanted.0
+            (Some(ScalarColumn::Float(array)), Value::Float(expected)) => {
+                array.value(element) == *expected
             }
-            (Some(ScalarColumn::Bool(array)), Value::Bool(wanted)) => {
-                array.value(element) == *wanted
+            (Some(ScalarColumn::Datetime(array)), Value::Datetime(expected)) => {
+                array.value(element) == expected.0
             }
-            (Some(ScalarColumn::Uuid(array)), Value::Uuid(wanted)) => {
-                array.value(element) == wanted.as_bytes()
+            (Some(ScalarColumn::Bool(array)), Value::Bool(expected)) => {
+                array.value(element) == *expected
             }
-            (Some(ScalarColumn::String(array)), Value::String(wanted)) => {
-                array.value(element) == wanted.as_ref()
+            (Some(ScalarColumn::Uuid(array)), Value::Uuid(expected)) => {
+                array.value(element) == expected.as_bytes()
+            }
+            (Some(ScalarColumn::String(array)), Value::String(expected)) => {
+                array.value(element) == expected.as_ref()
             }
             _ => false,
         })
@@ -226,7 +234,7 @@ fn any_element(column: &dyn Array, comparison: Comparison, operand: &Value) -> R
     })
 }
 
-fn fits(column: &dyn Array, pattern: &Pattern) -> RowMask {
+fn matches_pattern(column: &dyn Array, pattern: &Pattern) -> RowMask {
     present_where(column, |slots, scan| match slots {
         ScalarColumn::String(array) => Some(scan(&|slot| pattern.matches(array.value(slot)))),
         _ => None,
@@ -249,7 +257,7 @@ fn has_tokens(column: &dyn Array, test: &TokenTest) -> RowMask {
             Some(list) => elements(list, row),
             None => row..row + 1,
         };
-        matcher.fits(slots.map(|slot| values.value(slot)))
+        matcher.matches_texts(slots.map(|slot| values.value(slot)))
     })
 }
 
@@ -263,7 +271,7 @@ fn present_where(
     with_test: impl FnOnce(ScalarColumn<'_>, Scan<'_>) -> Option<RowMask>,
 ) -> RowMask {
     let len = column.len();
-    let found = if let Some(list) = column.as_list_opt::<i32>() {
+    let matches = if let Some(list) = column.as_list_opt::<i32>() {
         ScalarColumn::of(list.values().as_ref()).and_then(|child| {
             with_test(child, &|test| {
                 RowMask::from_fn(len, |row| elements(list, row).any(test))
@@ -273,7 +281,7 @@ fn present_where(
         ScalarColumn::of(column)
             .and_then(|scalar| with_test(scalar, &|test| RowMask::from_fn(len, test)))
     };
-    let mut mask = found.unwrap_or_else(|| RowMask::none(len));
+    let mut mask = matches.unwrap_or_else(|| RowMask::none(len));
     if let Some(nulls) = column.nulls() {
         mask.and(&validity(nulls));
     }
@@ -320,8 +328,8 @@ fn with_member_test(
     scan: Scan<'_>,
 ) -> Option<RowMask> {
     Some(match (column, members) {
-        (ScalarColumn::Bool(array), Members::Bools(wanted)) => {
-            scan(&|slot| wanted[usize::from(array.value(slot))])
+        (ScalarColumn::Bool(array), Members::Bools(is_member)) => {
+            scan(&|slot| is_member[usize::from(array.value(slot))])
         }
         (ScalarColumn::Int(array), Members::Ints(sorted)) => {
             scan(&|slot| sorted.binary_search(&array.value(slot)).is_ok())

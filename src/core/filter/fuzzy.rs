@@ -13,9 +13,10 @@ pub(super) struct FuzzyMatcher {
 
 impl FuzzyMatcher {
     pub(super) fn new(query: &str, edits: u8, fold_case: bool) -> Self {
-        let query = match fold_case {
-            true => query.to_lowercase(),
-            false => query.to_owned(),
+        let query = if fold_case {
+            query.to_lowercase()
+        } else {
+            query.to_owned()
         };
         Self {
             query: query.chars().take(QUERY_MAX).collect(),
@@ -33,26 +34,25 @@ impl FuzzyMatcher {
         for (distance, number) in distances.iter_mut().zip(0..).take(n_query + 1) {
             *distance = number;
         }
-        let mut ends_near = |character: char| {
-            let (mut left, mut before) = (0, 0);
-            for (wanted, distance) in self.query.iter().zip(&mut distances[1..]) {
-                let other = left + u16::from(*wanted != character);
-                left = *distance;
-                *distance = other.min(left + 1).min(before + 1);
-                before = *distance;
+        let mut match_ends_at = |character: char| {
+            let (mut diagonal, mut previous) = (0, 0);
+            for (query_char, distance) in self.query.iter().zip(&mut distances[1..]) {
+                let substitution = diagonal + u16::from(*query_char != character);
+                diagonal = *distance;
+                *distance = substitution.min(diagonal + 1).min(previous + 1);
+                previous = *distance;
             }
-            before <= self.edits
+            previous <= self.edits
         };
-        let is_met = n_query <= usize::from(self.edits);
-        match self.fold_case {
-            false => is_met || text.chars().any(ends_near),
-            true => {
-                is_met
-                    || text
-                        .chars()
-                        .flat_map(char::to_lowercase)
-                        .any(&mut ends_near)
-            }
+        let matches_empty = n_query <= usize::from(self.edits);
+        if self.fold_case {
+            matches_empty
+                || text
+                    .chars()
+                    .flat_map(char::to_lowercase)
+                    .any(&mut match_ends_at)
+        } else {
+            matches_empty || text.chars().any(match_ends_at)
         }
     }
 }
@@ -80,20 +80,33 @@ mod tests {
         ];
         for text in texts {
             for (edits, fold_case) in [(0, false), (1, false), (2, false), (1, true)] {
-                let near = FuzzyMatcher::new("turbo", edits, fold_case);
-                let text = if fold_case {
+                let matcher = FuzzyMatcher::new("turbo", edits, fold_case);
+                let compared = if fold_case {
                     text.to_lowercase()
                 } else {
                     text.to_owned()
                 };
-                let all: Vec<char> = text.chars().collect();
+                let all: Vec<char> = compared.chars().collect();
                 let query: Vec<char> = "turbo".chars().collect();
                 let parts = (0..=all.len()).flat_map(|to| (0..=to).map(move |from| from..to));
                 let expected = parts
                     .map(|part| distance(&query, &all[part]))
                     .any(|distance| distance <= usize::from(edits));
-                assert_eq!(near.matches(&text), expected, "{text} within {edits}");
+                assert_eq!(matcher.matches(text), expected, "{text} within {edits}");
             }
+        }
+    }
+
+    #[test]
+    fn case_folding_applies_to_both_query_and_text() {
+        for (query, text) in [
+            ("turbo", "a TURBO"),
+            ("TURBO", "a turbo"),
+            ("Túrbo", "tÚRBO"),
+        ] {
+            let matches = |fold_case| FuzzyMatcher::new(query, 0, fold_case).matches(text);
+            assert!(matches(true), "{query} in {text}");
+            assert!(!matches(false), "{query} in {text}");
         }
     }
 }

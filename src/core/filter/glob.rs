@@ -30,7 +30,7 @@ pub fn translate(glob: &str) -> Result<GlobRegex, &'static str> {
     if !parser.open.is_empty() {
         return Err("an opening `{` without its `}`");
     }
-    Ok(whole(&parser.tokens))
+    Ok(anchor(&parser.tokens))
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,9 +65,9 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn run(&mut self) -> Result<(), &'static str> {
-        while let Some(found) = self.rest.next() {
-            let mut last = found;
-            match found {
+        while let Some(character) = self.rest.next() {
+            let mut last = character;
+            match character {
                 '?' => self.tokens.push(Token::AnyChar),
                 '*' => last = self.stars(),
                 '[' => {
@@ -96,11 +96,12 @@ impl Parser<'_> {
             return '*';
         }
         let next = self.rest.peek().copied();
-        let ends = next.is_none() || (!self.open.is_empty() && matches!(next, Some(',' | '}')));
+        let is_at_end =
+            next.is_none() || (!self.open.is_empty() && matches!(next, Some(',' | '}')));
         let token = match (self.tokens.is_empty(), self.before, next) {
             (true, _, None | Some('/')) => Token::AnyFolders,
             (false, Some('/'), Some('/')) => Token::FoldersBetween,
-            (false, Some('/'), _) if ends => Token::AllBelow,
+            (false, Some('/'), _) if is_at_end => Token::AllBelow,
             _ => Token::AnyText,
         };
         match (self.tokens.last(), &token) {
@@ -125,8 +126,8 @@ impl Parser<'_> {
         let mut ranges: Vec<(char, char)> = Vec::new();
         let mut in_range = false;
         loop {
-            let found = self.rest.next().ok_or("an opening `[` without its `]`")?;
-            match (found, ranges.last_mut()) {
+            let character = self.rest.next().ok_or("an opening `[` without its `]`")?;
+            match (character, ranges.last_mut()) {
                 (']', Some(_)) => break,
                 (end, Some(range)) if in_range => {
                     range.1 = end;
@@ -136,7 +137,7 @@ impl Parser<'_> {
                     in_range = false;
                 }
                 ('-', Some(_)) => in_range = true,
-                (one, _) => ranges.push((one, one)),
+                (single, _) => ranges.push((single, single)),
             }
         }
         if in_range {
@@ -189,7 +190,7 @@ impl Parser<'_> {
 
 fn expression(token: &Token) -> String {
     match token {
-        Token::Literal(found) => regex::escape(found.encode_utf8(&mut [0; 4])),
+        Token::Literal(character) => regex::escape(character.encode_utf8(&mut [0; 4])),
         Token::AnyChar => ".".to_owned(),
         Token::AnyText => ".*".to_owned(),
         Token::AnyFolders => "(?:/?|.*/)".to_owned(),
@@ -200,9 +201,9 @@ fn expression(token: &Token) -> String {
 }
 
 /// Anchors the expression at both ends. A leading or trailing wildcard is dropped with its anchor, which is faster.
-fn whole(tokens: &[Token]) -> GlobRegex {
+fn anchor(tokens: &[Token]) -> GlobRegex {
     let literals = tokens.iter().map_while(|token| match token {
-        Token::Literal(found) => Some(*found),
+        Token::Literal(character) => Some(*character),
         _ => None,
     });
     let prefix = literals.collect();

@@ -49,7 +49,7 @@ impl RowMask {
             len,
             count: 0,
         };
-        mask.settle();
+        mask.trim_and_recount();
         mask
     }
 
@@ -81,15 +81,15 @@ impl RowMask {
     }
 
     /// Sets or clears a row; rows beyond the length are ignored.
-    pub fn set(&mut self, row: usize, inside: bool) {
+    pub fn set(&mut self, row: usize, is_set: bool) {
         if row >= self.len {
             return;
         }
         let bit = 1 << (row % 64);
         let word = &mut self.bits[row / 64];
-        let was_inside = *word & bit != 0;
-        *word = if inside { *word | bit } else { *word & !bit };
-        self.count = self.count + usize::from(inside) - usize::from(was_inside);
+        let was_set = *word & bit != 0;
+        *word = if is_set { *word | bit } else { *word & !bit };
+        self.count = self.count + usize::from(is_set) - usize::from(was_set);
     }
 
     /// Intersects with `other`. Masks of one batch have the same length; a shorter one is zero-extended.
@@ -97,15 +97,15 @@ impl RowMask {
         for (at, word) in self.bits.iter_mut().enumerate() {
             *word &= other.bits.get(at).copied().unwrap_or(0);
         }
-        self.settle();
+        self.trim_and_recount();
     }
 
     /// Adds the other's rows.
     pub fn or(&mut self, other: &Self) {
-        for (word, more) in self.bits.iter_mut().zip(&other.bits) {
-            *word |= more;
+        for (word, other_word) in self.bits.iter_mut().zip(&other.bits) {
+            *word |= other_word;
         }
-        self.settle();
+        self.trim_and_recount();
     }
 
     /// Inverts the mask.
@@ -113,7 +113,7 @@ impl RowMask {
         for word in &mut self.bits {
             *word = !*word;
         }
-        self.settle();
+        self.trim_and_recount();
     }
 
     /// Iterates over the set rows in ascending order.
@@ -129,7 +129,7 @@ impl RowMask {
     }
 
     /// Clears bits beyond the length and recomputes `count`.
-    fn settle(&mut self) {
+    fn trim_and_recount(&mut self) {
         let used = self.len % 64;
         if let Some(last) = self.bits.last_mut().filter(|_| used != 0) {
             *last &= (1 << used) - 1;

@@ -27,7 +27,7 @@ impl Members {
     /// Number of members.
     pub fn len(&self) -> usize {
         match self {
-            Self::Bools(wanted) => wanted.iter().filter(|wanted| **wanted).count(),
+            Self::Bools(is_member) => is_member.iter().filter(|is_member| **is_member).count(),
             Self::Ints(sorted) => sorted.len(),
             Self::Uints(sorted) => sorted.len(),
             Self::Floats(sorted) => sorted.len(),
@@ -43,8 +43,11 @@ impl Members {
 
     /// Sorts and deduplicates operands; `None` if there are none or their types differ.
     pub fn of(operands: &[Value]) -> Option<Self> {
-        fn all<T>(operands: &[Value], pick: impl Fn(&Value) -> Option<T>) -> Option<Vec<T>> {
-            operands.iter().map(pick).collect()
+        fn extract_all<T>(
+            operands: &[Value],
+            extract: impl Fn(&Value) -> Option<T>,
+        ) -> Option<Vec<T>> {
+            operands.iter().map(extract).collect()
         }
         fn sorted<T: Ord>(mut values: Vec<T>) -> Vec<T> {
             values.sort_unstable();
@@ -53,34 +56,36 @@ impl Members {
         }
         let members = match operands.first()? {
             Value::Bool(_) => {
-                let wanted = |flag| operands.contains(&Value::Bool(flag));
-                all(operands, |value| {
+                let is_member = |flag| operands.contains(&Value::Bool(flag));
+                extract_all(operands, |value| {
                     matches!(value, Value::Bool(_)).then_some(())
                 })?;
-                Self::Bools([wanted(false), wanted(true)])
+                Self::Bools([is_member(false), is_member(true)])
             }
-            Value::Int(_) => Self::Ints(sorted(all(operands, |value| match value {
+            Value::Int(_) => Self::Ints(sorted(extract_all(operands, |value| match value {
                 Value::Int(value) => Some(*value),
                 _ => None,
             })?)),
-            Value::Datetime(_) => Self::Ints(sorted(all(operands, |value| match value {
+            Value::Datetime(_) => Self::Ints(sorted(extract_all(operands, |value| match value {
                 Value::Datetime(value) => Some(value.0),
                 _ => None,
             })?)),
-            Value::Uint(_) => Self::Uints(sorted(all(operands, |value| match value {
+            Value::Uint(_) => Self::Uints(sorted(extract_all(operands, |value| match value {
                 Value::Uint(value) => Some(*value),
                 _ => None,
             })?)),
-            Value::Uuid(_) => Self::Uuids(sorted(all(operands, |value| match value {
+            Value::Uuid(_) => Self::Uuids(sorted(extract_all(operands, |value| match value {
                 Value::Uuid(value) => Some(*value),
                 _ => None,
             })?)),
-            Value::String(_) => Self::Strings(sorted(all(operands, |value| match value {
-                Value::String(value) => Some(value.clone()),
-                _ => None,
-            })?)),
+            Value::String(_) => {
+                Self::Strings(sorted(extract_all(operands, |value| match value {
+                    Value::String(value) => Some(value.clone()),
+                    _ => None,
+                })?))
+            }
             Value::Float(_) => {
-                let mut floats = all(operands, |value| match value {
+                let mut floats = extract_all(operands, |value| match value {
                     Value::Float(value) => Some(*value + 0.0),
                     _ => None,
                 })?;

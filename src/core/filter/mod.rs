@@ -5,6 +5,7 @@
 
 pub mod bind;
 pub mod bound;
+mod condition;
 pub mod describe;
 pub mod eval;
 mod fuzzy;
@@ -19,6 +20,7 @@ pub mod tokens;
 
 pub use bind::bind;
 pub use bound::{BoundFilter, Columns, Comparison, Target};
+pub use condition::parse_condition;
 pub use eval::eval;
 pub use mask::RowMask;
 pub use members::Members;

@@ -9,7 +9,7 @@ use crate::types::filter::{CompareOp, Filter, ListOp, PatternOp, TokenOp};
 use crate::types::limits;
 
 /// Maximum edit distance of a fuzzy filter.
-const FUZZY_EDITS_MAX: u64 = 2;
+const FUZZY_EDITS_MAX: u64 = crate::types::limits::FUZZY_EDITS_MAX as u64;
 
 /// A leaf operator, grouped by operand type.
 #[derive(Debug, Clone, Copy)]
@@ -105,8 +105,8 @@ fn numbers(items: &[Json]) -> Option<RawValue> {
             return None;
         };
         let value = match raw_number(number) {
-            RawValue::Int(value) => exact(i128::from(value))?,
-            RawValue::Uint(value) => exact(i128::from(value))?,
+            RawValue::Int(value) => to_exact_f64(i128::from(value))?,
+            RawValue::Uint(value) => to_exact_f64(i128::from(value))?,
             RawValue::Float(value) => {
                 integers = false;
                 value
@@ -119,7 +119,7 @@ fn numbers(items: &[Json]) -> Option<RawValue> {
 }
 
 /// Converts an integer to f64, unless another integer maps to the same float.
-fn exact(value: i128) -> Option<f64> {
+fn to_exact_f64(value: i128) -> Option<f64> {
     let float = value as f64;
     RawValue::integer_of(float).map(|_| float)
 }
@@ -133,7 +133,7 @@ struct Parser {
 impl Parser {
     fn filter(&mut self, json: &Json, depth: usize) -> Result<Filter> {
         if depth > limits::FILTER_DEPTH_MAX {
-            return Err(self.beyond("levels", limits::FILTER_DEPTH_MAX));
+            return Err(self.limit_error("levels", limits::FILTER_DEPTH_MAX));
         }
         self.count(1)?;
         let Json::Array(parts) = json else {
@@ -238,7 +238,7 @@ impl Parser {
         self.count(steps.len())?;
         let case_sensitive = match options.get("case_sensitive") {
             None | Some(Json::Null) => true,
-            Some(Json::Bool(on)) => *on,
+            Some(Json::Bool(flag)) => *flag,
             Some(other) => {
                 return self.at(3, |parser| {
                     Err(parser.malformed("a boolean `case_sensitive`", type_name(other)))
@@ -255,16 +255,16 @@ impl Parser {
                 });
             };
             // Guarantees that at least one trigram survives the edits.
-            let least = 3 * (distance.min(FUZZY_EDITS_MAX) + 1);
-            if distance > FUZZY_EDITS_MAX || chars < least {
-                let wrong = if distance > FUZZY_EDITS_MAX {
+            let min_chars = 3 * (distance.min(FUZZY_EDITS_MAX) + 1);
+            if distance > FUZZY_EDITS_MAX || chars < min_chars {
+                let problem = if distance > FUZZY_EDITS_MAX {
                     format!("`distance` 0 to {FUZZY_EDITS_MAX}, found {distance}")
                 } else {
                     format!(
-                        "`min_query_chars` of at least {least} for `distance` {distance}, found {chars}"
+                        "`min_query_chars` of at least {min_chars} for `distance` {distance}, found {chars}"
                     )
                 };
-                let message = format!("`{}`: `max_edit_distance`: expected {wrong}", self.path);
+                let message = format!("`{}`: `max_edit_distance`: expected {problem}", self.path);
                 return Err(Error::invalid(message).with_fact(Fact::Path(self.path.clone())));
             }
             edits.push((usize::try_from(chars).unwrap_or(usize::MAX), distance as u8));
@@ -279,9 +279,10 @@ impl Parser {
 
     fn count_pattern(&mut self) -> Result<()> {
         self.patterns += 1;
-        match self.patterns <= limits::FILTER_PATTERNS_MAX {
-            true => Ok(()),
-            false => Err(self.beyond("patterns", limits::FILTER_PATTERNS_MAX)),
+        if self.patterns <= limits::FILTER_PATTERNS_MAX {
+            Ok(())
+        } else {
+            Err(self.limit_error("patterns", limits::FILTER_PATTERNS_MAX))
         }
     }
 
@@ -297,7 +298,7 @@ impl Parser {
         }
         match fields.get(name) {
             None | Some(Json::Null) => Ok(false),
-            Some(Json::Bool(on)) => Ok(*on),
+            Some(Json::Bool(flag)) => Ok(*flag),
             Some(other) => Err(self.malformed("a boolean", type_name(other))),
         }
     }
@@ -371,7 +372,7 @@ impl Parser {
     fn count(&mut self, nodes: usize) -> Result<()> {
         self.nodes = self.nodes.saturating_add(nodes);
         if self.nodes > limits::FILTER_NODES_MAX {
-            return Err(self.beyond("nodes", limits::FILTER_NODES_MAX));
+            return Err(self.limit_error("nodes", limits::FILTER_NODES_MAX));
         }
         Ok(())
     }
@@ -390,8 +391,8 @@ impl Parser {
         Error::malformed(message).with_fact(Fact::Path(self.path.clone()))
     }
 
-    fn beyond(&self, what: &str, most: usize) -> Error {
-        let message = format!("`{}`: a filter has at most {most} {what}", self.path);
+    fn limit_error(&self, what: &str, max: usize) -> Error {
+        let message = format!("`{}`: a filter has at most {max} {what}", self.path);
         Error::invalid(message).with_fact(Fact::Path(self.path.clone()))
     }
 }

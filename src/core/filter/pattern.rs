@@ -58,8 +58,8 @@ impl Pattern {
         }
         let (test, prefix) = match syntax {
             Syntax::Fuzzy { edits, fold_case } => {
-                let near = FuzzyMatcher::new(source, edits, fold_case);
-                (Test::Fuzzy(near), String::new())
+                let matcher = FuzzyMatcher::new(source, edits, fold_case);
+                (Test::Fuzzy(matcher), String::new())
             }
             Syntax::Regex => (Test::Regex(build(source, false, false)?), String::new()),
             Syntax::Glob { fold_case } => {
@@ -95,7 +95,7 @@ impl Pattern {
     pub fn matches(&self, text: &str) -> bool {
         match &self.test {
             Test::Regex(regex) => regex.is_match(text),
-            Test::Fuzzy(near) => near.matches(text),
+            Test::Fuzzy(matcher) => matcher.matches(text),
             Test::TermRange(analysis, (low, high)) => {
                 let range = (
                     low.as_ref().map(String::as_str),
@@ -123,16 +123,16 @@ impl PartialEq for Pattern {
     }
 }
 
-fn build(expression: &str, fold_case: bool, dot_is_all: bool) -> Result<Regex, String> {
+fn build(expression: &str, fold_case: bool, dot_matches_newline: bool) -> Result<Regex, String> {
     RegexBuilder::new(expression)
         .case_insensitive(fold_case)
-        .dot_matches_new_line(dot_is_all)
+        .dot_matches_new_line(dot_matches_newline)
         .size_limit(limits::PATTERN_PROGRAM_BYTES_MAX)
         .dfa_size_limit(limits::PATTERN_CACHE_BYTES_MAX)
         .build()
         .map_err(|error| match error {
-            regex::Error::CompiledTooBig(most) => {
-                format!("compiled pattern is larger than {most} bytes")
+            regex::Error::CompiledTooBig(max_bytes) => {
+                format!("compiled pattern is larger than {max_bytes} bytes")
             }
             // The message quotes the pattern over several lines; the last line has the reason.
             other => {

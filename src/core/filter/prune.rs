@@ -19,7 +19,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    fn of(matches: bool) -> Self {
+    fn from_bool(matches: bool) -> Self {
         if matches { Self::Always } else { Self::Never }
     }
 
@@ -40,60 +40,61 @@ impl Verdict {
 /// Tests a filter against statistics, which cover all rows of the segment, including deleted ones.
 pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
     match filter {
-        BoundFilter::Constant(value) => Verdict::of(*value),
-        BoundFilter::And(children) => all(children.iter().map(|child| prune(child, stats))),
+        BoundFilter::Constant(value) => Verdict::from_bool(*value),
+        BoundFilter::And(children) => conjunction(children.iter().map(|child| prune(child, stats))),
         BoundFilter::Or(children) => {
-            all(children.iter().map(|child| prune(child, stats).not())).not()
+            conjunction(children.iter().map(|child| prune(child, stats).not())).not()
         }
         BoundFilter::Not(child) => prune(child, stats).not(),
         BoundFilter::Missing(attr) => {
-            let range = Range::of(stats, Target::Attribute(*attr));
+            let range = Range::from_stats(stats, Target::Attribute(*attr));
             range.map_or(Verdict::Maybe, |range| {
-                range.judge(Verdict::Never, Verdict::Always)
+                range.combine_with_nulls(Verdict::Never, Verdict::Always)
             })
         }
         BoundFilter::Compare {
             target,
             comparison,
             operand,
-        } => Range::of(stats, *target).map_or(Verdict::Maybe, |range| {
+        } => Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
             let missing = matches!(comparison, Comparison::Lt | Comparison::Lte);
-            let present = range.by_values(|value| compares(value, *comparison, operand));
+            let present =
+                range.test_distinct_values(|value| compare_value(value, *comparison, operand));
             let present = present.unwrap_or_else(|| range.compare(*comparison, operand));
-            range.judge(present, Verdict::of(missing))
+            range.combine_with_nulls(present, Verdict::from_bool(missing))
         }),
         BoundFilter::In { target, members } => {
-            Range::of(stats, *target).map_or(Verdict::Maybe, |range| {
-                let present = range.by_values(|value| contains(members, value));
+            Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
+                let present = range.test_distinct_values(|value| contains(members, value));
                 let present = present.unwrap_or_else(|| range.is_in(members));
-                range.judge(present, Verdict::Never)
+                range.combine_with_nulls(present, Verdict::Never)
             })
         }
         // Statistics cover only scalars.
         BoundFilter::AnyElement { .. } | BoundFilter::Tokens { .. } => Verdict::Maybe,
         BoundFilter::Matches { target, pattern } => {
-            Range::of(stats, *target).map_or(Verdict::Maybe, |range| {
-                let present = range.by_values(|value| match value {
+            Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
+                let present = range.test_distinct_values(|value| match value {
                     Bound::String(text) => Some(pattern.matches(text)),
                     _ => None,
                 });
                 let present = present.unwrap_or_else(|| range.starts_with(pattern.prefix()));
-                range.judge(present, Verdict::Never)
+                range.combine_with_nulls(present, Verdict::Never)
             })
         }
     }
 }
 
-fn all(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
-    let mut found = Verdict::Always;
+fn conjunction(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
+    let mut combined = Verdict::Always;
     for verdict in verdicts {
         match verdict {
             Verdict::Never => return Verdict::Never,
-            Verdict::Maybe => found = Verdict::Maybe,
+            Verdict::Maybe => combined = Verdict::Maybe,
             Verdict::Always => {}
         }
     }
-    found
+    combined
 }
 
 /// The value range of an attribute. The bounds need not occur as values.
@@ -106,7 +107,7 @@ struct Range<'a> {
 }
 
 impl<'a> Range<'a> {
-    fn of(stats: &'a Stats, target: Target) -> Option<Self> {
+    fn from_stats(stats: &'a Stats, target: Target) -> Option<Self> {
         match target {
             Target::Id => Some(Self {
                 min: Some(&stats.id_min),
@@ -114,17 +115,17 @@ impl<'a> Range<'a> {
                 values: None,
                 has_nulls: false,
             }),
-            Target::Attribute(attr) => stats.attribute(attr).map(|known| Self {
-                min: known.min.as_ref(),
-                max: known.max.as_ref(),
-                values: known.values.as_deref(),
-                has_nulls: known.nulls > 0,
+            Target::Attribute(attr) => stats.attribute(attr).map(|attr_stats| Self {
+                min: attr_stats.min.as_ref(),
+                max: attr_stats.max.as_ref(),
+                values: attr_stats.values.as_deref(),
+                has_nulls: attr_stats.nulls > 0,
             }),
         }
     }
 
     /// Combines the verdicts for non-null and null rows, ignoring an empty group.
-    fn judge(&self, present: Verdict, missing: Verdict) -> Verdict {
+    fn combine_with_nulls(&self, present: Verdict, missing: Verdict) -> Verdict {
         match (self.min.is_some(), self.has_nulls) {
             (true, true) => present.combine(missing),
             (true, false) => present,
@@ -136,11 +137,13 @@ impl<'a> Range<'a> {
 
     /// The verdict for non-null rows, from testing each distinct value; `None` if the values are unknown or a test is
     /// inconclusive.
-    fn by_values(&self, test: impl Fn(&Bound) -> Option<bool>) -> Option<Verdict> {
+    fn test_distinct_values(&self, test: impl Fn(&Bound) -> Option<bool>) -> Option<Verdict> {
         let values = self.values.filter(|values| !values.is_empty())?;
-        let mut verdicts = values.iter().map(|value| test(value).map(Verdict::of));
+        let mut verdicts = values
+            .iter()
+            .map(|value| test(value).map(Verdict::from_bool));
         let first = verdicts.next()??;
-        verdicts.try_fold(first, |all, one| Some(all.combine(one?)))
+        verdicts.try_fold(first, |combined, verdict| Some(combined.combine(verdict?)))
     }
 
     /// The verdict for non-null rows.
@@ -165,10 +168,10 @@ impl<'a> Range<'a> {
     /// The verdict for non-null rows.
     fn is_in(&self, members: &Members) -> Verdict {
         match members {
-            Members::Bools(wanted) => {
-                let flags = [false, true].into_iter().zip(wanted);
-                let wanted = flags.filter(|(_, wanted)| **wanted);
-                self.any_of(wanted.map(|(flag, _)| Value::Bool(flag)))
+            Members::Bools(is_member) => {
+                let flags = [false, true].into_iter().zip(is_member);
+                let present = flags.filter(|(_, is_member)| **is_member);
+                self.any_of(present.map(|(flag, _)| Value::Bool(flag)))
             }
             Members::Ints(sorted) => match self.min {
                 Some(Bound::Datetime(_)) => {
@@ -214,13 +217,14 @@ impl<'a> Range<'a> {
 
     fn any_of(&self, members: impl Iterator<Item = Value>) -> Verdict {
         let others = members.map(|member| self.compare(Comparison::Eq, &member).not());
-        all(others).not()
+        conjunction(others).not()
     }
 }
 
-/// The verdict for `value < operand`, given its result for the maximum (`all`) and the minimum (`any`); mirrored for `>`.
-fn one_sided(all: Option<bool>, any: Option<bool>) -> Verdict {
-    match (all, any) {
+/// The verdict for `value < operand`, given its result for the maximum (`all_match`) and the minimum (`any_match`);
+/// mirrored for `>`.
+fn one_sided(all_match: Option<bool>, any_match: Option<bool>) -> Verdict {
+    match (all_match, any_match) {
         (Some(true), _) => Verdict::Always,
         (_, Some(false)) => Verdict::Never,
         _ => Verdict::Maybe,
@@ -228,7 +232,7 @@ fn one_sided(all: Option<bool>, any: Option<bool>) -> Verdict {
 }
 
 /// Evaluates a comparison; `None` on a type mismatch.
-fn compares(value: &Bound, comparison: Comparison, operand: &Value) -> Option<bool> {
+fn compare_value(value: &Bound, comparison: Comparison, operand: &Value) -> Option<bool> {
     let order = order(value, operand)?;
     Some(match comparison {
         Comparison::Eq => order.is_eq(),
@@ -242,7 +246,7 @@ fn compares(value: &Bound, comparison: Comparison, operand: &Value) -> Option<bo
 /// Tests membership; `None` on a type mismatch.
 fn contains(members: &Members, value: &Bound) -> Option<bool> {
     Some(match (members, value) {
-        (Members::Bools(wanted), Bound::Bool(value)) => wanted[usize::from(*value)],
+        (Members::Bools(is_member), Bound::Bool(value)) => is_member[usize::from(*value)],
         (Members::Ints(sorted), Bound::Int(value) | Bound::Datetime(value)) => {
             sorted.binary_search(value).is_ok()
         }
@@ -250,12 +254,16 @@ fn contains(members: &Members, value: &Bound) -> Option<bool> {
         (Members::Floats(sorted), Bound::Float(bits)) => {
             // Members have no -0.0.
             let value = f64::from_bits(*bits) + 0.0;
-            sorted.binary_search_by(|one| one.total_cmp(&value)).is_ok()
+            sorted
+                .binary_search_by(|member| member.total_cmp(&value))
+                .is_ok()
         }
         (Members::Uuids(sorted), Bound::Uuid(value)) => sorted.binary_search(value).is_ok(),
         (Members::Strings(sorted), Bound::String(text)) => {
             let text = text.as_str();
-            sorted.binary_search_by(|one| (**one).cmp(text)).is_ok()
+            sorted
+                .binary_search_by(|member| (**member).cmp(text))
+                .is_ok()
         }
         _ => return None,
     })

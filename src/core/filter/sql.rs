@@ -27,7 +27,7 @@ pub(super) fn parse_sql(root: &str, text: &str) -> Result<Filter> {
     let mut parser = Parser {
         lexer: Lexer::new(root, text)?,
     };
-    let filter = parser.any_of(1)?;
+    let filter = parser.disjunction(1)?;
     match parser.lexer.peek() {
         Token::End => super::parse_at(root, &filter).map(nulls::where_true),
         _ => Err(parser.lexer.expected("`AND`, `OR` or the end")),
@@ -40,23 +40,23 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     /// Parses `a OR b ...`; `depth` is an upper bound on the nesting level of the result.
-    fn any_of(&mut self, depth: usize) -> Result<Json> {
-        let mut children = vec![self.all_of(depth + 1)?];
+    fn disjunction(&mut self, depth: usize) -> Result<Json> {
+        let mut children = vec![self.conjunction(depth + 1)?];
         while self.lexer.take_word("OR")? {
-            children.push(self.all_of(depth + 1)?);
+            children.push(self.conjunction(depth + 1)?);
         }
-        Ok(joined("Or", children))
+        Ok(combine("Or", children))
     }
 
-    fn all_of(&mut self, depth: usize) -> Result<Json> {
-        let mut children = vec![self.one(depth + 1)?];
+    fn conjunction(&mut self, depth: usize) -> Result<Json> {
+        let mut children = vec![self.unary(depth + 1)?];
         while self.lexer.take_word("AND")? {
-            children.push(self.one(depth + 1)?);
+            children.push(self.unary(depth + 1)?);
         }
-        Ok(joined("And", children))
+        Ok(combine("And", children))
     }
 
-    fn one(&mut self, depth: usize) -> Result<Json> {
+    fn unary(&mut self, depth: usize) -> Result<Json> {
         if depth > limits::FILTER_DEPTH_MAX {
             return Err(Error::invalid(format!(
                 "`{}`: a filter has at most {} levels",
@@ -65,11 +65,11 @@ impl Parser<'_> {
             )));
         }
         if self.lexer.take_word("NOT")? {
-            return Ok(json!(["Not", self.one(depth + 1)?]));
+            return Ok(json!(["Not", self.unary(depth + 1)?]));
         }
-        if self.lexer.take_sign("(")? {
-            let inner = self.any_of(depth)?;
-            self.lexer.expect_sign(")")?;
+        if self.lexer.take_symbol("(")? {
+            let inner = self.disjunction(depth)?;
+            self.lexer.expect_symbol(")")?;
             return Ok(inner);
         }
         if self.lexer.take_word("ANY")? {
@@ -127,7 +127,7 @@ impl Parser<'_> {
     }
 
     fn comparison(&mut self) -> Result<Option<&'static str>> {
-        let signs = [
+        let symbols = [
             ("==", "Eq"),
             ("=", "Eq"),
             ("!=", "NotEq"),
@@ -137,8 +137,8 @@ impl Parser<'_> {
             (">=", "Gte"),
             (">", "Gt"),
         ];
-        for (sign, op) in signs {
-            if self.lexer.take_sign(sign)? {
+        for (symbol, op) in symbols {
+            if self.lexer.take_symbol(symbol)? {
                 return Ok(Some(op));
             }
         }
@@ -162,7 +162,7 @@ impl Parser<'_> {
             Token::Word(word) if word.eq_ignore_ascii_case("TRUE") => Json::Bool(true),
             Token::Word(word) if word.eq_ignore_ascii_case("FALSE") => Json::Bool(false),
             Token::Word(word) if word.eq_ignore_ascii_case("NULL") => Json::Null,
-            Token::Sign("(") => return self.list(),
+            Token::Symbol("(") => return self.list(),
             _ => {
                 let values =
                     "a value ('text', a number, `TRUE`, `FALSE`, `NULL` or a list in parentheses)";
@@ -174,26 +174,26 @@ impl Parser<'_> {
     }
 
     fn list(&mut self) -> Result<Json> {
-        self.lexer.expect_sign("(")?;
+        self.lexer.expect_symbol("(")?;
         let mut items = Vec::new();
-        if self.lexer.take_sign(")")? {
+        if self.lexer.take_symbol(")")? {
             return Ok(Json::Array(items));
         }
         loop {
-            if matches!(self.lexer.peek(), Token::Sign("(")) {
+            if matches!(self.lexer.peek(), Token::Symbol("(")) {
                 return Err(self.lexer.expected("a scalar value"));
             }
             items.push(self.value()?);
-            if self.lexer.take_sign(")")? {
+            if self.lexer.take_symbol(")")? {
                 return Ok(Json::Array(items));
             }
-            self.lexer.expect_sign(",")?;
+            self.lexer.expect_symbol(",")?;
         }
     }
 }
 
 /// Combines filters with `op`; a single filter is returned unwrapped.
-fn joined(op: &str, mut children: Vec<Json>) -> Json {
+fn combine(op: &str, mut children: Vec<Json>) -> Json {
     match children.pop() {
         Some(only) if children.is_empty() => only,
         Some(last) => {

@@ -229,7 +229,7 @@ fn filters(id_kind: IdKind) -> impl Strategy<Value = Filter> {
         leaves.push(membership(one.to_string(), scalar(kind)));
         leaves.push(membership(list.to_string(), scalar(kind)));
         let items = prop::collection::vec(scalar(kind), 0..3);
-        let items = items.prop_map(Value::from_iter).boxed();
+        let items = items.prop_map(|items| Value::Array(items.into())).boxed();
         leaves.push(list_test(list.to_string(), scalar(kind), items));
     }
     leaves.push(pattern_test("string", true));
@@ -282,14 +282,10 @@ fn from_raw(kind: AttributeType, raw: &RawValue) -> Value {
         RawValue::Uint(value) => Value::Uint(*value),
         RawValue::Float(value) => Value::Float(*value),
         RawValue::String(value) => text(value),
-        RawValue::Array(items) => items.iter().map(|item| from_raw(kind, item)).collect(),
+        RawValue::Array(items) => {
+            Value::Array(items.iter().map(|item| from_raw(kind, item)).collect())
+        }
         other => panic!("as_raw writes no {other:?}"),
-    }
-}
-
-impl FromIterator<Value> for Value {
-    fn from_iter<I: IntoIterator<Item = Value>>(items: I) -> Self {
-        Self::Array(items.into_iter().collect())
     }
 }
 

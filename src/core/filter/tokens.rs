@@ -5,7 +5,7 @@ use crate::types::filter::TokenOp;
 use crate::types::{Analysis, Tokenizer};
 
 /// Position gap between list elements, so that no phrase spans two of them.
-const GAP: usize = 1 << 16;
+const POSITION_GAP: usize = 1 << 16;
 
 /// A predicate on the tokens of a text.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,11 +33,11 @@ pub(super) struct Matcher<'a> {
     test: &'a TokenTest,
     analyzer: Analyzer,
     /// Sorted query tokens with their positions; duplicates are kept only for phrases.
-    wanted: Vec<(&'a str, usize)>,
+    query_tokens: Vec<(&'a str, usize)>,
     /// The occurrences of a phrase's tokens in the current row.
     occurrences: Vec<Occurrence>,
     /// Match flags for the query tokens.
-    found: Vec<bool>,
+    is_matched: Vec<bool>,
 }
 
 impl TokenTest {
@@ -63,16 +63,17 @@ impl TokenTest {
 
     pub(super) fn matcher(&self) -> Matcher<'_> {
         let tokens = self.asked.tokens.iter();
-        let mut wanted: Vec<(&str, usize)> = tokens.map(|(at, token)| (&**token, *at)).collect();
-        wanted.sort_unstable();
+        let mut query_tokens: Vec<(&str, usize)> =
+            tokens.map(|(at, token)| (&**token, *at)).collect();
+        query_tokens.sort_unstable();
         if self.ignores_positions() {
-            wanted.dedup_by_key(|(token, _)| *token);
+            query_tokens.dedup_by_key(|(token, _)| *token);
         }
         Matcher {
             analyzer: Analyzer::new(&self.analysis),
             occurrences: Vec::new(),
-            found: vec![false; wanted.len() + 1],
-            wanted,
+            is_matched: vec![false; query_tokens.len() + 1],
+            query_tokens,
             test: self,
         }
     }
@@ -80,56 +81,59 @@ impl TokenTest {
 
 impl Matcher<'_> {
     /// Whether the texts of a row, taken together, match.
-    pub(super) fn fits<'t>(&mut self, texts: impl Iterator<Item = &'t str>) -> bool {
+    pub(super) fn matches_texts<'t>(&mut self, texts: impl Iterator<Item = &'t str>) -> bool {
         let Self {
             test,
             analyzer,
-            wanted,
+            query_tokens,
             occurrences,
-            found,
+            is_matched,
         } = self;
         occurrences.clear();
-        found.fill(false);
-        let (prefix, n_wanted) = (test.asked.prefix.as_ref(), wanted.len());
-        let n_asked = n_wanted + usize::from(prefix.is_some());
-        let enough = match test.op {
+        is_matched.fill(false);
+        let (prefix, n_tokens) = (test.asked.prefix.as_ref(), query_tokens.len());
+        let n_terms = n_tokens + usize::from(prefix.is_some());
+        let n_required = match test.op {
             TokenOp::Any => 1,
-            TokenOp::All => n_asked,
+            TokenOp::All => n_terms,
             // Positions matter too, so there is no early exit.
             TokenOp::Sequence => usize::MAX,
         };
         let gap = match test.analysis.tokenizer {
             Tokenizer::PreTokenizedArray => 0,
-            _ => GAP,
+            _ => POSITION_GAP,
         };
-        let (mut base, mut n_found) = (0, 0);
+        let (mut base, mut n_matched) = (0, 0);
         for text in texts {
             let mut next = base;
             analyzer.each(text, |token| {
                 let position = base + token.position;
                 next = position + 1;
-                let from = wanted.partition_point(|(other, _)| *other < token.text);
-                let same = wanted.iter().enumerate().skip(from);
-                let same = same.take_while(|(_, (other, _))| *other == token.text);
-                let begun = prefix.filter(|(_, prefix)| token.text.starts_with(&**prefix));
-                let places = same.map(|(at, (_, place))| (at, *place));
-                for (at, place) in places.chain(begun.map(|(place, _)| (n_wanted, *place))) {
-                    n_found += usize::from(!std::mem::replace(&mut found[at], true));
+                let from = query_tokens.partition_point(|(other, _)| *other < token.text);
+                let equal_tokens = query_tokens.iter().enumerate().skip(from);
+                let equal_tokens = equal_tokens.take_while(|(_, (other, _))| *other == token.text);
+                let matched_prefix = prefix.filter(|(_, prefix)| token.text.starts_with(&**prefix));
+                let query_positions =
+                    equal_tokens.map(|(at, (_, query_position))| (at, *query_position));
+                for (at, query_position) in query_positions
+                    .chain(matched_prefix.map(|(query_position, _)| (n_tokens, *query_position)))
+                {
+                    n_matched += usize::from(!std::mem::replace(&mut is_matched[at], true));
                     if test.op == TokenOp::Sequence {
                         occurrences.push(Occurrence {
-                            token: (place, at),
+                            token: (query_position, at),
                             position,
                         });
                     }
                 }
-                n_found < enough
+                n_matched < n_required
             });
-            if n_found >= enough {
+            if n_matched >= n_required {
                 return true;
             }
             base = next + gap;
         }
-        n_found == n_asked && has_phrase(occurrences, test.slop as usize)
+        n_matched == n_terms && has_phrase(occurrences, test.slop as usize)
     }
 }
 
@@ -139,7 +143,7 @@ fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
     occurrences.sort_unstable();
     let mut tokens = occurrences.chunk_by(|a, b| a.token == b.token);
     // The last occurrence of each partial match, with the slop that it has used; ascending by position.
-    let mut ends: Vec<(Occurrence, usize)> = tokens
+    let mut partial_matches: Vec<(Occurrence, usize)> = tokens
         .next()
         .unwrap_or_default()
         .iter()
@@ -148,19 +152,20 @@ fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
     for token in tokens {
         let extend = |next: &Occurrence| {
             let expected = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
-            let from = ends.partition_point(|(last, _)| expected(last) + slop < next.position);
-            let near = ends[from..]
+            let from =
+                partial_matches.partition_point(|(last, _)| expected(last) + slop < next.position);
+            let within_slop = partial_matches[from..]
                 .iter()
                 .take_while(|(last, _)| expected(last) <= next.position + slop);
             // A repeated word needs two occurrences.
-            let near = near
+            let within_slop = within_slop
                 .filter(|(last, _)| last.position != next.position || last.token.0 == next.token.0);
-            let used = near
-                .map(|(last, used)| used + expected(last).abs_diff(next.position))
+            let used_slop = within_slop
+                .map(|(last, used_slop)| used_slop + expected(last).abs_diff(next.position))
                 .min()?;
-            (used <= slop).then_some((*next, used))
+            (used_slop <= slop).then_some((*next, used_slop))
         };
-        ends = token.iter().filter_map(extend).collect();
+        partial_matches = token.iter().filter_map(extend).collect();
     }
-    !ends.is_empty()
+    !partial_matches.is_empty()
 }

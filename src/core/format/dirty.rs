@@ -36,31 +36,31 @@ impl Record for DirtyHint {
 
 /// Encodes a hint whose namespaces are sorted by id.
 pub fn encode(hint: &DirtyHint) -> Vec<u8> {
-    debug_assert!(ascends(hint), "ascending by id, each once");
+    debug_assert!(is_ascending(hint), "ascending by id, each once");
     record::encode(hint)
 }
 
 /// Decodes and verifies a hint. Errors: `Corrupted`; `Unavailable` for an unknown format.
 pub fn decode(key: &str, bytes: &[u8]) -> Result<DirtyHint> {
-    let most = limits::DIRTY_NAMESPACES_MAX;
+    let max_namespaces = limits::DIRTY_NAMESPACES_MAX;
     if bytes.len() as u64 > limits::DIRTY_HINT_BYTES_MAX {
         let expected = format_args!("at most {}", limits::DIRTY_HINT_BYTES_MAX);
         return Err(corrupt(key, "length", expected, bytes.len()));
     }
     let hint: DirtyHint = record::decode(key, bytes)?;
-    let found = hint.namespaces.len();
-    if !(1..=most).contains(&found) {
-        let expected = format_args!("1 to {most}");
-        return Err(corrupt(key, "number of namespaces", expected, found));
+    let n_namespaces = hint.namespaces.len();
+    if !(1..=max_namespaces).contains(&n_namespaces) {
+        let expected = format_args!("1 to {max_namespaces}");
+        return Err(corrupt(key, "number of namespaces", expected, n_namespaces));
     }
-    if !ascends(&hint) {
+    if !is_ascending(&hint) {
         let expected = "ascending ids, each once";
         return Err(corrupt(key, "order of namespaces", expected, "another"));
     }
     Ok(hint)
 }
 
-fn ascends(hint: &DirtyHint) -> bool {
+fn is_ascending(hint: &DirtyHint) -> bool {
     let mut pairs = hint.namespaces.windows(2);
     pairs.all(|pair| matches!(pair, [a, b] if a.namespace < b.namespace))
 }

@@ -16,7 +16,7 @@ pub const NEWEST_LEVEL: u16 = 5;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 64;
 /// Offset of the header's reserved bytes, which extend to the checksum.
-const RESERVED_AT: usize = 40;
+const RESERVED_OFFSET: usize = 40;
 /// Bytes of the header that its checksum covers.
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 
@@ -111,7 +111,7 @@ pub(super) fn open_any<'a>(
         _ => return Err(header.corrupt("header checksum", "a matching crc32c", "another")),
     }
     check_known(key, level, flags)?;
-    header.reserved("reserved bytes 40 to 59", CHECKED_BYTES - RESERVED_AT)?;
+    header.reserved("reserved bytes 40 to 59", CHECKED_BYTES - RESERVED_OFFSET)?;
     if found_kind != kind as u16 {
         return Err(header.corrupt("object kind", kind as u16, found_kind));
     }
@@ -131,11 +131,11 @@ pub(super) fn open_any<'a>(
 }
 
 /// Whether the magic, kind and length in the header match. Verifies no checksum.
-pub(super) fn is_whole(kind: ObjectKind, bytes: &[u8]) -> bool {
-    let found = bytes.get(8..10) == Some(&(kind as u16).to_le_bytes());
+pub(super) fn is_complete(kind: ObjectKind, bytes: &[u8]) -> bool {
+    let has_kind = bytes.get(8..10) == Some(&(kind as u16).to_le_bytes());
     let length = bytes.len().checked_sub(HEADER_BYTES).map(|n| n as u64);
-    let told = bytes.get(16..24).and_then(|told| told.try_into().ok());
-    found && bytes.starts_with(&MAGIC) && length == told.map(u64::from_le_bytes)
+    let declared_length = bytes.get(16..24).and_then(|field| field.try_into().ok());
+    has_kind && bytes.starts_with(&MAGIC) && length == declared_length.map(u64::from_le_bytes)
 }
 
 /// Rejects an unknown level or flag.
@@ -152,11 +152,11 @@ pub(super) fn check_known(key: &str, level: u16, flags: u32) -> Result<()> {
 }
 
 /// Rejects an object whose level differs from the one its content requires, which this version cannot interpret.
-pub(super) fn check_level(key: &str, found: u16, needed: u16) -> Result<()> {
-    if found == needed {
+pub(super) fn check_level(key: &str, found: u16, required: u16) -> Result<()> {
+    if found == required {
         return Ok(());
     }
-    Err(unknown(key, "level", needed, found))
+    Err(unknown(key, "level", required, found))
 }
 
 /// Reads fixed-width little-endian fields from untrusted bytes.

@@ -61,8 +61,8 @@ pub fn decode(key: &str, bytes: &[u8]) -> Result<JoinedClusters> {
         return Err(corrupt(key, "length", "no more bytes", "more"));
     }
     let clusters: Vec<u32> = clusters.iter().map(|at| u32::from_le_bytes(*at)).collect();
-    let known = |cluster: &&u32| **cluster >= n_clusters && **cluster != Assignment::NONE;
-    if let Some(found) = clusters.iter().find(known) {
+    let is_out_of_range = |cluster: &&u32| **cluster >= n_clusters && **cluster != Assignment::NONE;
+    if let Some(found) = clusters.iter().find(is_out_of_range) {
         let expected = format_args!("below {n_clusters}");
         return Err(corrupt(key, "cluster of a row", expected, found));
     }
@@ -81,8 +81,8 @@ pub fn decode(key: &str, bytes: &[u8]) -> Result<JoinedClusters> {
 }
 
 /// Reads the members' index file hashes from an unverified prefix of an object; empty if the prefix is too short.
-pub fn members(key: &str, first: &[u8]) -> Vec<u128> {
-    let payload = first.get(HEADER_BYTES..).unwrap_or_default();
+pub fn members(key: &str, prefix: &[u8]) -> Vec<u128> {
+    let payload = prefix.get(HEADER_BYTES..).unwrap_or_default();
     let members = head(&mut Cursor::new(key, payload)).map(|(members, ..)| members);
     let members = members.unwrap_or_default().into_iter();
     members.map(|(hash, _)| hash).collect()

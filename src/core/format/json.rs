@@ -8,7 +8,7 @@ use super::frame::corrupt;
 use crate::error::{Error, Result};
 
 /// Maximum characters of an unexpected value shown in an error.
-const SHOWN_CHARS_MAX: usize = 80;
+const DISPLAY_CHARS_MAX: usize = 80;
 
 /// Encodes: fields in declared order, maps sorted, no white space.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>> {
@@ -39,65 +39,69 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
         && let Some(difference) = difference(what, Some(&expected), Some(&found))
     {
         let Difference {
-            at,
+            path,
             expected,
             found,
         } = difference;
-        return Err(corrupt(key, &format!("field `{at}`"), expected, found));
+        return Err(corrupt(key, &format!("field `{path}`"), expected, found));
     }
-    let same = expected.iter().zip(bytes).take_while(|(a, b)| a == b);
-    let at = same.count();
+    let common_prefix = expected.iter().zip(bytes).take_while(|(a, b)| a == b);
+    let offset = common_prefix.count();
     Err(corrupt(
         key,
         what,
         "canonical JSON with each field once, in order, without white space",
-        format_args!("a difference at byte {at}"),
+        format_args!("a difference at byte {offset}"),
     ))
 }
 
 /// The first difference between two values.
 struct Difference {
-    at: String,
+    path: String,
     expected: String,
     found: String,
 }
 
-fn difference(at: &str, expected: Option<&Value>, found: Option<&Value>) -> Option<Difference> {
+fn difference(path: &str, expected: Option<&Value>, found: Option<&Value>) -> Option<Difference> {
     match (expected, found) {
         (Some(expected), Some(found)) if expected == found => None,
-        (Some(Value::Object(expected)), Some(Value::Object(found))) => names(expected, found)
+        (Some(Value::Object(expected)), Some(Value::Object(found))) => field_names(expected, found)
             .find_map(|name| {
-                difference(&format!("{at}.{name}"), expected.get(name), found.get(name))
+                difference(
+                    &format!("{path}.{name}"),
+                    expected.get(name),
+                    found.get(name),
+                )
             }),
         (Some(Value::Array(expected)), Some(Value::Array(found))) => {
             (0..expected.len().max(found.len())).find_map(|position| {
-                let at = format!("{at}[{position}]");
-                difference(&at, expected.get(position), found.get(position))
+                let path = format!("{path}[{position}]");
+                difference(&path, expected.get(position), found.get(position))
             })
         }
         _ => Some(Difference {
-            at: at.to_owned(),
-            expected: shown(expected),
-            found: shown(found),
+            path: path.to_owned(),
+            expected: display_value(expected),
+            found: display_value(found),
         }),
     }
 }
 
 /// The field names of both objects, unexpected ones first.
-fn names<'a>(
+fn field_names<'a>(
     expected: &'a Map<String, Value>,
     found: &'a Map<String, Value>,
 ) -> impl Iterator<Item = &'a String> {
-    let strange = found.keys().filter(|name| !expected.contains_key(*name));
-    strange.chain(expected.keys())
+    let unexpected = found.keys().filter(|name| !expected.contains_key(*name));
+    unexpected.chain(expected.keys())
 }
 
-fn shown(value: Option<&Value>) -> String {
+fn display_value(value: Option<&Value>) -> String {
     let Some(value) = value else {
         return "none".to_owned();
     };
     let text = value.to_string();
-    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+    match text.char_indices().nth(DISPLAY_CHARS_MAX) {
         Some((end, _)) => format!("{}...", text.get(..end).unwrap_or_default()),
         None => text,
     }

@@ -78,9 +78,10 @@ pub fn kind_of(key: &str) -> KeyKind {
         return KeyKind::Store;
     }
     if key.starts_with(NAMES) {
-        return match key.ends_with("/~hint") {
-            true => KeyKind::Hint,
-            false => KeyKind::Name,
+        return if key.ends_with("/~hint") {
+            KeyKind::Hint
+        } else {
+            KeyKind::Name
         };
     }
     let Some((_, inner)) = key
@@ -146,18 +147,18 @@ pub enum NameKey {
 
 /// Parses a key under `names/`.
 pub fn parse_name_key(key: &str) -> Result<(NamespaceName, NameKey)> {
-    let strange = || Error::corrupted(format!("object `{key}` is not a name record"));
+    let invalid_key = || Error::corrupted(format!("object `{key}` is not a name record"));
     let (name, rest) = key
         .strip_prefix(NAMES)
         .and_then(|rest| rest.split_once("!/"))
-        .ok_or_else(strange)?;
-    let name = NamespaceName::parse(name).map_err(|_| strange())?;
+        .ok_or_else(invalid_key)?;
+    let name = NamespaceName::parse(name).map_err(|_| invalid_key())?;
     if rest == "~hint" {
         return Ok((name, NameKey::Hint));
     }
-    let k = rest.parse::<u64>().map_err(|_| strange())?;
+    let k = rest.parse::<u64>().map_err(|_| invalid_key())?;
     if k == 0 || name_record(&name, k) != key {
-        return Err(strange());
+        return Err(invalid_key());
     }
     Ok((name, NameKey::Record(k)))
 }
@@ -193,7 +194,7 @@ pub fn parse_slot(id: NamespaceId, key: &str) -> Result<SlotName> {
             let (block, idx) = (block.parse().ok()?, idx.parse().ok()?);
             Some(SlotName { block, idx })
         })
-        .filter(|place| slot(id, *place) == key)
+        .filter(|parsed| slot(id, *parsed) == key)
         .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a log slot")))
 }
 
@@ -298,18 +299,18 @@ pub fn segment_index(id: NamespaceId, claim: WalSeq, n: u32) -> String {
 
 /// Parses a segment file's key into claim, segment number and file kind.
 pub fn parse_segment_file(id: NamespaceId, key: &str) -> Result<(WalSeq, u32, SegmentFile)> {
-    let strange = || Error::corrupted(format!("object `{key}` is not a segment file"));
+    let invalid_key = || Error::corrupted(format!("object `{key}` is not a segment file"));
     let (stem, suffix) = key
         .strip_prefix(&segment_prefix(id))
         .and_then(|rest| rest.rsplit_once('.'))
-        .ok_or_else(strange)?;
+        .ok_or_else(invalid_key)?;
     let file = [SegmentFile::Parquet, SegmentFile::Index]
         .into_iter()
         .find(|file| file.suffix() == suffix)
-        .ok_or_else(strange)?;
-    let (claim, n) = parse_pair(stem).ok_or_else(strange)?;
+        .ok_or_else(invalid_key)?;
+    let (claim, n) = parse_pair(stem).ok_or_else(invalid_key)?;
     if segment_file(id, claim, n, file) != key {
-        return Err(strange());
+        return Err(invalid_key());
     }
     Ok((claim, n, file))
 }
@@ -446,9 +447,10 @@ mod tests {
         ] {
             assert_eq!(kind_of(&key), kind, "{key}");
             let marker = quarantine(&key);
-            let expected = match key.starts_with("ns/") {
-                true => quarantine_prefix(id()),
-                false => quarantine_prefix(NamespaceId(Uuid::nil())),
+            let expected = if key.starts_with("ns/") {
+                quarantine_prefix(id())
+            } else {
+                quarantine_prefix(NamespaceId(Uuid::nil()))
             };
             assert!(marker.starts_with(&expected), "{key}: {marker}");
             assert_eq!(marker.len(), expected.len() + 32);
@@ -496,7 +498,7 @@ mod tests {
             good,
             "dirty/00480000-000000000000000000000000000000ab-00000012"
         );
-        let strange = [
+        let invalid_keys = [
             good.replace("00480000", "480000"),
             good.replace("ab", "AB"),
             good.replace("00000012", "+0000012"),
@@ -505,7 +507,7 @@ mod tests {
             format!("{good}/1"),
             DIRTY.to_owned(),
         ];
-        for key in strange {
+        for key in invalid_keys {
             assert!(parse_dirty(&key).is_err(), "{key}");
         }
     }
@@ -513,7 +515,7 @@ mod tests {
     #[test]
     fn malformed_segment_key_is_refused() {
         let good = segment_parquet(id(), WalSeq(12), 3);
-        let strange = [
+        let invalid_keys = [
             good.replace("0003", "3"),
             good.replace("0003", "+003"),
             good.replace(".parquet", ".idx2"),
@@ -522,7 +524,7 @@ mod tests {
             good.replace("00000000000000000012", "12"),
             segment_prefix(id()),
         ];
-        for key in strange {
+        for key in invalid_keys {
             assert!(parse_segment_file(id(), &key).is_err(), "{key}");
         }
         assert!(parse_deletions(id(), &good).is_err());

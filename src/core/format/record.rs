@@ -173,13 +173,13 @@ impl Record for State {
     const KIND: ObjectKind = ObjectKind::Manifest;
 
     fn level(&self) -> u16 {
-        let of_log = match (self.slot_hash, self.restored) {
+        let log_level = match (self.slot_hash, self.restored) {
             _ if self.level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
             (Some(_), _) => 3,
             (None, Some(_)) => 2,
             (None, None) => 1,
         };
-        self.schema.level().max(of_log)
+        self.schema.level().max(log_level)
     }
 }
 

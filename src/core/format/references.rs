@@ -54,38 +54,39 @@ impl References {
     }
 
     fn add_segment(&mut self, named_by: &str, segment: &Segment) -> Result<()> {
-        let differs = |known_by: &str, what: &str| {
+        let conflict = |existing_named_by: &str, what: &str| {
             Error::corrupted(format!(
-                "object `{named_by}` disagrees with `{known_by}` about {what} of segment {}",
+                "object `{named_by}` disagrees with `{existing_named_by}` about {what} of segment {}",
                 segment.id
             ))
         };
-        let bare = Segment {
+        let without_deletions = Segment {
             deletions: Deletions::default(),
             ..segment.clone()
         };
-        let of_segment = (segment.id, String::new())..;
-        let mut others = self.segments.range(of_segment);
-        if let Some(((id, _), (known, known_by))) = others.next()
+        let from_segment = (segment.id, String::new())..;
+        let mut others = self.segments.range(from_segment);
+        if let Some(((id, _), (existing, existing_named_by))) = others.next()
             && *id == segment.id
-            && rows_of(known) != rows_of(&bare)
+            && document_fields(existing) != document_fields(&without_deletions)
         {
-            return Err(differs(known_by, "the documents"));
+            return Err(conflict(existing_named_by, "the documents"));
         }
-        let named = (segment.id, bare.index.path.clone());
-        match self.segments.get(&named) {
-            Some((known, _)) if *known == bare => {}
-            Some((_, known_by)) => return Err(differs(known_by, "the files")),
+        let key = (segment.id, without_deletions.index.path.clone());
+        match self.segments.get(&key) {
+            Some((existing, _)) if *existing == without_deletions => {}
+            Some((_, existing_named_by)) => return Err(conflict(existing_named_by, "the files")),
             None => {
-                self.paths.insert(bare.parquet.path.clone());
-                self.paths.insert(bare.index.path.clone());
-                self.segments.insert(named, (bare, named_by.to_owned()));
+                self.paths.insert(without_deletions.parquet.path.clone());
+                self.paths.insert(without_deletions.index.path.clone());
+                self.segments
+                    .insert(key, (without_deletions, named_by.to_owned()));
             }
         }
         let deletions = &segment.deletions;
         match self.bitmaps.get(&(segment.id, deletions.generation)) {
-            Some(known) if known.deletions == *deletions => {}
-            Some(known) => return Err(differs(&known.named_by, "the deletions")),
+            Some(existing) if existing.deletions == *deletions => {}
+            Some(existing) => return Err(conflict(&existing.named_by, "the deletions")),
             None => {
                 if let crate::lsm::BitmapLocation::Stored(object) = &deletions.bitmap {
                     self.paths.insert(object.path.clone());
@@ -155,7 +156,7 @@ impl References {
 }
 
 /// The fields that an index rebuild leaves unchanged.
-fn rows_of(segment: &Segment) -> (&ObjectRef, u64, u64) {
+fn document_fields(segment: &Segment) -> (&ObjectRef, u64, u64) {
     (&segment.parquet, segment.rows, segment.logical_bytes)
 }
 

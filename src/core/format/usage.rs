@@ -58,7 +58,7 @@ pub struct Usage {
 impl Usage {
     /// Adds `more` to every counter.
     pub fn add(&mut self, more: &Self) {
-        for (own, more) in [
+        for (counter, more) in [
             (&mut self.requests, more.requests),
             (&mut self.queries, more.queries),
             (&mut self.writes, more.writes),
@@ -71,7 +71,7 @@ impl Usage {
             (&mut self.store_bytes_read, more.store_bytes_read),
             (&mut self.store_bytes_written, more.store_bytes_written),
         ] {
-            *own = own.saturating_add(more);
+            *counter = counter.saturating_add(more);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::{Entry, Link, SlotHeader};
 use crate::rows::{layout, memory_bytes};
 use crate::types::{Nonce, SlotHash, SlotName, Timestamp, VectorElement, WalSeq, limits};
-use rows::{add_vectors, not_encodable, push_deletes, push_rows, read_deletes, read_ipc};
+use rows::{add_vectors, encode_error, push_deletes, push_rows, read_deletes, read_ipc};
 
 /// First bytes of every slot.
 pub const MAGIC: [u8; 8] = *b"ELACWAL\0";
@@ -23,7 +23,7 @@ pub const HEADER_BYTES: usize = 128;
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 
 /// Smaller frames are not worth compressing.
-const COMPRESS_FROM_BYTES: usize = 512;
+const COMPRESS_BYTES_MIN: usize = 512;
 const ZSTD_LEVEL: i32 = 1;
 
 /// Frame types; numbers are permanent.
@@ -64,8 +64,8 @@ impl Body {
     pub fn encode(entry: &Entry, effects: &Effects) -> Result<Self> {
         let upserts = effects.upserts.as_ref().filter(|rows| rows.num_rows() > 0);
         // Reserve up front: rows are large, and growing the buffer would cause repeated copies and page faults.
-        let room = upserts.map_or(0, memory_bytes);
-        let mut object = Vec::with_capacity(2 * HEADER_BYTES + room);
+        let rows_bytes = upserts.map_or(0, memory_bytes);
+        let mut object = Vec::with_capacity(2 * HEADER_BYTES + rows_bytes);
         object.resize(HEADER_BYTES, 0);
         push_frame(&mut object, FRAME_ENTRY, 0, &json::encode(entry)?)?;
         if let Some(rows) = upserts {
@@ -98,9 +98,9 @@ impl Body {
     pub fn seal(&mut self, header: &SlotHeader) -> Bytes {
         let header = self.header(header);
         let object = std::mem::take(&mut self.object).try_into_mut();
-        let mut object = object.unwrap_or_else(|held| BytesMut::from(&held[..]));
-        if let Some(room) = object.get_mut(..HEADER_BYTES) {
-            room.copy_from_slice(&header);
+        let mut object = object.unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+        if let Some(header_bytes) = object.get_mut(..HEADER_BYTES) {
+            header_bytes.copy_from_slice(&header);
         }
         self.object = object.freeze();
         self.object.clone()
@@ -114,7 +114,7 @@ impl Body {
     fn header(&self, header: &SlotHeader) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER_BYTES);
         out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&level_of(header, self.level).to_le_bytes());
+        out.extend_from_slice(&slot_level(header, self.level).to_le_bytes());
         out.extend_from_slice(&self.kind.to_le_bytes());
         out.extend_from_slice(&0u32.to_le_bytes());
         out.extend_from_slice(&header.nonce.0.to_le_bytes());
@@ -135,7 +135,7 @@ impl Body {
 }
 
 /// The format level of a slot whose entry requires `level`.
-fn level_of(header: &SlotHeader, level: u16) -> u16 {
+fn slot_level(header: &SlotHeader, level: u16) -> u16 {
     match header.link {
         Some(_) => level.max(Link::LEVEL),
         None => level,
@@ -155,7 +155,7 @@ fn hashed(header: SlotHeader, bytes: &[u8], body: [u8; 32]) -> SlotHeader {
 }
 
 struct Header {
-    facts: SlotHeader,
+    slot_header: SlotHeader,
     level: u16,
     kind: u16,
     hash: u128,
@@ -201,7 +201,7 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
     };
     cursor.reserved("reserved bytes 120 to 123", 4)?;
     Ok(Header {
-        facts: SlotHeader {
+        slot_header: SlotHeader {
             seq,
             slot: SlotName { block, idx },
             nonce,
@@ -219,7 +219,7 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
 ///
 /// Errors: `Corrupted`; `Unavailable` for an unknown format.
 pub fn decode_header(key: &str, bytes: &[u8]) -> Result<SlotHeader> {
-    Ok(decode_full_header(key, bytes)?.facts)
+    Ok(decode_full_header(key, bytes)?.slot_header)
 }
 
 /// Decodes and verifies a whole slot.
@@ -229,11 +229,11 @@ pub fn decode_header(key: &str, bytes: &[u8]) -> Result<SlotHeader> {
 pub fn decode(key: &str, bytes: &Bytes) -> Result<Slot> {
     let mut header = decode_full_header(key, bytes)?;
     let (head, body) = bytes.split_at_checked(HEADER_BYTES).unwrap_or_default();
-    if body.len() as u64 != header.facts.body_bytes {
+    if body.len() as u64 != header.slot_header.body_bytes {
         return Err(corrupt(
             key,
             "body length",
-            header.facts.body_bytes,
+            header.slot_header.body_bytes,
             body.len(),
         ));
     }
@@ -246,8 +246,8 @@ pub fn decode(key: &str, bytes: &Bytes) -> Result<Slot> {
             format_args!("{found:032x}"),
         ));
     }
-    if header.facts.link.is_some() {
-        header.facts = hashed(header.facts, head, *blake3::hash(body).as_bytes());
+    if header.slot_header.link.is_some() {
+        header.slot_header = hashed(header.slot_header, head, *blake3::hash(body).as_bytes());
     }
     decode_body(key, &header, body)
 }
@@ -269,15 +269,19 @@ fn decode_body(key: &str, header: &Header, body: &[u8]) -> Result<Slot> {
         let expected = "1, the entry, as the first frame";
         return Err(corrupt(key, "frame type", expected, first.kind));
     }
-    no_attribute(key, &first)?;
+    check_no_attribute(key, &first)?;
     let entry: Entry = json::decode(key, "entry", &first.bytes)?;
     if kind_number(&entry) != header.kind {
         return Err(corrupt(key, "entry kind", header.kind, kind_number(&entry)));
     }
-    frame::check_level(key, header.level, level_of(&header.facts, entry.level()))?;
+    frame::check_level(
+        key,
+        header.level,
+        slot_level(&header.slot_header, entry.level()),
+    )?;
     let effects = decode_effects(key, &entry, &mut cursor)?;
     Ok(Slot {
-        header: header.facts,
+        header: header.slot_header,
         entry,
         effects,
     })
@@ -294,20 +298,20 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
             let found = format_args!("one of type {}", frame.kind);
             return Err(corrupt(key, "frame after a non-write entry", "none", found));
         }
-        let element = element_of(frame.kind);
-        let turn = match frame.kind {
+        let element = frame_element(frame.kind);
+        let rank = match frame.kind {
             FRAME_ROWS => 1,
             FRAME_DELETES => 3,
             _ if element.is_some() => 2,
             other => return Err(corrupt(key, "frame type", "2 to 6 after the entry", other)),
         };
-        let place = (turn, frame.attr);
-        if place <= last {
+        let order_key = (rank, frame.attr);
+        if order_key <= last {
             let expected = format_args!("rows, vectors by attribute, deletes, each once");
             let found = format_args!("type {} attribute {}", frame.kind, frame.attr);
             return Err(corrupt(key, "frame order", expected, found));
         }
-        last = place;
+        last = order_key;
         match (frame.kind, element) {
             (_, Some(element)) => {
                 let rows = effects
@@ -318,11 +322,11 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
                 effects.upserts = Some(add_vectors(key, rows, vectors)?);
             }
             (FRAME_ROWS, _) => {
-                no_attribute(key, &frame)?;
+                check_no_attribute(key, &frame)?;
                 effects.upserts = Some(read_ipc(key, &frame.bytes)?);
             }
             _ => {
-                no_attribute(key, &frame)?;
+                check_no_attribute(key, &frame)?;
                 effects.deletes = Some(read_deletes(key, &frame.bytes)?);
             }
         }
@@ -334,7 +338,7 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
     Ok(effects)
 }
 
-fn no_attribute(key: &str, frame: &Frame) -> Result<()> {
+fn check_no_attribute(key: &str, frame: &Frame) -> Result<()> {
     if frame.attr == 0 {
         return Ok(());
     }
@@ -343,12 +347,12 @@ fn no_attribute(key: &str, frame: &Frame) -> Result<()> {
 }
 
 /// The element type of a vector frame; `None` for other frames.
-fn element_of(kind: u16) -> Option<VectorElement> {
+fn frame_element(kind: u16) -> Option<VectorElement> {
     let mut elements = VectorElement::ALL.into_iter();
-    elements.find(|element| frame_of(*element) == kind)
+    elements.find(|element| vector_frame_type(*element) == kind)
 }
 
-fn frame_of(element: VectorElement) -> u16 {
+fn vector_frame_type(element: VectorElement) -> u16 {
     match element {
         VectorElement::F32 => FRAME_VECTORS,
         VectorElement::F16 => FRAME_VECTORS_F16,
@@ -398,13 +402,13 @@ struct Frame {
 /// Frame header, 24 bytes: type u16, codec u16, attribute u32, raw length u64, stored length u64.
 fn push_frame(out: &mut Vec<u8>, kind: u16, attr: u32, raw: &[u8]) -> Result<()> {
     check_frame_size(raw.len())?;
-    let packed = if element_of(kind).is_none() && raw.len() >= COMPRESS_FROM_BYTES {
-        Some(zstd::bulk::compress(raw, ZSTD_LEVEL).map_err(not_encodable)?)
+    let compressed = if frame_element(kind).is_none() && raw.len() >= COMPRESS_BYTES_MIN {
+        Some(zstd::bulk::compress(raw, ZSTD_LEVEL).map_err(encode_error)?)
     } else {
         None
     };
-    let (codec, stored) = match &packed {
-        Some(packed) if packed.len() < raw.len() => (CODEC_ZSTD, packed.as_slice()),
+    let (codec, stored) = match &compressed {
+        Some(compressed) if compressed.len() < raw.len() => (CODEC_ZSTD, compressed.as_slice()),
         _ => (CODEC_RAW, raw),
     };
     out.extend_from_slice(&kind.to_le_bytes());
@@ -434,8 +438,8 @@ fn read_frame(key: &str, cursor: &mut Cursor<'_>) -> Result<Frame> {
     let kind = cursor.u16()?;
     let codec = cursor.u16()?;
     let attr = cursor.u32()?;
-    let raw_len = bounded(key, "frame length", cursor.u64()?)?;
-    let stored_len = bounded(key, "stored frame length", cursor.u64()?)?;
+    let raw_len = bounded_length(key, "frame length", cursor.u64()?)?;
+    let stored_len = bounded_length(key, "stored frame length", cursor.u64()?)?;
     let stored = cursor.bytes(stored_len)?;
     let bytes = match codec {
         CODEC_RAW => stored.to_vec(),
@@ -449,7 +453,7 @@ fn read_frame(key: &str, cursor: &mut Cursor<'_>) -> Result<Frame> {
     Ok(Frame { kind, attr, bytes })
 }
 
-fn bounded(key: &str, what: &str, length: u64) -> Result<usize> {
+fn bounded_length(key: &str, what: &str, length: u64) -> Result<usize> {
     usize::try_from(length)
         .ok()
         .filter(|length| *length <= limits::FRAME_READ_BYTES_MAX)
@@ -472,7 +476,10 @@ mod tests {
         let (mut out, length) = (Vec::new(), limits::FRAME_BYTES_MAX + 1);
         let error = push_frame(&mut out, 1, 0, &vec![0; length]).expect_err("too large");
         assert_eq!((error.code(), out.len()), (Code::TooLarge, 0));
-        assert_eq!(bounded("slot", "length", length as u64).ok(), Some(length));
-        assert!(bounded("slot", "length", 1 << 32).is_err());
+        assert_eq!(
+            bounded_length("slot", "length", length as u64).ok(),
+            Some(length)
+        );
+        assert!(bounded_length("slot", "length", 1 << 32).is_err());
     }
 }

@@ -47,7 +47,7 @@ impl Section {
 }
 
 /// The scalar type and whether values are lists; `None` for a type that cannot be filtered, sorted or grouped on.
-fn shape_of(kind: AttributeType) -> Option<(ScalarType, bool)> {
+fn indexable_shape(kind: AttributeType) -> Option<(ScalarType, bool)> {
     match kind {
         AttributeType::Scalar(kind) => Some((kind, false)),
         AttributeType::Array(kind) => Some((kind, true)),
@@ -72,7 +72,7 @@ pub struct AttributeIndex {
 impl AttributeIndex {
     /// Creates an index with no sections; `None` if the type is not indexable.
     pub(super) fn empty(kind: AttributeType, n_rows: u32, n_missing: u32) -> Option<Self> {
-        let (kind, is_list) = shape_of(kind)?;
+        let (kind, is_list) = indexable_shape(kind)?;
         Some(Self {
             kind,
             is_list,
@@ -123,12 +123,12 @@ impl AttributeIndex {
         out
     }
 
-    /// Decodes the directory of an attribute that is missing in `n_missing` of `n_rows` rows. `place` locates the sections.
+    /// Decodes the directory of an attribute that is missing in `n_missing` of `n_rows` rows. `locate_section` locates the sections.
     /// Errors: `Corrupted`.
     pub fn decode(
         kind: AttributeType,
         (n_rows, n_missing): (u32, u64),
-        place: impl Fn(Section) -> Result<Range<u64>>,
+        locate_section: impl Fn(Section) -> Result<Range<u64>>,
         bytes: &[u8],
     ) -> Result<Self> {
         let n_missing = u32::try_from(n_missing)
@@ -139,11 +139,14 @@ impl AttributeIndex {
         let mut index = index.ok_or_else(|| corrupt("type", "one with an index", kind))?;
         let mut reader = Reader::new("directory of an attribute", bytes);
         if index.has(Section::Column) {
-            let column = Column::decode(&mut reader, n_rows, place(Section::Column)?)?;
+            let column = Column::decode(&mut reader, n_rows, locate_section(Section::Column)?)?;
             index.column = Some(column);
         }
         if index.has(Section::Dictionary) {
-            let (entries, lists) = (place(Section::Dictionary)?, place(Section::Lists)?);
+            let (entries, lists) = (
+                locate_section(Section::Dictionary)?,
+                locate_section(Section::Lists)?,
+            );
             index.dictionary = Some(Dictionary::decode(&mut reader, entries, lists)?);
         }
         if index.has(Section::Missing) {
@@ -154,7 +157,7 @@ impl AttributeIndex {
             };
             index.missing = Some(StoredList {
                 form,
-                range: place(Section::Missing)?,
+                range: locate_section(Section::Missing)?,
                 count: n_missing,
             });
         }

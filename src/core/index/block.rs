@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::column::{BLOCK_ROWS, GroupStats, SPARSE_ONE_IN, WORDS};
+use super::column::{BLOCK_ROWS, GroupStats, SPARSE_READ_DIVISOR, WORDS};
 use super::cursor::corrupt;
 use super::pack::{self, BLOCK};
 use super::pages::Pages;
@@ -58,7 +58,7 @@ pub struct Block<'a> {
     pub first_row: usize,
     /// The row count.
     pub rows: usize,
-    pub(super) place: Range<u64>,
+    pub(super) byte_range: Range<u64>,
     pub(super) pages: &'a Pages,
 }
 
@@ -71,7 +71,7 @@ impl Block<'_> {
     }
 
     /// The statistics available without decoding.
-    pub(super) fn known(&self) -> GroupStats {
+    pub(super) fn stats(&self) -> GroupStats {
         GroupStats {
             ends: self.ends(),
             has_missing: self.zone.missing != NullEncoding::None,
@@ -79,7 +79,7 @@ impl Block<'_> {
     }
 
     /// The rows of the block, as a bitmap.
-    fn all(&self) -> [u64; WORDS] {
+    fn row_bitmap(&self) -> [u64; WORDS] {
         let mut words = [0; WORDS];
         for (at, word) in words.iter_mut().enumerate() {
             let count = self.rows.saturating_sub(at * 64).min(64);
@@ -92,66 +92,67 @@ impl Block<'_> {
     pub fn select(&self, low: u64, high: u64, missing: bool) -> Result<[u64; WORDS]> {
         let zone = &self.zone;
         let overlaps = zone.has_values() && low <= zone.max && high >= zone.min && low <= high;
-        let takes_all = overlaps && low <= zone.min && high >= zone.max;
-        let known = match (zone.missing, zone.has_values()) {
-            (NullEncoding::None, _) if takes_all => Some(true),
+        let covers_zone = overlaps && low <= zone.min && high >= zone.max;
+        let uniform_match = match (zone.missing, zone.has_values()) {
+            (NullEncoding::None, _) if covers_zone => Some(true),
             (NullEncoding::None, _) if !overlaps => Some(false),
             (NullEncoding::None, _) => None,
             (_, false) => Some(missing),
             (_, true) if !overlaps && !missing => Some(false),
-            (_, true) if takes_all && missing => Some(true),
+            (_, true) if covers_zone && missing => Some(true),
             _ => None,
         };
-        match known {
-            Some(true) => return Ok(self.all()),
+        match uniform_match {
+            Some(true) => return Ok(self.row_bitmap()),
             Some(false) => return Ok([0; WORDS]),
             None => {}
         }
         let bytes = self.bytes()?;
         let packed = self.packed(&bytes)?;
         let mut hits = [0_u8; BLOCK];
-        // Matching codes are `first..=first + more`; none match if the range does not overlap the block.
-        let (first, more) = match overlaps {
-            true => {
-                let (low, high) = (low.max(zone.min), high.min(zone.max));
-                (low - zone.min + zone.base(), high - low)
-            }
-            false => (u64::MAX, 0),
+        // Matching codes are `first..=first + span`; none match if the range does not overlap the block.
+        let (first, span) = if overlaps {
+            let (low, high) = (low.max(zone.min), high.min(zone.max));
+            (low - zone.min + zone.base(), high - low)
+        } else {
+            (u64::MAX, 0)
         };
         if zone.width <= 32 {
             let mut codes = [0; BLOCK];
-            pack::unpack_narrow(packed, zone.width, &mut codes).ok_or_else(|| self.cut(packed))?;
+            pack::unpack_narrow(packed, zone.width, &mut codes)
+                .ok_or_else(|| self.truncated_error(packed))?;
             // Codes fit in 32 bits here.
             let first = u32::try_from(first).unwrap_or(u32::MAX);
-            let more = if overlaps { more as u32 } else { 0 };
-            let zero_too = missing && zone.missing == NullEncoding::Zero;
+            let span = if overlaps { span as u32 } else { 0 };
+            let matches_null_code = missing && zone.missing == NullEncoding::Zero;
             for (hit, code) in hits.iter_mut().zip(&codes) {
-                let within = overlaps && code.wrapping_sub(first) <= more;
-                *hit = u8::from(within) | u8::from(zero_too && *code == 0);
+                let is_in_range = overlaps && code.wrapping_sub(first) <= span;
+                *hit = u8::from(is_in_range) | u8::from(matches_null_code && *code == 0);
             }
         } else {
             let mut codes = [0; BLOCK];
-            pack::unpack(packed, zone.width, &mut codes).ok_or_else(|| self.cut(packed))?;
-            let zero_too = missing && zone.missing == NullEncoding::Zero;
+            pack::unpack(packed, zone.width, &mut codes)
+                .ok_or_else(|| self.truncated_error(packed))?;
+            let matches_null_code = missing && zone.missing == NullEncoding::Zero;
             for (hit, code) in hits.iter_mut().zip(&codes) {
-                let within = overlaps && code.wrapping_sub(first) <= more;
-                *hit = u8::from(within) | u8::from(zero_too && *code == 0);
+                let is_in_range = overlaps && code.wrapping_sub(first) <= span;
+                *hit = u8::from(is_in_range) | u8::from(matches_null_code && *code == 0);
             }
         }
-        let mut found = bits_of(&hits);
+        let mut matches = pack_low_bits(&hits);
         if zone.missing == NullEncoding::Bits {
-            for (found, absent) in found.iter_mut().zip(self.missing_bits(&bytes)) {
-                *found = if missing {
-                    *found | absent
+            for (matches, absent) in matches.iter_mut().zip(self.missing_bits(&bytes)) {
+                *matches = if missing {
+                    *matches | absent
                 } else {
-                    *found & !absent
+                    *matches & !absent
                 };
             }
         }
-        for (found, all) in found.iter_mut().zip(self.all()) {
-            *found &= all;
+        for (matches, valid) in matches.iter_mut().zip(self.row_bitmap()) {
+            *matches &= valid;
         }
-        Ok(found)
+        Ok(matches)
     }
 
     /// Decodes all values.
@@ -159,8 +160,9 @@ impl Block<'_> {
         let zone = &self.zone;
         let bytes = self.bytes()?;
         let packed = self.packed(&bytes)?;
-        pack::unpack(packed, zone.width, &mut into.numbers).ok_or_else(|| self.cut(packed))?;
-        into.present = self.all();
+        pack::unpack(packed, zone.width, &mut into.numbers)
+            .ok_or_else(|| self.truncated_error(packed))?;
+        into.present = self.row_bitmap();
         match zone.missing {
             NullEncoding::None => {}
             NullEncoding::Zero => {
@@ -168,7 +170,7 @@ impl Block<'_> {
                 for (hit, code) in hits.iter_mut().zip(into.numbers.iter()) {
                     *hit = u8::from(*code != 0);
                 }
-                for (present, bits) in into.present.iter_mut().zip(bits_of(&hits)) {
+                for (present, bits) in into.present.iter_mut().zip(pack_low_bits(&hits)) {
                     *present &= bits;
                 }
             }
@@ -178,18 +180,18 @@ impl Block<'_> {
                 }
             }
         }
-        let add = zone.min.wrapping_sub(zone.base());
+        let offset = zone.min.wrapping_sub(zone.base());
         for number in into.numbers.iter_mut() {
-            *number = number.wrapping_add(add);
+            *number = number.wrapping_add(offset);
         }
         Ok(())
     }
 
-    /// Calls `each` with the block-relative row and the value of every row in the bitmap.
+    /// Calls `visit` with the block-relative row and the value of every row in the bitmap.
     pub fn read_rows(
         &self,
         rows: &[u64; WORDS],
-        mut each: impl FnMut(usize, Option<u64>),
+        mut visit: impl FnMut(usize, Option<u64>),
     ) -> Result<()> {
         let zone = &self.zone;
         let bytes = self.bytes()?;
@@ -199,42 +201,44 @@ impl Block<'_> {
             _ => [0; WORDS],
         };
         let count: u32 = rows.iter().map(|word| word.count_ones()).sum();
-        let mut all = None;
-        if count as usize * SPARSE_ONE_IN >= BLOCK {
-            let codes = all.insert([0; BLOCK]);
-            pack::unpack(packed, zone.width, codes).ok_or_else(|| self.cut(packed))?;
+        let mut unpacked = None;
+        if count as usize * SPARSE_READ_DIVISOR >= BLOCK {
+            let codes = unpacked.insert([0; BLOCK]);
+            pack::unpack(packed, zone.width, codes).ok_or_else(|| self.truncated_error(packed))?;
         }
-        let code_at = |row: usize| match &all {
+        let code_at = |row: usize| match &unpacked {
             Some(codes) => codes.get(row).copied(),
             None => pack::unpack_one(packed, zone.width, row),
         };
-        for (at, ((word, all), absent)) in rows.iter().zip(self.all()).zip(absent).enumerate() {
-            let mut rest = word & all;
+        for (at, ((word, valid), absent)) in
+            rows.iter().zip(self.row_bitmap()).zip(absent).enumerate()
+        {
+            let mut rest = word & valid;
             while rest != 0 {
                 let bit = rest.trailing_zeros();
                 rest &= rest - 1;
                 let row = at * 64 + bit as usize;
-                let code = code_at(row).ok_or_else(|| self.cut(packed))?;
+                let code = code_at(row).ok_or_else(|| self.truncated_error(packed))?;
                 let is_missing = match zone.missing {
                     NullEncoding::None => false,
                     NullEncoding::Zero => code == 0,
                     NullEncoding::Bits => absent >> bit & 1 == 1,
                 };
                 let number = code.wrapping_sub(zone.base()).wrapping_add(zone.min);
-                each(row, (!is_missing).then_some(number));
+                visit(row, (!is_missing).then_some(number));
             }
         }
         Ok(())
     }
 
     fn bytes(&self) -> Result<Cow<'_, [u8]>> {
-        self.pages.get(self.place.clone())
+        self.pages.get(self.byte_range.clone())
     }
 
     fn packed<'b>(&self, bytes: &'b [u8]) -> Result<&'b [u8]> {
         bytes
             .get(..pack::packed_bytes(self.zone.width))
-            .ok_or_else(|| self.cut(bytes))
+            .ok_or_else(|| self.truncated_error(bytes))
     }
 
     fn missing_bits(&self, bytes: &[u8]) -> [u64; WORDS] {
@@ -248,14 +252,14 @@ impl Block<'_> {
         words
     }
 
-    fn cut(&self, found: &[u8]) -> Error {
+    fn truncated_error(&self, packed: &[u8]) -> Error {
         let expected = pack::packed_bytes(self.zone.width);
-        corrupt("bytes of a block", expected, found.len())
+        corrupt("bytes of a block", expected, packed.len())
     }
 }
 
 /// The lowest bit of each byte.
-fn bits_of(hits: &[u8; BLOCK]) -> [u64; WORDS] {
+fn pack_low_bits(hits: &[u8; BLOCK]) -> [u64; WORDS] {
     let mut words = [0; WORDS];
     let (chunks, _) = hits.as_chunks::<64>();
     for (word, chunk) in words.iter_mut().zip(chunks) {

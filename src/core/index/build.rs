@@ -32,23 +32,23 @@ pub fn build(
     kind: AttributeType,
     start: u64,
 ) -> Result<Option<AttributeDraft>> {
-    let columns = Chunks::of(chunks, attr);
+    let columns = Chunks::new(chunks, attr);
     let missing = columns.missing();
-    let (n_rows, n_missing) = (counted(columns.n_rows)?, counted(missing.len())?);
+    let (n_rows, n_missing) = (count_to_u32(columns.n_rows)?, count_to_u32(missing.len())?);
     let Some(mut index) = AttributeIndex::empty(kind, n_rows, n_missing) else {
         return Ok(None);
     };
     let mut sections: Vec<(Section, Vec<u8>)> = Vec::new();
     let mut end = start;
     if index.is_list {
-        let terms = Terms::of_lists(&columns)?;
+        let terms = Terms::from_lists(&columns)?;
         add_dictionary(&mut index, &mut sections, &mut end, &terms)?;
     } else if term::is_number(index.kind) {
         let mut writer = ColumnWriter::default();
         columns.each_number(|number| writer.push(number));
         add_column(&mut index, &mut sections, &mut end, writer);
     } else {
-        let terms = Terms::of_values(&columns)?;
+        let terms = Terms::from_scalars(&columns)?;
         let mut writer = ColumnWriter::default();
         for ordinal in terms.ordinals() {
             writer.push(ordinal);
@@ -88,7 +88,7 @@ fn add_dictionary(
     terms: &Terms<'_>,
 ) -> Result<()> {
     let mut writer = DictionaryWriter::default();
-    terms.each(|key, rows| writer.push(key, rows))?;
+    terms.each_term(|key, rows| writer.push(key, rows))?;
     let (entries, lists, dictionary) = writer.finish(|entries, lists| {
         let middle = *end + entries;
         let ranges = (*end..middle, middle..middle + lists);
@@ -101,7 +101,7 @@ fn add_dictionary(
     Ok(())
 }
 
-fn counted(count: usize) -> Result<u32> {
+fn count_to_u32(count: usize) -> Result<u32> {
     u32::try_from(count).map_err(|_| Error::internal("too many values for an attribute index"))
 }
 
@@ -112,7 +112,7 @@ pub(super) struct Chunks<'a> {
 }
 
 impl<'a> Chunks<'a> {
-    pub(super) fn of(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
+    pub(super) fn new(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
         let columns = chunks
             .iter()
             .map(|chunk| (chunk.num_rows(), rows::column(chunk, attr)));
@@ -138,20 +138,20 @@ impl<'a> Chunks<'a> {
         missing
     }
 
-    fn each_number(&self, mut each: impl FnMut(Option<u64>)) {
+    fn each_number(&self, mut visit: impl FnMut(Option<u64>)) {
         for (n_rows, column) in &self.columns {
             let column = column.and_then(|column| ScalarColumn::of(column.as_ref()));
             for row in 0..*n_rows {
-                each(column.and_then(|column| term::number_at(column, row)));
+                visit(column.and_then(|column| term::number_at(column, row)));
             }
         }
     }
 
-    /// Calls `each` for every row in order, with its value column and slot range: zero or one slot for a scalar, the elements
+    /// Calls `visit` for every row in order, with its value column and slot range: zero or one slot for a scalar, the elements
     /// for a list.
     pub(super) fn each_row(
         &self,
-        mut each: impl FnMut(usize, Option<ScalarColumn<'a>>, std::ops::Range<usize>) -> Result<()>,
+        mut visit: impl FnMut(usize, Option<ScalarColumn<'a>>, std::ops::Range<usize>) -> Result<()>,
     ) -> Result<()> {
         let mut first = 0;
         for (n_rows, column) in &self.columns {
@@ -176,7 +176,7 @@ impl<'a> Chunks<'a> {
                         offset(row)..offset(row + 1)
                     }
                 };
-                each(first + row, scalars, slots)?;
+                visit(first + row, scalars, slots)?;
             }
             first += n_rows;
         }
@@ -185,75 +185,75 @@ impl<'a> Chunks<'a> {
 }
 
 /// The term id of rows without a value.
-const NONE: u32 = u32::MAX;
+const NO_TERM: u32 = u32::MAX;
 
 /// Distinct terms and the rows that contain them.
 struct Terms<'a> {
     /// Sorted keys with their term ids.
     keys: Vec<(Key<'a>, u32)>,
     /// The term id of each slot.
-    numbers: Vec<u32>,
+    term_ids: Vec<u32>,
     /// The end offset of each row's slots; `None` if every row has exactly one.
-    ends: Option<Vec<u32>>,
+    row_ends: Option<Vec<u32>>,
 }
 
 impl<'a> Terms<'a> {
-    fn of_values(columns: &Chunks<'a>) -> Result<Self> {
-        let mut found = RowMap::default();
-        let mut numbers = Vec::with_capacity(columns.n_rows);
+    fn from_scalars(columns: &Chunks<'a>) -> Result<Self> {
+        let mut ids_by_key = RowMap::default();
+        let mut term_ids = Vec::with_capacity(columns.n_rows);
         columns.each_row(|_, column, slots| {
             let key = slots
                 .into_iter()
                 .next()
                 .and_then(|slot| term::key_at(column?, slot));
-            let number = match key {
-                None => NONE,
+            let term_id = match key {
+                None => NO_TERM,
                 Some(key) => {
-                    let next = found.len() as u32;
-                    *found.entry(key).or_insert(next)
+                    let next = ids_by_key.len() as u32;
+                    *ids_by_key.entry(key).or_insert(next)
                 }
             };
-            numbers.push(number);
+            term_ids.push(term_id);
             Ok(())
         })?;
-        Self::sorted(found, numbers, None)
+        Self::sorted(ids_by_key, term_ids, None)
     }
 
-    fn of_lists(columns: &Chunks<'a>) -> Result<Self> {
-        let mut found = RowMap::default();
-        let mut numbers: Vec<u32> = Vec::new();
-        let mut ends = Vec::with_capacity(columns.n_rows);
+    fn from_lists(columns: &Chunks<'a>) -> Result<Self> {
+        let mut ids_by_key = RowMap::default();
+        let mut term_ids: Vec<u32> = Vec::new();
+        let mut row_ends = Vec::with_capacity(columns.n_rows);
         columns.each_row(|_, column, slots| {
             for key in slots.filter_map(|slot| term::key_at(column?, slot)) {
-                let next = found.len() as u32;
-                numbers.push(*found.entry(key).or_insert(next));
+                let next = ids_by_key.len() as u32;
+                term_ids.push(*ids_by_key.entry(key).or_insert(next));
             }
-            ends.push(counted(numbers.len())?);
+            row_ends.push(count_to_u32(term_ids.len())?);
             Ok(())
         })?;
-        Self::sorted(found, numbers, Some(ends))
+        Self::sorted(ids_by_key, term_ids, Some(row_ends))
     }
 
     fn sorted(
-        found: RowMap<Key<'a>, u32>,
-        numbers: Vec<u32>,
-        ends: Option<Vec<u32>>,
+        ids_by_key: RowMap<Key<'a>, u32>,
+        term_ids: Vec<u32>,
+        row_ends: Option<Vec<u32>>,
     ) -> Result<Self> {
-        counted(numbers.len())?;
-        let mut keys: Vec<(Key<'a>, u32)> = found.into_iter().collect();
+        count_to_u32(term_ids.len())?;
+        let mut keys: Vec<(Key<'a>, u32)> = ids_by_key.into_iter().collect();
         keys.sort_unstable();
         Ok(Self {
             keys,
-            numbers,
-            ends,
+            term_ids,
+            row_ends,
         })
     }
 
     /// Maps term ids to ordinals.
     fn ranks(&self) -> Vec<u32> {
         let mut ranks = vec![0; self.keys.len()];
-        for (rank, (_, number)) in self.keys.iter().enumerate() {
-            if let Some(slot) = ranks.get_mut(*number as usize) {
+        for (rank, (_, term_id)) in self.keys.iter().enumerate() {
+            if let Some(slot) = ranks.get_mut(*term_id as usize) {
                 *slot = rank as u32;
             }
         }
@@ -263,18 +263,18 @@ impl<'a> Terms<'a> {
     /// The ordinal of each slot's value.
     fn ordinals(&self) -> impl Iterator<Item = Option<u64>> + '_ {
         let ranks = self.ranks();
-        let numbers = self.numbers.iter();
-        numbers.map(move |number| ranks.get(*number as usize).map(|rank| u64::from(*rank)))
+        let term_ids = self.term_ids.iter();
+        term_ids.map(move |term_id| ranks.get(*term_id as usize).map(|rank| u64::from(*rank)))
     }
 
-    /// Calls `each` for every term in order, with its sorted, distinct rows.
-    fn each(&self, mut each: impl FnMut(&[u8], &[u32]) -> Result<()>) -> Result<()> {
+    /// Calls `visit` for every term in order, with its sorted, distinct rows.
+    fn each_term(&self, mut visit: impl FnMut(&[u8], &[u32]) -> Result<()>) -> Result<()> {
         // Counting sort of the rows by term id.
         let mut starts = vec![0_u32; self.keys.len() + 1];
-        for number in &self.numbers {
+        for term_id in &self.term_ids {
             if let Some(count) = starts
-                .get_mut(*number as usize + 1)
-                .filter(|_| *number != NONE)
+                .get_mut(*term_id as usize + 1)
+                .filter(|_| *term_id != NO_TERM)
             {
                 *count += 1;
             }
@@ -286,40 +286,43 @@ impl<'a> Terms<'a> {
         }
         let mut next = starts.clone();
         let mut rows = vec![0_u32; sum as usize];
-        let mut place = |row: u32, number: u32| {
-            if let Some(at) = next.get_mut(number as usize).filter(|_| number != NONE) {
+        let mut push_row = |row: u32, term_id: u32| {
+            if let Some(at) = next
+                .get_mut(term_id as usize)
+                .filter(|_| term_id != NO_TERM)
+            {
                 if let Some(slot) = rows.get_mut(*at as usize) {
                     *slot = row;
                 }
                 *at += 1;
             }
         };
-        match &self.ends {
+        match &self.row_ends {
             None => {
-                for (row, number) in self.numbers.iter().enumerate() {
-                    place(row as u32, *number);
+                for (row, term_id) in self.term_ids.iter().enumerate() {
+                    push_row(row as u32, *term_id);
                 }
             }
-            Some(ends) => {
-                let mut slots = self.numbers.iter();
+            Some(row_ends) => {
+                let mut slots = self.term_ids.iter();
                 let mut start = 0;
-                for (row, end) in ends.iter().enumerate() {
-                    for number in slots.by_ref().take((end - start) as usize) {
-                        place(row as u32, *number);
+                for (row, end) in row_ends.iter().enumerate() {
+                    for term_id in slots.by_ref().take((end - start) as usize) {
+                        push_row(row as u32, *term_id);
                     }
                     start = *end;
                 }
             }
         }
         let mut distinct: Vec<u32> = Vec::new();
-        for (key, number) in &self.keys {
-            let at = |number: usize| starts.get(number).map_or(0, |start| *start as usize);
-            let range = at(*number as usize)..at(*number as usize + 1);
+        for (key, term_id) in &self.keys {
+            let at = |term_id: usize| starts.get(term_id).map_or(0, |start| *start as usize);
+            let range = at(*term_id as usize)..at(*term_id as usize + 1);
             let rows = rows.get(range).unwrap_or_default();
             distinct.clear();
             distinct.extend(rows);
             distinct.dedup();
-            each(key.bytes(), &distinct)?;
+            visit(key.bytes(), &distinct)?;
         }
         Ok(())
     }

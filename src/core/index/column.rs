@@ -10,7 +10,7 @@ use super::block::Block;
 use super::cursor::{Reader, corrupt};
 use super::pack::{self, BLOCK};
 use super::pages::Pages;
-use super::zone::{NullEncoding, Zone, ends};
+use super::zone::{NullEncoding, Zone, min_max};
 use crate::error::Result;
 
 /// Rows per block.
@@ -24,7 +24,7 @@ pub(super) const WORDS: usize = BLOCK_ROWS / 64;
 /// Encoded size of a zone.
 const ZONE_BYTES: usize = 18;
 /// Rows are decoded individually if fewer than one in this many are selected.
-pub(super) const SPARSE_ONE_IN: usize = 16;
+pub(super) const SPARSE_READ_DIVISOR: usize = 16;
 /// Bytes of the bitmap of missing rows.
 pub(super) const MISSING_BYTES: usize = WORDS * 8;
 
@@ -47,7 +47,11 @@ impl ColumnWriter {
 
     fn close_group(&mut self) {
         let offset = self.bytes.len() as u64;
-        let zones: Vec<Zone> = self.pending.chunks(BLOCK_ROWS).map(Zone::of).collect();
+        let zones: Vec<Zone> = self
+            .pending
+            .chunks(BLOCK_ROWS)
+            .map(Zone::from_numbers)
+            .collect();
         for zone in &zones {
             zone.encode(&mut self.bytes);
         }
@@ -70,7 +74,7 @@ impl ColumnWriter {
                 self.bytes.extend(words);
             }
         }
-        let (min, max) = ends(self.pending.iter().flatten().copied());
+        let (min, max) = min_max(self.pending.iter().flatten().copied());
         self.groups.push(Group {
             offset,
             min,
@@ -192,14 +196,15 @@ impl Column {
                 zone,
                 first_row: first,
                 rows: (rows.end - first).min(BLOCK_ROWS),
-                place: start..end,
+                byte_range: start..end,
                 pages,
             });
             start = end;
         }
-        match start == range.end {
-            true => Ok(blocks),
-            false => Err(corrupt("end of a group", range.end, start)),
+        if start == range.end {
+            Ok(blocks)
+        } else {
+            Err(corrupt("end of a group", range.end, start))
         }
     }
 

@@ -33,7 +33,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Bytes not read yet.
-    pub(super) fn left(&self) -> usize {
+    pub(super) fn remaining(&self) -> usize {
         self.rest.len()
     }
 
@@ -91,9 +91,10 @@ impl<'a> Reader<'a> {
 
     /// Errors: `Corrupted` if there are trailing bytes.
     pub(super) fn end(self) -> Result<()> {
-        match self.rest.is_empty() {
-            true => Ok(()),
-            false => Err(corrupt(self.what, "no more bytes", self.rest.len())),
+        if self.rest.is_empty() {
+            Ok(())
+        } else {
+            Err(corrupt(self.what, "no more bytes", self.rest.len()))
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) use write::DictionaryWriter;
 /// A non-empty block is closed before it would exceed this size.
 const BLOCK_BYTES: usize = 16 << 10;
 /// Entries between restart points.
-const RESTART: usize = 16;
+const RESTART_INTERVAL: usize = 16;
 /// Size of a restart point: the offsets of its entry and of the next stored list.
 const RESTART_BYTES: usize = 8;
 const WHAT: &str = "dictionary";
@@ -115,7 +115,7 @@ pub struct Dictionary {
     n_values: u32,
     entries: Range<u64>,
     lists: Range<u64>,
-    places: Vec<BlockMeta>,
+    block_metas: Vec<BlockMeta>,
 }
 
 impl Dictionary {
@@ -127,39 +127,39 @@ impl Dictionary {
     /// The blocks that may contain keys in the range.
     pub(super) fn blocks(&self, keys: &KeyRange) -> Range<usize> {
         let from = self
-            .places
-            .partition_point(|place| *place.separator <= *keys.from);
+            .block_metas
+            .partition_point(|meta| *meta.separator <= *keys.from);
         let until = match &keys.until {
-            None => self.places.len(),
+            None => self.block_metas.len(),
             Some(until) => self
-                .places
-                .partition_point(|place| *place.separator < **until),
+                .block_metas
+                .partition_point(|meta| *meta.separator < **until),
         };
         let from = from.saturating_sub(1);
         from..until.max(from)
     }
 
     /// The block that may contain `key`.
-    pub(super) fn block_of(&self, key: &[u8]) -> Option<usize> {
+    pub(super) fn block_for_key(&self, key: &[u8]) -> Option<usize> {
         let after = self
-            .places
-            .partition_point(|place| *place.separator <= *key);
+            .block_metas
+            .partition_point(|meta| *meta.separator <= *key);
         after.checked_sub(1)
     }
 
     /// The block that contains `ordinal`.
-    pub(super) fn block_of_ordinal(&self, ordinal: u32) -> Option<usize> {
+    pub(super) fn block_for_ordinal(&self, ordinal: u32) -> Option<usize> {
         let after = self
-            .places
-            .partition_point(|place| place.ordinal <= ordinal);
+            .block_metas
+            .partition_point(|meta| meta.ordinal <= ordinal);
         after.checked_sub(1)
     }
 
     /// The file range of a block.
     pub(super) fn range(&self, block: usize) -> Range<u64> {
         let at = |block: usize| {
-            let place = self.places.get(block);
-            place.map_or(self.entries.end, |place| self.entries.start + place.offset)
+            let meta = self.block_metas.get(block);
+            meta.map_or(self.entries.end, |meta| self.entries.start + meta.offset)
         };
         at(block)..at(block + 1)
     }
@@ -167,34 +167,34 @@ impl Dictionary {
     /// The size in bytes of the posting lists of `blocks`.
     pub(super) fn list_bytes(&self, blocks: &Range<usize>) -> u64 {
         let at = |block: usize| {
-            let place = self.places.get(block);
-            place.map_or(self.lists.end, |place| self.lists.start + place.lists)
+            let meta = self.block_metas.get(block);
+            meta.map_or(self.lists.end, |meta| self.lists.start + meta.lists)
         };
         at(blocks.end).saturating_sub(at(blocks.start))
     }
 
-    /// Calls `each` in order for a block's entries within `keys`, until it returns `false`.
-    /// Errors: `Corrupted`; from `Pages`; from `each`.
+    /// Calls `visit` in order for a block's entries within `keys`, until it returns `false`.
+    /// Errors: `Corrupted`; from `Pages`; from `visit`.
     pub(super) fn walk(
         &self,
         block: usize,
         keys: &KeyRange,
         pages: &Pages,
-        each: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
+        visit: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
     ) -> Result<()> {
-        self.walk_in(block, keys, &pages.get(self.range(block))?, each)
+        self.walk_in(block, keys, &pages.get(self.range(block))?, visit)
     }
 
-    /// Like `walk`, given the block's bytes. Errors: `Corrupted`; from `each`.
+    /// Like `walk`, given the block's bytes. Errors: `Corrupted`; from `visit`.
     pub(super) fn walk_in(
         &self,
         block: usize,
         keys: &KeyRange,
         bytes: &[u8],
-        mut each: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
+        mut visit: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
     ) -> Result<()> {
         let parsed = self.parse(block, bytes)?;
-        let group = parsed.group_of(&keys.from)?;
+        let group = parsed.restart_group(&keys.from)?;
         parsed.walk(group, |key, entry| {
             if keys.is_past(key) {
                 return Ok(false);
@@ -202,34 +202,34 @@ impl Dictionary {
             if key < keys.from.as_slice() {
                 return Ok(true);
             }
-            each(key, entry)
+            visit(key, entry)
         })
     }
 
-    /// Calls `each` with the key at `ordinal`. Errors: `Corrupted`, including for an unknown ordinal; from `Pages`.
-    pub(super) fn key_of(
+    /// Calls `visit` with the key at `ordinal`. Errors: `Corrupted`, including for an unknown ordinal; from `Pages`.
+    pub(super) fn with_key(
         &self,
         ordinal: u32,
         pages: &Pages,
-        each: impl FnOnce(&[u8]),
+        visit: impl FnOnce(&[u8]),
     ) -> Result<()> {
         let block = self
-            .block_of_ordinal(ordinal)
+            .block_for_ordinal(ordinal)
             .filter(|_| ordinal < self.n_values);
         let block = block.ok_or_else(|| corrupt("number of a value", self.n_values, ordinal))?;
         let bytes = pages.get(self.range(block))?;
         let parsed = self.parse(block, &bytes)?;
-        let group = (ordinal - parsed.place.ordinal) as usize / RESTART;
-        let mut each = Some(each);
+        let group = (ordinal - parsed.meta.ordinal) as usize / RESTART_INTERVAL;
+        let mut visit = Some(visit);
         parsed.walk(group, |key, entry| {
             if entry.ordinal == ordinal
-                && let Some(each) = each.take()
+                && let Some(visit) = visit.take()
             {
-                each(key);
+                visit(key);
             }
             Ok(entry.ordinal < ordinal)
         })?;
-        match each {
+        match visit {
             None => Ok(()),
             Some(_) => Err(corrupt("number of a value", "one in its block", ordinal)),
         }
@@ -237,10 +237,10 @@ impl Dictionary {
 
     /// Counts the values less than `key`, whose block must be loaded. Errors: `Corrupted`; from `Pages`.
     pub(super) fn count_below(&self, key: &[u8], pages: &Pages) -> Result<u32> {
-        let Some(block) = self.block_of(key) else {
+        let Some(block) = self.block_for_key(key) else {
             return Ok(0);
         };
-        let next = self.places.get(block + 1);
+        let next = self.block_metas.get(block + 1);
         let mut below = next.map_or(self.n_values, |next| next.ordinal);
         let keys = KeyRange {
             from: key.to_vec(),
@@ -254,10 +254,10 @@ impl Dictionary {
     }
 
     fn parse<'a>(&'a self, block: usize, bytes: &'a [u8]) -> Result<ParsedBlock<'a>> {
-        let place = self.places.get(block);
-        let place = place.ok_or_else(|| corrupt(WHAT, "a block", block))?;
-        let next = self.places.get(block + 1);
-        let expected = next.map_or(self.n_values, |next| next.ordinal) - place.ordinal;
+        let meta = self.block_metas.get(block);
+        let meta = meta.ok_or_else(|| corrupt(WHAT, "a block", block))?;
+        let next = self.block_metas.get(block + 1);
+        let expected = next.map_or(self.n_values, |next| next.ordinal) - meta.ordinal;
         let (rest, count) = bytes
             .split_last_chunk::<4>()
             .ok_or_else(|| corrupt(WHAT, "4 bytes", bytes.len()))?;
@@ -265,7 +265,7 @@ impl Dictionary {
         if count != expected {
             return Err(corrupt("values of a block", expected, count));
         }
-        let restarts = (count as usize).div_ceil(RESTART) * RESTART_BYTES;
+        let restarts = (count as usize).div_ceil(RESTART_INTERVAL) * RESTART_BYTES;
         let (entries, restarts) = rest
             .len()
             .checked_sub(restarts)
@@ -273,29 +273,29 @@ impl Dictionary {
             .ok_or_else(|| corrupt(WHAT, format_args!("{restarts} bytes"), rest.len()))?;
         let lists_end = next.map_or(self.lists.end, |next| self.lists.start + next.lists);
         Ok(ParsedBlock {
-            place,
+            meta,
             count: count as usize,
             entries,
             restarts: restarts.as_chunks().0,
-            lists: self.lists.start + place.lists..lists_end,
+            lists: self.lists.start + meta.lists..lists_end,
         })
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, u64::from(self.n_values));
-        put_varint(out, self.places.len() as u64);
+        put_varint(out, self.block_metas.len() as u64);
         let mut last: &[u8] = &[];
         let (mut offset, mut ordinal, mut lists) = (0, 0, 0);
-        for place in &self.places {
-            let shared = shared_bytes(last, &place.separator);
+        for meta in &self.block_metas {
+            let shared = shared_bytes(last, &meta.separator);
             put_varint(out, shared as u64);
-            put_varint(out, (place.separator.len() - shared) as u64);
-            out.extend(place.separator.iter().skip(shared));
-            put_varint(out, place.offset - offset);
-            put_varint(out, u64::from(place.ordinal - ordinal));
-            put_varint(out, place.lists - lists);
-            (offset, ordinal, lists) = (place.offset, place.ordinal, place.lists);
-            last = &place.separator;
+            put_varint(out, (meta.separator.len() - shared) as u64);
+            out.extend(meta.separator.iter().skip(shared));
+            put_varint(out, meta.offset - offset);
+            put_varint(out, u64::from(meta.ordinal - ordinal));
+            put_varint(out, meta.lists - lists);
+            (offset, ordinal, lists) = (meta.offset, meta.ordinal, meta.lists);
+            last = &meta.separator;
         }
     }
 
@@ -308,44 +308,44 @@ impl Dictionary {
         let n_values = reader.varint()?;
         let n_values = u32::try_from(n_values)
             .map_err(|_| corrupt("values of a dictionary", "a u32", n_values))?;
-        let n_places = reader.count()?;
-        let mut places: Vec<BlockMeta> = Vec::new();
+        let n_blocks = reader.count()?;
+        let mut block_metas: Vec<BlockMeta> = Vec::new();
         let (mut offset, mut ordinal, mut list_start) = (0_u64, 0_u64, 0_u64);
         let mut separator: Vec<u8> = Vec::new();
-        for at in 0..n_places {
-            let (shared, more) = (reader.count()?, reader.count()?);
+        for at in 0..n_blocks {
+            let (shared, suffix_len) = (reader.count()?, reader.count()?);
             if shared > separator.len() {
                 return Err(corrupt("separator", separator.len(), shared));
             }
             separator.truncate(shared);
-            separator.extend(reader.bytes(more)?);
-            let steps = (reader.varint()?, reader.varint()?, reader.varint()?);
-            offset = offset.saturating_add(steps.0);
-            ordinal = ordinal.saturating_add(steps.1);
-            list_start = list_start.saturating_add(steps.2);
-            let legal = offset < entries.end - entries.start
+            separator.extend(reader.bytes(suffix_len)?);
+            let deltas = (reader.varint()?, reader.varint()?, reader.varint()?);
+            offset = offset.saturating_add(deltas.0);
+            ordinal = ordinal.saturating_add(deltas.1);
+            list_start = list_start.saturating_add(deltas.2);
+            let is_valid = offset < entries.end - entries.start
                 && ordinal < u64::from(n_values)
                 && list_start <= lists.end - lists.start
-                && (at == 0) == (steps.0 == 0)
-                && (at == 0) == (steps.1 == 0)
-                && places
+                && (at == 0) == (deltas.0 == 0)
+                && (at == 0) == (deltas.1 == 0)
+                && block_metas
                     .last()
                     .is_none_or(|last| *last.separator < *separator);
-            if !legal {
+            if !is_valid {
                 return Err(corrupt(
                     "block of a dictionary",
                     "one within its sections",
                     at,
                 ));
             }
-            places.push(BlockMeta {
+            block_metas.push(BlockMeta {
                 separator: separator.as_slice().into(),
                 offset,
                 ordinal: ordinal as u32,
                 lists: list_start,
             });
         }
-        if places.is_empty() != (n_values == 0) {
+        if block_metas.is_empty() != (n_values == 0) {
             return Err(corrupt(
                 "blocks of a dictionary",
                 "some for its values",
@@ -356,23 +356,23 @@ impl Dictionary {
             n_values,
             entries,
             lists,
-            places,
+            block_metas,
         })
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         let separators: usize = self
-            .places
+            .block_metas
             .iter()
-            .map(|place| place.separator.len() + 16)
+            .map(|meta| meta.separator.len() + 16)
             .sum();
-        self.places.len() * size_of::<BlockMeta>() + separators
+        self.block_metas.len() * size_of::<BlockMeta>() + separators
     }
 }
 
 /// A loaded block.
 struct ParsedBlock<'a> {
-    place: &'a BlockMeta,
+    meta: &'a BlockMeta,
     count: usize,
     entries: &'a [u8],
     restarts: &'a [[u8; RESTART_BYTES]],
@@ -389,7 +389,7 @@ impl<'a> ParsedBlock<'a> {
     }
 
     /// The last restart group whose first key is at most `key`.
-    fn group_of(&self, key: &[u8]) -> Result<usize> {
+    fn restart_group(&self, key: &[u8]) -> Result<usize> {
         let (mut low, mut high) = (0, self.restarts.len());
         while high - low > 1 {
             let middle = (low + high) / 2;
@@ -397,19 +397,20 @@ impl<'a> ParsedBlock<'a> {
             let mut reader = Reader::new(WHAT, self.entries.get(at..).unwrap_or_default());
             reader.varint()?;
             let length = reader.count()?;
-            match reader.bytes(length)? <= key {
-                true => low = middle,
-                false => high = middle,
+            if reader.bytes(length)? <= key {
+                low = middle
+            } else {
+                high = middle
             }
         }
         Ok(low)
     }
 
-    /// Calls `each` for the entries from `group` onwards, until it returns `false`.
+    /// Calls `visit` for the entries from `group` onwards, until it returns `false`.
     fn walk(
         &self,
         group: usize,
-        mut each: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
+        mut visit: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
     ) -> Result<()> {
         if self.count == 0 {
             return Ok(());
@@ -418,23 +419,23 @@ impl<'a> ParsedBlock<'a> {
         let mut reader = Reader::new(WHAT, self.entries.get(at..).unwrap_or_default());
         let mut list_start = self.lists.start.saturating_add(lists);
         let mut key: Vec<u8> = Vec::with_capacity(64);
-        for number in group * RESTART..self.count {
-            if number % RESTART == 0 {
-                let here = (
-                    self.entries.len() - reader.left(),
+        for number in group * RESTART_INTERVAL..self.count {
+            if number % RESTART_INTERVAL == 0 {
+                let position = (
+                    self.entries.len() - reader.remaining(),
                     list_start - self.lists.start,
                 );
-                let expected = self.restart(number / RESTART)?;
-                if here != expected {
-                    return Err(corrupt("restart of a block", expected.0, here.0));
+                let expected = self.restart(number / RESTART_INTERVAL)?;
+                if position != expected {
+                    return Err(corrupt("restart of a block", expected.0, position.0));
                 }
             }
-            let (shared, more) = (reader.count()?, reader.count()?);
+            let (shared, suffix_len) = (reader.count()?, reader.count()?);
             if shared > key.len() {
                 return Err(corrupt("shared start of a value", key.len(), shared));
             }
             key.truncate(shared);
-            key.extend(reader.bytes(more)?);
+            key.extend(reader.bytes(suffix_len)?);
             let count = reader.varint()?;
             let count = u32::try_from(count)
                 .map_err(|_| corrupt("number of rows of a value", "a u32", count))?;
@@ -442,12 +443,12 @@ impl<'a> ParsedBlock<'a> {
                 let length = reader.count()?;
                 List::Inline(reader.bytes(length)?)
             } else {
-                let mark = reader.varint()?;
-                let form = match mark & 1 {
+                let length_and_form = reader.varint()?;
+                let form = match length_and_form & 1 {
                     0 => ListForm::Varints,
                     _ => ListForm::Roaring,
                 };
-                let end = list_start.saturating_add(mark >> 1);
+                let end = list_start.saturating_add(length_and_form >> 1);
                 if end > self.lists.end {
                     return Err(corrupt("end of a list", self.lists.end, end));
                 }
@@ -456,13 +457,13 @@ impl<'a> ParsedBlock<'a> {
                 List::Stored(form, range)
             };
             // Bounded by the dictionary's value count, a u32.
-            let ordinal = self.place.ordinal + number as u32;
+            let ordinal = self.meta.ordinal + number as u32;
             let entry = Entry {
                 ordinal,
                 count,
                 list,
             };
-            if !each(&key, entry)? {
+            if !visit(&key, entry)? {
                 return Ok(());
             }
         }

@@ -11,9 +11,9 @@ use crate::filter::{self, BoundFilter, Comparison, Target, Verdict};
 use crate::types::{AttributeStats, ScalarType, Stats, order_bits};
 
 /// Default selectivity of a leaf without statistics.
-const UNKNOWN: f64 = 0.3;
+const DEFAULT_SELECTIVITY: f64 = 0.3;
 /// Assumed selectivity of a pattern among the keys with its prefix.
-const FITS: f64 = 0.25;
+const PATTERN_SELECTIVITY: f64 = 0.25;
 
 /// The estimated selectivity and cost of a filter.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -25,9 +25,13 @@ pub struct Estimate {
 }
 
 impl Estimate {
-    fn of(share: f64, bytes: u64) -> Self {
+    fn new(share: f64, bytes: u64) -> Self {
         // Degenerate ranges produce NaN.
-        let share = if share.is_nan() { UNKNOWN } else { share };
+        let share = if share.is_nan() {
+            DEFAULT_SELECTIVITY
+        } else {
+            share
+        };
         Self {
             share: share.clamp(0.0, 1.0),
             bytes,
@@ -38,34 +42,42 @@ impl Estimate {
 /// Estimates a filter's selectivity and the bytes it reads.
 pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Estimate {
     match filter::prune(filter, stats) {
-        Verdict::Always => return Estimate::of(1.0, 0),
-        Verdict::Never => return Estimate::of(0.0, 0),
+        Verdict::Always => return Estimate::new(1.0, 0),
+        Verdict::Never => return Estimate::new(0.0, 0),
         Verdict::Maybe => {}
     }
     let children = |children: &[BoundFilter]| {
-        let all = children.iter().map(|child| estimate(child, stats, lookup));
-        all.collect::<Vec<_>>()
+        let estimates = children.iter().map(|child| estimate(child, stats, lookup));
+        estimates.collect::<Vec<_>>()
     };
-    let bytes = |all: &[Estimate]| all.iter().map(|one| one.bytes).fold(0, u64::saturating_add);
+    let bytes = |estimates: &[Estimate]| {
+        estimates
+            .iter()
+            .map(|part| part.bytes)
+            .fold(0, u64::saturating_add)
+    };
     match filter {
-        BoundFilter::Constant(matches) => Estimate::of(f64::from(u8::from(*matches)), 0),
+        BoundFilter::Constant(matches) => Estimate::new(f64::from(u8::from(*matches)), 0),
         BoundFilter::And(parts) => {
-            let all = children(parts);
-            Estimate::of(all.iter().map(|one| one.share).product(), bytes(&all))
+            let estimates = children(parts);
+            Estimate::new(
+                estimates.iter().map(|part| part.share).product(),
+                bytes(&estimates),
+            )
         }
         BoundFilter::Or(parts) => {
-            let all = children(parts);
-            let none: f64 = all.iter().map(|one| 1.0 - one.share).product();
-            Estimate::of(1.0 - none, bytes(&all))
+            let estimates = children(parts);
+            let miss_share: f64 = estimates.iter().map(|part| 1.0 - part.share).product();
+            Estimate::new(1.0 - miss_share, bytes(&estimates))
         }
         BoundFilter::Not(child) => {
-            let one = estimate(child, stats, lookup);
-            Estimate::of(1.0 - one.share, one.bytes)
+            let part = estimate(child, stats, lookup);
+            Estimate::new(1.0 - part.share, part.bytes)
         }
-        leaf => match rule::of(leaf, lookup) {
-            None => Estimate::of(UNKNOWN, 0),
-            Some(Test::Constant(matches)) => Estimate::of(f64::from(u8::from(matches)), 0),
-            Some(Test::Index(index, rule)) => of_rule(&index, &rule),
+        leaf => match rule::leaf_test(leaf, lookup) {
+            None => Estimate::new(DEFAULT_SELECTIVITY, 0),
+            Some(Test::Constant(matches)) => Estimate::new(f64::from(u8::from(matches)), 0),
+            Some(Test::Index(index, rule)) => estimate_rule(&index, &rule),
         },
     }
 }
@@ -73,10 +85,10 @@ pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Esti
 /// Estimates a filter's selectivity in a segment of `n_rows` rows from its statistics, and from any directories that `lookup` has.
 pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Lookup<'_>) -> f64 {
     /// Assumed selectivity of a term or pattern.
-    const RARE: f64 = 0.01;
+    const TERM_SELECTIVITY: f64 = 0.01;
     /// Distinct values up to which the statistics list them.
-    const LISTED: f64 = 16.0;
-    let of = |child| selectivity(child, stats, n_rows, lookup);
+    const LISTED_VALUES_MAX: f64 = 16.0;
+    let child_selectivity = |child| selectivity(child, stats, n_rows, lookup);
     // Without a dictionary, the geometric mean of the fewest and the most values is off by the smallest factor.
     let n_keys = |attr| {
         match lookup(attr) {
@@ -86,16 +98,16 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
                 .map(|keys| f64::from(keys.n_values())),
             _ => None,
         }
-        .unwrap_or((LISTED * n_rows as f64).sqrt())
+        .unwrap_or((LISTED_VALUES_MAX * n_rows as f64).sqrt())
     };
-    let one_value = |target: &Target| match target {
+    let value_selectivity = |target: &Target| match target {
         Target::Id => 1.0 / n_rows as f64,
         Target::Attribute(attr) => match stats.attribute(*attr) {
             Some(AttributeStats {
                 values: Some(values),
                 ..
             }) => 1.0 / values.len() as f64,
-            known => known
+            attr_stats => attr_stats
                 .and_then(AttributeStats::numbers)
                 .map_or(1.0 / n_keys(*attr), |(min, max)| {
                     (1.0 / (max - min + 1.0)).max(1.0 / n_rows as f64)
@@ -105,17 +117,19 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
     let share = match (filter::prune(filter, stats), filter) {
         (Verdict::Always, _) => 1.0,
         (Verdict::Never, _) => 0.0,
-        (_, BoundFilter::And(children)) => children.iter().map(of).product(),
+        (_, BoundFilter::And(children)) => children.iter().map(child_selectivity).product(),
         (_, BoundFilter::Or(children)) => {
             1.0 - children
                 .iter()
-                .map(|child| 1.0 - of(child))
+                .map(|child| 1.0 - child_selectivity(child))
                 .product::<f64>()
         }
-        (_, BoundFilter::Not(child)) => 1.0 - of(child),
+        (_, BoundFilter::Not(child)) => 1.0 - child_selectivity(child),
         (_, BoundFilter::Missing(attr)) => stats
             .attribute(*attr)
-            .map_or(UNKNOWN, |known| known.nulls as f64 / n_rows as f64),
+            .map_or(DEFAULT_SELECTIVITY, |attr_stats| {
+                attr_stats.nulls as f64 / n_rows as f64
+            }),
         (
             _,
             BoundFilter::Compare {
@@ -123,8 +137,10 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
                 comparison: Comparison::Eq,
                 ..
             },
-        ) => one_value(target),
-        (_, BoundFilter::In { target, members }) => one_value(target) * members.len() as f64,
+        ) => value_selectivity(target),
+        (_, BoundFilter::In { target, members }) => {
+            value_selectivity(target) * members.len() as f64
+        }
         (
             _,
             BoundFilter::Compare {
@@ -133,60 +149,64 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
                 operand,
             },
         ) => {
-            let ends = stats.attribute(*attr).and_then(AttributeStats::numbers);
+            let bounds = stats.attribute(*attr).and_then(AttributeStats::numbers);
             match (
-                ends.zip(operand.as_number())
+                bounds
+                    .zip(operand.as_number())
                     .map(|((min, max), number)| (number - min) / (max - min)),
                 comparison,
             ) {
                 (Some(below), Comparison::Lt | Comparison::Lte) => below,
                 (Some(below), _) => 1.0 - below,
-                (None, _) => UNKNOWN,
+                (None, _) => DEFAULT_SELECTIVITY,
             }
         }
         (_, BoundFilter::Tokens { test, .. }) if test.requires_all() => {
-            RARE / (test.asked.tokens.len() as f64).max(1.0).powi(2)
+            TERM_SELECTIVITY / (test.asked.tokens.len() as f64).max(1.0).powi(2)
         }
-        (_, BoundFilter::Tokens { test, .. }) => RARE * (test.asked.tokens.len() as f64).max(1.0),
-        (_, BoundFilter::Matches { .. }) => RARE,
-        _ => UNKNOWN,
+        (_, BoundFilter::Tokens { test, .. }) => {
+            TERM_SELECTIVITY * (test.asked.tokens.len() as f64).max(1.0)
+        }
+        (_, BoundFilter::Matches { .. }) => TERM_SELECTIVITY,
+        _ => DEFAULT_SELECTIVITY,
     };
-    Estimate::of(share, 0).share
+    Estimate::new(share, 0).share
 }
 
-fn of_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
+fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
     let n_rows = f64::from(index.n_rows.max(1));
     let missing = f64::from(index.n_missing) / n_rows;
     let present = 1.0 - missing;
-    let listed = index.missing.as_ref();
-    let missing_bytes = listed.map_or(0, |list| list.range.end - list.range.start);
+    let missing_list = index.missing.as_ref();
+    let missing_bytes = missing_list.map_or(0, |list| list.range.end - list.range.start);
     match (rule, &index.column, &index.dictionary) {
-        (Rule::Missing, ..) => Estimate::of(missing, missing_bytes),
+        (Rule::Missing, ..) => Estimate::new(missing, missing_bytes),
         (Rule::Numbers { low, high, missing }, Some(column), _) => {
-            let estimate = of_range(column, index.kind, (*low, *high));
-            let more = if *missing { 1.0 - present } else { 0.0 };
-            Estimate::of(estimate.share + more, estimate.bytes)
+            let estimate = estimate_range(column, index.kind, (*low, *high));
+            let missing_share = if *missing { 1.0 - present } else { 0.0 };
+            Estimate::new(estimate.share + missing_share, estimate.bytes)
         }
         (Rule::NumberSet(numbers), Some(column), _) => {
-            let all = numbers.first().zip(numbers.last());
-            let within = all.map(|(low, high)| of_range(column, index.kind, (*low, *high)));
-            let bytes = within.map_or(0, |within| within.bytes);
-            let span = all.map_or(0, |(low, high)| high - low);
+            let bounds = numbers.first().zip(numbers.last());
+            let range_estimate =
+                bounds.map(|(low, high)| estimate_range(column, index.kind, (*low, *high)));
+            let bytes = range_estimate.map_or(0, |range_estimate| range_estimate.bytes);
+            let span = bounds.map_or(0, |(low, high)| high - low);
             // Assume the column's values are dense, and that each operand matches at least one row.
             let share = numbers.len() as f64 / (span as f64 + 1.0).max(1.0);
-            let share = within.map_or(0.0, |within| within.share * share);
-            Estimate::of(share.max(numbers.len() as f64 / n_rows), bytes)
+            let share = range_estimate.map_or(0.0, |range_estimate| range_estimate.share * share);
+            Estimate::new(share.max(numbers.len() as f64 / n_rows), bytes)
         }
         (Rule::KeySet(keys), _, Some(dictionary)) => {
             let blocks: BTreeSet<usize> = keys
                 .iter()
-                .filter_map(|key| dictionary.block_of(key))
+                .filter_map(|key| dictionary.block_for_key(key))
                 .collect();
             let share = keys.len() as f64 / f64::from(dictionary.n_values().max(1));
             let lists = dictionary.list_bytes(&dictionary.blocks(&KeyRange::all())) as f64 * share;
             let entries = blocks.iter().map(|block| dictionary.range(*block));
             let entries: u64 = entries.map(|range| range.end - range.start).sum();
-            Estimate::of(present * share, entries.saturating_add(lists as u64))
+            Estimate::new(present * share, entries.saturating_add(lists as u64))
         }
         (
             Rule::Keys {
@@ -197,19 +217,19 @@ fn of_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
             column,
             Some(dictionary),
         ) => {
-            let mut estimate = of_keys(dictionary, range, column.as_ref(), pattern.is_some());
+            let mut estimate = estimate_keys(dictionary, range, column.as_ref(), pattern.is_some());
             estimate.share *= present;
             if *missing {
                 estimate.share += 1.0 - present;
                 estimate.bytes = estimate.bytes.saturating_add(missing_bytes);
             }
-            Estimate::of(estimate.share, estimate.bytes)
+            Estimate::new(estimate.share, estimate.bytes)
         }
-        _ => Estimate::of(UNKNOWN, 0),
+        _ => Estimate::new(DEFAULT_SELECTIVITY, 0),
     }
 }
 
-fn of_range(column: &Column, kind: ScalarType, (low, high): (u64, u64)) -> Estimate {
+fn estimate_range(column: &Column, kind: ScalarType, (low, high): (u64, u64)) -> Estimate {
     // The width of an inclusive range.
     let width = |from: u64, until: u64| match kind {
         ScalarType::Float => order_bits::to_float(until) - order_bits::to_float(from),
@@ -217,48 +237,48 @@ fn of_range(column: &Column, kind: ScalarType, (low, high): (u64, u64)) -> Estim
     };
     let (mut rows, mut bytes) = (0.0, 0_u64);
     for group in 0..column.n_groups() {
-        let known = column.ends(group);
-        let Some((least, most)) = known.ends else {
+        let stats = column.ends(group);
+        let Some((min, max)) = stats.ends else {
             continue;
         };
-        if low > high || high < least || low > most {
+        if low > high || high < min || low > max {
             continue;
         }
         let n_rows = column.group_rows(group).len() as f64;
-        if low <= least && high >= most {
+        if low <= min && high >= max {
             rows += n_rows;
         } else {
-            let within = width(low.max(least), high.min(most));
-            let share = within / width(least, most).max(f64::MIN_POSITIVE);
+            let overlap = width(low.max(min), high.min(max));
+            let share = overlap / width(min, max).max(f64::MIN_POSITIVE);
             rows += n_rows * share.clamp(0.0, 1.0);
         }
-        if known.has_missing || low > least || high < most {
+        if stats.has_missing || low > min || high < max {
             let range = column.range(group);
             bytes = bytes.saturating_add(range.end - range.start);
         }
     }
-    Estimate::of(rows / (column.rows() as f64).max(1.0), bytes)
+    Estimate::new(rows / (column.rows() as f64).max(1.0), bytes)
 }
 
-fn of_keys(
+fn estimate_keys(
     dictionary: &Dictionary,
     range: &KeyRange,
     column: Option<&Column>,
     has_pattern: bool,
 ) -> Estimate {
     let blocks = dictionary.blocks(range);
-    let all = dictionary.blocks(&KeyRange::all()).len().max(1);
+    let n_blocks = dictionary.blocks(&KeyRange::all()).len().max(1);
     let share = match (has_pattern, *range == KeyRange::all()) {
-        (true, _) => FITS * blocks.len() as f64 / all as f64,
+        (true, _) => PATTERN_SELECTIVITY * blocks.len() as f64 / n_blocks as f64,
         (false, true) => 1.0,
         // Assume the boundary blocks are about half covered.
-        (false, false) => (blocks.len() as f64 - 0.5) / all as f64,
+        (false, false) => (blocks.len() as f64 - 0.5) / n_blocks as f64,
     };
     let entries = dictionary.range(blocks.end).start - dictionary.range(blocks.start).start;
-    let by_lists = entries.saturating_add(dictionary.list_bytes(&blocks));
+    let list_scan_bytes = entries.saturating_add(dictionary.list_bytes(&blocks));
     let bytes = match column {
-        Some(column) if !has_pattern => by_lists.min(column.bytes()),
-        _ => by_lists,
+        Some(column) if !has_pattern => list_scan_bytes.min(column.bytes()),
+        _ => list_scan_bytes,
     };
-    Estimate::of(share, bytes)
+    Estimate::new(share, bytes)
 }

@@ -31,7 +31,7 @@ pub(super) struct Leaf {
     /// Posting lists located but not yet read.
     lists: VecDeque<StoredList>,
     /// Whether the missing rows have been added.
-    missing_done: bool,
+    has_added_missing: bool,
 }
 
 impl Leaf {
@@ -47,7 +47,7 @@ impl Leaf {
             words: Vec::new(),
             next: 0,
             lists: VecDeque::new(),
-            missing_done: false,
+            has_added_missing: false,
         }
     }
 
@@ -60,7 +60,7 @@ impl Leaf {
             if !self.read_lists(pages)? {
                 return Ok(None);
             }
-            let more = match (&self.rule, &index.column, &index.dictionary) {
+            let progress = match (&self.rule, &index.column, &index.dictionary) {
                 (Rule::Missing, ..) => Some(Progress::Done),
                 (Rule::Numbers { .. } | Rule::NumberSet(_), Some(column), _) => {
                     Some(self.read_groups(column, pages)?)
@@ -71,11 +71,12 @@ impl Leaf {
                 }
                 _ => None,
             };
-            let more = more.ok_or_else(|| Error::internal("a leaf of a filter has no index"))?;
-            match more {
+            let progress =
+                progress.ok_or_else(|| Error::internal("a leaf of a filter has no index"))?;
+            match progress {
                 Progress::Done if self.lists.is_empty() => break,
                 Progress::Done | Progress::More => {}
-                Progress::Waits => return Ok(None),
+                Progress::NeedsBytes => return Ok(None),
             }
         }
         if !self.read_missing(pages)? {
@@ -94,12 +95,12 @@ impl Leaf {
 
     /// Adds the missing rows if they match and no column scan covered them; returns whether that is done.
     fn read_missing(&mut self, pages: &mut Pages) -> Result<bool> {
-        let wanted = match self.rule {
+        let matches_missing = match self.rule {
             Rule::Missing => true,
             Rule::Keys { missing, .. } => missing,
             _ => false,
         };
-        if !wanted || self.missing_done {
+        if !matches_missing || self.has_added_missing {
             return Ok(true);
         }
         let index = Arc::clone(&self.index);
@@ -107,13 +108,13 @@ impl Leaf {
             None if index.n_missing == 0 => {}
             None => self.words.fill(u64::MAX),
             Some(list) => {
-                if !pages.want([list.range.clone()]) {
+                if !pages.request([list.range.clone()]) {
                     return Ok(false);
                 }
                 list.add(pages, &mut self.rows())?;
             }
         }
-        self.missing_done = true;
+        self.has_added_missing = true;
         Ok(true)
     }
 
@@ -123,13 +124,13 @@ impl Leaf {
             let mut bytes = 0;
             let ranges = self.lists.iter().map(|list| list.range.clone());
             let window = ranges.take_while(|range| {
-                let first = bytes == 0;
+                let is_first = bytes == 0;
                 bytes += range.end - range.start;
-                first || bytes <= WINDOW_BYTES
+                is_first || bytes <= WINDOW_BYTES
             });
             let window: Vec<Range<u64>> = window.collect();
             let n_lists = window.len();
-            if !pages.want(window) {
+            if !pages.request(window) {
                 return Ok(false);
             }
             for list in self.lists.drain(..n_lists).collect::<Vec<_>>() {
@@ -145,8 +146,8 @@ impl Leaf {
         let mut bytes = 0;
         let mut at = self.next;
         while at < column.n_groups() && bytes < WINDOW_BYTES {
-            let known = self.known(column, at);
-            match known {
+            let uniform_match = self.uniform_match(column, at);
+            match uniform_match {
                 Some(false) => {}
                 Some(true) => {
                     for row in column.group_rows(at).step_by(64) {
@@ -163,47 +164,48 @@ impl Leaf {
             }
             at += 1;
         }
-        if !pages.want(groups.iter().map(|group| column.range(*group))) {
-            return Ok(Progress::Waits);
+        if !pages.request(groups.iter().map(|group| column.range(*group))) {
+            return Ok(Progress::NeedsBytes);
         }
         let mut values = Values::default();
         for group in groups {
             for block in column.blocks(group, pages)? {
-                let found = self.select(&block, &mut values)?;
+                let matches = self.select(&block, &mut values)?;
                 let words = self.words.iter_mut().skip(block.first_row / 64);
-                for (word, bits) in words.zip(found) {
+                for (word, bits) in words.zip(matches) {
                     *word |= bits;
                 }
             }
         }
         self.next = at;
-        Ok(match at < column.n_groups() {
-            true => Progress::More,
-            false => Progress::Done,
+        Ok(if at < column.n_groups() {
+            Progress::More
+        } else {
+            Progress::Done
         })
     }
 
     /// Whether all rows of a group match, or none; `None` if it must be read.
-    fn known(&self, column: &Column, group: usize) -> Option<bool> {
-        let known = column.ends(group);
-        let (none, all, missing) = match (&self.rule, known.ends) {
+    fn uniform_match(&self, column: &Column, group: usize) -> Option<bool> {
+        let stats = column.ends(group);
+        let (matches_none, matches_all, missing) = match (&self.rule, stats.ends) {
             (Rule::Numbers { missing, .. }, None) => (!missing, *missing, *missing),
-            (Rule::Numbers { low, high, missing }, Some((least, most))) => (
-                low > high || *high < least || *low > most,
-                low <= high && *low <= least && *high >= most,
+            (Rule::Numbers { low, high, missing }, Some((min, max))) => (
+                low > high || *high < min || *low > max,
+                low <= high && *low <= min && *high >= max,
                 *missing,
             ),
-            (Rule::NumberSet(numbers), Some((least, most))) => (
-                within(numbers, least, most).is_empty(),
-                least == most && within(numbers, least, most) == [least],
+            (Rule::NumberSet(numbers), Some((min, max))) => (
+                slice_between(numbers, min, max).is_empty(),
+                min == max && slice_between(numbers, min, max) == [min],
                 false,
             ),
             _ => (true, false, false),
         };
-        if none && !(missing && known.has_missing) {
+        if matches_none && !(missing && stats.has_missing) {
             return Some(false);
         }
-        (all && (missing || !known.has_missing)).then_some(true)
+        (matches_all && (missing || !stats.has_missing)).then_some(true)
     }
 
     /// The rows of a block that match.
@@ -213,39 +215,43 @@ impl Leaf {
             Rule::NumberSet(numbers) => numbers,
             _ => return Ok([0; 16]),
         };
-        let Some((least, most)) = block.ends() else {
+        let Some((min, max)) = block.ends() else {
             return Ok([0; 16]);
         };
-        let numbers = within(numbers, least, most);
-        let mut found = [0; 16];
+        let numbers = slice_between(numbers, min, max);
+        let mut matches = [0; 16];
         if numbers.len() <= SCANS_MAX {
             for number in numbers {
                 let rows = block.select(*number, *number, false)?;
-                found
+                matches
                     .iter_mut()
                     .zip(rows)
-                    .for_each(|(found, rows)| *found |= rows);
+                    .for_each(|(matches, rows)| *matches |= rows);
             }
-            return Ok(found);
+            return Ok(matches);
         }
         block.read(values)?;
         let (words, _) = values.numbers.as_chunks::<64>();
-        for ((found, present), sixty_four) in found.iter_mut().zip(values.present).zip(words) {
-            let passes = |number| self.sieve.as_ref().is_none_or(|sieve| sieve.passes(number));
-            let mut passed = 0;
-            for (bit, number) in sixty_four.iter().enumerate() {
-                passed |= u64::from(passes(*number)) << bit;
+        for ((matches, present), chunk) in matches.iter_mut().zip(values.present).zip(words) {
+            let may_contain = |number| {
+                self.sieve
+                    .as_ref()
+                    .is_none_or(|sieve| sieve.may_contain(number))
+            };
+            let mut candidates = 0;
+            for (bit, number) in chunk.iter().enumerate() {
+                candidates |= u64::from(may_contain(*number)) << bit;
             }
-            passed &= present;
-            while passed != 0 {
-                let bit = passed.trailing_zeros();
-                passed &= passed - 1;
-                let number = sixty_four.get(bit as usize);
+            candidates &= present;
+            while candidates != 0 {
+                let bit = candidates.trailing_zeros();
+                candidates &= candidates - 1;
+                let number = chunk.get(bit as usize);
                 let is_in = number.is_some_and(|number| numbers.binary_search(number).is_ok());
-                *found |= u64::from(is_in) << bit;
+                *matches |= u64::from(is_in) << bit;
             }
         }
-        Ok(found)
+        Ok(matches)
     }
 
     /// Looks up the next keys.
@@ -262,7 +268,7 @@ impl Leaf {
                 break;
             }
             at += 1;
-            let Some(block) = dictionary.block_of(key) else {
+            let Some(block) = dictionary.block_for_key(key) else {
                 continue;
             };
             let range = dictionary.range(block);
@@ -270,31 +276,35 @@ impl Leaf {
                 bytes += range.end - range.start;
                 ranges.push(range);
             }
-            let only = KeyRange {
+            let key_range = KeyRange {
                 from: key.clone(),
                 until: Some([key.as_slice(), &[0]].concat()),
             };
-            window.push((block, only));
+            window.push((block, key_range));
         }
-        if !pages.want(ranges) {
-            return Ok(Progress::Waits);
+        if !pages.request(ranges) {
+            return Ok(Progress::NeedsBytes);
         }
-        let done = at == keys.len();
-        for (block, only) in window {
-            self.add_block(dictionary, block, &only, pages, |_| true)?;
+        let is_done = at == keys.len();
+        for (block, key_range) in window {
+            self.add_block(dictionary, block, &key_range, pages, |_| true)?;
         }
         self.next = at;
-        Ok(if done { Progress::Done } else { Progress::More })
+        Ok(if is_done {
+            Progress::Done
+        } else {
+            Progress::More
+        })
     }
 
-    /// Adds the rows of a block's values that are in `range` and satisfy `fits`.
+    /// Adds the rows of a block's values that are in `range` and satisfy `matches_key`.
     fn add_block(
         &mut self,
         dictionary: &Dictionary,
         block: usize,
         range: &KeyRange,
         pages: &Pages,
-        fits: impl Fn(&[u8]) -> bool,
+        matches_key: impl Fn(&[u8]) -> bool,
     ) -> Result<()> {
         let mut rows = Rows {
             words: &mut self.words,
@@ -302,7 +312,7 @@ impl Leaf {
         };
         let lists = &mut self.lists;
         dictionary.walk(block, range, pages, |key, entry| {
-            if fits(key) {
+            if matches_key(key) {
                 match entry.list {
                     List::Inline(bytes) => postings::add_varints(bytes, entry.count, &mut rows)?,
                     List::Stored(form, range) => lists.push_back(StoredList {
@@ -336,20 +346,20 @@ impl Leaf {
         if let Some(column) = column
             && pattern.is_none()
             && self.next == 0
-            && column.bytes() < bytes_of(dictionary, &blocks) + dictionary.list_bytes(&blocks)
+            && column.bytes() < entry_bytes(dictionary, &blocks) + dictionary.list_bytes(&blocks)
         {
-            return self.by_column(dictionary, &range, missing, pages);
+            return self.switch_to_column(dictionary, &range, missing, pages);
         }
         let mut bytes = 0;
         let start = blocks.start + self.next;
         let window = (start..blocks.end).take_while(|block| {
-            let first = bytes == 0;
-            bytes += bytes_of(dictionary, &(*block..block + 1));
-            first || bytes <= WINDOW_BYTES
+            let is_first = bytes == 0;
+            bytes += entry_bytes(dictionary, &(*block..block + 1));
+            is_first || bytes <= WINDOW_BYTES
         });
         let window: Vec<usize> = window.collect();
-        if !pages.want(window.iter().map(|block| dictionary.range(*block))) {
-            return Ok(Progress::Waits);
+        if !pages.request(window.iter().map(|block| dictionary.range(*block))) {
+            return Ok(Progress::NeedsBytes);
         }
         for block in &window {
             self.add_block(dictionary, *block, &range, pages, |key| match &pattern {
@@ -358,27 +368,28 @@ impl Leaf {
             })?;
         }
         self.next += window.len();
-        Ok(match start + window.len() < blocks.end {
-            true => Progress::More,
-            false => Progress::Done,
+        Ok(if start + window.len() < blocks.end {
+            Progress::More
+        } else {
+            Progress::Done
         })
     }
 
     /// Converts a key range to an ordinal range over the column.
-    fn by_column(
+    fn switch_to_column(
         &mut self,
         dictionary: &Dictionary,
         range: &KeyRange,
         missing: bool,
         pages: &mut Pages,
     ) -> Result<Progress> {
-        let ends = [Some(range.from.as_slice()), range.until.as_deref()];
-        let blocks = ends
+        let bounds = [Some(range.from.as_slice()), range.until.as_deref()];
+        let blocks = bounds
             .into_iter()
             .flatten()
-            .filter_map(|key| dictionary.block_of(key));
-        if !pages.want(blocks.map(|block| dictionary.range(block))) {
-            return Ok(Progress::Waits);
+            .filter_map(|key| dictionary.block_for_key(key));
+        if !pages.request(blocks.map(|block| dictionary.range(block))) {
+            return Ok(Progress::NeedsBytes);
         }
         let first = dictionary.count_below(&range.from, pages)?;
         let end = match &range.until {
@@ -395,21 +406,21 @@ impl Leaf {
     }
 }
 
-fn bytes_of(dictionary: &Dictionary, blocks: &Range<usize>) -> u64 {
+fn entry_bytes(dictionary: &Dictionary, blocks: &Range<usize>) -> u64 {
     dictionary.range(blocks.end).start - dictionary.range(blocks.start).start
 }
 
-/// The part of sorted `numbers` within `least..=most`.
-fn within(numbers: &[u64], least: u64, most: u64) -> &[u64] {
-    let from = numbers.partition_point(|number| *number < least);
-    let until = numbers.partition_point(|number| *number <= most);
+/// The part of sorted `numbers` within `min..=max`.
+fn slice_between(numbers: &[u64], min: u64, max: u64) -> &[u64] {
+    let from = numbers.partition_point(|number| *number < min);
+    let until = numbers.partition_point(|number| *number <= max);
     numbers.get(from..until).unwrap_or_default()
 }
 
 /// The outcome of one evaluation step.
 enum Progress {
     /// Blocked on requested bytes.
-    Waits,
+    NeedsBytes,
     /// Ready to continue.
     More,
     /// Only posting lists remain to be read.

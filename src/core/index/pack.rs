@@ -10,20 +10,20 @@
 /// Values per block.
 pub(super) const BLOCK: usize = 1_024;
 /// Bytes of one word of all lanes.
-const LINE: usize = 128;
+const LINE_BYTES: usize = 128;
 /// Maximum bit width for u32 lanes.
 const NARROW_MAX: u32 = 32;
 
-type Line = [u8; LINE];
+type Line = [u8; LINE_BYTES];
 
 /// The bit width of `number`.
-pub(super) fn width_of(number: u64) -> u32 {
+pub(super) fn bit_width(number: u64) -> u32 {
     64 - number.leading_zeros()
 }
 
 /// The size of a packed block.
 pub(super) fn packed_bytes(width: u32) -> usize {
-    width as usize * LINE
+    width as usize * LINE_BYTES
 }
 
 /// Appends a block. Every value must fit in `width` bits, at most 64.
@@ -31,28 +31,29 @@ pub(super) fn pack(numbers: &[u64; BLOCK], width: u32, out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + packed_bytes(width), 0);
     let bytes = &mut out[start..];
-    let (lanes, word_bits) = lanes_of(width);
+    let (lanes, word_bits) = lane_layout(width);
     let word_bytes = word_bits as usize / 8;
     for (at, number) in numbers.iter().enumerate() {
-        let (turn, lane) = (at / lanes, at % lanes);
-        let bit = turn as u32 * width;
+        let (lane_position, lane) = (at / lanes, at % lanes);
+        let bit = lane_position as u32 * width;
         // A value spans one or two words.
         let spread = u128::from(*number) << (bit % word_bits);
         let words = spread.to_le_bytes();
         let first = (bit / word_bits) as usize;
         for (part, word) in words.chunks(word_bytes).take(2).enumerate() {
-            let place = ((first + part) * lanes + lane) * word_bytes;
-            for (to, from) in bytes.iter_mut().skip(place).zip(word) {
+            let offset = ((first + part) * lanes + lane) * word_bytes;
+            for (to, from) in bytes.iter_mut().skip(offset).zip(word) {
                 *to |= from;
             }
         }
     }
 }
 
-fn lanes_of(width: u32) -> (usize, u32) {
-    match width <= NARROW_MAX {
-        true => (32, 32),
-        false => (16, 64),
+fn lane_layout(width: u32) -> (usize, u32) {
+    if width <= NARROW_MAX {
+        (32, 32)
+    } else {
+        (16, 64)
     }
 }
 
@@ -68,15 +69,15 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK]) ->
         let at = lane * 4;
         u32::from_le_bytes([line[at], line[at + 1], line[at + 2], line[at + 3]])
     };
-    for (turn, numbers) in out.as_chunks_mut::<32>().0.iter_mut().enumerate() {
-        let bit = turn as u32 * width;
+    for (lane_position, numbers) in out.as_chunks_mut::<32>().0.iter_mut().enumerate() {
+        let bit = lane_position as u32 * width;
         let (at, shift) = ((bit / 32) as usize, bit % 32);
         let low = &lines[at];
         if shift + width > 32 {
             let high = &lines[at + 1];
             for (lane, number) in numbers.iter_mut().enumerate() {
-                let two = (word(low, lane) >> shift) | (word(high, lane) << (32 - shift));
-                *number = two & mask;
+                let merged = (word(low, lane) >> shift) | (word(high, lane) << (32 - shift));
+                *number = merged & mask;
             }
         } else {
             for (lane, number) in numbers.iter_mut().enumerate() {
@@ -99,15 +100,16 @@ pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK]) -> Option
     }
     let lines = lines(bytes, width)?;
     let mask = u64::MAX >> (64 - width);
-    for (turn, numbers) in out.as_chunks_mut::<16>().0.iter_mut().enumerate() {
-        let bit = turn as u32 * width;
+    for (lane_position, numbers) in out.as_chunks_mut::<16>().0.iter_mut().enumerate() {
+        let bit = lane_position as u32 * width;
         let (at, shift) = ((bit / 64) as usize, bit % 64);
         let low = &lines[at];
         if shift + width > 64 {
             let high = &lines[at + 1];
             for (lane, number) in numbers.iter_mut().enumerate() {
-                let two = (wide_word(low, lane) >> shift) | (wide_word(high, lane) << (64 - shift));
-                *number = two & mask;
+                let merged =
+                    (wide_word(low, lane) >> shift) | (wide_word(high, lane) << (64 - shift));
+                *number = merged & mask;
             }
         } else {
             for (lane, number) in numbers.iter_mut().enumerate() {
@@ -124,9 +126,9 @@ pub(super) fn unpack_one(bytes: &[u8], width: u32, at: usize) -> Option<u64> {
         return (at < BLOCK).then_some(0);
     }
     let lines = lines(bytes, width)?;
-    let (lanes, word_bits) = lanes_of(width);
-    let (turn, lane) = (at / lanes, at % lanes);
-    let bit = turn as u32 * width;
+    let (lanes, word_bits) = lane_layout(width);
+    let (lane_position, lane) = (at / lanes, at % lanes);
+    let bit = lane_position as u32 * width;
     let (line, shift) = ((bit / word_bits) as usize, bit % word_bits);
     let word = |line: &Line| match word_bits {
         32 => {
@@ -140,12 +142,12 @@ pub(super) fn unpack_one(bytes: &[u8], width: u32, at: usize) -> Option<u64> {
         }
         _ => wide_word(line, lane),
     };
-    let mut both = u128::from(word(&lines[line]));
+    let mut merged = u128::from(word(&lines[line]));
     if shift + width > word_bits {
-        both |= u128::from(word(&lines[line + 1])) << word_bits;
+        merged |= u128::from(word(&lines[line + 1])) << word_bits;
     }
     let mask = u64::MAX >> (64 - width);
-    Some((both >> shift) as u64 & mask)
+    Some((merged >> shift) as u64 & mask)
 }
 
 fn wide_word(line: &Line, lane: usize) -> u64 {
@@ -154,9 +156,9 @@ fn wide_word(line: &Line, lane: usize) -> u64 {
 }
 
 fn lines(bytes: &[u8], width: u32) -> Option<&[Line]> {
-    let (lines, rest) = bytes.as_chunks::<LINE>();
-    let whole = width <= 64 && rest.is_empty() && lines.len() == width as usize;
-    whole.then_some(lines)
+    let (lines, rest) = bytes.as_chunks::<LINE_BYTES>();
+    let is_complete = width <= 64 && rest.is_empty() && lines.len() == width as usize;
+    is_complete.then_some(lines)
 }
 
 #[cfg(test)]

@@ -21,8 +21,8 @@ const ROUND_BYTES: u64 = 16 << 20;
 #[derive(Debug, Default)]
 pub struct Pages {
     blocks: BTreeMap<u32, Bytes>,
-    declared: Vec<Range<u64>>,
-    declared_bytes: u64,
+    requested: Vec<Range<u64>>,
+    requested_bytes: u64,
 }
 
 impl Pages {
@@ -49,32 +49,32 @@ impl Pages {
     #[cfg(test)]
     pub(super) fn blocks_for(file: &Bytes, ranges: &[Range<u64>]) -> BTreeMap<u32, Bytes> {
         let whole = Self::whole(file);
-        let wanted = ranges.iter().flat_map(blocks_of);
+        let wanted = ranges.iter().flat_map(touched_blocks);
         let blocks = wanted.filter_map(|block| Some((block, whole.blocks.get(&block)?.clone())));
         blocks.collect()
     }
 
     /// Requests ranges and returns whether all are loaded. Requests nothing once the round's budget is spent.
-    pub(super) fn want(&mut self, ranges: impl IntoIterator<Item = Range<u64>>) -> bool {
-        if self.declared_bytes >= ROUND_BYTES {
+    pub(super) fn request(&mut self, ranges: impl IntoIterator<Item = Range<u64>>) -> bool {
+        if self.requested_bytes >= ROUND_BYTES {
             return false;
         }
-        let mut there = true;
+        let mut is_loaded = true;
         for range in ranges {
             if range.is_empty() {
                 continue;
             }
-            there &= blocks_of(&range).all(|block| self.blocks.contains_key(&block));
-            self.declared_bytes += range.end - range.start;
-            self.declared.push(range);
+            is_loaded &= touched_blocks(&range).all(|block| self.blocks.contains_key(&block));
+            self.requested_bytes += range.end - range.start;
+            self.requested.push(range);
         }
-        there
+        is_loaded
     }
 
     /// Ends a round and returns the ranges to fetch.
     pub fn end_round(&mut self) -> Vec<Range<u64>> {
-        self.declared_bytes = 0;
-        std::mem::take(&mut self.declared)
+        self.requested_bytes = 0;
+        std::mem::take(&mut self.requested)
     }
 
     /// Replaces the loaded blocks with those fetched for the next round, [`FILE_BLOCK_BYTES`] each, keyed by block number.
@@ -84,18 +84,18 @@ impl Pages {
 
     /// Returns requested bytes. Errors: `Internal` if they are not loaded, which is a bug.
     pub(super) fn get(&self, range: Range<u64>) -> Result<Cow<'_, [u8]>> {
-        let mut touched = blocks_of(&range);
-        let single = touched.end - touched.start <= 1;
+        let mut block_numbers = touched_blocks(&range);
+        let is_single_block = block_numbers.end - block_numbers.start <= 1;
         let mut joined = Vec::new();
-        for number in &mut touched {
+        for number in &mut block_numbers {
             let start = u64::from(number) * FILE_BLOCK_BYTES;
             let piece = self.blocks.get(&number).and_then(|block| {
                 let from = range.start.saturating_sub(start) as usize;
                 let to = (range.end - start).min(FILE_BLOCK_BYTES) as usize;
                 block.get(from..to)
             });
-            let piece = piece.ok_or_else(|| missed(&range))?;
-            if single {
+            let piece = piece.ok_or_else(|| not_requested_error(&range))?;
+            if is_single_block {
                 return Ok(Cow::Borrowed(piece));
             }
             joined.reserve((range.end - range.start) as usize - joined.len());
@@ -116,18 +116,17 @@ pub trait Work {
 }
 
 /// The numbers of the blocks that a range touches. A file has fewer than 2^32 of them.
-fn blocks_of(range: &Range<u64>) -> Range<u32> {
+fn touched_blocks(range: &Range<u64>) -> Range<u32> {
     let number = |block: u64| u32::try_from(block).unwrap_or(u32::MAX);
-    match range.is_empty() {
-        true => 0..0,
-        false => {
-            let end = number(range.end.div_ceil(FILE_BLOCK_BYTES));
-            number(range.start / FILE_BLOCK_BYTES)..end
-        }
+    if range.is_empty() {
+        0..0
+    } else {
+        let end = number(range.end.div_ceil(FILE_BLOCK_BYTES));
+        number(range.start / FILE_BLOCK_BYTES)..end
     }
 }
 
-fn missed(range: &Range<u64>) -> Error {
+fn not_requested_error(range: &Range<u64>) -> Error {
     Error::internal(format!(
         "bytes {} to {} of an index file were read without being requested",
         range.start, range.end
@@ -149,11 +148,11 @@ mod tests {
         let file: Bytes = (0..n_bytes).map(|at| (at / 7) as u8).collect();
         let mut pages = Pages::new();
         let across = FILE_BLOCK_BYTES - 3..2 * FILE_BLOCK_BYTES + 2;
-        assert!(!pages.want([across.clone(), 5..5]));
+        assert!(!pages.request([across.clone(), 5..5]));
         assert_eq!(pages.end_round().as_slice(), std::slice::from_ref(&across));
         assert!(pages.get(across.clone()).is_err());
         pages.feed(Pages::whole(&file).blocks);
-        assert!(pages.want([across.clone()]));
+        assert!(pages.request([across.clone()]));
         let expected = &file[across.start as usize..across.end as usize];
         assert_eq!(pages.get(across).expect("there"), expected);
         let end = n_bytes as u64;
@@ -167,10 +166,10 @@ mod tests {
     #[test]
     fn fetch_round_accepts_one_oversized_range_and_then_no_more() {
         let mut pages = Pages::new();
-        assert!(!pages.want([0..ROUND_BYTES + 1]));
-        assert!(!pages.want([0..1]));
+        assert!(!pages.request([0..ROUND_BYTES + 1]));
+        assert!(!pages.request([0..1]));
         assert_eq!(pages.end_round().len(), 1);
-        assert!(!pages.want([0..1]));
+        assert!(!pages.request([0..1]));
         assert_eq!(pages.end_round(), [0..1]);
     }
 }

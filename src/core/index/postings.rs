@@ -8,14 +8,14 @@ use crate::error::{Error, Result};
 /// Lists shorter than this are inlined in the dictionary.
 pub(super) const INLINE_ROWS: usize = 16;
 /// Maximum cardinality of a roaring array container.
-const LIST_MAX: usize = 4_096;
+const ARRAY_CONTAINER_MAX: usize = 4_096;
 /// Size of a bitmap container.
 const BITMAP_BYTES: usize = 8_192;
 /// Roaring cookies, without and with run containers.
-const PLAIN: u32 = 12_346;
-const WITH_RUNS: u32 = 12_347;
+const COOKIE_WITHOUT_RUNS: u32 = 12_346;
+const COOKIE_WITH_RUNS: u32 = 12_347;
 /// A bitmap with runs has an offset header if it has at least this many containers.
-const OFFSETS_FROM: usize = 4;
+const OFFSET_HEADER_CONTAINERS_MIN: usize = 4;
 
 /// The encoding of a posting list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,17 +65,17 @@ impl Rows<'_> {
                 *word |= 1 << (row % 64);
                 Ok(())
             }
-            _ => Err(beyond(self.n_rows, row)),
+            _ => Err(row_out_of_range(self.n_rows, row)),
         }
     }
 
     /// Adds a run of rows.
     fn add_run(&mut self, first: usize, last: usize) -> Result<()> {
         if last >= self.n_rows || first > last {
-            return Err(beyond(self.n_rows, last));
+            return Err(row_out_of_range(self.n_rows, last));
         }
         let words = self.words.get_mut(first / 64..=last / 64);
-        let words = words.ok_or_else(|| beyond(self.n_rows, last))?;
+        let words = words.ok_or_else(|| row_out_of_range(self.n_rows, last))?;
         let n_words = words.len();
         for (at, word) in words.iter_mut().enumerate() {
             let mut bits = u64::MAX;
@@ -103,23 +103,24 @@ impl Rows<'_> {
                 return Ok(());
             };
             // The last word has rows up to `n_rows`.
-            let legal = match self.n_rows.saturating_sub(at * 64) {
-                more if more >= 64 => u64::MAX,
-                more => (1 << more) - 1,
+            let valid_bits = match self.n_rows.saturating_sub(at * 64) {
+                n_valid if n_valid >= 64 => u64::MAX,
+                n_valid => (1 << n_valid) - 1,
             };
-            if bits & !legal != 0 {
-                return Err(beyond(self.n_rows, at * 64 + 63));
+            if bits & !valid_bits != 0 {
+                return Err(row_out_of_range(self.n_rows, at * 64 + 63));
             }
             *word |= bits;
         }
-        match rest.all(|bits| bits == 0) {
-            true => Ok(()),
-            false => Err(beyond(self.n_rows, self.n_rows)),
+        if rest.all(|bits| bits == 0) {
+            Ok(())
+        } else {
+            Err(row_out_of_range(self.n_rows, self.n_rows))
         }
     }
 }
 
-fn beyond(n_rows: usize, row: usize) -> Error {
+fn row_out_of_range(n_rows: usize, row: usize) -> Error {
     corrupt("row of a value", format_args!("below {n_rows}"), row)
 }
 
@@ -128,21 +129,21 @@ pub(super) fn add_varints(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Resu
     each_varint(bytes, count, |row| rows.add(row))
 }
 
-/// Calls `each` for the `count` rows of a varint list. Errors: `Corrupted`; from `each`.
+/// Calls `visit` for the `count` rows of a varint list. Errors: `Corrupted`; from `visit`.
 pub(super) fn each_varint(
     bytes: &[u8],
     count: u32,
-    mut each: impl FnMut(usize) -> Result<()>,
+    mut visit: impl FnMut(usize) -> Result<()>,
 ) -> Result<()> {
     let mut reader = Reader::new("rows of a value", bytes);
     let mut row = 0_u64;
     for at in 0..count {
-        let more = reader.varint()?;
-        if at > 0 && more == 0 {
+        let delta = reader.varint()?;
+        if at > 0 && delta == 0 {
             return Err(corrupt("row of a value", "a later one", row));
         }
-        row = row.saturating_add(more);
-        each(usize::try_from(row).unwrap_or(usize::MAX))?;
+        row = row.saturating_add(delta);
+        visit(usize::try_from(row).unwrap_or(usize::MAX))?;
     }
     reader.end()
 }
@@ -160,9 +161,9 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     const WHAT: &str = "roaring bitmap of a value";
     let mut reader = Reader::new(WHAT, bytes);
     let cookie = reader.u32()?;
-    let (n_containers, runs) = if cookie == PLAIN {
+    let (n_containers, runs) = if cookie == COOKIE_WITHOUT_RUNS {
         (reader.u32()? as usize, None)
-    } else if cookie & 0xffff == WITH_RUNS {
+    } else if cookie & 0xffff == COOKIE_WITH_RUNS {
         let n_containers = (cookie >> 16) as usize + 1;
         (n_containers, Some(reader.bytes(n_containers.div_ceil(8))?))
     } else {
@@ -171,21 +172,21 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     if n_containers > 1 << 16 {
         return Err(corrupt(WHAT, "at most 65536 containers", n_containers));
     }
-    let heads = reader.bytes(4 * n_containers)?;
-    if runs.is_none() || n_containers >= OFFSETS_FROM {
+    let headers = reader.bytes(4 * n_containers)?;
+    if runs.is_none() || n_containers >= OFFSET_HEADER_CONTAINERS_MIN {
         reader.bytes(4 * n_containers)?;
     }
     let u16_at = |pair: &[u8; 2]| usize::from(u16::from_le_bytes(*pair));
-    let mut found = 0;
+    let mut total_rows = 0;
     let mut last = None;
-    for (at, head) in heads.as_chunks::<4>().0.iter().enumerate() {
-        let [a, b, c, d] = *head;
+    for (at, header) in headers.as_chunks::<4>().0.iter().enumerate() {
+        let [a, b, c, d] = *header;
         let (key, n_rows) = (u16_at(&[a, b]), u16_at(&[c, d]) + 1);
         if last.is_some_and(|last| key <= last) {
             return Err(corrupt(WHAT, "containers in order", key));
         }
         last = Some(key);
-        found += n_rows;
+        total_rows += n_rows;
         let base = key << 16;
         let is_runs = runs
             .and_then(|runs| runs.get(at / 8))
@@ -197,7 +198,7 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
                 let first = base + u16_at(&[a, b]);
                 rows.add_run(first, first + u16_at(&[c, d]))?;
             }
-        } else if n_rows > LIST_MAX {
+        } else if n_rows > ARRAY_CONTAINER_MAX {
             rows.add_words(base, reader.bytes(BITMAP_BYTES)?)?;
         } else {
             for low in reader.bytes(2 * n_rows)?.as_chunks::<2>().0 {
@@ -205,8 +206,8 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
             }
         }
     }
-    if found != count as usize {
-        return Err(corrupt("number of rows of a value", count, found));
+    if total_rows != count as usize {
+        return Err(corrupt("number of rows of a value", count, total_rows));
     }
     reader.end()
 }

@@ -38,7 +38,7 @@ pub(super) enum Rule {
 }
 
 /// The attribute a leaf tests, and whether missing rows match; `None` for ids and inner nodes.
-fn attribute_of(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
+fn tested_attribute(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
     Some(match leaf {
         BoundFilter::Missing(attr) => (*attr, true),
         BoundFilter::AnyElement { attr, .. } => (*attr, false),
@@ -46,7 +46,7 @@ fn attribute_of(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
             target: Target::Attribute(attr),
             comparison,
             ..
-        } => (*attr, takes_missing(*comparison)),
+        } => (*attr, matches_missing(*comparison)),
         BoundFilter::In {
             target: Target::Attribute(attr),
             ..
@@ -59,40 +59,40 @@ fn attribute_of(leaf: &BoundFilter) -> Option<(AttrId, bool)> {
     })
 }
 
-/// Whether an index can evaluate a leaf, that is, whether [`of`] returns a test.
-pub(super) fn decides(leaf: &BoundFilter, lookup: Lookup<'_>) -> bool {
-    match attribute_of(leaf).map(|(attr, _)| lookup(attr)) {
+/// Whether an index can evaluate a leaf, that is, whether [`leaf_test`] returns a test.
+pub(super) fn can_evaluate(leaf: &BoundFilter, lookup: Lookup<'_>) -> bool {
+    match tested_attribute(leaf).map(|(attr, _)| lookup(attr)) {
         None | Some(IndexCoverage::Not) => false,
         Some(IndexCoverage::Absent) => true,
         Some(IndexCoverage::By(index)) => match leaf {
             // Avoid converting a possibly large operand set to keys.
-            BoundFilter::In { members, .. } => term::is_of(index.kind, members),
-            leaf => rule_of(leaf, &index).is_some(),
+            BoundFilter::In { members, .. } => term::members_have_type(index.kind, members),
+            leaf => leaf_rule(leaf, &index).is_some(),
         },
     }
 }
 
 /// The test for a leaf; `None` if no index can evaluate it.
-pub(super) fn of(leaf: &BoundFilter, lookup: Lookup<'_>) -> Option<Test> {
-    let (attr, absent) = attribute_of(leaf)?;
+pub(super) fn leaf_test(leaf: &BoundFilter, lookup: Lookup<'_>) -> Option<Test> {
+    let (attr, missing_matches) = tested_attribute(leaf)?;
     match lookup(attr) {
-        IndexCoverage::Absent => Some(Test::Constant(absent)),
+        IndexCoverage::Absent => Some(Test::Constant(missing_matches)),
         IndexCoverage::Not => None,
         IndexCoverage::By(index) => {
-            let rule = rule_of(leaf, &index)?;
+            let rule = leaf_rule(leaf, &index)?;
             Some(Test::Index(index, rule))
         }
     }
 }
 
 /// A missing value sorts below everything.
-fn takes_missing(comparison: Comparison) -> bool {
+fn matches_missing(comparison: Comparison) -> bool {
     matches!(comparison, Comparison::Lt | Comparison::Lte)
 }
 
-fn rule_of(leaf: &BoundFilter, index: &AttributeIndex) -> Option<Rule> {
+fn leaf_rule(leaf: &BoundFilter, index: &AttributeIndex) -> Option<Rule> {
     let kind = index.kind;
-    let by_number = index.column.is_some() && index.dictionary.is_none();
+    let is_numeric = index.column.is_some() && index.dictionary.is_none();
     match leaf {
         BoundFilter::Missing(_) => Some(Rule::Missing),
         BoundFilter::Compare {
@@ -100,20 +100,22 @@ fn rule_of(leaf: &BoundFilter, index: &AttributeIndex) -> Option<Rule> {
             operand,
             ..
         } if !index.is_list => {
-            let missing = takes_missing(*comparison);
-            match by_number {
-                true => numbers(kind, *comparison, operand, missing),
-                false => keys(kind, *comparison, operand, missing),
+            let missing = matches_missing(*comparison);
+            if is_numeric {
+                number_rule(kind, *comparison, operand, missing)
+            } else {
+                key_rule(kind, *comparison, operand, missing)
             }
         }
         BoundFilter::AnyElement {
             comparison,
             operand,
             ..
-        } if index.is_list => keys(kind, *comparison, operand, false),
-        BoundFilter::In { members, .. } => Some(match by_number {
-            true => Rule::NumberSet(term::numbers_of(kind, members)?),
-            false => Rule::KeySet(term::keys_of(kind, members)?),
+        } if index.is_list => key_rule(kind, *comparison, operand, false),
+        BoundFilter::In { members, .. } => Some(if is_numeric {
+            Rule::NumberSet(term::encode_numbers(kind, members)?)
+        } else {
+            Rule::KeySet(term::encode_keys(kind, members)?)
         }),
         BoundFilter::Matches { pattern, .. } if kind == ScalarType::String => Some(Rule::Keys {
             range: KeyRange::prefix(pattern.prefix().as_bytes()),
@@ -124,27 +126,34 @@ fn rule_of(leaf: &BoundFilter, index: &AttributeIndex) -> Option<Rule> {
     }
 }
 
-fn numbers(
+fn number_rule(
     kind: ScalarType,
     comparison: Comparison,
     operand: &Value,
     missing: bool,
 ) -> Option<Rule> {
-    let number = term::number_of(kind, operand)?;
+    let number = term::encode_number(kind, operand)?;
     // An inverted range is empty.
-    const NONE: (u64, u64) = (1, 0);
+    const EMPTY_RANGE: (u64, u64) = (1, 0);
     let (low, high) = match comparison {
         Comparison::Eq => (number, number),
-        Comparison::Lt => number.checked_sub(1).map_or(NONE, |high| (0, high)),
+        Comparison::Lt => number.checked_sub(1).map_or(EMPTY_RANGE, |high| (0, high)),
         Comparison::Lte => (0, number),
-        Comparison::Gt => number.checked_add(1).map_or(NONE, |low| (low, u64::MAX)),
+        Comparison::Gt => number
+            .checked_add(1)
+            .map_or(EMPTY_RANGE, |low| (low, u64::MAX)),
         Comparison::Gte => (number, u64::MAX),
     };
     Some(Rule::Numbers { low, high, missing })
 }
 
-fn keys(kind: ScalarType, comparison: Comparison, operand: &Value, missing: bool) -> Option<Rule> {
-    let key = term::key_of(kind, operand)?;
+fn key_rule(
+    kind: ScalarType,
+    comparison: Comparison,
+    operand: &Value,
+    missing: bool,
+) -> Option<Rule> {
+    let key = term::encode_key(kind, operand)?;
     // The key's immediate successor.
     let next = [key.as_slice(), &[0]].concat();
     let (from, until) = match comparison {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::attribute::AttributeIndex;
 use super::block::{Block, Values};
-use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, SPARSE_ONE_IN};
+use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, SPARSE_READ_DIVISOR};
 use super::pages::{Pages, WINDOW_BYTES};
 use crate::error::Result;
 use crate::filter::RowMask;
@@ -42,18 +42,18 @@ impl ColumnScan {
         }
     }
 
-    /// Calls `each` for the loaded blocks in row order; returns whether the scan is complete. Errors: from reading or `each`.
+    /// Calls `visit` for the loaded blocks in row order; returns whether the scan is complete. Errors: from reading or `visit`.
     pub fn resume(
         &mut self,
         pages: &mut Pages,
-        mut each: impl FnMut(&Rows<'_>) -> Result<()>,
+        mut visit: impl FnMut(&Rows<'_>) -> Result<()>,
     ) -> Result<bool> {
         let n_groups = self.rows.len().div_ceil(GROUP_ROWS);
         while self.next < n_groups {
             let (mut window, mut ranges) = (Vec::new(), Vec::new());
             let (mut bytes, mut at) = (0, self.next);
             while at < n_groups && bytes < WINDOW_BYTES {
-                if any(&self.rows, at * GROUP_ROWS, GROUP_ROWS) {
+                if any_selected(&self.rows, at * GROUP_ROWS, GROUP_ROWS) {
                     window.push(at);
                     for column in self.columns.iter().filter_map(column_of) {
                         let range = column.range(at);
@@ -63,11 +63,11 @@ impl ColumnScan {
                 }
                 at += 1;
             }
-            if !pages.want(ranges) {
+            if !pages.request(ranges) {
                 return Ok(false);
             }
             for group in window {
-                self.read_group(group, pages, &mut each)?;
+                self.read_group(group, pages, &mut visit)?;
             }
             self.next = at;
         }
@@ -78,7 +78,7 @@ impl ColumnScan {
         &mut self,
         group: usize,
         pages: &Pages,
-        each: &mut impl FnMut(&Rows<'_>) -> Result<()>,
+        visit: &mut impl FnMut(&Rows<'_>) -> Result<()>,
     ) -> Result<()> {
         let columns = self.columns.iter().map(column_of);
         let blocks = columns.map(|column| column.map(|column| column.blocks(group, pages)));
@@ -87,21 +87,21 @@ impl ColumnScan {
         let first = group * GROUP_ROWS;
         let end = self.rows.len().min(first + GROUP_ROWS);
         for (at, first_row) in (first..end).step_by(BLOCK_ROWS).enumerate() {
-            let words = words_of(&self.rows, first_row);
-            pick(&words, &mut self.picked);
+            let words = block_words(&self.rows, first_row);
+            list_rows(&words, &mut self.picked);
             if self.picked.is_empty() {
                 continue;
             }
             for (values, blocks) in self.values.iter_mut().zip(&blocks) {
                 match blocks.as_ref().and_then(|blocks| blocks.get(at)) {
                     None => values.present = Default::default(),
-                    Some(block) if self.picked.len() * SPARSE_ONE_IN < BLOCK_ROWS => {
+                    Some(block) if self.picked.len() * SPARSE_READ_DIVISOR < BLOCK_ROWS => {
                         block.read_rows(&words, |row, number| values.put(row, number))?;
                     }
                     Some(block) => block.read(values)?,
                 }
             }
-            each(&Rows {
+            visit(&Rows {
                 first_row,
                 picked: &self.picked,
                 columns: &self.values,
@@ -116,13 +116,13 @@ fn column_of(index: &Option<Arc<AttributeIndex>>) -> Option<&Column> {
 }
 
 /// Whether the mask selects any row in the range. `first` must be word-aligned.
-pub(super) fn any(rows: &RowMask, first: usize, count: usize) -> bool {
+pub(super) fn any_selected(rows: &RowMask, first: usize, count: usize) -> bool {
     let words = rows.words().iter().skip(first / 64).take(count / 64);
     words.into_iter().any(|word| *word != 0)
 }
 
 /// The mask words of the block that starts at `first_row`.
-pub(super) fn words_of(rows: &RowMask, first_row: usize) -> [u64; BLOCK_ROWS / 64] {
+pub(super) fn block_words(rows: &RowMask, first_row: usize) -> [u64; BLOCK_ROWS / 64] {
     let mut words = [0; BLOCK_ROWS / 64];
     let part = rows.words().iter().skip(first_row / 64);
     words
@@ -133,7 +133,7 @@ pub(super) fn words_of(rows: &RowMask, first_row: usize) -> [u64; BLOCK_ROWS / 6
 }
 
 /// Lists the rows of a block's bitmap.
-pub(super) fn pick(words: &[u64; BLOCK_ROWS / 64], picked: &mut Vec<u16>) {
+pub(super) fn list_rows(words: &[u64; BLOCK_ROWS / 64], picked: &mut Vec<u16>) {
     picked.clear();
     for (at, word) in words.iter().enumerate() {
         let mut rest = *word;

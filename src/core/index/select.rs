@@ -66,12 +66,12 @@ pub fn split(
     filter: &BoundFilter,
     sources: Sources<'_>,
 ) -> (Option<BoundFilter>, Option<BoundFilter>) {
-    let (mut by_index, mut by_rows) = (Vec::new(), Vec::new());
-    divide(filter, sources, &mut by_index, &mut by_rows);
-    (joined(by_index), joined(by_rows))
+    let (mut indexed, mut residual) = (Vec::new(), Vec::new());
+    split_into(filter, sources, &mut indexed, &mut residual);
+    (conjunction(indexed), conjunction(residual))
 }
 
-fn joined(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
+fn conjunction(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
     match parts.len() {
         0 => None,
         1 => parts.pop(),
@@ -79,20 +79,20 @@ fn joined(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
     }
 }
 
-fn divide(
+fn split_into(
     filter: &BoundFilter,
     sources: Sources<'_>,
-    by_index: &mut Vec<BoundFilter>,
-    by_rows: &mut Vec<BoundFilter>,
+    indexed: &mut Vec<BoundFilter>,
+    residual: &mut Vec<BoundFilter>,
 ) {
-    if answers(filter, sources) {
-        by_index.push(filter.clone());
+    if is_indexed(filter, sources) {
+        indexed.push(filter.clone());
         return;
     }
     match filter {
         BoundFilter::And(children) => {
             for child in children {
-                divide(child, sources, by_index, by_rows);
+                split_into(child, sources, indexed, residual);
             }
         }
         // An equal list must contain each element.
@@ -101,17 +101,17 @@ fn divide(
             comparison: Comparison::Eq,
             operand: Value::Array(elements),
         } => {
-            let has_each = elements.iter().map(|element| BoundFilter::AnyElement {
+            let element_leaves = elements.iter().map(|element| BoundFilter::AnyElement {
                 attr: *attr,
                 comparison: Comparison::Eq,
                 operand: element.clone(),
             });
-            by_index.extend(has_each.filter(|leaf| answers(leaf, sources)));
-            by_rows.push(filter.clone());
+            indexed.extend(element_leaves.filter(|leaf| is_indexed(leaf, sources)));
+            residual.push(filter.clone());
         }
         other => {
-            by_index.extend(without_positions(other).filter(|relaxed| answers(relaxed, sources)));
-            by_rows.push(other.clone());
+            indexed.extend(without_positions(other).filter(|relaxed| is_indexed(relaxed, sources)));
+            residual.push(other.clone());
         }
     }
 }
@@ -121,9 +121,10 @@ fn without_positions(filter: &BoundFilter) -> Option<BoundFilter> {
     let relax_all = |children: &[BoundFilter]| {
         let relaxed: Vec<Option<BoundFilter>> = children.iter().map(without_positions).collect();
         let has_phrase = relaxed.iter().any(Option::is_some);
-        let all = relaxed.into_iter().zip(children);
+        let pairs = relaxed.into_iter().zip(children);
         has_phrase.then(|| {
-            all.map(|(relaxed, child)| relaxed.unwrap_or_else(|| child.clone()))
+            pairs
+                .map(|(relaxed, child)| relaxed.unwrap_or_else(|| child.clone()))
                 .collect()
         })
     };
@@ -141,35 +142,35 @@ fn without_positions(filter: &BoundFilter) -> Option<BoundFilter> {
 }
 
 /// Whether indexes can evaluate the whole filter.
-fn answers(filter: &BoundFilter, sources: Sources<'_>) -> bool {
+fn is_indexed(filter: &BoundFilter, sources: Sources<'_>) -> bool {
     match filter {
         BoundFilter::Constant(_) => true,
         BoundFilter::And(children) | BoundFilter::Or(children) => {
-            children.iter().all(|child| answers(child, sources))
+            children.iter().all(|child| is_indexed(child, sources))
         }
-        BoundFilter::Not(child) => answers(child, sources),
-        leaf => (sources.is_known)(leaf) || rule::decides(leaf, sources.lookup),
+        BoundFilter::Not(child) => is_indexed(child, sources),
+        leaf => (sources.is_known)(leaf) || rule::can_evaluate(leaf, sources.lookup),
     }
 }
 
 impl Selection {
-    /// Starts evaluating the indexed part from [`split`] over `n_rows` rows. Leaves decided by `stats` cost nothing; `known`
+    /// Starts evaluating the indexed part from [`split`] over `n_rows` rows. Leaves decided by `stats` cost nothing; `precomputed`
     /// holds the precomputed leaves.
     pub fn new(
         filter: &BoundFilter,
         n_rows: usize,
         stats: &Stats,
         lookup: Lookup<'_>,
-        known: &[(BoundFilter, RowMask)],
+        precomputed: &[(BoundFilter, RowMask)],
     ) -> Self {
-        let over = SegmentContext {
+        let segment = SegmentContext {
             n_rows,
             stats,
             lookup,
-            known,
+            precomputed,
         };
         Self {
-            root: Node::of(filter, &over),
+            root: Node::new(filter, &segment),
         }
     }
 }
@@ -187,37 +188,40 @@ struct SegmentContext<'a> {
     n_rows: usize,
     stats: &'a Stats,
     lookup: Lookup<'a>,
-    known: &'a [(BoundFilter, RowMask)],
+    precomputed: &'a [(BoundFilter, RowMask)],
 }
 
 impl Node {
-    fn of(filter: &BoundFilter, over: &SegmentContext<'_>) -> Self {
-        let n_rows = over.n_rows;
-        let known = |matches| match matches {
-            true => Self::Known(RowMask::all(n_rows)),
-            false => Self::Known(RowMask::none(n_rows)),
+    fn new(filter: &BoundFilter, segment: &SegmentContext<'_>) -> Self {
+        let n_rows = segment.n_rows;
+        let constant = |matches| {
+            if matches {
+                Self::Known(RowMask::all(n_rows))
+            } else {
+                Self::Known(RowMask::none(n_rows))
+            }
         };
-        match filter::prune(filter, over.stats) {
-            Verdict::Always => return known(true),
-            Verdict::Never => return known(false),
+        match filter::prune(filter, segment.stats) {
+            Verdict::Always => return constant(true),
+            Verdict::Never => return constant(false),
             Verdict::Maybe => {}
         }
         let nodes = |children: &[BoundFilter]| {
-            let nodes = children.iter().map(|child| Self::of(child, over));
+            let nodes = children.iter().map(|child| Self::new(child, segment));
             nodes.collect::<Vec<_>>()
         };
         match filter {
-            BoundFilter::Constant(matches) => known(*matches),
+            BoundFilter::Constant(matches) => constant(*matches),
             BoundFilter::And(children) => Self::All(RowMask::all(n_rows), nodes(children)),
             BoundFilter::Or(children) => Self::Any(RowMask::none(n_rows), nodes(children)),
-            BoundFilter::Not(child) => Self::Not(Box::new(Self::of(child, over))),
-            leaf => match over.known.iter().find(|(known, _)| known == leaf) {
+            BoundFilter::Not(child) => Self::Not(Box::new(Self::new(child, segment))),
+            leaf => match segment.precomputed.iter().find(|(other, _)| other == leaf) {
                 Some((_, rows)) => Self::Known(rows.clone()),
-                None => match rule::of(leaf, over.lookup) {
-                    Some(Test::Constant(matches)) => known(matches),
+                None => match rule::leaf_test(leaf, segment.lookup) {
+                    Some(Test::Constant(matches)) => constant(matches),
                     Some(Test::Index(index, rule)) => Self::Leaf(Box::new(Leaf::new(index, rule))),
                     // Unreachable: `split` moves such leaves to the residual.
-                    None => known(false),
+                    None => constant(false),
                 },
             },
         }
@@ -232,21 +236,21 @@ impl Node {
                 rows.not();
                 rows
             })),
-            Self::All(common, rest) => {
-                fold(rest, pages, |rows| {
-                    common.and(&rows);
-                    common.count() > 0
+            Self::All(intersection, pending) => {
+                fold(pending, pages, |rows| {
+                    intersection.and(&rows);
+                    intersection.count() > 0
                 })?;
-                let done = rest.is_empty();
-                Ok(done.then(|| std::mem::replace(common, RowMask::none(0))))
+                let is_done = pending.is_empty();
+                Ok(is_done.then(|| std::mem::replace(intersection, RowMask::none(0))))
             }
-            Self::Any(any, rest) => {
-                fold(rest, pages, |rows| {
-                    any.or(&rows);
+            Self::Any(union_rows, pending) => {
+                fold(pending, pages, |rows| {
+                    union_rows.or(&rows);
                     true
                 })?;
-                let done = rest.is_empty();
-                Ok(done.then(|| std::mem::replace(any, RowMask::none(0))))
+                let is_done = pending.is_empty();
+                Ok(is_done.then(|| std::mem::replace(union_rows, RowMask::none(0))))
             }
         }
     }

@@ -28,7 +28,7 @@ pub(super) fn number_at(column: ScalarColumn<'_>, slot: usize) -> Option<u64> {
 }
 
 /// Encodes a value as a number; `None` on a type mismatch, and for NaN, which is unordered.
-pub(super) fn number_of(kind: ScalarType, value: &Value) -> Option<u64> {
+pub(super) fn encode_number(kind: ScalarType, value: &Value) -> Option<u64> {
     Some(match (kind, value) {
         (ScalarType::Int, Value::Int(value)) => order_bits::of_int(*value),
         (ScalarType::Datetime, Value::Datetime(value)) => order_bits::of_int(value.0),
@@ -40,11 +40,11 @@ pub(super) fn number_of(kind: ScalarType, value: &Value) -> Option<u64> {
 }
 
 /// Encodes a value as a key; `None` on a type mismatch.
-pub(super) fn key_of(kind: ScalarType, value: &Value) -> Option<Vec<u8>> {
+pub(super) fn encode_key(kind: ScalarType, value: &Value) -> Option<Vec<u8>> {
     Some(match (kind, value) {
         (ScalarType::String, Value::String(text)) => text.as_bytes().to_vec(),
         (ScalarType::Uuid, Value::Uuid(uuid)) => uuid.as_bytes().to_vec(),
-        _ => number_of(kind, value)?.to_be_bytes().to_vec(),
+        _ => encode_number(kind, value)?.to_be_bytes().to_vec(),
     })
 }
 
@@ -61,7 +61,7 @@ pub fn value_of_number(kind: ScalarType, number: u64) -> Option<Value> {
 }
 
 /// Decodes a key; `None` if it is invalid for the type.
-pub(super) fn value_of_key(kind: ScalarType, key: &[u8]) -> Option<Value> {
+pub(super) fn decode_key(kind: ScalarType, key: &[u8]) -> Option<Value> {
     match kind {
         ScalarType::String => Some(Value::String(std::str::from_utf8(key).ok()?.into())),
         ScalarType::Uuid => Some(Value::Uuid(Uuid::from_bytes(key.try_into().ok()?))),
@@ -70,7 +70,7 @@ pub(super) fn value_of_key(kind: ScalarType, key: &[u8]) -> Option<Value> {
 }
 
 /// Whether the operands have type `kind`.
-pub(super) fn is_of(kind: ScalarType, members: &Members) -> bool {
+pub(super) fn members_have_type(kind: ScalarType, members: &Members) -> bool {
     matches!(
         (kind, members),
         (ScalarType::String, Members::Strings(_))
@@ -83,27 +83,27 @@ pub(super) fn is_of(kind: ScalarType, members: &Members) -> bool {
 }
 
 /// Encodes operands as sorted numbers; `None` on a type mismatch.
-pub(super) fn numbers_of(kind: ScalarType, members: &Members) -> Option<Vec<u64>> {
+pub(super) fn encode_numbers(kind: ScalarType, members: &Members) -> Option<Vec<u64>> {
     Some(match (kind, members) {
         (ScalarType::Int | ScalarType::Datetime, Members::Ints(sorted)) => {
             sorted.iter().copied().map(order_bits::of_int).collect()
         }
         (ScalarType::Uint, Members::Uints(sorted)) => sorted.clone(),
         (ScalarType::Float, Members::Floats(sorted)) => {
-            let known = sorted.iter().copied().filter(|value| !value.is_nan());
-            known.map(order_bits::of_float).collect()
+            let ordered = sorted.iter().copied().filter(|value| !value.is_nan());
+            ordered.map(order_bits::of_float).collect()
         }
-        (ScalarType::Bool, Members::Bools(wanted)) => {
-            let flags = [0, 1].into_iter().zip(wanted);
-            let wanted = flags.filter(|(_, wanted)| **wanted);
-            wanted.map(|(number, _)| number).collect()
+        (ScalarType::Bool, Members::Bools(is_member)) => {
+            let flags = [0, 1].into_iter().zip(is_member);
+            let present = flags.filter(|(_, is_member)| **is_member);
+            present.map(|(number, _)| number).collect()
         }
         _ => return None,
     })
 }
 
 /// Encodes operands as sorted keys; `None` on a type mismatch.
-pub(super) fn keys_of(kind: ScalarType, members: &Members) -> Option<Vec<Vec<u8>>> {
+pub(super) fn encode_keys(kind: ScalarType, members: &Members) -> Option<Vec<Vec<u8>>> {
     Some(match (kind, members) {
         (ScalarType::String, Members::Strings(sorted)) => {
             sorted.iter().map(|text| text.as_bytes().to_vec()).collect()
@@ -112,7 +112,7 @@ pub(super) fn keys_of(kind: ScalarType, members: &Members) -> Option<Vec<Vec<u8>
             sorted.iter().map(|uuid| uuid.as_bytes().to_vec()).collect()
         }
         _ => {
-            let numbers = numbers_of(kind, members)?.into_iter();
+            let numbers = encode_numbers(kind, members)?.into_iter();
             numbers
                 .map(|number| number.to_be_bytes().to_vec())
                 .collect()

@@ -8,12 +8,12 @@ use super::block::Block;
 use super::column::{BLOCK_ROWS, Column, GROUP_ROWS, GroupStats};
 use super::cursor::corrupt;
 use super::pages::{Pages, WINDOW_BYTES, Work};
-use super::scan::{any, pick, words_of};
+use super::scan::{any_selected, block_words, list_rows};
 use crate::error::Result;
 use crate::filter::RowMask;
 
 /// Cap on the initial heap capacity.
-const RESERVED_MAX: usize = 1_024;
+const INITIAL_CAPACITY_MAX: usize = 1_024;
 
 /// A sort key.
 #[derive(Debug, Clone)]
@@ -36,23 +36,23 @@ pub enum TopKey {
 type Rank = u128;
 
 /// The bit above every `u64` value.
-const ABOVE: Rank = 1 << 64;
+const HIGH_BIT: Rank = 1 << 64;
 
 fn rank(number: Option<u64>, descending: bool) -> Rank {
     match (number, descending) {
-        (Some(number), false) => ABOVE | Rank::from(number),
+        (Some(number), false) => HIGH_BIT | Rank::from(number),
         (None, false) => 0,
         (Some(number), true) => Rank::from(!number),
-        (None, true) => ABOVE,
+        (None, true) => HIGH_BIT,
     }
 }
 
 /// The lowest rank that a group or a block can have.
-fn best(known: GroupStats, descending: bool) -> Rank {
-    match (known.ends, descending) {
-        (_, false) if known.has_missing => rank(None, false),
-        (Some((least, _)), false) => rank(Some(least), false),
-        (Some((_, most)), true) => rank(Some(most), true),
+fn best_rank(stats: GroupStats, descending: bool) -> Rank {
+    match (stats.ends, descending) {
+        (_, false) if stats.has_missing => rank(None, false),
+        (Some((min, _)), false) => rank(Some(min), false),
+        (Some((_, max)), true) => rank(Some(max), true),
         (None, _) => rank(None, descending),
     }
 }
@@ -74,7 +74,7 @@ pub struct ColumnTop {
     rows: Arc<RowMask>,
     k: usize,
     /// The top-k heap, worst on top.
-    kept: BinaryHeap<Candidate>,
+    heap: BinaryHeap<Candidate>,
     /// Groups that contain candidates, best bound last.
     groups: Vec<(Rank, usize)>,
 }
@@ -87,9 +87,9 @@ impl ColumnTop {
             return None;
         };
         let column = index.column.as_ref()?;
-        let groups =
-            (0..column.n_groups()).filter(|group| any(&rows, group * GROUP_ROWS, GROUP_ROWS));
-        let groups = groups.map(|group| (best(column.ends(group), descending), group));
+        let groups = (0..column.n_groups())
+            .filter(|group| any_selected(&rows, group * GROUP_ROWS, GROUP_ROWS));
+        let groups = groups.map(|group| (best_rank(column.ends(group), descending), group));
         let mut groups: Vec<(Rank, usize)> = groups.collect();
         groups.sort_unstable_by(|a, b| b.cmp(a));
         Some(Self {
@@ -98,14 +98,14 @@ impl ColumnTop {
             others: keys.collect(),
             rows,
             k,
-            kept: BinaryHeap::with_capacity(k.min(RESERVED_MAX)),
+            heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
             groups,
         })
     }
 
     /// The worst rank that is still competitive.
-    fn worst(&self) -> Option<Rank> {
-        let last = self.kept.peek().filter(|_| self.kept.len() >= self.k)?;
+    fn worst_rank(&self) -> Option<Rank> {
+        let last = self.heap.peek().filter(|_| self.heap.len() >= self.k)?;
         Some(last.first)
     }
 
@@ -123,40 +123,42 @@ impl ColumnTop {
             });
         }
         let mut picked = Vec::with_capacity(BLOCK_ROWS);
-        let mut entering: Vec<(Rank, u16)> = Vec::new();
+        let mut competitive: Vec<(Rank, u16)> = Vec::new();
         for (at, block) in first.iter().enumerate() {
-            let words = words_of(&self.rows, block.first_row);
-            let known = best(block.known(), self.descending);
+            let words = block_words(&self.rows, block.first_row);
+            let block_bound = best_rank(block.stats(), self.descending);
             if words.iter().all(|word| *word == 0)
-                || self.worst().is_some_and(|worst| known > worst)
+                || self
+                    .worst_rank()
+                    .is_some_and(|worst_rank| block_bound > worst_rank)
             {
                 continue;
             }
-            let worst = self.worst().unwrap_or(Rank::MAX);
-            entering.clear();
+            let worst_rank = self.worst_rank().unwrap_or(Rank::MAX);
+            competitive.clear();
             let descending = self.descending;
             block.read_rows(&words, |row, number| {
                 let rank = rank(number, descending);
-                if rank <= worst {
-                    entering.push((rank, row as u16));
+                if rank <= worst_rank {
+                    competitive.push((rank, row as u16));
                 }
             })?;
-            if entering.is_empty() {
+            if competitive.is_empty() {
                 continue;
             }
             // Read the secondary keys only for competitive rows.
-            let mut wanted = [0; BLOCK_ROWS / 64];
-            for (_, row) in &entering {
-                if let Some(word) = wanted.get_mut(usize::from(*row) / 64) {
+            let mut selected = [0; BLOCK_ROWS / 64];
+            for (_, row) in &competitive {
+                if let Some(word) = selected.get_mut(usize::from(*row) / 64) {
                     *word |= 1 << (row % 64);
                 }
             }
-            pick(&wanted, &mut picked);
+            list_rows(&selected, &mut picked);
             let mut ranks: Vec<Vec<Rank>> = Vec::with_capacity(others.len());
             for other in &others {
-                ranks.push(other.ranks(at, block, &wanted)?);
+                ranks.push(other.ranks(at, block, &selected)?);
             }
-            for (at, (first, row)) in entering.iter().enumerate() {
+            for (at, (first, row)) in competitive.iter().enumerate() {
                 let others = ranks.iter().filter_map(|ranks| ranks.get(at).copied());
                 self.offer(Candidate {
                     first: *first,
@@ -169,9 +171,9 @@ impl ColumnTop {
     }
 
     fn offer(&mut self, candidate: Candidate) {
-        if self.kept.len() < self.k {
-            self.kept.push(candidate);
-        } else if let Some(mut last) = self.kept.peek_mut()
+        if self.heap.len() < self.k {
+            self.heap.push(candidate);
+        } else if let Some(mut last) = self.heap.peek_mut()
             && candidate < *last
         {
             *last = candidate;
@@ -191,7 +193,7 @@ impl SecondaryKey<'_> {
         &self,
         at: usize,
         first: &Block<'_>,
-        wanted: &[u64; BLOCK_ROWS / 64],
+        selected: &[u64; BLOCK_ROWS / 64],
     ) -> Result<Vec<Rank>> {
         let mut ranks = Vec::new();
         match self {
@@ -199,11 +201,11 @@ impl SecondaryKey<'_> {
                 let block = blocks.get(at);
                 let block =
                     block.ok_or_else(|| corrupt("blocks of a column", at + 1, blocks.len()))?;
-                block.read_rows(wanted, |_, number| ranks.push(rank(number, *descending)))?;
+                block.read_rows(selected, |_, number| ranks.push(rank(number, *descending)))?;
             }
             Self::Row(descending) => {
                 let mut rows = Vec::new();
-                pick(wanted, &mut rows);
+                list_rows(selected, &mut rows);
                 let rows = rows
                     .iter()
                     .map(|row| first.first_row as u64 + u64::from(*row));
@@ -230,11 +232,11 @@ impl Work for ColumnTop {
             return Ok(Some(Vec::new()));
         }
         loop {
-            let worst = self.worst().unwrap_or(Rank::MAX);
+            let worst_rank = self.worst_rank().unwrap_or(Rank::MAX);
             let mut bytes = 0;
             let (mut window, mut ranges) = (Vec::new(), Vec::new());
-            for (best, group) in self.groups.iter().rev() {
-                if *best > worst || bytes >= WINDOW_BYTES {
+            for (best_rank, group) in self.groups.iter().rev() {
+                if *best_rank > worst_rank || bytes >= WINDOW_BYTES {
                     break;
                 }
                 window.push(*group);
@@ -249,12 +251,12 @@ impl Work for ColumnTop {
                 }
             }
             if window.is_empty() {
-                let kept = std::mem::take(&mut self.kept).into_sorted_vec();
+                let heap = std::mem::take(&mut self.heap).into_sorted_vec();
                 return Ok(Some(
-                    kept.into_iter().map(|candidate| candidate.row).collect(),
+                    heap.into_iter().map(|candidate| candidate.row).collect(),
                 ));
             }
-            if !pages.want(ranges) {
+            if !pages.request(ranges) {
                 return Ok(None);
             }
             self.groups.truncate(self.groups.len() - window.len());

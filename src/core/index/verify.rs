@@ -22,7 +22,7 @@ pub fn verify(
     attr: AttrId,
     pages: &Pages,
 ) -> Result<()> {
-    let columns = Chunks::of(chunks, attr);
+    let columns = Chunks::new(chunks, attr);
     if columns.n_rows != index.n_rows() {
         return Err(mismatch("rows"));
     }
@@ -83,17 +83,20 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
     if hashes.len() != dictionary.n_values() as usize {
         return Err(mismatch("number of values"));
     }
-    let mut own = Vec::new();
+    let mut row_hashes = Vec::new();
     columns.each_row(|row, column, slots| {
-        own.clear();
+        row_hashes.clear();
         let keys = slots.filter_map(|slot| term::key_at(column?, slot));
-        own.extend(keys.map(|key| xxh3_64(key.bytes())));
-        own.sort_unstable();
-        own.dedup();
-        let expected = own.iter().fold(0_u64, |sum, hash| sum.wrapping_add(*hash));
-        match sums.get(row) == Some(&expected) {
-            true => Ok(()),
-            false => Err(mismatch("rows of values")),
+        row_hashes.extend(keys.map(|key| xxh3_64(key.bytes())));
+        row_hashes.sort_unstable();
+        row_hashes.dedup();
+        let expected = row_hashes
+            .iter()
+            .fold(0_u64, |sum, hash| sum.wrapping_add(*hash));
+        if sums.get(row) == Some(&expected) {
+            Ok(())
+        } else {
+            Err(mismatch("rows of values"))
         }
     })?;
     Ok(hashes)
@@ -109,33 +112,38 @@ fn verify_column(
     let Some(column) = &index.column else {
         return Ok(());
     };
-    let mut found: Vec<Option<u64>> = Vec::with_capacity(index.n_rows());
+    let mut actual: Vec<Option<u64>> = Vec::with_capacity(index.n_rows());
     let mut values = Values::default();
     for group in 0..column.n_groups() {
         for block in column.blocks(group, pages)? {
             block.read(&mut values)?;
             let numbers = values.numbers.iter().take(block.rows).enumerate();
-            found.extend(numbers.map(|(row, number)| {
+            actual.extend(numbers.map(|(row, number)| {
                 let word = values.present.get(row / 64).copied().unwrap_or(0);
                 (word >> (row % 64) & 1 == 1).then_some(*number)
             }));
         }
     }
-    let with_keys = index.dictionary.is_some();
+    let has_dictionary = index.dictionary.is_some();
     columns.each_row(|row, column, slots| {
         let slot = slots.into_iter().next();
-        let expected = slot.zip(column).and_then(|(slot, column)| match with_keys {
-            true => term::key_at(column, slot).map(|key| xxh3_64(key.bytes())),
-            false => term::number_at(column, slot),
+        let expected = slot.zip(column).and_then(|(slot, column)| {
+            if has_dictionary {
+                term::key_at(column, slot).map(|key| xxh3_64(key.bytes()))
+            } else {
+                term::number_at(column, slot)
+            }
         });
-        let found = found.get(row).copied().flatten();
-        let found = match with_keys {
-            true => found.and_then(|ordinal| hashes.get(usize::try_from(ordinal).ok()?).copied()),
-            false => found,
+        let actual = actual.get(row).copied().flatten();
+        let actual = if has_dictionary {
+            actual.and_then(|ordinal| hashes.get(usize::try_from(ordinal).ok()?).copied())
+        } else {
+            actual
         };
-        match found == expected {
-            true => Ok(()),
-            false => Err(mismatch("column")),
+        if actual == expected {
+            Ok(())
+        } else {
+            Err(mismatch("column"))
         }
     })
 }
@@ -151,23 +159,24 @@ fn verify_missing(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -
         missing.add(pages, &mut rows)?;
     }
     let expected = columns.missing();
-    let listed = match &index.missing {
+    let listed_rows = match &index.missing {
         Some(_) => expected.as_slice(),
         None => &[],
     };
-    let same = expected.len() == index.n_missing as usize
+    let is_equal = expected.len() == index.n_missing as usize
         && words
             .iter()
             .map(|word| word.count_ones() as usize)
             .sum::<usize>()
-            == listed.len()
-        && listed.iter().all(|row| {
+            == listed_rows.len()
+        && listed_rows.iter().all(|row| {
             let word = words.get(*row as usize / 64).copied().unwrap_or(0);
             word >> (row % 64) & 1 == 1
         });
-    match same {
-        true => Ok(()),
-        false => Err(mismatch("rows without a value")),
+    if is_equal {
+        Ok(())
+    } else {
+        Err(mismatch("rows without a value"))
     }
 }
 

@@ -24,21 +24,21 @@ pub(super) struct Zone {
 }
 
 impl Zone {
-    pub(super) fn of(numbers: &[Option<u64>]) -> Self {
-        let (min, max) = ends(numbers.iter().flatten().copied());
-        let some_missing = numbers.iter().any(Option::is_none);
+    pub(super) fn from_numbers(numbers: &[Option<u64>]) -> Self {
+        let (min, max) = min_max(numbers.iter().flatten().copied());
+        let has_missing = numbers.iter().any(Option::is_none);
         let span = max.saturating_sub(min);
-        let missing = match (some_missing, span) {
+        let missing = match (has_missing, span) {
             (false, _) => NullEncoding::None,
             (true, u64::MAX) => NullEncoding::Bits,
             (true, _) => NullEncoding::Zero,
         };
-        let most = match missing {
+        let max_code = match missing {
             NullEncoding::Zero if min <= max => span + 1,
             _ => span,
         };
         Self {
-            width: pack::width_of(most),
+            width: pack::bit_width(max_code),
             missing,
             min,
             max,
@@ -91,7 +91,7 @@ impl Zone {
 }
 
 /// The minimum and maximum; inverted if the input is empty.
-pub(super) fn ends(numbers: impl Iterator<Item = u64>) -> (u64, u64) {
+pub(super) fn min_max(numbers: impl Iterator<Item = u64>) -> (u64, u64) {
     numbers.fold((u64::MAX, 0), |(min, max), number| {
         (min.min(number), max.max(number))
     })

@@ -76,8 +76,8 @@ impl Advance {
         header: &SlotHeader,
         entry: &Entry,
     ) -> Result<(ApplyOutcome, AdvanceStep)> {
-        let applied = self.tentative.apply(header, entry)?;
-        Ok((applied, self.read_next()))
+        let outcome = self.tentative.apply(header, entry)?;
+        Ok((outcome, self.read_next()))
     }
 
     /// Handles any response other than a slot.

@@ -6,7 +6,7 @@ use super::state::{Anchor, State};
 use crate::types::{Nonce, SlotName};
 
 /// Maximum retries before the outcome is reported as unknown.
-const TRIES_MAX: u32 = 8;
+const RETRIES_MAX: u32 = 8;
 
 /// The next action for the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -74,8 +74,8 @@ pub struct Append {
     slot: SlotName,
     anchor: Anchor,
     nonces: Vec<Nonce>,
-    mine: Option<Nonce>,
-    tries: u32,
+    own_nonce: Option<Nonce>,
+    retries: u32,
 }
 
 impl Append {
@@ -86,8 +86,8 @@ impl Append {
             // The head of state n's block, even if slot n+1 opens a new block.
             anchor: state.anchor(),
             nonces: vec![nonce],
-            mine: None,
-            tries: 0,
+            own_nonce: None,
+            retries: 0,
         };
         let step = AppendStep::Create {
             slot: append.slot,
@@ -100,20 +100,20 @@ impl Append {
     pub fn step(&mut self, event: AppendEvent, fresh_nonce: Nonce) -> AppendStep {
         match event {
             AppendEvent::Created { fresh } => {
-                self.mine = self.nonces.last().copied();
-                self.prove(fresh)
+                self.own_nonce = self.nonces.last().copied();
+                self.commit_or_check_anchor(fresh)
             }
             AppendEvent::Exists | AppendEvent::Unknown => AppendStep::ReadSlot { slot: self.slot },
             AppendEvent::SlotFound { nonce } if self.nonces.contains(&nonce) => {
-                self.mine = Some(nonce);
-                self.prove(false)
+                self.own_nonce = Some(nonce);
+                self.commit_or_check_anchor(false)
             }
             AppendEvent::SlotFound { .. } => AppendStep::Lost,
             AppendEvent::SlotMissing => {
                 // Retry the same slot and body with a fresh nonce. Never move to another slot while this outcome is
                 // unresolved, and never reuse a nonce: that could recreate a deleted head that another node uses as its
                 // anchor.
-                if !self.may_try() {
+                if !self.take_retry() {
                     return AppendStep::GiveUp;
                 }
                 self.nonces.push(fresh_nonce);
@@ -123,18 +123,18 @@ impl Append {
                 }
             }
             AppendEvent::SlotUnread => {
-                if !self.may_try() {
+                if !self.take_retry() {
                     return AppendStep::GiveUp;
                 }
                 AppendStep::ReadSlot { slot: self.slot }
             }
-            AppendEvent::AnchorHolds => match self.mine {
+            AppendEvent::AnchorHolds => match self.own_nonce {
                 Some(nonce) => AppendStep::Committed(nonce),
                 None => AppendStep::GiveUp,
             },
             AppendEvent::AnchorBroken => AppendStep::Reopen,
             AppendEvent::AnchorUnread => {
-                if !self.may_try() {
+                if !self.take_retry() {
                     return AppendStep::GiveUp;
                 }
                 AppendStep::CheckAnchor(self.anchor)
@@ -142,15 +142,15 @@ impl Append {
         }
     }
 
-    fn prove(&self, fresh: bool) -> AppendStep {
-        match (fresh, self.mine) {
+    fn commit_or_check_anchor(&self, fresh: bool) -> AppendStep {
+        match (fresh, self.own_nonce) {
             (true, Some(nonce)) => AppendStep::Committed(nonce),
             _ => AppendStep::CheckAnchor(self.anchor),
         }
     }
 
-    fn may_try(&mut self) -> bool {
-        self.tries += 1;
-        self.tries <= TRIES_MAX
+    fn take_retry(&mut self) -> bool {
+        self.retries += 1;
+        self.retries <= RETRIES_MAX
     }
 }

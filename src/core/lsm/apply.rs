@@ -30,13 +30,13 @@ impl State {
         chain::check(self.slot_hash, header)?;
         let before = self.clone_for_check();
         self.advance_position(header, entry.counted_bytes(header));
-        let applied = self.apply_entry(header, entry);
+        let outcome = self.apply_entry(header, entry);
         self.remember_batch(header.seq, entry);
         if let Err(violation) = invariant::check(self, before.as_ref()) {
             debug_assert!(false, "{violation}");
             return Err(Error::corrupted(violation));
         }
-        Ok(applied)
+        Ok(outcome)
     }
 
     /// Transition invariants are checked only in debug builds (tests and models).
@@ -74,11 +74,11 @@ impl State {
                 rotation,
             } => self.apply_init(header, *created_at_ms, *rotation),
             Entry::Write(write) => {
-                let applied = self.apply_schema(write.schema.as_ref());
-                if applied == ApplyOutcome::Effective {
+                let outcome = self.apply_schema(write.schema.as_ref());
+                if outcome == ApplyOutcome::Effective {
                     self.remember_keyed(header.seq, &write.keyed);
                 }
-                applied
+                outcome
             }
             Entry::Claim { claim, inputs } => self.apply_claim(header.seq, *claim, inputs),
             Entry::Abort { claim } => match self.end_claim(*claim) {
@@ -106,9 +106,9 @@ impl State {
                 None => ApplyOutcome::NoOp("there is no such pin"),
             },
             Entry::Truncate { floor, retained } => self.apply_truncate(*floor, retained),
-            Entry::Drop { .. } => self.change_life(Lifecycle::Live, Lifecycle::Dropped),
+            Entry::Drop { .. } => self.change_lifecycle(Lifecycle::Live, Lifecycle::Dropped),
             Entry::Undrop { record } => self.apply_undrop(*record),
-            Entry::Reap => self.change_life(Lifecycle::Dropped, Lifecycle::Reaped),
+            Entry::Reap => self.change_lifecycle(Lifecycle::Dropped, Lifecycle::Reaped),
             Entry::SetLevel { level } => {
                 self.level = self.level.max(*level);
                 ApplyOutcome::Effective
@@ -194,14 +194,14 @@ impl State {
         if up_to <= self.flushed_seq || up_to >= self.seq {
             return ApplyOutcome::NoOp("the flushed range does not lie in the tail");
         }
-        let in_order = segments.windows(2).all(|pair| pair[0].id < pair[1].id);
-        if !in_order || segments.iter().any(|segment| segment.id.claim != claim) {
+        let is_ascending = segments.windows(2).all(|pair| pair[0].id < pair[1].id);
+        if !is_ascending || segments.iter().any(|segment| segment.id.claim != claim) {
             return ApplyOutcome::NoOp("the segments do not belong to the claim");
         }
-        let Some(changed) = self.with_deletions(deletions) else {
+        let Some(updated_segments) = self.with_deletions(deletions) else {
             return ApplyOutcome::NoOp("the deletions of a segment have changed");
         };
-        self.segments = changed;
+        self.segments = updated_segments;
         self.segments.extend(segments.iter().cloned().map(Arc::new));
         self.segments.sort_unstable_by_key(|segment| segment.id);
         self.end_claim(claim);
@@ -262,10 +262,10 @@ impl State {
         at: WalSeq,
         owner: &str,
     ) -> ApplyOutcome {
-        let held = at.next() == header.seq
+        let is_retained = at.next() == header.seq
             || self.retained.contains(&at)
             || self.pins.values().any(|pin| pin.at == at);
-        if !held || self.pins.contains_key(&id) {
+        if !is_retained || self.pins.contains_key(&id) {
             return ApplyOutcome::NoOp("the state is not retained");
         }
         let owner = owner.to_owned();
@@ -298,14 +298,14 @@ impl State {
         if record.is_some_and(|record| self.restored_by() >= record) {
             return ApplyOutcome::NoOp("the namespace was restored by this record or a later one");
         }
-        let applied = self.change_life(Lifecycle::Dropped, Lifecycle::Live);
-        if applied == ApplyOutcome::Effective {
+        let outcome = self.change_lifecycle(Lifecycle::Dropped, Lifecycle::Live);
+        if outcome == ApplyOutcome::Effective {
             self.restored = record.or(self.restored);
         }
-        applied
+        outcome
     }
 
-    fn change_life(&mut self, from: Lifecycle, to: Lifecycle) -> ApplyOutcome {
+    fn change_lifecycle(&mut self, from: Lifecycle, to: Lifecycle) -> ApplyOutcome {
         if self.life != from {
             return ApplyOutcome::NoOp("the namespace is in the wrong lifecycle stage");
         }

@@ -77,15 +77,15 @@ impl Checkpoint {
         self.objects().map(|object| object.bytes).sum()
     }
 
-    /// Returns the checkpoint with each object under the key that `key_of` gives it.
+    /// Returns the checkpoint with each object under the key that `new_key` gives it.
     #[must_use]
-    pub fn relocated(&self, mut key_of: impl FnMut(&ObjectRef) -> String) -> Self {
+    pub fn relocated(&self, mut new_key: impl FnMut(&ObjectRef) -> String) -> Self {
         let mut moved = self.clone();
         for segment in moved.segments.iter_mut().map(Arc::make_mut) {
-            segment.parquet.path = key_of(&segment.parquet);
-            segment.index.path = key_of(&segment.index);
+            segment.parquet.path = new_key(&segment.parquet);
+            segment.index.path = new_key(&segment.index);
             if let BitmapLocation::Stored(object) = &mut segment.deletions.bitmap {
-                object.path = key_of(object);
+                object.path = new_key(object);
             }
         }
         moved
@@ -136,10 +136,11 @@ impl State {
 
     /// Whether the state references every object of a checkpoint, so that none of them has become garbage.
     pub fn covers(&self, checkpoint: &Checkpoint) -> bool {
-        let own: BTreeSet<&str> = self.objects().map(|object| object.path.as_str()).collect();
+        let referenced: BTreeSet<&str> =
+            self.objects().map(|object| object.path.as_str()).collect();
         checkpoint
             .objects()
-            .all(|object| own.contains(object.path.as_str()))
+            .all(|object| referenced.contains(object.path.as_str()))
     }
 
     /// Whether the segments still hold the contents of a checkpoint of this log, whatever was merged or indexed since.
@@ -197,10 +198,10 @@ impl State {
         if self.life != Lifecycle::Live {
             return ApplyOutcome::NoOp("the namespace is dropped");
         }
-        let is_held = |new: &Snapshot| {
+        let is_retained = |new: &Snapshot| {
             new.seq <= new.manifest && new.manifest < self.seq && !self.has_released(new.manifest)
         };
-        if !changes.values().flatten().all(is_held) {
+        if !changes.values().flatten().all(is_retained) {
             return ApplyOutcome::NoOp("the state is not retained");
         }
         let snapshots = Arc::make_mut(&mut self.snapshots);

@@ -16,7 +16,7 @@ pub(super) enum IdLocation {
     /// A live row, by ordinal.
     Row(u64),
     /// Deleted by this entry.
-    Gone(WalSeq),
+    Deleted(WalSeq),
 }
 
 /// A row's id hash and ordinal.
@@ -25,82 +25,91 @@ type RowEntry = (u64, u64);
 #[derive(Debug, Default)]
 pub(super) struct IdIndex {
     rows: HashTable<RowEntry>,
-    gone: HashTable<(DocId, WalSeq)>,
-    /// Heap bytes of the ids in `gone`.
-    gone_id_bytes: u64,
+    tombstones: HashTable<(DocId, WalSeq)>,
+    /// Heap bytes of the ids in `tombstones`.
+    tombstone_id_bytes: u64,
     hasher: RandomState,
 }
 
 impl IdIndex {
-    /// Looks up an id; `has` checks whether the row at an ordinal has that id.
-    pub(super) fn find(&self, id: IdRef<'_>, has: impl Fn(u64) -> bool) -> Option<IdLocation> {
+    /// Looks up an id; `row_has_id` checks whether the row at an ordinal has that id.
+    pub(super) fn find(
+        &self,
+        id: IdRef<'_>,
+        row_has_id: impl Fn(u64) -> bool,
+    ) -> Option<IdLocation> {
         let hash = self.hasher.hash_one(id);
-        let is_it = |known: &RowEntry| known.0 == hash && has(known.1);
-        if let Some((_, row)) = self.rows.find(hash, is_it) {
+        let is_match = |entry: &RowEntry| entry.0 == hash && row_has_id(entry.1);
+        if let Some((_, row)) = self.rows.find(hash, is_match) {
             return Some(IdLocation::Row(*row));
         }
-        let gone = self.gone.find(hash, |gone| gone.0.as_id_ref() == id);
-        gone.map(|(_, seq)| IdLocation::Gone(*seq))
+        let tombstone = self
+            .tombstones
+            .find(hash, |tombstone| tombstone.0.as_id_ref() == id);
+        tombstone.map(|(_, seq)| IdLocation::Deleted(*seq))
     }
 
-    /// Maps an id to `row` and returns its previous row. `has` is as in `find`.
+    /// Maps an id to `row` and returns its previous row. `row_has_id` is as in `find`.
     pub(super) fn put_row(
         &mut self,
         id: IdRef<'_>,
         row: u64,
-        has: impl Fn(u64) -> bool,
+        row_has_id: impl Fn(u64) -> bool,
     ) -> Option<u64> {
         let hash = self.hasher.hash_one(id);
-        if let Ok(gone) = self.gone.find_entry(hash, |gone| gone.0.as_id_ref() == id) {
-            self.gone_id_bytes -= weight::id(&gone.remove().0.0);
+        if let Ok(tombstone) = self
+            .tombstones
+            .find_entry(hash, |tombstone| tombstone.0.as_id_ref() == id)
+        {
+            self.tombstone_id_bytes -= weight::id(&tombstone.remove().0.0);
         }
-        let is_it = |known: &RowEntry| known.0 == hash && has(known.1);
-        match self.rows.entry(hash, is_it, |known| known.0) {
-            Entry::Occupied(mut known) => Some(std::mem::replace(known.get_mut(), (hash, row)).1),
-            Entry::Vacant(free) => {
-                free.insert((hash, row));
+        let is_match = |entry: &RowEntry| entry.0 == hash && row_has_id(entry.1);
+        match self.rows.entry(hash, is_match, |entry| entry.0) {
+            Entry::Occupied(mut entry) => Some(std::mem::replace(entry.get_mut(), (hash, row)).1),
+            Entry::Vacant(vacant) => {
+                vacant.insert((hash, row));
                 None
             }
         }
     }
 
-    /// Records a tombstone and returns the id's previous row. `has` is as in `find`.
-    pub(super) fn put_gone(
+    /// Records a tombstone and returns the id's previous row. `row_has_id` is as in `find`.
+    pub(super) fn put_tombstone(
         &mut self,
         id: IdRef<'_>,
         seq: WalSeq,
-        has: impl Fn(u64) -> bool,
+        row_has_id: impl Fn(u64) -> bool,
     ) -> Option<u64> {
         let hash = self.hasher.hash_one(id);
-        let is_it = |known: &RowEntry| known.0 == hash && has(known.1);
-        let before = self.rows.find_entry(hash, is_it).ok();
-        let before = before.map(|known| known.remove().0.1);
-        let is_gone = |gone: &(DocId, WalSeq)| gone.0.as_id_ref() == id;
+        let is_match = |entry: &RowEntry| entry.0 == hash && row_has_id(entry.1);
+        let previous_row = self.rows.find_entry(hash, is_match).ok();
+        let previous_row = previous_row.map(|entry| entry.remove().0.1);
+        let has_same_id = |tombstone: &(DocId, WalSeq)| tombstone.0.as_id_ref() == id;
         let hasher = &self.hasher;
-        let hash_of = |gone: &(DocId, WalSeq)| hasher.hash_one(gone.0.as_id_ref());
-        match self.gone.entry(hash, is_gone, hash_of) {
-            Entry::Occupied(mut gone) => gone.get_mut().1 = seq,
-            Entry::Vacant(free) => {
+        let rehash = |tombstone: &(DocId, WalSeq)| hasher.hash_one(tombstone.0.as_id_ref());
+        match self.tombstones.entry(hash, has_same_id, rehash) {
+            Entry::Occupied(mut tombstone) => tombstone.get_mut().1 = seq,
+            Entry::Vacant(vacant) => {
                 let id = DocId::from(id);
-                self.gone_id_bytes += weight::id(&id);
-                free.insert((id, seq));
+                self.tombstone_id_bytes += weight::id(&id);
+                vacant.insert((id, seq));
             }
         }
-        before
+        previous_row
     }
 
     /// Removes all rows, and the tombstones up to `up_to`.
     pub(super) fn forget(&mut self, up_to: WalSeq) {
         let old = std::mem::take(self);
-        for (id, seq) in old.gone.into_iter().filter(|(_, seq)| *seq > up_to) {
-            self.put_gone(id.as_id_ref(), seq, |_| false);
+        for (id, seq) in old.tombstones.into_iter().filter(|(_, seq)| *seq > up_to) {
+            self.put_tombstone(id.as_id_ref(), seq, |_| false);
         }
     }
 
     /// Memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> u64 {
         let rows = weight::table::<u64, u64>(self.rows.capacity());
-        rows + weight::table::<DocId, WalSeq>(self.gone.capacity()) + self.gone_id_bytes
+        rows + weight::table::<DocId, WalSeq>(self.tombstones.capacity()) + self.tombstone_id_bytes
     }
 }
 
@@ -119,26 +128,30 @@ mod tests {
                 n if n % 2 == 0 => DocId::Uint(n),
                 n => DocId::String(format!("document {n}").into()),
             };
-            let has = |row: u64| rows.get(row as usize) == Some(&id);
-            assert_eq!(places.find(id.as_id_ref(), has), expected.get(&id).copied());
+            let row_has_id = |row: u64| rows.get(row as usize) == Some(&id);
+            assert_eq!(
+                places.find(id.as_id_ref(), row_has_id),
+                expected.get(&id).copied()
+            );
             let row_before = match expected.get(&id) {
                 Some(IdLocation::Row(row)) => Some(*row),
                 _ => None,
             };
             if step % 3 == 0 {
-                let before = places.put_gone(id.as_id_ref(), WalSeq(step), has);
+                let before = places.put_tombstone(id.as_id_ref(), WalSeq(step), row_has_id);
                 assert_eq!(before, row_before);
-                expected.insert(id, IdLocation::Gone(WalSeq(step)));
+                expected.insert(id, IdLocation::Deleted(WalSeq(step)));
             } else {
                 let row = rows.len() as u64;
-                assert_eq!(places.put_row(id.as_id_ref(), row, has), row_before);
+                assert_eq!(places.put_row(id.as_id_ref(), row, row_has_id), row_before);
                 expected.insert(id.clone(), IdLocation::Row(row));
                 rows.push(id);
             }
             if step % 1_000 == 999 {
                 places.forget(WalSeq(step - 20));
-                expected
-                    .retain(|_, place| matches!(place, IdLocation::Gone(seq) if seq.0 > step - 20));
+                expected.retain(
+                    |_, place| matches!(place, IdLocation::Deleted(seq) if seq.0 > step - 20),
+                );
             }
         }
         assert!(places.memory_bytes() > 0);

@@ -17,14 +17,15 @@ pub fn lacking(state: &State) -> impl Iterator<Item = &Arc<Segment>> {
         .segments
         .iter()
         .any(|segment| !segment.unindexed.is_empty());
-    let wanted = match has_any {
-        true => filterable(&state.schema),
-        false => BTreeSet::new(),
+    let filterable_attrs = if has_any {
+        filterable(&state.schema)
+    } else {
+        BTreeSet::new()
     };
     let segments = state.segments.iter();
     segments.filter(move |segment| {
         let mut texts = state.schema.texts();
-        segment.lacks(&wanted)
+        segment.lacks(&filterable_attrs)
             || texts.any(|(attr, text)| !segment.serves_text(attr, &text.analysis))
     })
 }
@@ -58,7 +59,7 @@ fn filterable(schema: &NamespaceSchema) -> BTreeSet<AttrId> {
 ///
 /// Errors: `Unavailable` with code `index_building` if those segments have more live rows than one read may scan; the
 /// details report the indexed and total row counts.
-pub fn permit(
+pub fn check_unindexed_scan(
     state: &State,
     schema: &NamespaceSchema,
     needed: &BTreeSet<AttrId>,
@@ -69,7 +70,7 @@ pub fn permit(
         let attribute = schema.by_id(*attr);
         attribute.is_some_and(|attribute| attribute.filterable)
     });
-    let rows_of = |is_counted: &dyn Fn(&Segment) -> bool| {
+    let count_rows = |is_counted: &dyn Fn(&Segment) -> bool| {
         let segments = state.segments.iter();
         let counted = segments.filter(|segment| is_counted(segment));
         counted
@@ -82,19 +83,19 @@ pub fn permit(
             .and_then(|attribute| attribute.full_text);
         text.is_some_and(|text| !segment.serves_text(*attr, &text.analysis))
     };
-    let without = rows_of(&|segment| {
+    let unindexed_rows = count_rows(&|segment| {
         segment.lacks(&counted) || texts.iter().any(|attr| lacks_text(segment, attr))
     });
-    if without <= limits::UNINDEXED_ROWS_MAX {
+    if unindexed_rows <= limits::UNINDEXED_ROWS_MAX {
         return Ok(());
     }
-    let rows = rows_of(&|_| true);
-    let indexed = rows.saturating_sub(without);
+    let rows = count_rows(&|_| true);
+    let indexed = rows.saturating_sub(unindexed_rows);
     let lacks = |attr: &&AttrId| {
-        let one = BTreeSet::from([**attr]);
+        let single = BTreeSet::from([**attr]);
         let mut segments = state.segments.iter();
         segments.any(|segment| {
-            segment.lacks(&one) || (texts.contains(*attr) && lacks_text(segment, attr))
+            segment.lacks(&single) || (texts.contains(*attr) && lacks_text(segment, attr))
         })
     };
     let names = counted.union(texts).filter(lacks);
@@ -104,7 +105,7 @@ pub fn permit(
         ErrorKind::Unavailable,
         Code::IndexBuilding,
         format!(
-            "indexes of `{names}` are being built ({indexed} of {rows} rows done): expected at most {} unindexed rows, found {without}",
+            "indexes of `{names}` are being built ({indexed} of {rows} rows done): expected at most {} unindexed rows, found {unindexed_rows}",
             limits::UNINDEXED_ROWS_MAX
         ),
     )
@@ -112,6 +113,9 @@ pub fn permit(
     .with_fact(Fact::Rows(rows))
     .with_retry_after_ms(RETRY_AFTER_MS))
 }
+
+#[doc(hidden)]
+pub use self::check_unindexed_scan as permit;
 
 #[cfg(test)]
 mod tests {
@@ -177,13 +181,14 @@ mod tests {
     fn unindexed_scan_is_allowed_up_to_the_row_limit() {
         let most = limits::UNINDEXED_ROWS_MAX;
         let at = state(&[(most + 7, 7, &[0]), (most, 0, &[]), (most, 0, &[1, 2])]);
-        permit(&at, &at.schema, &attrs([0]), &attrs([])).expect("as many as may be");
-        permit(&at, &at.schema, &attrs([]), &attrs([])).expect("nothing is needed");
-        permit(&at, &at.schema, &attrs([2]), &attrs([])).expect("never indexed, never counted");
-        permit(&at, &at.schema, &attrs([7]), &attrs([])).expect("not there");
+        check_unindexed_scan(&at, &at.schema, &attrs([0]), &attrs([])).expect("as many as may be");
+        check_unindexed_scan(&at, &at.schema, &attrs([]), &attrs([])).expect("nothing is needed");
+        check_unindexed_scan(&at, &at.schema, &attrs([2]), &attrs([]))
+            .expect("never indexed, never counted");
+        check_unindexed_scan(&at, &at.schema, &attrs([7]), &attrs([])).expect("not there");
         let above = state(&[(most + 8, 7, &[0]), (most, 0, &[]), (most, 0, &[1, 2])]);
-        let error =
-            permit(&above, &above.schema, &attrs([0]), &attrs([])).expect_err("one too many");
+        let error = check_unindexed_scan(&above, &above.schema, &attrs([0]), &attrs([]))
+            .expect_err("one too many");
         assert_eq!(error.code(), Code::IndexBuilding);
         assert_eq!(
             error.facts(),
@@ -191,8 +196,9 @@ mod tests {
         );
         assert!(error.message().contains("`a`"), "{error}");
         // Each alone is permitted, both together are not.
-        permit(&at, &at.schema, &attrs([1]), &attrs([])).expect("as many as may be");
-        let error = permit(&at, &at.schema, &attrs([0, 1, 2]), &attrs([])).expect_err("together");
+        check_unindexed_scan(&at, &at.schema, &attrs([1]), &attrs([])).expect("as many as may be");
+        let error = check_unindexed_scan(&at, &at.schema, &attrs([0, 1, 2]), &attrs([]))
+            .expect_err("together");
         assert!(error.message().contains("`a`, `b`"), "{error}");
     }
 }

@@ -29,15 +29,15 @@ const RULES: &[Rule] = &[
     Rule {
         name: "blocks are dense in number and sequence, and end at seq",
         holds: |state| {
-            let dense = state.blocks.windows(2).all(|pair| {
+            let is_dense = state.blocks.windows(2).all(|pair| {
                 pair[0].number.checked_add(1) == Some(pair[1].number)
-                    && end_of(&pair[0]) == Some(pair[1].first_seq.0)
+                    && block_end(&pair[0]) == Some(pair[1].first_seq.0)
             });
             let end = state
                 .blocks
                 .last()
-                .is_none_or(|block| end_of(block) == state.seq.0.checked_add(1));
-            dense && end && state.blocks.iter().all(|block| block.slots > 0)
+                .is_none_or(|block| block_end(block) == state.seq.0.checked_add(1));
+            is_dense && end && state.blocks.iter().all(|block| block.slots > 0)
         },
     },
     Rule {
@@ -61,11 +61,11 @@ const RULES: &[Rule] = &[
     Rule {
         name: "segments are in order, non-empty, from earlier claims, with no more deletions than rows",
         holds: |state| {
-            let in_order = state
+            let is_ascending = state
                 .segments
                 .windows(2)
                 .all(|pair| pair[0].id < pair[1].id);
-            in_order
+            is_ascending
                 && state.segments.iter().all(|segment| {
                     segment.id.claim <= state.seq
                         && segment.rows > 0
@@ -76,25 +76,27 @@ const RULES: &[Rule] = &[
     Rule {
         name: "unindexed attributes of a segment are in order",
         holds: |state| {
-            let in_order = |attrs: &[AttrId]| attrs.windows(2).all(|pair| pair[0] < pair[1]);
+            let is_ascending = |attrs: &[AttrId]| attrs.windows(2).all(|pair| pair[0] < pair[1]);
             let mut segments = state.segments.iter();
-            segments.all(|segment| in_order(&segment.unindexed))
+            segments.all(|segment| is_ascending(&segment.unindexed))
         },
     },
     Rule {
         name: "merge claims name disjoint sets of live segments",
         holds: |state| {
-            let of_merges = state
+            let compaction_claims = state
                 .claims
                 .iter()
-                .filter(|(_, of)| **of == ClaimKind::Compact);
-            let mut named: Vec<SegmentId> = state.merging.values().flatten().copied().collect();
-            let n_named = named.len();
-            named.sort_unstable();
-            named.dedup();
-            of_merges.map(|(claim, _)| claim).eq(state.merging.keys())
-                && named.len() == n_named
-                && named.iter().all(|id| state.segment(*id).is_some())
+                .filter(|(_, kind)| **kind == ClaimKind::Compact);
+            let mut inputs: Vec<SegmentId> = state.merging.values().flatten().copied().collect();
+            let n_inputs = inputs.len();
+            inputs.sort_unstable();
+            inputs.dedup();
+            compaction_claims
+                .map(|(claim, _)| claim)
+                .eq(state.merging.keys())
+                && inputs.len() == n_inputs
+                && inputs.iter().all(|id| state.segment(*id).is_some())
         },
     },
     Rule {
@@ -177,7 +179,7 @@ const STEP_RULES: &[StepRule] = &[
 ];
 
 /// The sequence after a block's last slot; `None` on overflow.
-fn end_of(block: &Block) -> Option<u64> {
+fn block_end(block: &Block) -> Option<u64> {
     block.first_seq.0.checked_add(u64::from(block.slots))
 }
 

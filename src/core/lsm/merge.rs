@@ -19,7 +19,7 @@ use crate::types::WalSeq;
 impl State {
     /// Whether the segment is an input of an active merge claim.
     pub fn is_merging(&self, id: SegmentId) -> bool {
-        self.merging.values().flatten().any(|taken| *taken == id)
+        self.merging.values().flatten().any(|input| *input == id)
     }
 
     /// A segment is in at most one merge: a second claim on it is a no-op.
@@ -61,12 +61,12 @@ impl State {
         if self.claims.get(&claim) != Some(&ClaimKind::Compact) {
             return ApplyOutcome::NoOp("the claim is not active");
         }
-        let taken = self.merging.get(&claim).into_iter().flatten();
-        if !inputs.iter().map(|input| &input.segment).eq(taken) {
+        let claimed = self.merging.get(&claim).into_iter().flatten();
+        if !inputs.iter().map(|input| &input.segment).eq(claimed) {
             return ApplyOutcome::NoOp("the inputs are not those of the claim");
         }
-        let in_order = outputs.is_sorted_by(|a, b| a.id < b.id);
-        if !in_order || outputs.iter().any(|output| output.id.claim != claim) {
+        let is_ascending = outputs.is_sorted_by(|a, b| a.id < b.id);
+        if !is_ascending || outputs.iter().any(|output| output.id.claim != claim) {
             return ApplyOutcome::NoOp("the outputs do not belong to the claim");
         }
         let (mut rows_in, mut rows_out) = (0_u64, 0_u64);
@@ -87,8 +87,8 @@ impl State {
         if rows_in != rows_out {
             return ApplyOutcome::NoOp("the outputs do not have the rows of the inputs");
         }
-        let stays = |id: SegmentId| inputs.iter().all(|input| input.segment != id);
-        self.segments.retain(|segment| stays(segment.id));
+        let is_kept = |id: SegmentId| inputs.iter().all(|input| input.segment != id);
+        self.segments.retain(|segment| is_kept(segment.id));
         self.segments.extend(outputs.iter().cloned().map(Arc::new));
         self.segments.sort_unstable_by_key(|segment| segment.id);
         self.end_claim(claim);

@@ -12,7 +12,7 @@ use super::state::State;
 use crate::types::limits;
 
 /// Minimum inputs of a merge triggered by segment count: pairwise merges would keep rewriting the same rows.
-const CROWD_MIN: usize = 3;
+const CROWDED_INPUTS_MIN: usize = 3;
 /// Maximum size of a level 0 segment.
 const LEVEL_BYTES: u64 = 64 << 10;
 /// Merge bytes justified by one read of an extra segment. That read costs about 60 microseconds and merges run at 35
@@ -131,9 +131,9 @@ impl Segment {
     }
 }
 
-/// Computes `whole * n / of` without overflow.
-fn scaled(n: u64, whole: u64, of: u64) -> u64 {
-    let scaled = u128::from(n) * u128::from(whole) / u128::from(of);
+/// Computes `numerator * n / denominator` without overflow.
+fn scaled(n: u64, numerator: u64, denominator: u64) -> u64 {
+    let scaled = u128::from(n) * u128::from(numerator) / u128::from(denominator);
     u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
@@ -150,13 +150,13 @@ impl Policy {
 
     /// Normalised size of a segment in bytes, including deleted rows.
     pub fn weight(&self, segment: &Segment) -> u64 {
-        let all = Shape {
+        let with_dead_rows = Shape {
             id: None,
             rows: segment.rows,
             live_rows: segment.rows,
             live_bytes: segment.logical_bytes,
         };
-        all.size(self)
+        with_dead_rows.size(self)
     }
 
     /// The level of a segment: 0 up to 64 KiB of live rows, plus one for each factor of `fan_in`.
@@ -184,45 +184,45 @@ impl Policy {
 
 /// Picks the most urgent merge, if any. Ignores segments that are already claimed or in `skipped`.
 pub fn pick(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
-    let free = free(state, skipped);
-    let (chosen, reason) = choose(&free, policy)?;
-    job(&free, &chosen, reason)
+    let unclaimed = unclaimed(state, skipped);
+    let (chosen, reason) = choose(&unclaimed, policy)?;
+    job(&unclaimed, &chosen, reason)
 }
 
 /// Picks the next merge of a full compaction (fewest segments, no deleted rows); `None` once that is complete.
 pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
-    let free = free(state, skipped);
-    let mut worth: Vec<usize> = (0..free.len())
-        .filter(|at| !policy.is_whole(&free[*at]) || free[*at].dead_rows() > 0)
+    let unclaimed = unclaimed(state, skipped);
+    let mut candidates: Vec<usize> = (0..unclaimed.len())
+        .filter(|at| !policy.is_whole(&unclaimed[*at]) || unclaimed[*at].dead_rows() > 0)
         .collect();
-    worth.sort_by_key(|at| (free[*at].size(policy), free[*at].id));
-    worth.truncate(policy.fan_in.max(2));
-    match worth.as_slice() {
+    candidates.sort_by_key(|at| (unclaimed[*at].size(policy), unclaimed[*at].id));
+    candidates.truncate(policy.fan_in.max(2));
+    match candidates.as_slice() {
         [] => None,
-        [only] if free[*only].dead_rows() == 0 => None,
-        chosen => job(&free, chosen, Reason::Asked),
+        [only] if unclaimed[*only].dead_rows() == 0 => None,
+        chosen => job(&unclaimed, chosen, Reason::Asked),
     }
 }
 
 /// Picks the smallest of the small segments, however much their sizes differ; `None` if there are fewer than two.
 pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
-    let free = free(state, skipped);
-    let mut small: Vec<usize> = (0..free.len())
-        .filter(|at| !policy.is_whole(&free[*at]))
+    let unclaimed = unclaimed(state, skipped);
+    let mut small: Vec<usize> = (0..unclaimed.len())
+        .filter(|at| !policy.is_whole(&unclaimed[*at]))
         .collect();
-    small.sort_by_key(|at| (free[*at].size(policy), free[*at].id));
+    small.sort_by_key(|at| (unclaimed[*at].size(policy), unclaimed[*at].id));
     small.truncate(policy.fan_in.max(2));
     match small.len() {
         0 | 1 => None,
-        _ => job(&free, &small, Reason::Reads),
+        _ => job(&unclaimed, &small, Reason::Reads),
     }
 }
 
 /// Number of reads at which their overhead equals the cost of [`pick_small`]. Merging at that point costs at most twice
 /// the optimum (ski rental). `None` if there is nothing to merge.
 pub fn break_even_reads(state: &State, policy: &Policy) -> Option<u64> {
-    let segments = state.segments.iter().map(|segment| Shape::of(segment));
-    let small: Vec<Shape> = segments.filter(|shape| !policy.is_whole(shape)).collect();
+    let mut small = all_shapes(state);
+    small.retain(|shape| !policy.is_whole(shape));
     let saved = small.len().checked_sub(1).filter(|saved| *saved > 0)? as u64;
     let bytes = small.iter().map(|shape| shape.live_bytes);
     let bytes = bytes.fold(0, u64::saturating_add);
@@ -238,22 +238,21 @@ pub fn n_small(state: &State, policy: &Policy) -> usize {
 
 /// Whether a merge is due, ignoring active claims.
 pub fn is_due(state: &State, policy: &Policy) -> bool {
-    let all: Vec<Shape> = state.segments.iter().map(|one| Shape::of(one)).collect();
-    choose(&all, policy).is_some()
+    choose(&all_shapes(state), policy).is_some()
 }
 
 /// Compaction debt: the logical bytes to rewrite until no merge is due, assuming no further writes.
 pub fn debt(state: &State, policy: &Policy) -> u64 {
-    let mut shapes: Vec<Shape> = state.segments.iter().map(|one| Shape::of(one)).collect();
+    let mut shapes = all_shapes(state);
     let mut debt = 0_u64;
     // Each merge leaves fewer segments to merge, or fewer dead rows.
     for _ in 0..2 * shapes.len() {
         let Some((chosen, _)) = choose(&shapes, policy) else {
             break;
         };
-        let sum = |of: fn(&Shape) -> u64| {
+        let sum = |field: fn(&Shape) -> u64| {
             let chosen = chosen.iter().filter_map(|at| shapes.get(*at));
-            chosen.map(of).fold(0, u64::saturating_add)
+            chosen.map(field).fold(0, u64::saturating_add)
         };
         let (rows, bytes) = (sum(|shape| shape.live_rows), sum(|shape| shape.live_bytes));
         debt = debt.saturating_add(bytes);
@@ -277,10 +276,15 @@ pub fn debt(state: &State, policy: &Policy) -> u64 {
     debt
 }
 
-fn free(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
+fn all_shapes(state: &State) -> Vec<Shape> {
     let segments = state.segments.iter();
-    let free = segments.filter(|one| !skipped.contains(&one.id) && !state.is_merging(one.id));
-    free.map(|one| Shape::of(one)).collect()
+    segments.map(|segment| Shape::of(segment)).collect()
+}
+
+fn unclaimed(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
+    let segments = state.segments.iter();
+    let free = segments.filter(|s| !skipped.contains(&s.id) && !state.is_merging(s.id));
+    free.map(|segment| Shape::of(segment)).collect()
 }
 
 fn job(shapes: &[Shape], chosen: &[usize], reason: Reason) -> Option<Job> {
@@ -292,30 +296,34 @@ fn job(shapes: &[Shape], chosen: &[usize], reason: Reason) -> Option<Job> {
 
 /// Chooses the inputs of the next merge, as indexes into `shapes`.
 fn choose(shapes: &[Shape], policy: &Policy) -> Option<(Vec<usize>, Reason)> {
-    let all = 0..shapes.len();
-    let gone: Vec<usize> = all
+    let positions = 0..shapes.len();
+    let fully_deleted: Vec<usize> = positions
         .clone()
         .filter(|at| shapes[*at].live_rows == 0)
         .collect();
-    if !gone.is_empty() {
-        return Some((gone, Reason::DeadRows));
+    if !fully_deleted.is_empty() {
+        return Some((fully_deleted, Reason::DeadRows));
     }
-    let mut dead = all.clone().filter(|at| policy.is_mostly_dead(&shapes[*at]));
+    let mut dead = positions
+        .clone()
+        .filter(|at| policy.is_mostly_dead(&shapes[*at]));
     if let Some(dead) = dead.next() {
         return Some((vec![dead], Reason::DeadRows));
     }
-    let mut small: Vec<usize> = all.filter(|at| !policy.is_whole(&shapes[*at])).collect();
+    let mut small: Vec<usize> = positions
+        .filter(|at| !policy.is_whole(&shapes[*at]))
+        .collect();
     small.sort_by_key(|at| (shapes[*at].size(policy), shapes[*at].id));
     let sizes: Vec<u64> = small.iter().map(|at| shapes[*at].size(policy)).collect();
-    let (window, reason) = match alike(&sizes, policy) {
+    let (window, reason) = match similar_window(&sizes, policy) {
         Some(window) => (window, Reason::Sizes),
-        None => (cheapest(&sizes, policy)?, Reason::Crowded),
+        None => (cheapest_window(&sizes, policy)?, Reason::Crowded),
     };
     Some((small.get(window)?.to_vec(), reason))
 }
 
 /// Finds the smallest `fan_in` segments of similar size; `sizes` must be ascending.
-fn alike(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
+fn similar_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
     let fan_in = policy.fan_in.max(2);
     let mut windows = sizes.windows(fan_in);
     let from = windows.position(|window| match (window.first(), window.last()) {
@@ -329,15 +337,15 @@ fn alike(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
 ///
 /// The benefit of merging k segments is (k - 1)^1.5: with plain k - 1, the same small segments would be rewritten for
 /// every new one.
-fn cheapest(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
+fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
     if sizes.len() <= policy.max_segments.max(1) {
         return None;
     }
-    let most = policy.fan_in.clamp(2, 64).min(sizes.len());
-    let least = CROWD_MIN.min(most);
+    let max_inputs = policy.fan_in.clamp(2, 64).min(sizes.len());
+    let min_inputs = CROWDED_INPUTS_MIN.min(max_inputs);
     let mut best: Option<((u128, u128), std::ops::Range<usize>)> = None;
     for from in 0..sizes.len() {
-        for k in least..=most {
+        for k in min_inputs..=max_inputs {
             let Some(window) = sizes.get(from..from + k) else {
                 break;
             };
@@ -345,9 +353,9 @@ fn cheapest(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
             let bytes = u128::from(bytes.clamp(1, COST_MAX));
             // bytes / (k - 1)^1.5, squared, as a fraction.
             let cost = (bytes * bytes, (k as u128 - 1).pow(3));
-            let is_better = best
-                .as_ref()
-                .is_none_or(|((over, under), _)| cost.0 * under < over * cost.1);
+            let is_better = best.as_ref().is_none_or(|((numerator, denominator), _)| {
+                cost.0 * denominator < numerator * cost.1
+            });
             if is_better {
                 best = Some((cost, from..from + k));
             }

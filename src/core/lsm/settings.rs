@@ -10,13 +10,13 @@ use crate::types::settings::{
 
 const READ_ONLY: &str = "read_only";
 const PINNING: &str = "pinning";
-const MERGE: &str = "compaction.enabled";
+const COMPACTION_ENABLED: &str = "compaction.enabled";
 const MAX_SEGMENTS: &str = "compaction.max_segments";
 const DEAD_ROWS: &str = "compaction.dead_rows";
 const DEAD_PERCENT: &str = "compaction.dead_percent";
 const PURGE_SOFT_DELETED: &str = "compaction.purge_soft_deleted";
 /// The prefix of the keys that merges of a branch keep. They are no settings.
-const OF_BRANCHES: &str = "merge.";
+const MERGE_KEY_PREFIX: &str = "merge.";
 /// The prefix of the key, in a branch, of a merge base's [`Lineage`](crate::rows::lineage::Lineage). Its position follows.
 pub const MERGE_LINEAGE: &str = "merge.lineage.";
 /// The key, in a source, that a merge changes to stop those that it replaces.
@@ -29,13 +29,13 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
     let is_on = |name: &str| config.get(name).is_some_and(|value| value == ON);
     Settings {
         read_only: is_on(READ_ONLY),
-        pinning: parsed(config, PINNING).map(|replicas| Pinning { replicas }),
+        pinning: parse_setting(config, PINNING).map(|replicas| Pinning { replicas }),
         merging: MergeSettings {
-            enabled: parsed(config, MERGE),
-            max_segments: parsed(config, MAX_SEGMENTS),
-            dead_rows: parsed(config, DEAD_ROWS),
-            dead_percent: parsed(config, DEAD_PERCENT),
-            purge_soft_deleted: parsed(config, PURGE_SOFT_DELETED),
+            enabled: parse_setting(config, COMPACTION_ENABLED),
+            max_segments: parse_setting(config, MAX_SEGMENTS),
+            dead_rows: parse_setting(config, DEAD_ROWS),
+            dead_percent: parse_setting(config, DEAD_PERCENT),
+            purge_soft_deleted: parse_setting(config, PURGE_SOFT_DELETED),
         },
     }
 }
@@ -43,11 +43,11 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.
 pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut inherited = config.clone();
-    inherited.retain(|key, _| key != PINNING && !key.starts_with(OF_BRANCHES));
+    inherited.retain(|key, _| key != PINNING && !key.starts_with(MERGE_KEY_PREFIX));
     inherited
 }
 
-fn parsed<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> Option<T> {
+fn parse_setting<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> Option<T> {
     config.get(name).and_then(|value| value.parse().ok())
 }
 
@@ -70,7 +70,7 @@ pub fn to_config(change: SettingsChange) -> BTreeMap<String, Option<String>> {
         purge_soft_deleted,
     } = change.merging;
     let texts = [
-        (MERGE, enabled.map(text)),
+        (COMPACTION_ENABLED, enabled.map(text)),
         (MAX_SEGMENTS, max_segments.map(text)),
         (DEAD_ROWS, dead_rows.map(text)),
         (DEAD_PERCENT, dead_percent.map(text)),

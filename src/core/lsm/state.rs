@@ -187,16 +187,12 @@ impl State {
     /// The anchor that validates slots after this state, checked after creating or reading them: the head of *this*
     /// state's block, never that of the next slot's block.
     pub fn anchor(&self) -> Anchor {
-        self.blocks
-            .last()
-            .map_or(Anchor::NoManifest, anchor_of_block)
+        self.blocks.last().map_or(Anchor::NoManifest, block_anchor)
     }
 
     /// The anchor for rows read from the log below this state: the head of the oldest block read.
     pub fn tail_anchor(&self) -> Anchor {
-        self.blocks
-            .first()
-            .map_or(Anchor::NoManifest, anchor_of_block)
+        self.blocks.first().map_or(Anchor::NoManifest, block_anchor)
     }
 
     /// The location of slot `seq`, if the block table covers it.
@@ -273,7 +269,7 @@ impl State {
     }
 }
 
-fn anchor_of_block(block: &Block) -> Anchor {
+fn block_anchor(block: &Block) -> Anchor {
     Anchor::Head {
         slot: SlotName {
             block: block.number,

@@ -27,7 +27,7 @@ use crate::rows;
 use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limits};
 
 /// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, and large commits avoid a copy.
-const CHUNK_ROWS_ENOUGH: usize = limits::CHUNK_ROWS_MAX / 8;
+const UNMERGED_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 8;
 
 /// The `dead` value of a live row.
 const ALIVE: u64 = u64::MAX;
@@ -54,7 +54,7 @@ enum InsertSeqs {
 /// Text indexes of a chunk, built lazily by readers.
 #[derive(Default)]
 struct TextIndexCache {
-    made: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
+    indexes: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
     /// Total size of the indexes.
     bytes: AtomicU64,
 }
@@ -95,25 +95,25 @@ impl Chunk {
     /// dropped with the chunk, and the size that `make` reports counts as tail memory. Errors: those of `make`.
     pub fn derived<T: Any + Send + Sync>(
         &self,
-        of: (AttrId, Analysis),
+        key: (AttrId, Analysis),
         make: impl FnOnce() -> Result<(T, u64)>,
     ) -> Result<Arc<T>> {
-        let mut all = self.derived.made.lock();
-        let known = all.get(&of).map(Arc::clone);
-        if let Some(known) = known.and_then(|known| known.downcast::<T>().ok()) {
-            return Ok(known);
+        let mut indexes = self.derived.indexes.lock();
+        let cached = indexes.get(&key).map(Arc::clone);
+        if let Some(cached) = cached.and_then(|cached| cached.downcast::<T>().ok()) {
+            return Ok(cached);
         }
-        let (made, bytes) = make()?;
-        let made = Arc::new(made);
+        let (built, bytes) = make()?;
+        let built = Arc::new(built);
         self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
-        all.insert(of, Arc::clone(&made) as Arc<dyn Any + Send + Sync>);
-        Ok(made)
+        indexes.insert(key, Arc::clone(&built) as Arc<dyn Any + Send + Sync>);
+        Ok(built)
     }
 
     fn memory_bytes(&self) -> u64 {
         let born = match &self.born {
             InsertSeqs::Uniform(_) => 0,
-            InsertSeqs::PerRow(each) => size_of_val::<[u64]>(each),
+            InsertSeqs::PerRow(seqs) => size_of_val::<[u64]>(seqs),
         };
         let dead = self.dead.get().map_or(0, |_| self.dead_bytes());
         (rows::memory_bytes(&self.rows) + born + dead + size_of::<Self>()) as u64
@@ -128,7 +128,7 @@ impl Chunk {
     pub fn born_at(&self, row: usize) -> u64 {
         match &self.born {
             InsertSeqs::Uniform(seq) => *seq,
-            InsertSeqs::PerRow(each) => each[row],
+            InsertSeqs::PerRow(seqs) => seqs[row],
         }
     }
 
@@ -159,20 +159,21 @@ impl Chunk {
     }
 
     /// The live rows inserted after `seq`, as a chunk starting at `first_ordinal`; `None` if there are none.
-    fn born_after(&self, seq: WalSeq, first_ordinal: u64) -> Result<Option<Self>> {
-        let later = |row: &u32| {
+    fn inserted_after(&self, seq: WalSeq, first_ordinal: u64) -> Result<Option<Self>> {
+        let is_live_and_later = |row: &u32| {
             let row = *row as usize;
             self.born_at(row) > seq.0 && self.dead_at(row) == ALIVE
         };
-        let rows: Vec<u32> = (0..self.len() as u32).filter(later).collect();
+        let rows: Vec<u32> = (0..self.len() as u32).filter(is_live_and_later).collect();
         if rows.is_empty() {
             return Ok(None);
         }
         // Copy, because a slice would keep the whole batch alive.
-        let is_whole = rows.len() == self.len();
-        let batch = match is_whole {
-            true => self.rows.clone(),
-            false => rows::take_rows(&self.rows, &rows)?,
+        let keeps_all_rows = rows.len() == self.len();
+        let batch = if keeps_all_rows {
+            self.rows.clone()
+        } else {
+            rows::take_rows(&self.rows, &rows)?
         };
         Ok(Some(Self {
             first_ordinal,
@@ -186,16 +187,17 @@ impl Chunk {
     fn merge(left: &Self, right: &Self, schema: &NamespaceSchema) -> Result<Self> {
         let rows = rows::concat(&[left.rows.clone(), right.rows.clone()], schema)?;
         let both = || [left, right].into_iter();
-        let each = || both().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
+        let all_rows = || both().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
         let has_dead = both().any(|chunk| chunk.dead.get().is_some());
-        let died = |(chunk, row): (&Self, usize)| AtomicU64::new(chunk.dead_at(row));
+        let delete_seq = |(chunk, row): (&Self, usize)| AtomicU64::new(chunk.dead_at(row));
         Ok(Self {
             first_ordinal: left.first_ordinal,
             rows,
-            born: InsertSeqs::PerRow(each().map(|(chunk, row)| chunk.born_at(row)).collect()),
-            dead: match has_dead {
-                true => OnceLock::from(each().map(died).collect::<Box<[_]>>()),
-                false => OnceLock::new(),
+            born: InsertSeqs::PerRow(all_rows().map(|(chunk, row)| chunk.born_at(row)).collect()),
+            dead: if has_dead {
+                OnceLock::from(all_rows().map(delete_seq).collect::<Box<[_]>>())
+            } else {
+                OnceLock::new()
             },
             derived: TextIndexCache::default(),
         })
@@ -209,10 +211,10 @@ pub struct TouchedIds(RwLock<Vec<(WalSeq, ArrayRef)>>);
 impl TouchedIds {
     /// Returns the sequence and id column of the entries with `after < seq <= up_to`.
     pub fn between(&self, after: WalSeq, up_to: WalSeq) -> Vec<(WalSeq, ArrayRef)> {
-        let all = self.0.read();
-        let from = all.partition_point(|(seq, _)| *seq <= after);
-        let to = all.partition_point(|(seq, _)| *seq <= up_to);
-        all.get(from..to).unwrap_or_default().to_vec()
+        let entries = self.0.read();
+        let from = entries.partition_point(|(seq, _)| *seq <= after);
+        let to = entries.partition_point(|(seq, _)| *seq <= up_to);
+        entries.get(from..to).unwrap_or_default().to_vec()
     }
 
     fn is_empty(&self) -> bool {
@@ -283,7 +285,7 @@ impl TailView {
 #[derive(Debug, Default)]
 pub struct Tail {
     chunks: Vec<Arc<Chunk>>,
-    places: IdIndex,
+    id_index: IdIndex,
     touched: Arc<TouchedIds>,
     live_rows: u64,
     next_ordinal: u64,
@@ -307,8 +309,10 @@ impl Tail {
             self.touched_bytes += self.touched.push(seq, ids)?;
             for row in 0..ids.len() {
                 let (chunks, id) = (&self.chunks, rows::id_ref_at(ids, row));
-                let before = self.places.put_gone(id, seq, |row| has_id(chunks, row, id));
-                self.supersede(before, seq);
+                let previous_ordinal = self
+                    .id_index
+                    .put_tombstone(id, seq, |row| has_id(chunks, row, id));
+                self.supersede(previous_ordinal, seq);
             }
         }
         let Some(batch) = upserts else { return Ok(()) };
@@ -332,22 +336,23 @@ impl Tail {
         self.chunk_bytes += chunk.memory_bytes();
         self.chunks.push(Arc::new(chunk));
         for row in 0..ids.len() {
-            let before = self.place(&ids, row, first_ordinal);
-            self.supersede(before, seq);
+            let previous_ordinal = self.index_row(&ids, row, first_ordinal);
+            self.supersede(previous_ordinal, seq);
         }
         Ok(())
     }
 
     /// Adds a chunk's row to the id index and returns the id's previous ordinal.
-    fn place(&mut self, ids: &ArrayRef, row: usize, first_ordinal: u64) -> Option<u64> {
+    fn index_row(&mut self, ids: &ArrayRef, row: usize, first_ordinal: u64) -> Option<u64> {
         let (chunks, id) = (&self.chunks, rows::id_ref_at(ids, row));
         let ordinal = first_ordinal + row as u64;
-        self.places
+        self.id_index
             .put_row(id, ordinal, |row| has_id(chunks, row, id))
     }
 
-    fn supersede(&mut self, before: Option<u64>, seq: WalSeq) {
-        let Some((chunk, row)) = before.and_then(|ordinal| locate(&self.chunks, ordinal)) else {
+    fn supersede(&mut self, previous_ordinal: Option<u64>, seq: WalSeq) {
+        let Some((chunk, row)) = previous_ordinal.and_then(|ordinal| locate(&self.chunks, ordinal))
+        else {
             return;
         };
         let bytes = rows::row_bytes(&chunk.rows, row);
@@ -368,10 +373,10 @@ impl Tail {
         let rest = old.touched.between(up_to, WalSeq(u64::MAX));
         self.touched_bytes = rest.iter().map(|(_, ids)| weight::ids(ids)).sum();
         self.touched = Arc::new(TouchedIds(RwLock::new(rest)));
-        self.places = old.places;
-        self.places.forget(up_to);
+        self.id_index = old.id_index;
+        self.id_index.forget(up_to);
         for chunk in &old.chunks {
-            if let Some(chunk) = chunk.born_after(up_to, self.next_ordinal)? {
+            if let Some(chunk) = chunk.inserted_after(up_to, self.next_ordinal)? {
                 self.adopt_chunk(chunk);
                 self.merge_small(schema)?;
             }
@@ -390,19 +395,19 @@ impl Tail {
         );
         self.chunks.push(Arc::new(chunk));
         for row in 0..ids.len() {
-            self.place(&ids, row, first_ordinal);
+            self.index_row(&ids, row, first_ordinal);
         }
     }
 
     fn merge_small(&mut self, schema: &NamespaceSchema) -> Result<()> {
         while let [.., left, right] = self.chunks.as_slice() {
             let fits = left.len() + right.len() <= limits::CHUNK_ROWS_MAX;
-            if left.len() > right.len() || left.len() >= CHUNK_ROWS_ENOUGH || !fits {
+            if left.len() > right.len() || left.len() >= UNMERGED_CHUNK_ROWS_MIN || !fits {
                 break;
             }
             let merged = Chunk::merge(left, right, schema)?;
-            let before = left.memory_bytes() + right.memory_bytes();
-            self.chunk_bytes = (self.chunk_bytes + merged.memory_bytes()).saturating_sub(before);
+            let old_bytes = left.memory_bytes() + right.memory_bytes();
+            self.chunk_bytes = (self.chunk_bytes + merged.memory_bytes()).saturating_sub(old_bytes);
             self.chunks.truncate(self.chunks.len() - 2);
             self.chunks.push(Arc::new(merged));
         }
@@ -414,10 +419,10 @@ impl Tail {
     /// Errors: `Internal` if the row cannot be copied.
     pub fn get(&self, id: &DocId) -> Result<TailLookup> {
         let id = id.as_id_ref();
-        let place = self.places.find(id, |row| has_id(&self.chunks, row, id));
-        match place {
+        let location = self.id_index.find(id, |row| has_id(&self.chunks, row, id));
+        match location {
             None => Ok(TailLookup::Unknown),
-            Some(IdLocation::Gone(_)) => Ok(TailLookup::Deleted),
+            Some(IdLocation::Deleted(_)) => Ok(TailLookup::Deleted),
             Some(IdLocation::Row(ordinal)) => match locate(&self.chunks, ordinal) {
                 Some((chunk, row)) => {
                     rows::take_rows(&chunk.rows, &[row as u32]).map(TailLookup::Document)
@@ -448,7 +453,7 @@ impl Tail {
     pub fn memory_bytes(&self) -> u64 {
         let derived = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
         let derived: u64 = self.chunks.iter().map(derived).sum();
-        self.chunk_bytes + derived + self.touched_bytes + self.places.memory_bytes()
+        self.chunk_bytes + derived + self.touched_bytes + self.id_index.memory_bytes()
     }
 }
 
@@ -487,7 +492,7 @@ mod tests {
         let chunks = tail.chunks.iter().map(|chunk| chunk.memory_bytes());
         let touched = tail.touched.between(WalSeq(0), WalSeq(u64::MAX));
         let touched = touched.iter().map(|(_, ids)| weight::ids(ids));
-        chunks.sum::<u64>() + touched.sum::<u64>() + tail.places.memory_bytes()
+        chunks.sum::<u64>() + touched.sum::<u64>() + tail.id_index.memory_bytes()
     }
 
     #[test]

@@ -9,23 +9,25 @@ pub const MANIFESTS_KEPT: usize = 2;
 /// Selects the manifests to retain, newest first: the newest two, those from the last `history_ms`, and the one before
 /// them, from which the earliest states in that window are replayed.
 ///
-/// `listed`: all manifests with their write times, newest first, by the same clock as `now`. A lagging clock retains
+/// `manifests`: all manifests with their write times, newest first, by the same clock as `now`. A lagging clock retains
 /// more; at least two are always retained.
-pub fn retained(listed: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> Vec<WalSeq> {
-    let n_kept = match n_young(listed, now, history_ms) {
+pub fn retained(manifests: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> Vec<WalSeq> {
+    let n_kept = match n_young(manifests, now, history_ms) {
         0 => MANIFESTS_KEPT,
         young => (young + 1).clamp(MANIFESTS_KEPT, limits::HISTORY_MANIFESTS_MAX),
     };
-    listed.iter().take(n_kept).map(|(seq, _)| *seq).collect()
+    manifests.iter().take(n_kept).map(|(seq, _)| *seq).collect()
 }
 
 /// Counts the leading manifests written within the last `history_ms`. Arguments: as for `retained`.
-pub fn n_young(listed: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> usize {
+pub fn n_young(manifests: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u64) -> usize {
     let history_ms = i64::try_from(history_ms).unwrap_or(i64::MAX);
     // A future timestamp (clock skew) counts as age zero.
     let age_ms = |written: &Timestamp| now.0.saturating_sub(written.0).max(0);
     let is_young = |written: &Timestamp| age_ms(written) < history_ms;
-    let young = listed.iter().take_while(|(_, written)| is_young(written));
+    let young = manifests
+        .iter()
+        .take_while(|(_, written)| is_young(written));
     young.count()
 }
 

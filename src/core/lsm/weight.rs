@@ -20,8 +20,8 @@ pub(super) fn table<K, V>(capacity: usize) -> u64 {
     if capacity == 0 {
         return 0;
     }
-    let places = (capacity + capacity.div_ceil(7)).next_power_of_two();
-    allocated(places * (size_of::<(K, V)>() + 1) + 16)
+    let buckets = (capacity + capacity.div_ceil(7)).next_power_of_two();
+    allocated(buckets * (size_of::<(K, V)>() + 1) + 16)
 }
 
 /// Heap size of an id.

@@ -60,11 +60,11 @@ pub struct BoundQuery {
 impl BoundQuery {
     /// Whether per-row work is just a distance or a few keys, with no filter or score.
     pub fn is_cheap_per_row(&self) -> bool {
-        let scores = match &self.rank {
+        let is_scored = match &self.rank {
             BoundRank::Vector { .. } => false,
             BoundRank::Order(order) => matches!(order.by, OrderBy::Score(_)),
         };
-        self.filter.is_none() && !scores
+        self.filter.is_none() && !is_scored
     }
 
     /// Whether results carry only ids and ranking values.
@@ -88,9 +88,10 @@ pub fn bind(query: &Query, schema: &NamespaceSchema) -> Result<BoundQuery> {
         .transpose()?;
     let mut texts = Vec::new();
     let rank = bind_rank(query, schema, &mut texts)?;
-    let filter = match query.paging.is_on() {
-        true => page::narrow(filter, &query.paging, &page_keys(query, &rank, schema)?)?,
-        false => filter,
+    let filter = if query.paging.is_on() {
+        page::narrow(filter, &query.paging, &page_keys(query, &rank, schema)?)?
+    } else {
+        filter
     };
     Ok(BoundQuery {
         rank,
@@ -106,16 +107,16 @@ pub fn bind(query: &Query, schema: &NamespaceSchema) -> Result<BoundQuery> {
 }
 
 fn check_limits(query: &Query) -> Result<()> {
-    let most = limits::QUERY_LIMIT_MAX;
-    if !(1..=most).contains(&query.limit) {
+    let max_limit = limits::QUERY_LIMIT_MAX;
+    if !(1..=max_limit).contains(&query.limit) {
         return Err(Error::invalid(format!(
-            "`limit`: expected 1 to {most}, found {}",
+            "`limit`: expected 1 to {max_limit}, found {}",
             query.limit
         )));
     }
-    if query.offset.saturating_add(query.limit) > most {
+    if query.offset.saturating_add(query.limit) > max_limit {
         return Err(Error::invalid(format!(
-            "`offset` + `limit`: expected at most {most}, found {} + {}",
+            "`offset` + `limit`: expected at most {max_limit}, found {} + {}",
             query.offset, query.limit
         )));
     }
@@ -125,27 +126,27 @@ fn check_limits(query: &Query) -> Result<()> {
 /// The pagination keys. Errors: `InvalidRequest` if the order cannot be paginated.
 fn page_keys(query: &Query, rank: &BoundRank, schema: &NamespaceSchema) -> Result<Vec<PageKey>> {
     let BoundRank::Order(order) = rank else {
-        return Err(no_pages("a ranking by vector"));
+        return Err(pagination_unsupported("a ranking by vector"));
     };
     let OrderBy::Keys(keys) = &order.by else {
-        return Err(no_pages("a score"));
+        return Err(pagination_unsupported("a score"));
     };
     if order.per.is_some() {
-        return Err(no_pages("`limit.per`"));
+        return Err(pagination_unsupported("`limit.per`"));
     }
     if query.offset > 0 {
-        return Err(no_pages("`offset`"));
+        return Err(pagination_unsupported("`offset`"));
     }
     let by_id = BoundKey {
         target: Target::Id,
         descending: false,
     };
     let keys = keys.iter().chain([&by_id]);
-    keys.map(|key| PageKey::of(key.target, key.descending, schema))
+    keys.map(|key| PageKey::resolve(key.target, key.descending, schema))
         .collect()
 }
 
-fn no_pages(what: &str) -> Error {
+fn pagination_unsupported(what: &str) -> Error {
     Error::invalid(format!(
         "`cursor` needs an order by attributes or ids: not supported with {what}"
     ))
@@ -156,8 +157,8 @@ fn bind_rank(
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
 ) -> Result<BoundRank> {
-    let by_vector = matches!(query.rank_by, RankBy::Vector { .. });
-    if query.distance_metric.is_some() && !by_vector {
+    let is_by_vector = matches!(query.rank_by, RankBy::Vector { .. });
+    if query.distance_metric.is_some() && !is_by_vector {
         return Err(Error::invalid(
             "`distance_metric` needs a ranking by vector",
         ));
@@ -196,13 +197,13 @@ fn bind_rank(
 fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<BoundPer> {
     let bound = BoundPer::bind(per, schema)?;
     for name in &per.attributes {
-        let comes_back = match &query.include {
+        let is_returned = match &query.include {
             Include::Nothing => false,
             Include::Everything => true,
             Include::Only(names) => names.contains(name),
             Include::Except(names) => !names.contains(name),
         };
-        if !comes_back {
+        if !is_returned {
             return Err(Error::invalid(format!(
                 "`limit.per`: attribute `{name}` must be among the returned attributes"
             )));
@@ -220,16 +221,16 @@ pub fn bind_vector(
     let attribute = schema.get(name).ok_or_else(|| order::not_found(name))?;
     let mut vector = Vec::new();
     let AttributeType::Vector { dims, .. } = attribute.kind else {
-        let way_out = match attribute.kind {
+        let hint = match attribute.kind {
             AttributeType::Array(ScalarType::Float | ScalarType::Int | ScalarType::Uint)
                 if raw::vector(raw_vector, &mut vector).is_ok() =>
             {
-                declaration(schema, name, vector.len())
+                vector_declaration_hint(schema, name, vector.len())
             }
             _ => String::new(),
         };
         return Err(Error::invalid(format!(
-            "cannot rank by attribute `{name}`: expected a vector, found {}{way_out}",
+            "cannot rank by attribute `{name}`: expected a vector, found {}{hint}",
             attribute.kind
         )));
     };
@@ -249,31 +250,32 @@ pub fn bind_vector(
 }
 
 /// Builds the error hint on declaring a numeric list as a vector.
-fn declaration(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
+fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
     let form = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
-    match schema.vectors().is_empty() {
-        true => format!(
+    if schema.vectors().is_empty() {
+        format!(
             ": to convert its lists to vectors, send a write with only \"schema\": {{{form}}} and a \"distance_metric\""
-        ),
-        false => format!(
+        )
+    } else {
+        format!(
             ": cannot add a vector attribute to a namespace that already has one; declare {form} in the `schema` of a new namespace"
-        ),
+        )
     }
 }
 
 /// Returns the namespace's metric; a requested metric must match it.
 pub(super) fn bind_metric(
-    asked: Option<DistanceMetric>,
+    requested: Option<DistanceMetric>,
     schema: &NamespaceSchema,
 ) -> Result<DistanceMetric> {
     let metric = schema
         .metric
         .ok_or_else(|| Error::internal("a vector attribute without a distance metric"))?;
-    match asked {
-        Some(asked) if asked != metric => Err(Error::invalid(format!(
+    match requested {
+        Some(requested) if requested != metric => Err(Error::invalid(format!(
             "`distance_metric`: expected {}, found {}",
             metric.name(),
-            asked.name()
+            requested.name()
         ))),
         _ => Ok(metric),
     }
@@ -281,7 +283,7 @@ pub(super) fn bind_metric(
 
 /// Resolves the attributes to return, sorted by name. `id` is always returned, so naming it has no effect.
 fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<str>, AttrId)>> {
-    let all = || {
+    let all_attributes = || {
         schema
             .attributes
             .iter()
@@ -292,28 +294,31 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
     };
     match include {
         Include::Nothing => Ok(Vec::new()),
-        Include::Everything => Ok(all().collect()),
+        Include::Everything => Ok(all_attributes().collect()),
         Include::Except(names) if names.iter().any(|name| name == "id") => Err(Error::invalid(
             "`exclude_attributes`: `id` is always returned",
         )),
-        Include::Except(names) => Ok(all()
+        Include::Except(names) => Ok(all_attributes()
             .filter(|(name, _)| !names.iter().any(|path| schema.nesting.covers(path, name)))
             .collect()),
         Include::Only(names) => {
-            let mut found = Vec::with_capacity(names.len());
+            let mut included = Vec::with_capacity(names.len());
             for name in names.iter().filter(|name| *name != "id") {
                 match schema.get(name) {
-                    Some(attribute) => found.push((Arc::from(name.as_str()), attribute.id)),
+                    Some(attribute) => included.push((Arc::from(name.as_str()), attribute.id)),
                     None if schema.nesting.get(name) == Some(Container::Object) => {
-                        found.extend(all().filter(|(inner, _)| schema.nesting.covers(name, inner)));
+                        included.extend(
+                            all_attributes()
+                                .filter(|(inner, _)| schema.nesting.covers(name, inner)),
+                        );
                     }
                     None if name == system::EXPIRES_AT => {}
                     None => return Err(order::not_found(name)),
                 }
             }
-            found.sort();
-            found.dedup();
-            Ok(found)
+            included.sort();
+            included.dedup();
+            Ok(included)
         }
     }
 }

@@ -97,14 +97,14 @@ fn bind_highlight(
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
 ) -> Result<BoundCompute> {
-    let ranked = match &query.rank_by {
+    let query_score = match &query.rank_by {
         RankBy::Score(score) => Some(score),
         _ => None,
     };
-    let asked = rank_by.or(ranked).map(|score| score.texts_of(name));
+    let text_clauses = rank_by.or(query_score).map(|score| score.texts_of(name));
     let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
     let mut clauses = Vec::new();
-    for text in asked.unwrap_or_default() {
+    for text in text_clauses.unwrap_or_default() {
         clauses.push(TextClause::bind(name, text, schema, texts)?);
     }
     match (attribute.full_text, clauses.is_empty()) {

@@ -43,8 +43,8 @@ impl Cursor {
         bytes.extend(self.namespace.0.as_bytes());
         bytes.extend(self.seq.0.to_le_bytes());
         bytes.extend(&*self.place);
-        let sum = sum_of(&bytes, fingerprint);
-        bytes.extend(sum.to_le_bytes());
+        let checksum = compute_checksum(&bytes, fingerprint);
+        bytes.extend(checksum.to_le_bytes());
         URL_SAFE_NO_PAD.encode(bytes)
     }
 
@@ -67,8 +67,8 @@ pub fn place_of_id(id: &DocId) -> Arc<[u8]> {
 }
 
 /// Decodes the result of [`place_of_id`]. Errors: `InvalidRequest` with code `cursor_invalid`.
-pub fn id_of_place(place: &[u8]) -> Result<DocId> {
-    let id = match place.split_first() {
+pub fn id_of_place(position: &[u8]) -> Result<DocId> {
+    let id = match position.split_first() {
         Some((0, bytes)) => bytes
             .try_into()
             .ok()
@@ -94,8 +94,8 @@ fn read(text: &str, fingerprint: u64) -> Option<Cursor> {
         return None;
     }
     let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
-    let (bytes, sum) = bytes.split_last_chunk::<4>()?;
-    if u32::from_le_bytes(*sum) != sum_of(bytes, fingerprint) {
+    let (bytes, checksum) = bytes.split_last_chunk::<4>()?;
+    if u32::from_le_bytes(*checksum) != compute_checksum(bytes, fingerprint) {
         return None;
     }
     let (version, bytes) = bytes.split_first()?;
@@ -109,7 +109,7 @@ fn read(text: &str, fingerprint: u64) -> Option<Cursor> {
 }
 
 /// Seeds the checksum with the fingerprint, so a cursor from another query fails the check.
-fn sum_of(bytes: &[u8], fingerprint: u64) -> u32 {
+fn compute_checksum(bytes: &[u8], fingerprint: u64) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&fingerprint.to_le_bytes()), bytes)
 }
 

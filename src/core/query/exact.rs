@@ -3,10 +3,10 @@
 /// Values from 2^900 up are scaled down and summed separately, to avoid intermediate overflow.
 const LARGE: f64 = f64::from_bits((900 + 1_023) << 52);
 /// The scale factor, 2^-100, and its inverse.
-const DOWN: f64 = f64::from_bits((1_023 - 100) << 52);
-const UP: f64 = f64::from_bits((1_023 + 100) << 52);
+const SCALE_DOWN: f64 = f64::from_bits((1_023 - 100) << 52);
+const SCALE_UP: f64 = f64::from_bits((1_023 + 100) << 52);
 /// A sticky bit, 2^-160: below one ULP of any value of at least 1 after scaling.
-const TRACE: f64 = f64::from_bits((1_023 - 160) << 52);
+const STICKY_BIT: f64 = f64::from_bits((1_023 - 160) << 52);
 
 /// An exact sum of finite floats, rounded once when read.
 ///
@@ -22,9 +22,9 @@ impl ExactSum {
     /// Adds a finite number.
     pub fn add(&mut self, value: f64) {
         if value.abs() < LARGE {
-            add_to(&mut self.parts, value);
+            grow_expansion(&mut self.parts, value);
         } else {
-            add_to(&mut self.large, value * DOWN);
+            grow_expansion(&mut self.large, value * SCALE_DOWN);
         }
     }
 
@@ -33,42 +33,49 @@ impl ExactSum {
         other
             .parts
             .iter()
-            .for_each(|part| add_to(&mut self.parts, *part));
+            .for_each(|part| grow_expansion(&mut self.parts, *part));
         other
             .large
             .iter()
-            .for_each(|part| add_to(&mut self.large, *part));
+            .for_each(|part| grow_expansion(&mut self.large, *part));
     }
 
     /// The sum rounded to the nearest float; infinite on overflow.
     pub fn value(&self) -> f64 {
         if self.large.iter().all(|part| *part == 0.0) {
             // Normalize -0: not every read path preserves the sign of zero.
-            return rounded(&self.parts) + 0.0;
+            return round_expansion(&self.parts) + 0.0;
         }
         // Values below 1 could lose bits when scaled down.
         let (mut small, others): (Vec<f64>, Vec<f64>) =
             self.parts.iter().partition(|part| part.abs() < 1.0);
-        let mut all = self.large.clone();
-        others.iter().for_each(|part| add_to(&mut all, part * DOWN));
-        if all.last().is_none_or(|top| top.abs() < LARGE * DOWN) {
+        let mut scaled = self.large.clone();
+        others
+            .iter()
+            .for_each(|part| grow_expansion(&mut scaled, part * SCALE_DOWN));
+        if scaled
+            .last()
+            .is_none_or(|top| top.abs() < LARGE * SCALE_DOWN)
+        {
             // The large parts cancelled out, so the rest needs no scaling.
-            all.iter().for_each(|part| add_to(&mut small, part * UP));
-            return rounded(&small);
+            scaled
+                .iter()
+                .for_each(|part| grow_expansion(&mut small, part * SCALE_UP));
+            return round_expansion(&small);
         }
         // Parts this small only break rounding ties, by their sign.
-        let below = rounded(&small);
+        let below = round_expansion(&small);
         if below != 0.0 {
-            add_to(&mut all, TRACE.copysign(below));
+            grow_expansion(&mut scaled, STICKY_BIT.copysign(below));
         }
-        rounded(&all) * UP
+        round_expansion(&scaled) * SCALE_UP
     }
 }
 
 /// Adds a value to an expansion, keeping its parts non-overlapping and ascending in magnitude.
-fn add_to(parts: &mut Vec<f64>, value: f64) {
+fn grow_expansion(parts: &mut Vec<f64>, value: f64) {
     let mut high = value;
-    let mut kept = 0;
+    let mut n_kept = 0;
     for at in 0..parts.len() {
         let mut low = parts[at];
         if high.abs() < low.abs() {
@@ -77,16 +84,16 @@ fn add_to(parts: &mut Vec<f64>, value: f64) {
         let sum = high + low;
         let error = low - (sum - high);
         if error != 0.0 {
-            parts[kept] = error;
-            kept += 1;
+            parts[n_kept] = error;
+            n_kept += 1;
         }
         high = sum;
     }
-    parts.truncate(kept);
+    parts.truncate(n_kept);
     parts.push(high);
 }
 
-fn rounded(parts: &[f64]) -> f64 {
+fn round_expansion(parts: &[f64]) -> f64 {
     let Some((last, mut rest)) = parts.split_last() else {
         return 0.0;
     };

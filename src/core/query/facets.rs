@@ -41,12 +41,12 @@ pub struct FacetCounts {
     pub facets: Vec<FacetValues>,
 }
 
-/// Binds the aggregations behind the facets of `ask`: the total, then one for each.
+/// Binds the aggregations behind the facets of `subquery`: the total, then one for each.
 ///
 /// Errors: `InvalidRequest` for too many facets, an attribute that cannot be grouped by, or a ranking by sparse vector.
 pub fn bind(
     facets: &[Facet],
-    ask: &Subquery,
+    subquery: &Subquery,
     schema: &NamespaceSchema,
 ) -> Result<Vec<Arc<BoundTotals>>> {
     if facets.len() > limits::FACETS_MAX {
@@ -56,25 +56,25 @@ pub fn bind(
             facets.len()
         )));
     }
-    let ranked = match ask {
+    let score_filter = match subquery {
         Subquery::Rows(query) => match &query.rank_by {
             RankBy::Score(score) => Some(matches(score)?),
             _ => None,
         },
         _ => None,
     };
-    let count = Aggregate::count(Filter::both(ask.filter().cloned(), ranked));
+    let count = Aggregate::count(Filter::both(subquery.filter().cloned(), score_filter));
     let mut bound = vec![Arc::new(BoundTotals::bind(&count, schema)?)];
     for Facet { attribute, .. } in facets {
         let kind = schema.get(attribute).map(|attribute| attribute.kind);
-        let each = matches!(
+        let is_list = matches!(
             kind,
             Some(AttributeType::Array(_) | AttributeType::ArrayUnknown)
         );
         let groups = vec![GroupBy {
             label: attribute.clone(),
             attribute: attribute.clone(),
-            each,
+            each: is_list,
         }];
         let totals = BoundTotals::bind(
             &Aggregate {

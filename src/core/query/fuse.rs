@@ -9,8 +9,8 @@ use crate::types::{DocId, limits};
 
 /// Validates fusion parameters. Errors: `InvalidRequest` for numbers out of range and for fewer than two lists.
 pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
-    let most = limits::QUERY_LIMIT_MAX;
-    let reach = fuse.offset.saturating_add(fuse.limit);
+    let max_limit = limits::QUERY_LIMIT_MAX;
+    let end = fuse.offset.saturating_add(fuse.limit);
     if n_lists < 2 {
         return Err(Error::invalid(format!(
             "`rerank_by`: expected at least 2 queries, found {n_lists}"
@@ -22,20 +22,20 @@ pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
             fuse.weights.len()
         )));
     }
-    let (constant, may_be_none) = match fuse.by {
+    let (constant, allows_zero) = match fuse.by {
         FuseBy::Ranks { constant } => (constant, false),
         FuseBy::Scores => (1.0, true),
     };
-    let is_legal = |number: f64| number > 0.0 || (may_be_none && number == 0.0);
+    let is_valid = |number: f64| number > 0.0 || (allows_zero && number == 0.0);
     let mut numbers = fuse.weights.iter().copied().chain([constant]);
-    if let Some(bad) = numbers.find(|number| !(number.is_finite() && is_legal(*number))) {
+    if let Some(invalid) = numbers.find(|number| !(number.is_finite() && is_valid(*number))) {
         return Err(Error::invalid(format!(
-            "`rerank_by`: expected numbers above 0, found {bad}"
+            "`rerank_by`: expected numbers above 0, found {invalid}"
         )));
     }
-    if fuse.limit == 0 || reach > most {
+    if fuse.limit == 0 || end > max_limit {
         return Err(Error::invalid(format!(
-            "`offset` + `limit`: expected 1 to {most}, found {} + {}",
+            "`offset` + `limit`: expected 1 to {max_limit}, found {} + {}",
             fuse.offset, fuse.limit
         )));
     }
@@ -46,7 +46,7 @@ pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
 ///
 /// A row gets the union of its attributes across lists; the first list wins a conflict.
 pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
-    let mut places: HashMap<DocId, usize> = HashMap::new();
+    let mut positions: HashMap<DocId, usize> = HashMap::new();
     let mut fused: Vec<(f64, Row)> = Vec::new();
     for (list, weight) in lists.into_iter().zip(&by.weights) {
         if *weight == 0.0 {
@@ -55,14 +55,14 @@ pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
         let scores = scores(&list, by.by);
         for (row, score) in list.into_iter().zip(scores) {
             let score = weight * score;
-            match places.get(&row.id) {
-                Some(place) => {
-                    let (sum, known) = &mut fused[*place];
+            match positions.get(&row.id) {
+                Some(position) => {
+                    let (sum, fused_row) = &mut fused[*position];
                     *sum += score;
-                    join(known, row);
+                    join(fused_row, row);
                 }
                 None => {
-                    places.insert(row.id.clone(), fused.len());
+                    positions.insert(row.id.clone(), fused.len());
                     fused.push((score, row));
                 }
             }
@@ -99,28 +99,34 @@ fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
                 list.last().map_or(0.0, score),
             );
             let span = best - last;
-            let of_span = |row: &Row| match span > 0.0 {
-                true => (score(row) - last) / span,
-                false => 1.0,
+            let normalize = |row: &Row| {
+                if span > 0.0 {
+                    (score(row) - last) / span
+                } else {
+                    1.0
+                }
             };
-            list.iter().map(of_span).collect()
+            list.iter().map(normalize).collect()
         }
     }
 }
 
 /// Merges in the same row from another list.
-fn join(known: &mut Row, other: Row) {
+fn join(row: &mut Row, other: Row) {
     for (name, value) in other.attributes {
-        if let Err(at) = known.attributes.binary_search_by(|(one, _)| one.cmp(&name)) {
-            known.attributes.insert(at, (name, value));
+        if let Err(at) = row
+            .attributes
+            .binary_search_by(|(existing, _)| existing.cmp(&name))
+        {
+            row.attributes.insert(at, (name, value));
         }
     }
     for (name, value) in other.computed {
-        if known.computed.iter().all(|(one, _)| *one != name) {
-            known.computed.push((name, value));
+        if row.computed.iter().all(|(existing, _)| *existing != name) {
+            row.computed.push((name, value));
         }
     }
-    known.explained.extend(other.explained);
+    row.explained.extend(other.explained);
 }
 
 #[cfg(test)]

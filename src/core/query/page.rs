@@ -17,7 +17,11 @@ pub(super) struct PageKey {
 
 impl PageKey {
     /// Resolves a key's type. Errors: `Internal` if the attribute is not sortable.
-    pub(super) fn of(target: Target, descending: bool, schema: &NamespaceSchema) -> Result<Self> {
+    pub(super) fn resolve(
+        target: Target,
+        descending: bool,
+        schema: &NamespaceSchema,
+    ) -> Result<Self> {
         let kind = match target {
             // A namespace without an id type has no documents, so any type works.
             Target::Id => match schema.id_kind.unwrap_or(IdKind::Uint) {
@@ -52,11 +56,11 @@ pub(super) fn narrow(
     paging: &Paging,
     keys: &[PageKey],
 ) -> Result<Option<BoundFilter>> {
-    let Paging::After(place) = paging else {
+    let Paging::After(position) = paging else {
         return Ok(filter);
     };
     let values =
-        decode(keys, place).ok_or_else(|| invalid("expected a position in this sort order"))?;
+        decode(keys, position).ok_or_else(|| invalid("expected a position in this sort order"))?;
     let after = after(keys, &values);
     Ok(Some(match filter {
         None => after,
@@ -65,24 +69,24 @@ pub(super) fn narrow(
 }
 
 /// Decodes a position into one value per key; `None` if it does not fit the keys.
-fn decode(keys: &[PageKey], place: &[u8]) -> Option<Vec<Value>> {
-    let inverted: Vec<u8> = place.iter().map(|byte| !byte).collect();
+fn decode(keys: &[PageKey], position: &[u8]) -> Option<Vec<Value>> {
+    let inverted: Vec<u8> = position.iter().map(|byte| !byte).collect();
     let mut at = 0;
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
         // A descending value is inverted bit by bit.
-        let bytes: &[u8] = if key.descending { &inverted } else { place };
+        let bytes: &[u8] = if key.descending { &inverted } else { position };
         let mut unread = bytes.get(at..)?;
         let value = key::decode(key.kind, &mut unread)?;
-        at = place.len() - unread.len();
+        at = position.len() - unread.len();
         let is_nan = matches!(value, Value::Float(value) if value.is_nan());
-        let is_no_id = key.target == Target::Id && value == Value::Null;
-        if is_nan || is_no_id {
+        let is_null_id = key.target == Target::Id && value == Value::Null;
+        if is_nan || is_null_id {
             return None;
         }
         values.push(value);
     }
-    (at == place.len()).then_some(values)
+    (at == position.len()).then_some(values)
 }
 
 /// A filter for the rows that sort lexicographically after `values`.
@@ -91,15 +95,15 @@ fn after(keys: &[PageKey], values: &[Value]) -> BoundFilter {
     else {
         return BoundFilter::Constant(false);
     };
-    let beyond = beyond(*key, value);
+    let strictly_after = strictly_after(*key, value);
     if keys.is_empty() {
-        return beyond;
+        return strictly_after;
     }
     let equal_and_after = BoundFilter::And(vec![equal(*key, value), after(keys, values)]);
-    BoundFilter::Or(vec![beyond, equal_and_after])
+    BoundFilter::Or(vec![strictly_after, equal_and_after])
 }
 
-fn beyond(key: PageKey, value: &Value) -> BoundFilter {
+fn strictly_after(key: PageKey, value: &Value) -> BoundFilter {
     let compare = |comparison| BoundFilter::Compare {
         target: key.target,
         comparison,

@@ -33,13 +33,13 @@ impl Plan {
 }
 
 /// Cost of a document byte relative to an index byte, as it must be decompressed and decoded.
-const DOCUMENT_BYTE: f64 = 8.0;
+const DOCUMENT_BYTE_COST: f64 = 8.0;
 /// Rows per document page; reading one row costs a whole page.
 const PAGE_ROWS: f64 = 1_024.0;
 /// Overscan factor on the expected number of rows needed.
 pub const HEADROOM: f64 = 1.5;
 /// Maximum bytes to prefetch speculatively.
-const AHEAD_BYTES_MAX: u64 = 8 << 20;
+const PREFETCH_BYTES_MAX: u64 = 8 << 20;
 /// Rows per fetch unit. Below one match per unit, some prefetches may be wasted.
 const GROUP_ROWS: f64 = 16_384.0;
 
@@ -68,32 +68,32 @@ pub struct CostInputs {
 
 impl CostInputs {
     /// The cost of reading `rows` scattered rows from columns of `bytes` in total.
-    fn documents(&self, rows: f64, bytes: u64) -> f64 {
+    fn document_cost(&self, rows: f64, bytes: u64) -> f64 {
         let pages = (self.rows as f64 / PAGE_ROWS).max(1.0);
-        DOCUMENT_BYTE * bytes as f64 * (rows / pages).min(1.0)
+        DOCUMENT_BYTE_COST * bytes as f64 * (rows / pages).min(1.0)
     }
 
     fn filter_first(&self) -> f64 {
-        let left = self.share_by_index * self.rows as f64;
-        let rest = self.documents(left, self.rest_bytes);
-        self.filter_bytes as f64 + rest + self.rank_bytes.unwrap_or(0) as f64
+        let n_candidates = self.share_by_index * self.rows as f64;
+        let residual_cost = self.document_cost(n_candidates, self.rest_bytes);
+        self.filter_bytes as f64 + residual_cost + self.rank_bytes.unwrap_or(0) as f64
     }
 
     /// `None` if there is no sort order to scan in.
     fn scan_first(&self) -> Option<f64> {
-        let (wanted, rank_bytes) = (self.wanted?, self.rank_bytes?);
-        let looked_at = wanted as f64 * HEADROOM / self.share.max(f64::MIN_POSITIVE);
-        Some(rank_bytes as f64 + self.documents(looked_at, self.filtered_bytes))
+        let (k, rank_bytes) = (self.wanted?, self.rank_bytes?);
+        let n_scanned = k as f64 * HEADROOM / self.share.max(f64::MIN_POSITIVE);
+        Some(rank_bytes as f64 + self.document_cost(n_scanned, self.filtered_bytes))
     }
 
     /// Whether the ranking columns may be prefetched while filtering.
-    fn can_fetch_ahead(&self) -> bool {
-        self.absent_bytes > 0 && self.absent_bytes <= AHEAD_BYTES_MAX
+    fn can_prefetch(&self) -> bool {
+        self.absent_bytes > 0 && self.absent_bytes <= PREFETCH_BYTES_MAX
     }
 
     /// Chooses the cheapest plan, or the requested one if it applies.
-    pub fn choose(&self, asked: Option<Plan>) -> Plan {
-        match asked {
+    pub fn choose(&self, requested: Option<Plan>) -> Plan {
+        match requested {
             Some(Plan::ScanFirst) if self.scan_first().is_some() => return Plan::ScanFirst,
             Some(Plan::Together) if self.rank_bytes.is_some() => return Plan::Together,
             Some(_) => return Plan::FilterFirst,
@@ -107,9 +107,10 @@ impl CostInputs {
             return Plan::ScanFirst;
         }
         let is_dense = self.share * GROUP_ROWS >= 1.0;
-        match self.can_fetch_ahead() && is_dense {
-            true => Plan::Together,
-            false => Plan::FilterFirst,
+        if self.can_prefetch() && is_dense {
+            Plan::Together
+        } else {
+            Plan::FilterFirst
         }
     }
 }

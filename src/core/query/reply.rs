@@ -283,7 +283,7 @@ pub struct QueryResponse {
 impl QueryResponse {
     /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> u64 {
-        let found = self.found.iter().map(|found| match found {
+        let results = self.found.iter().map(|result| match result {
             SubqueryResult::Rows(rows) => rows.iter().map(Row::memory_bytes).sum(),
             SubqueryResult::Groups { groups, .. } => {
                 let bytes = |group: &Group| {
@@ -309,7 +309,7 @@ impl QueryResponse {
             .0
             .keys()
             .map(|path| size_of::<(String, usize)>() + path.len());
-        (size_of::<Self>() + found.chain(reports).chain(nesting).sum::<usize>()) as u64
+        (size_of::<Self>() + results.chain(reports).chain(nesting).sum::<usize>()) as u64
     }
 }
 
@@ -327,7 +327,7 @@ impl Row {
         let terms = self
             .explained
             .iter()
-            .flat_map(|one| &one.terms)
+            .flat_map(|explanation| &explanation.terms)
             .map(|term| size_of_val(term) + term.len());
         let lists = size_of_val(&self.attributes[..])
             + size_of_val(&self.computed[..])
@@ -371,8 +371,8 @@ impl From<Reply> for QueryResponse {
 
 impl From<QueryResponse> for Reply {
     /// Takes the rows of the first subquery.
-    fn from(answers: QueryResponse) -> Self {
-        let rows = answers
+    fn from(response: QueryResponse) -> Self {
+        let rows = response
             .found
             .into_iter()
             .next()
@@ -380,8 +380,8 @@ impl From<QueryResponse> for Reply {
         let rows = rows.unwrap_or_default();
         Self {
             rows,
-            coverage: answers.coverage,
-            degraded: answers.degraded,
+            coverage: response.coverage,
+            degraded: response.degraded,
         }
     }
 }

@@ -333,7 +333,7 @@ impl Subquery {
     pub fn paging(&self) -> &Paging {
         match self {
             Self::Rows(query) => &query.paging,
-            Self::Totals(asked) => &asked.paging,
+            Self::Totals(aggregate) => &aggregate.paging,
             Self::Recall(_) => &Paging::Off,
             Self::Search(search) => search.base.paging(),
         }
@@ -370,8 +370,8 @@ impl Subquery {
     pub fn filter(&self) -> Option<&Filter> {
         match self {
             Self::Rows(query) => query.filter.as_ref(),
-            Self::Totals(asked) => asked.filter.as_ref(),
-            Self::Recall(asked) => asked.filter.as_ref(),
+            Self::Totals(aggregate) => aggregate.filter.as_ref(),
+            Self::Recall(recall) => recall.filter.as_ref(),
             Self::Search(search) => search.base.filter(),
         }
     }
@@ -435,9 +435,9 @@ impl QueryRequest {
     }
 
     /// Creates a strongly consistent request with default options.
-    pub fn new(asks: Vec<Subquery>) -> Self {
+    pub fn new(subqueries: Vec<Subquery>) -> Self {
         Self {
-            asks,
+            asks: subqueries,
             fuse: None,
             explain: false,
             explain_rows: false,

@@ -3,9 +3,9 @@
 //! Merging partial results equals a single scan: sums are exact, and each part keeps its first groups by key, which include all
 //! of its groups that are among the first globally.
 
+mod accumulator;
 mod groups;
 mod indexed;
-mod running;
 mod sketch;
 #[cfg(test)]
 mod tests;
@@ -17,8 +17,8 @@ use std::sync::Arc;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, ListArray, RecordBatch};
 
+use accumulator::Accumulator;
 use groups::Groups;
-use running::Accumulator;
 use sketch::Sketch;
 
 use super::exact::ExactSum;
@@ -40,8 +40,8 @@ enum BoundFold {
     Integers(AttrId),
     Floats(AttrId),
     Mean(AttrId),
-    Least(AttrId, ScalarType),
-    Greatest(AttrId, ScalarType),
+    Min(AttrId, ScalarType),
+    Max(AttrId, ScalarType),
     Percentile(AttrId, f64),
 }
 
@@ -53,8 +53,8 @@ impl BoundFold {
             Self::Integers(attr)
             | Self::Floats(attr)
             | Self::Mean(attr)
-            | Self::Least(attr, _)
-            | Self::Greatest(attr, _)
+            | Self::Min(attr, _)
+            | Self::Max(attr, _)
             | Self::Percentile(attr, _) => Some(attr),
         }
     }
@@ -85,58 +85,64 @@ pub struct BoundTotals {
 
 impl BoundTotals {
     /// Binds an aggregation. Errors: `InvalidRequest` if it violates the schema or a limit.
-    pub fn bind(asked: &Aggregate, schema: &NamespaceSchema) -> Result<Self> {
-        let between = |what: &str, range: std::ops::RangeInclusive<usize>, found: usize| {
-            let (least, most) = (range.start(), range.end());
-            match range.contains(&found) {
-                true => Ok(()),
-                false => Err(Error::invalid(format!(
-                    "{what}: expected {least} to {most}, found {found}"
-                ))),
+    pub fn bind(aggregate: &Aggregate, schema: &NamespaceSchema) -> Result<Self> {
+        let check_range = |what: &str, range: std::ops::RangeInclusive<usize>, found: usize| {
+            let (min, max) = (range.start(), range.end());
+            if range.contains(&found) {
+                Ok(())
+            } else {
+                Err(Error::invalid(format!(
+                    "{what}: expected {min} to {max}, found {found}"
+                )))
             }
         };
-        between(
+        check_range(
             "`aggregate_by`",
             1..=limits::AGGREGATES_MAX,
-            asked.folds.len(),
+            aggregate.folds.len(),
         )?;
-        between("`group_by`", 0..=limits::GROUP_KEYS_MAX, asked.groups.len())?;
-        between("`limit`", 1..=limits::QUERY_LIMIT_MAX, asked.limit)?;
-        let kept = asked.offset.saturating_add(asked.limit);
-        between("`offset` + `limit`", 1..=limits::QUERY_LIMIT_MAX, kept)?;
-        let filter = asked.filter.as_ref();
+        check_range(
+            "`group_by`",
+            0..=limits::GROUP_KEYS_MAX,
+            aggregate.groups.len(),
+        )?;
+        check_range("`limit`", 1..=limits::QUERY_LIMIT_MAX, aggregate.limit)?;
+        let n_groups = aggregate.offset.saturating_add(aggregate.limit);
+        check_range("`offset` + `limit`", 1..=limits::QUERY_LIMIT_MAX, n_groups)?;
+        let filter = aggregate.filter.as_ref();
         let filter = filter
             .map(|filter| filter::bind(filter, schema))
             .transpose()?;
-        let groups: Vec<BoundGroup> = asked
+        let groups: Vec<BoundGroup> = aggregate
             .groups
             .iter()
             .map(|group| bind_group(group, schema))
             .collect::<Result<_>>()?;
-        let paged = asked.paging.is_on();
-        let filter = match paged {
-            true => page::narrow(filter, &asked.paging, &page_keys(&groups)?)?,
-            false => filter,
+        let paged = aggregate.paging.is_on();
+        let filter = if paged {
+            page::narrow(filter, &aggregate.paging, &page_keys(&groups)?)?
+        } else {
+            filter
         };
         Ok(Self {
-            folds: asked
+            folds: aggregate
                 .folds
                 .iter()
                 .map(|(_, fold)| bind_fold(fold, schema))
                 .collect::<Result<_>>()?,
-            labels: asked
+            labels: aggregate
                 .folds
                 .iter()
                 .map(|(label, _)| label.as_str().into())
                 .collect(),
             groups,
-            keys: asked
+            keys: aggregate
                 .groups
                 .iter()
                 .map(|group| group.label.as_str().into())
                 .collect(),
-            offset: asked.offset,
-            limit: kept + usize::from(paged),
+            offset: aggregate.offset,
+            limit: n_groups + usize::from(paged),
             paged,
             filter,
         })
@@ -161,12 +167,12 @@ impl BoundTotals {
 
 /// The pagination keys. Errors: `InvalidRequest` if the grouping cannot be paginated.
 fn page_keys(groups: &[BoundGroup]) -> Result<Vec<PageKey>> {
-    let refused = |why: &str| Error::invalid(format!("`cursor` needs groups: {why}"));
+    let invalid = |why: &str| Error::invalid(format!("`cursor` needs groups: {why}"));
     if groups.is_empty() {
-        return Err(refused("without `group_by` there is only one result"));
+        return Err(invalid("without `group_by` there is only one result"));
     }
     if groups.iter().any(|group| group.each) {
-        return Err(refused("`ForEachUnique` does not support pagination"));
+        return Err(invalid("`ForEachUnique` does not support pagination"));
     }
     let keys = groups.iter().map(|group| PageKey {
         target: Target::Attribute(group.attr),
@@ -183,17 +189,17 @@ fn bind_fold(fold: &Fold, schema: &NamespaceSchema) -> Result<BoundFold> {
         Fold::Mean(name) => (name, "average"),
         Fold::Least(name) | Fold::Greatest(name) | Fold::Percentile(name, _) => (name, "compare"),
     };
-    let refused = |kind: &str| {
+    let invalid = |kind: &str| {
         Error::invalid(format!(
             "cannot {verb} attribute `{name}` of type {kind}: expected int, uint or float"
         ))
     };
     if name == "id" {
-        return Err(refused("id"));
+        return Err(invalid("id"));
     }
     let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
     let AttributeType::Scalar(kind) = attribute.kind else {
-        return Err(refused(&attribute.kind.to_string()));
+        return Err(invalid(&attribute.kind.to_string()));
     };
     let id = attribute.id;
     let is_number = matches!(kind, ScalarType::Int | ScalarType::Uint | ScalarType::Float);
@@ -203,20 +209,20 @@ fn bind_fold(fold: &Fold, schema: &NamespaceSchema) -> Result<BoundFold> {
         (Fold::Mean(_), _) if is_number => Ok(BoundFold::Mean(id)),
         (Fold::Percentile(_, share), _) if is_number => Ok(BoundFold::Percentile(id, *share)),
         (Fold::Least(_), _) if is_number || kind == ScalarType::Datetime => {
-            Ok(BoundFold::Least(id, kind))
+            Ok(BoundFold::Min(id, kind))
         }
         (Fold::Greatest(_), _) if is_number || kind == ScalarType::Datetime => {
-            Ok(BoundFold::Greatest(id, kind))
+            Ok(BoundFold::Max(id, kind))
         }
-        _ => Err(refused(kind.name())),
+        _ => Err(invalid(kind.name())),
     }
 }
 
 fn bind_group(group: &GroupBy, schema: &NamespaceSchema) -> Result<BoundGroup> {
     let name = &group.attribute;
-    let refused = |why: &str| Error::invalid(format!("cannot group by attribute `{name}`: {why}"));
+    let invalid = |why: &str| Error::invalid(format!("cannot group by attribute `{name}`: {why}"));
     if name == "id" {
-        return Err(refused("ids are unique"));
+        return Err(invalid("ids are unique"));
     }
     let attribute: &AttributeSchema = schema.get(name).ok_or_else(|| not_found(name))?;
     let kind = match (attribute.kind, group.each) {
@@ -224,16 +230,16 @@ fn bind_group(group: &GroupBy, schema: &NamespaceSchema) -> Result<BoundGroup> {
         // All of its lists are empty.
         (AttributeType::ArrayUnknown, true) => ScalarType::Bool,
         (other, true) => {
-            return Err(refused(&format!(
+            return Err(invalid(&format!(
                 "`ForEachUnique` expects an array, found {other}"
             )));
         }
         (other, false) => {
-            return Err(refused(&format!("expected a single value, found {other}")));
+            return Err(invalid(&format!("expected a single value, found {other}")));
         }
     };
     if !attribute.filterable {
-        return Err(refused("it is not filterable"));
+        return Err(invalid("it is not filterable"));
     }
     Ok(BoundGroup {
         attr: attribute.id,
@@ -262,16 +268,16 @@ impl Totals {
     /// Adds `n_rows` matching rows if the plan needs only their count; otherwise adds nothing and returns `false`.
     pub fn offer_count(&mut self, n_rows: usize) -> bool {
         let plan = Arc::clone(&self.plan);
-        let counted =
+        let is_count_only =
             plan.groups.is_empty() && plan.folds.iter().all(|fold| *fold == BoundFold::Count);
-        if counted {
-            for running in self.all(&plan).iter_mut() {
-                if let Accumulator::Count(count) = running {
+        if is_count_only {
+            for accumulator in self.single_group(&plan).iter_mut() {
+                if let Accumulator::Count(count) = accumulator {
                     *count += n_rows as u64;
                 }
             }
         }
-        counted
+        is_count_only
     }
 
     /// Adds the rows of a batch that are in `mask`. Errors: `InvalidRequest` if the keys of the groups
@@ -285,9 +291,9 @@ impl Totals {
             .collect();
         let mask = mask.iter().take_while(|row| *row < batch.num_rows());
         if plan.groups.is_empty() {
-            let all = self.all(&plan);
+            let accumulators = self.single_group(&plan);
             for row in mask {
-                add(all, &folds, row);
+                add(accumulators, &folds, row);
             }
             return Ok(());
         }
@@ -303,33 +309,34 @@ impl Totals {
                 scratch.key.clear();
                 keys.iter()
                     .for_each(|column| column.encode(row, &mut scratch.key));
-                self.add_to(&plan, &scratch.key, &folds, row)?;
+                self.add_to_group(&plan, &scratch.key, &folds, row)?;
                 continue;
             };
-            scratch.elements_of(&keys[at], row);
+            scratch.encode_elements(&keys[at], row);
             for element in &scratch.ranges {
                 scratch.key.clear();
                 for (position, column) in keys.iter().enumerate() {
-                    match position == at {
-                        true => scratch.key.extend(&scratch.elements[element.clone()]),
-                        false => column.encode(row, &mut scratch.key),
+                    if position == at {
+                        scratch.key.extend(&scratch.elements[element.clone()])
+                    } else {
+                        column.encode(row, &mut scratch.key)
                     }
                 }
-                self.add_to(&plan, &scratch.key, &folds, row)?;
+                self.add_to_group(&plan, &scratch.key, &folds, row)?;
             }
         }
         Ok(())
     }
 
     /// The single group of an ungrouped aggregation.
-    fn all(&mut self, plan: &BoundTotals) -> &mut [Accumulator] {
+    fn single_group(&mut self, plan: &BoundTotals) -> &mut [Accumulator] {
         if self.groups.len() == 0 {
-            self.groups.insert(Arc::default(), begin(plan));
+            self.groups.insert(Arc::default(), new_accumulators(plan));
         }
         self.groups.get_mut(&[]).unwrap_or_default()
     }
 
-    fn add_to(
+    fn add_to_group(
         &mut self,
         plan: &BoundTotals,
         key: &[u8],
@@ -338,24 +345,24 @@ impl Totals {
     ) -> Result<()> {
         if let Some(group) = self.groups.get_mut(key) {
             add(group, folds, row);
-        } else if self.enters(plan, key) {
-            self.groups.insert(key.into(), begin(plan));
+        } else if self.is_within_limit(plan, key) {
+            self.groups.insert(key.into(), new_accumulators(plan));
             if let Some(group) = self.groups.get_mut(key) {
                 add(group, folds, row);
             }
-            self.cut(plan)?;
+            self.enforce_limits(plan)?;
         }
         Ok(())
     }
 
     /// Whether a new key falls within the group limit.
-    fn enters(&self, plan: &BoundTotals, key: &[u8]) -> bool {
-        let full = self.groups.len() >= plan.limit;
-        !full || self.groups.last_key().is_some_and(|last| key < last)
+    fn is_within_limit(&self, plan: &BoundTotals, key: &[u8]) -> bool {
+        let is_full = self.groups.len() >= plan.limit;
+        !is_full || self.groups.last_key().is_some_and(|last| key < last)
     }
 
     /// Evicts the group beyond the limit. Errors: `InvalidRequest` if the remaining keys take too much memory.
-    fn cut(&mut self, plan: &BoundTotals) -> Result<()> {
+    fn enforce_limits(&mut self, plan: &BoundTotals) -> Result<()> {
         if self.groups.len() > plan.limit {
             self.groups.pop_last();
         }
@@ -375,14 +382,15 @@ impl Totals {
             return Ok(());
         }
         let plan = Arc::clone(&self.plan);
-        for (key, more) in other.groups.iter() {
+        for (key, other_group) in other.groups.iter() {
             if let Some(group) = self.groups.get_mut(key) {
-                for (running, more) in group.iter_mut().zip(more) {
-                    running.merge(more);
+                for (accumulator, partial) in group.iter_mut().zip(other_group) {
+                    accumulator.merge(partial);
                 }
-            } else if self.enters(&plan, key) {
-                self.groups.insert(Arc::clone(key), more.iter().cloned());
-                self.cut(&plan)?;
+            } else if self.is_within_limit(&plan, key) {
+                self.groups
+                    .insert(Arc::clone(key), other_group.iter().cloned());
+                self.enforce_limits(&plan)?;
             } else {
                 // The rest have larger keys still.
                 break;
@@ -402,7 +410,7 @@ impl Totals {
         }
         let next = (plan.paged && !is_last).then(|| self.groups.last_key().map(Arc::from));
         if plan.groups.is_empty() {
-            let totals = totals_of(self.all(&plan), &plan)?;
+            let totals = finish_group(self.single_group(&plan), &plan)?;
             let labels = plan.labels.iter().map(Arc::clone);
             return Ok((SubqueryResult::Totals(labels.zip(totals).collect()), None));
         }
@@ -414,19 +422,19 @@ impl Totals {
             let key: Option<Vec<_>> = key.collect();
             Ok(Group {
                 key: key.ok_or_else(|| Error::internal("the key of a group does not decode"))?,
-                totals: totals_of(group, &plan)?,
+                totals: finish_group(group, &plan)?,
             })
         });
-        let found = SubqueryResult::Groups {
+        let result = SubqueryResult::Groups {
             keys: Arc::clone(&plan.keys),
             labels: Arc::clone(&plan.labels),
             groups: groups.collect::<Result<_>>()?,
         };
-        Ok((found, next.flatten()))
+        Ok((result, next.flatten()))
     }
 }
 
-fn begin(plan: &BoundTotals) -> impl Iterator<Item = Accumulator> {
+fn new_accumulators(plan: &BoundTotals) -> impl Iterator<Item = Accumulator> {
     plan.folds.iter().map(|fold| match fold {
         BoundFold::Count => Accumulator::Count(0),
         BoundFold::Integers(_) => Accumulator::Integers(0),
@@ -440,16 +448,16 @@ fn begin(plan: &BoundTotals) -> impl Iterator<Item = Accumulator> {
             share: *share,
             values: Sketch::default(),
         },
-        BoundFold::Least(_, kind) | BoundFold::Greatest(_, kind) => Accumulator::Extreme {
+        BoundFold::Min(_, kind) | BoundFold::Max(_, kind) => Accumulator::Extreme {
             kind: *kind,
-            is_greatest: matches!(fold, BoundFold::Greatest(..)),
-            found: None,
+            is_max: matches!(fold, BoundFold::Max(..)),
+            extreme: None,
         },
     })
 }
 
-fn totals_of(group: &[Accumulator], plan: &BoundTotals) -> Result<Vec<Total>> {
-    let total = |(running, label): (&Accumulator, &Arc<str>)| match running.total() {
+fn finish_group(group: &[Accumulator], plan: &BoundTotals) -> Result<Vec<Total>> {
+    let total = |(accumulator, label): (&Accumulator, &Arc<str>)| match accumulator.total() {
         Total::Float(sum) if !sum.is_finite() => Err(Error::invalid(format!(
             "`{label}`: the sum exceeds the largest float"
         ))),
@@ -476,8 +484,8 @@ impl<'a> FoldColumn<'a> {
 }
 
 fn add(group: &mut [Accumulator], folds: &[FoldColumn<'_>], row: usize) {
-    for (running, fold) in group.iter_mut().zip(folds) {
-        match (running, fold) {
+    for (accumulator, fold) in group.iter_mut().zip(folds) {
+        match (accumulator, fold) {
             (Accumulator::Count(count), _) => *count += 1,
             (_, FoldColumn::Column(Some(column))) if column.array().is_null(row) => {}
             (Accumulator::Integers(sum), FoldColumn::Column(Some(ScalarColumn::Int(array)))) => {
@@ -489,16 +497,20 @@ fn add(group: &mut [Accumulator], folds: &[FoldColumn<'_>], row: usize) {
             (Accumulator::Floats(sum), FoldColumn::Column(Some(ScalarColumn::Float(array)))) => {
                 sum.add(array.value(row));
             }
-            (running, FoldColumn::Column(Some(column))) => match column {
+            (accumulator, FoldColumn::Column(Some(column))) => match column {
                 ScalarColumn::Int(array) => {
-                    running.take(ScalarType::Int, order_bits::of_int(array.value(row)));
+                    accumulator.add_value(ScalarType::Int, order_bits::of_int(array.value(row)));
                 }
-                ScalarColumn::Uint(array) => running.take(ScalarType::Uint, array.value(row)),
+                ScalarColumn::Uint(array) => {
+                    accumulator.add_value(ScalarType::Uint, array.value(row))
+                }
                 ScalarColumn::Float(array) => {
-                    running.take(ScalarType::Float, order_bits::of_float(array.value(row)));
+                    accumulator
+                        .add_value(ScalarType::Float, order_bits::of_float(array.value(row)));
                 }
                 ScalarColumn::Datetime(array) => {
-                    running.take(ScalarType::Datetime, order_bits::of_int(array.value(row)));
+                    accumulator
+                        .add_value(ScalarType::Datetime, order_bits::of_int(array.value(row)));
                 }
                 _ => {}
             },
@@ -517,12 +529,13 @@ enum KeyColumn<'a> {
 impl<'a> KeyColumn<'a> {
     fn resolve(group: &BoundGroup, batch: &'a RecordBatch) -> Self {
         let column: Option<&'a ArrayRef> = rows::column(batch, group.attr);
-        match group.each {
-            false => Self::Single(column.and_then(|column| ScalarColumn::of(column.as_ref()))),
-            true => Self::Each(column.and_then(|column| {
+        if group.each {
+            Self::Each(column.and_then(|column| {
                 let list = column.as_list_opt::<i32>()?;
                 Some((list, ScalarColumn::of(list.values().as_ref())))
-            })),
+            }))
+        } else {
+            Self::Single(column.and_then(|column| ScalarColumn::of(column.as_ref())))
         }
     }
 
@@ -550,7 +563,7 @@ struct Scratch {
 
 impl Scratch {
     /// Encodes the distinct elements of a row's list: one missing value where there is no list.
-    fn elements_of(&mut self, column: &KeyColumn<'_>, row: usize) {
+    fn encode_elements(&mut self, column: &KeyColumn<'_>, row: usize) {
         self.elements.clear();
         self.ranges.clear();
         let list = match column {

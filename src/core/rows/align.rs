@@ -51,7 +51,7 @@ fn align_to(
             None => null_column(attribute, batch.num_rows())?,
         });
     }
-    RecordBatch::try_new(target, columns).map_err(broken)
+    RecordBatch::try_new(target, columns).map_err(arrow_error)
 }
 
 /// Aligns batches to the schema and concatenates them; returns an empty batch for no input.
@@ -65,7 +65,7 @@ pub fn concat(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<Recor
     if let [only] = aligned.as_slice() {
         return Ok(only.clone());
     }
-    concat::concat_batches(&target, &aligned).map_err(broken)
+    concat::concat_batches(&target, &aligned).map_err(arrow_error)
 }
 
 /// Copies the given rows, in the given order. Errors: `Internal` if a row is out of range.
@@ -77,21 +77,21 @@ pub fn take_rows(batch: &RecordBatch, rows: &[u32]) -> Result<RecordBatch> {
         )));
     }
     let rows = UInt32Array::from(rows.to_vec());
-    take::take_record_batch(batch, &rows).map_err(broken)
+    take::take_record_batch(batch, &rows).map_err(arrow_error)
 }
 
 fn retype(column: &ArrayRef, name: &str, attribute: &AttributeSchema) -> Result<ArrayRef> {
-    let wanted = layout::attribute_type(attribute.kind);
-    if *column.data_type() == wanted {
+    let target_type = layout::attribute_type(attribute.kind);
+    if *column.data_type() == target_type {
         return Ok(Arc::clone(column));
     }
     let mismatch = || {
         Error::corrupted(format!(
-            "attribute `{name}`: expected a column of {wanted}, found {}",
+            "attribute `{name}`: expected a column of {target_type}, found {}",
             column.data_type()
         ))
     };
-    let (DataType::List(item), Some(list)) = (&wanted, column.as_list_opt::<i32>()) else {
+    let (DataType::List(item), Some(list)) = (&target_type, column.as_list_opt::<i32>()) else {
         return Err(mismatch());
     };
     let offsets = list.value_offsets();
@@ -104,7 +104,7 @@ fn retype(column: &ArrayRef, name: &str, attribute: &AttributeSchema) -> Result<
         new_empty_array(item.data_type()),
         list.nulls().cloned(),
     );
-    Ok(Arc::new(empty.map_err(broken)?))
+    Ok(Arc::new(empty.map_err(arrow_error)?))
 }
 
 fn null_column(attribute: &AttributeSchema, rows: usize) -> Result<ArrayRef> {
@@ -115,6 +115,6 @@ fn null_column(attribute: &AttributeSchema, rows: usize) -> Result<ArrayRef> {
     }
 }
 
-fn broken(error: ArrowError) -> Error {
+fn arrow_error(error: ArrowError) -> Error {
     Error::internal("cannot rearrange a batch of rows").with_source(error)
 }

@@ -78,7 +78,9 @@ impl ScalarBuilder {
             (Self::Uint(builder), Value::Uint(value)) => builder.append_value(*value),
             (Self::Float(builder), Value::Float(value)) => builder.append_value(*value),
             (Self::Uuid(builder), Value::Uuid(value)) => {
-                builder.append_value(value.as_bytes()).map_err(broken)?;
+                builder
+                    .append_value(value.as_bytes())
+                    .map_err(arrow_error)?;
             }
             (Self::Datetime(builder), Value::Datetime(Timestamp(ms))) => builder.append_value(*ms),
             (Self::Bool(builder), Value::Bool(value)) => builder.append_value(*value),
@@ -154,7 +156,7 @@ impl ListBuilder {
             self.elements.finish(),
             self.nulls.finish(),
         );
-        Ok(Arc::new(list.map_err(broken)?))
+        Ok(Arc::new(list.map_err(arrow_error)?))
     }
 }
 
@@ -281,10 +283,13 @@ impl RowsBuilder {
             schema: layout::arrow_schema(schema),
             id_kind: schema.id_kind.unwrap_or(IdKind::Uint),
             ids: Vec::with_capacity(rows),
-            attrs: attributes.iter().map(|(_, one)| one.id).collect(),
+            attrs: attributes
+                .iter()
+                .map(|(_, attribute)| attribute.id)
+                .collect(),
             columns: attributes
                 .iter()
-                .map(|(_, one)| ColumnBuilder::new(one.kind, rows))
+                .map(|(_, attribute)| ColumnBuilder::new(attribute.kind, rows))
                 .collect(),
         }
     }
@@ -343,7 +348,7 @@ impl RowsBuilder {
         for column in self.columns {
             columns.push(column.finish()?);
         }
-        let batch = RecordBatch::try_new(self.schema, columns).map_err(broken)?;
+        let batch = RecordBatch::try_new(self.schema, columns).map_err(arrow_error)?;
         Ok((self.ids, batch))
     }
 }
@@ -379,6 +384,6 @@ fn wrong_type(found: &Value) -> Error {
     Error::internal(format!("value does not fit its column: found {found:?}"))
 }
 
-fn broken(error: ArrowError) -> Error {
+fn arrow_error(error: ArrowError) -> Error {
     Error::internal("cannot build a batch of rows").with_source(error)
 }

@@ -41,30 +41,31 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
     let aligned = align(rows, schema)?;
     let mut columns = aligned.columns().to_vec();
     for cast in casts {
-        let broken = || Error::internal(format!("no column for the cast of `{}`", cast.name));
-        let kind = schema.by_id(cast.to).ok_or_else(broken)?.kind;
+        let missing_column =
+            || Error::internal(format!("no column for the cast of `{}`", cast.name));
+        let kind = schema.by_id(cast.to).ok_or_else(missing_column)?.kind;
         let at = aligned.schema_ref().index_of(&layout::column_name(cast.to));
         let column = at.ok().and_then(|at| columns.get_mut(at));
         let mut values = ColumnBuilder::new(kind, rows.num_rows());
         for row in 0..rows.num_rows() {
             let old = cell::value_at(rows, cast.from, row);
             let new = if kind.is_vector() {
-                vector_of(kind, &old)
+                list_to_vector(kind, &old)
                     .map_err(|found| format!("a vector: expected {kind}, found {found}"))
             } else {
                 floats_of(&old)
                     .map_err(|found| format!("{kind}: expected integers up to 2^53, found {found}"))
             };
-            let new = new.map_err(|why| {
+            let new = new.map_err(|reason| {
                 let id = ids::id_at(layout::id_column(rows), row);
                 Error::invalid(format!(
-                    "document `{id}`: attribute `{}` cannot become {why}",
+                    "document `{id}`: attribute `{}` cannot become {reason}",
                     cast.name
                 ))
             })?;
             values.push(&new)?;
         }
-        *column.ok_or_else(broken)? = values.finish()?;
+        *column.ok_or_else(missing_column)? = values.finish()?;
     }
     RecordBatch::try_new(aligned.schema(), columns)
         .map_err(|error| Error::internal("cannot cast attributes").with_source(error))
@@ -83,7 +84,7 @@ pub fn floats_of(value: &Value) -> Result<Value, i64> {
 }
 
 /// Converts a list to a vector. Errors: a description of the offending value.
-pub(super) fn vector_of(kind: AttributeType, list: &Value) -> Result<Value, String> {
+pub(super) fn list_to_vector(kind: AttributeType, list: &Value) -> Result<Value, String> {
     let (AttributeType::Vector { dims, element }, Value::Array(items)) = (kind, list) else {
         return Err("nothing".to_owned());
     };

@@ -58,6 +58,6 @@ pub fn convert(schema: &NamespaceSchema, fields: &mut Fields) {
 /// The vector of a list, rounded as its column rounds it.
 fn stored_vector(kind: AttributeType, list: &Value) -> Option<Value> {
     let mut column = ColumnBuilder::new(kind, 1);
-    column.push(&cast::vector_of(kind, list).ok()?).ok()?;
+    column.push(&cast::list_to_vector(kind, list).ok()?).ok()?;
     Some(cell::value_of(column.finish().ok()?.as_ref(), 0))
 }

@@ -52,18 +52,18 @@ pub fn id_array(kind: IdKind, ids: &[DocId]) -> Result<ArrayRef> {
 }
 
 /// Maximum ratio of buffer size to used bytes before an id column is copied.
-const BUFFER_TIMES_MAX: usize = 2;
+const BUFFER_RATIO_MAX: usize = 2;
 
 /// Returns an id column that does not keep other columns' buffers alive, copying it if necessary.
 ///
 /// Errors: `Internal` if it cannot be copied.
 pub fn detached(ids: &ArrayRef) -> Result<ArrayRef> {
-    let needed = ids.to_data().get_slice_memory_size().unwrap_or_default();
-    if ids.get_buffer_memory_size() <= BUFFER_TIMES_MAX * needed {
+    let used_bytes = ids.to_data().get_slice_memory_size().unwrap_or_default();
+    if ids.get_buffer_memory_size() <= BUFFER_RATIO_MAX * used_bytes {
         return Ok(Arc::clone(ids));
     }
-    let all = UInt32Array::from_iter_values(0..ids.len() as u32);
-    take::take(ids, &all, None)
+    let all_rows = UInt32Array::from_iter_values(0..ids.len() as u32);
+    take::take(ids, &all_rows, None)
         .map_err(|error| Error::internal("cannot copy an id column").with_source(error))
 }
 

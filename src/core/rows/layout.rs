@@ -27,10 +27,10 @@ pub fn column_name(attr: AttrId) -> String {
 /// Parses a column's name back; `None` for anything `column_name` does not write.
 pub fn attr_of(name: &str) -> Option<AttrId> {
     let digits = name.strip_prefix('a')?;
-    let canonical = !digits.is_empty()
+    let is_canonical = !digits.is_empty()
         && digits.bytes().all(|byte| byte.is_ascii_digit())
         && (digits == "0" || !digits.starts_with('0'));
-    digits.parse().ok().filter(|_| canonical).map(AttrId)
+    digits.parse().ok().filter(|_| is_canonical).map(AttrId)
 }
 
 /// Returns the Arrow type of an id column.
@@ -171,8 +171,9 @@ pub fn check(batch: &RecordBatch) -> Result<()> {
     let mut last = None;
     for field in &fields[1..] {
         let attr = attr_of(field.name());
-        let is_own = attr.is_some_and(|attr| **field == field_of(attr, field.data_type().clone()));
-        if !is_own || attr <= last || !legal_type(field.data_type()) {
+        let is_attribute_field =
+            attr.is_some_and(|attr| **field == field_of(attr, field.data_type().clone()));
+        if !is_attribute_field || attr <= last || !is_valid_type(field.data_type()) {
             return Err(Error::corrupted(format!(
                 "column `{}` of type {} is invalid or out of order in a batch of rows",
                 field.name(),
@@ -184,23 +185,23 @@ pub fn check(batch: &RecordBatch) -> Result<()> {
     Ok(())
 }
 
-fn legal_type(data_type: &DataType) -> bool {
-    let scalar = |wanted: &DataType| {
+fn is_valid_type(data_type: &DataType) -> bool {
+    let is_scalar = |candidate: &DataType| {
         ScalarType::ALL
             .into_iter()
-            .any(|kind| scalar_type(kind) == *wanted)
+            .any(|kind| scalar_type(kind) == *candidate)
     };
     match data_type {
         DataType::Binary => true,
         DataType::Map(..) => *data_type == sparse::data_type(),
         DataType::List(item) => {
-            *item == item_field(item.data_type().clone()) && scalar(item.data_type())
+            *item == item_field(item.data_type().clone()) && is_scalar(item.data_type())
         }
         DataType::FixedSizeList(item, dims) => {
             let mut elements = VectorElement::ALL.into_iter();
             *dims > 0 && elements.any(|element| *item == item_field(element_type(element)))
         }
-        other => scalar(other),
+        other => is_scalar(other),
     }
 }
 

@@ -34,7 +34,7 @@ impl Lineage {
 
     /// The lineage of a merge base without a record. Attributes match by name.
     pub fn by_name(base: &NamespaceSchema, ours: &NamespaceSchema, seq: WalSeq) -> Self {
-        let missing = droppable(base).filter(|name| ours.get(name).is_none());
+        let missing = droppable_names(base).filter(|name| ours.get(name).is_none());
         Self {
             dropped_by_source: missing.cloned().collect(),
             ..Self::default().after_merge(&[base], ours, seq)
@@ -66,11 +66,12 @@ impl Lineage {
         reset: WalSeq,
     ) -> Self {
         let mut lineage = self.clone();
-        lineage.dropped_by_branch.extend(drops_in(branch));
+        lineage.dropped_by_branch.extend(dropped_names(branch));
         for (name, id) in self.ids.iter().filter(|_| reset <= self.seq) {
             let shared = branch.first().and_then(|base| base.get(name));
-            let is_kept = ours.get(name).is_some_and(|own| {
-                own.id == *id || shared.is_some_and(|shared| is_conversion(shared.kind, own.kind))
+            let is_kept = ours.get(name).is_some_and(|our_attribute| {
+                our_attribute.id == *id
+                    || shared.is_some_and(|shared| is_conversion(shared.kind, our_attribute.kind))
             });
             if !is_kept {
                 lineage.dropped_by_source.insert(name.clone());
@@ -91,14 +92,17 @@ impl Lineage {
         merged: &NamespaceSchema,
         seq: WalSeq,
     ) -> Self {
-        let theirs = branch.last().into_iter().flat_map(|head| droppable(head));
+        let theirs = branch
+            .last()
+            .into_iter()
+            .flat_map(|head| droppable_names(head));
         let ids = theirs
             .chain(&self.dropped_by_branch)
             .filter_map(|name| Some((name.clone(), merged.get(name)?.id)));
         Self {
             seq,
             ids: ids.collect(),
-            dropped_by_source: &self.dropped_by_source - &drops_in(branch),
+            dropped_by_source: &self.dropped_by_source - &dropped_names(branch),
             dropped_by_branch: self.dropped_by_branch.clone(),
         }
     }
@@ -118,53 +122,57 @@ impl Lineage {
         if self.dropped_by_source.is_empty() && self.dropped_by_branch.is_empty() {
             return;
         }
-        let (written, last) = (versions.to_vec(), branch.len() - 1);
+        let (originals, last) = (versions.to_vec(), branch.len() - 1);
         for name in self.dropped_by_source.union(&self.dropped_by_branch) {
             // Attributes derived from a list of objects change with it.
             let unit = head.nesting.source_list(name).unwrap_or(name);
-            let (own, own_unit) = (value(ours, name), value(ours, unit));
-            let at = |number: usize, name: &str| value(written.get(number)?.as_ref(), name);
+            let (our_value, our_unit) = (value(ours, name), value(ours, unit));
+            let value_in = |number: usize, name: &str| value(originals.get(number)?.as_ref(), name);
             // The value of one version, unless the schema of another has dropped it or reuses its name.
             let seen_from = |other: usize, number: usize| {
-                at(number, unit).filter(|_| is_same(branch, number, other, unit))
+                value_in(number, unit).filter(|_| is_same_attribute(branch, number, other, unit))
             };
             let is_unset = (0..=last).all(|number| seen_from(last, number).is_none());
-            let is_derived_alike = unit != name && at(last, unit) == own_unit;
+            let is_derived_alike = unit != name && value_in(last, unit) == our_unit;
             let is_left_out =
                 self.dropped_by_branch.contains(name) && (is_unset || is_derived_alike);
             for (number, version) in versions.iter_mut().enumerate() {
-                let is_unchanged = at(number, unit) == seen_from(number, 0);
+                let is_unchanged = value_in(number, unit) == seen_from(number, 0);
                 let is_stale = (self.dropped_by_source.contains(name) && is_unchanged)
-                    || (number == 0 && !is_same(branch, 0, last, unit));
+                    || (number == 0 && !is_same_attribute(branch, 0, last, unit));
                 if is_left_out {
-                    set(version, name, own);
+                    set(version, name, our_value);
                 } else if is_stale {
                     // A dropped value counts only where the source has it too.
-                    set(version, name, own.filter(|_| own_unit == at(0, unit)));
+                    set(
+                        version,
+                        name,
+                        our_value.filter(|_| our_unit == value_in(0, unit)),
+                    );
                 }
             }
         }
     }
 }
 
-fn droppable(schema: &NamespaceSchema) -> impl Iterator<Item = &String> {
+fn droppable_names(schema: &NamespaceSchema) -> impl Iterator<Item = &String> {
     let names = schema.attributes.keys();
     names.filter(|name| !system::is_attribute(name))
 }
 
 /// The attributes of earlier schemas of a branch that its last one has lost.
-fn drops_in(branch: &[&NamespaceSchema]) -> BTreeSet<String> {
+fn dropped_names(branch: &[&NamespaceSchema]) -> BTreeSet<String> {
     let last = branch.len().saturating_sub(1);
     let lost = branch.iter().enumerate().flat_map(|(number, schema)| {
-        droppable(schema).filter(move |name| !is_same(branch, number, last, name))
+        droppable_names(schema).filter(move |name| !is_same_attribute(branch, number, last, name))
     });
     lost.cloned().collect()
 }
 
 /// Whether a name means one attribute in two schemas of a branch.
-fn is_same(branch: &[&NamespaceSchema], one: usize, other: usize, name: &str) -> bool {
+fn is_same_attribute(branch: &[&NamespaceSchema], first: usize, second: usize, name: &str) -> bool {
     let attribute = |number: usize| -> Option<&AttributeSchema> { branch.get(number)?.get(name) };
-    let both = attribute(one.min(other)).zip(attribute(one.max(other)));
+    let both = attribute(first.min(second)).zip(attribute(first.max(second)));
     both.is_some_and(|(old, new)| old.id == new.id || is_conversion(old.kind, new.kind))
 }
 

@@ -23,7 +23,7 @@ pub struct PatchedAttribute {
 pub fn overlay(
     current: &RecordBatch,
     patches: &RecordBatch,
-    given: &[PatchedAttribute],
+    patched: &[PatchedAttribute],
     patch_rows: &[u32],
 ) -> Result<RecordBatch> {
     if patch_rows.len() != current.num_rows() {
@@ -34,34 +34,37 @@ pub fn overlay(
         )));
     }
     let mut columns = current.columns().to_vec();
-    for given in given {
-        let name = layout::column_name(given.attr);
-        let at = current.schema_ref().index_of(&name).map_err(broken)?;
-        let source = layout::column(patches, given.attr)
+    for attribute in patched {
+        let name = layout::column_name(attribute.attr);
+        let at = current.schema_ref().index_of(&name).map_err(arrow_error)?;
+        let source = layout::column(patches, attribute.attr)
             .ok_or_else(|| Error::internal(format!("patches have no column `{name}`")))?;
-        let is_given = |row: u32| given.rows.binary_search(&row).is_ok();
-        if !patch_rows.iter().any(|row| is_given(*row)) {
+        let is_patched = |row: u32| attribute.rows.binary_search(&row).is_ok();
+        if !patch_rows.iter().any(|row| is_patched(*row)) {
             continue;
         }
         if let Some(row) = patch_rows.iter().find(|row| **row as usize >= source.len()) {
             let text = format!("row {row} of {} patches", source.len());
             return Err(Error::internal(text));
         }
-        let places: Vec<(usize, usize)> = patch_rows
+        let indices: Vec<(usize, usize)> = patch_rows
             .iter()
             .enumerate()
-            .map(|(row, patch)| match is_given(*patch) {
-                true => (1, *patch as usize),
-                false => (0, row),
+            .map(|(row, patch)| {
+                if is_patched(*patch) {
+                    (1, *patch as usize)
+                } else {
+                    (0, row)
+                }
             })
             .collect();
-        let both = [columns[at].as_ref(), source.as_ref()];
-        columns[at] = interleave::interleave(&both, &places).map_err(broken)?;
+        let sources = [columns[at].as_ref(), source.as_ref()];
+        columns[at] = interleave::interleave(&sources, &indices).map_err(arrow_error)?;
     }
-    RecordBatch::try_new(current.schema(), columns).map_err(broken)
+    RecordBatch::try_new(current.schema(), columns).map_err(arrow_error)
 }
 
-fn broken(error: ArrowError) -> Error {
+fn arrow_error(error: ArrowError) -> Error {
     Error::internal("cannot patch a batch of rows").with_source(error)
 }
 

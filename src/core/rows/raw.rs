@@ -81,11 +81,12 @@ fn integer(kind: ScalarType, float: f64) -> Option<Value> {
 /// Formats a rejected float, with advice if it is a whole number too large to be exact.
 fn show_float(kind: ScalarType, float: f64) -> String {
     let is_integer = matches!(kind, ScalarType::Int | ScalarType::Uint);
-    match is_integer && float.fract() == 0.0 && RawValue::integer_of(float).is_none() {
-        true => format!(
+    if is_integer && float.fract() == 0.0 && RawValue::integer_of(float).is_none() {
+        format!(
             "float {float:e}, which may have lost digits: write integers from 2^53 on without fraction and exponent"
-        ),
-        false => format!("float {float}"),
+        )
+    } else {
+        format!("float {float}")
     }
 }
 
@@ -97,9 +98,10 @@ pub fn number(kind: ScalarType, number: f64, integers: bool) -> Result<Value, Mi
         _ => None,
     };
     value.ok_or_else(|| {
-        let found = match integers {
-            true => format!("integer {number}"),
-            false => show_float(kind, number),
+        let found = if integers {
+            format!("integer {number}")
+        } else {
+            show_float(kind, number)
         };
         Mismatch::new(expectation(kind), found)
     })
@@ -210,7 +212,7 @@ pub fn vector_of(
         VectorElement::F16 => "numbers that round to finite 16-bit floats",
         VectorElement::I8 => "whole numbers from -128 to 127",
     };
-    let refused = |found: &dyn std::fmt::Display, at: usize| {
+    let reject = |found: &dyn std::fmt::Display, at: usize| {
         Err(Mismatch::new(expected, format!("{found} at position {at}")))
     };
     // Check the f64 input: conversion to f32 may round a fraction to an integer.
@@ -220,12 +222,12 @@ pub fn vector_of(
             .enumerate()
             .find(|(_, number)| number.fract() != 0.0)
     {
-        return refused(number, at);
+        return reject(number, at);
     }
     let mut numbers = out.iter().enumerate();
     match numbers.find(|(_, number)| !holds(element, **number)) {
         None => Ok(()),
-        Some((at, number)) => refused(number, at),
+        Some((at, number)) => reject(number, at),
     }
 }
 
@@ -346,7 +348,7 @@ pub fn doc_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
         (None, RawValue::String(_)) => IdKind::String,
         (None, _) => IdKind::Uint,
     };
-    let wrong = || Error::invalid(format!("id of kind {}: found {}", kind.name(), show(raw)));
+    let wrong_kind = || Error::invalid(format!("id of kind {}: found {}", kind.name(), show(raw)));
     match (kind, raw) {
         (IdKind::Uint, RawValue::Uint(id)) => Ok(DocId::Uint(*id)),
         (IdKind::Uint, RawValue::Int(id)) => u64::try_from(*id).map(DocId::Uint).map_err(|_| {
@@ -357,7 +359,7 @@ pub fn doc_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
         }),
         (IdKind::Uint, RawValue::Float(id)) => {
             let id = RawValue::integer_of(*id).and_then(|id| u64::try_from(id).ok());
-            id.map(DocId::Uint).ok_or_else(wrong)
+            id.map(DocId::Uint).ok_or_else(wrong_kind)
         }
         (IdKind::Uuid, RawValue::String(text)) => Uuid::parse_str(text)
             .map(DocId::Uuid)
@@ -370,7 +372,7 @@ pub fn doc_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
             limits::ID_BYTES_MAX,
             text.len()
         ))),
-        _ => Err(wrong()),
+        _ => Err(wrong_kind()),
     }
 }
 
@@ -440,15 +442,15 @@ fn zone_ms(zone: &str) -> Option<i64> {
         [h1, h2, m1, m2] | [h1, h2, b':', m1, m2] => (digits(&[*h1, *h2])?, digits(&[*m1, *m2])?),
         _ => return None,
     };
-    let legal = hours < 24 && minutes < 60;
-    legal.then(|| sign * (i64::from(hours) * 60 + i64::from(minutes)) * 60_000)
+    let is_valid = hours < 24 && minutes < 60;
+    is_valid.then(|| sign * (i64::from(hours) * 60 + i64::from(minutes)) * 60_000)
 }
 
 fn fraction_ms(fraction: &str) -> Option<u32> {
     let bytes = fraction.as_bytes();
-    let legal = (1..=9).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_digit);
+    let is_valid = (1..=9).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_digit);
     let digit = |at: usize| bytes.get(at).map_or(0, |byte| u32::from(byte - b'0'));
-    legal.then(|| digit(0) * 100 + digit(1) * 10 + digit(2))
+    is_valid.then(|| digit(0) * 100 + digit(1) * 10 + digit(2))
 }
 
 fn two_digits(text: &str) -> Option<u32> {

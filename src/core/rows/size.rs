@@ -13,9 +13,9 @@ use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
 /// 0 for nulls.
 pub fn logical_bytes(batch: &RecordBatch) -> u64 {
     let bytes = |column: &ArrayRef| range_bytes(column.as_ref(), 0, column.len());
-    let all: u64 = batch.columns().iter().map(bytes).sum();
+    let total: u64 = batch.columns().iter().map(bytes).sum();
     // The hidden sequence column does not count.
-    all - layout::column(batch, AttrId::SEQ).map_or(0, bytes)
+    total - layout::column(batch, AttrId::SEQ).map_or(0, bytes)
 }
 
 /// Sums the logical bytes of one row. Panics if `row` is out of range.

@@ -92,9 +92,9 @@ impl SparseColumn<'_> {
         let mut query = query.iter().peekable();
         let mut sum = 0.0;
         for (dim, weight) in self.entries(row) {
-            while query.next_if(|(asked, _)| **asked < *dim).is_some() {}
-            if let Some((_, asked)) = query.next_if(|(asked, _)| **asked == *dim) {
-                sum += f64::from(weight) * f64::from(*asked);
+            while query.next_if(|(query_dim, _)| **query_dim < *dim).is_some() {}
+            if let Some((_, query_weight)) = query.next_if(|(query_dim, _)| **query_dim == *dim) {
+                sum += f64::from(weight) * f64::from(*query_weight);
             }
         }
         sum
@@ -143,7 +143,8 @@ impl SparseBuilder {
     }
 
     pub(super) fn finish(mut self) -> Result<ArrayRef> {
-        let broken = |error| Error::internal("cannot build a column of maps").with_source(error);
+        let arrow_error =
+            |error| Error::internal("cannot build a column of maps").with_source(error);
         let DataType::Map(field, ordered) = data_type() else {
             return Err(Error::internal("sparse vector type is not a map"));
         };
@@ -154,9 +155,9 @@ impl SparseBuilder {
             Arc::new(self.dims.finish()),
             Arc::new(Float16Array::new(self.weights.into(), None)),
         ];
-        let entries = StructArray::try_new(parts.clone(), values, None).map_err(broken)?;
+        let entries = StructArray::try_new(parts.clone(), values, None).map_err(arrow_error)?;
         let offsets = OffsetBuffer::new(ScalarBuffer::from(self.offsets));
         let map = MapArray::try_new(field, offsets, entries, self.nulls.finish(), ordered);
-        Ok(Arc::new(map.map_err(broken)?))
+        Ok(Arc::new(map.map_err(arrow_error)?))
     }
 }

@@ -21,14 +21,14 @@ impl RowSum {
     pub fn add_row(&mut self, batch: &RecordBatch, attrs: &[AttrId], row: usize) {
         let mut hash = Xxh3::new();
         match id_at(id_column(batch), row) {
-            DocId::Uint(id) => part(&mut hash, 0, &id.to_le_bytes()),
-            DocId::Uuid(id) => part(&mut hash, 1, id.as_bytes()),
-            DocId::String(id) => part(&mut hash, 2, id.as_bytes()),
+            DocId::Uint(id) => hash_part(&mut hash, 0, &id.to_le_bytes()),
+            DocId::Uuid(id) => hash_part(&mut hash, 1, id.as_bytes()),
+            DocId::String(id) => hash_part(&mut hash, 2, id.as_bytes()),
         }
         for attr in attrs {
             let value = value_at(batch, *attr, row);
             if value != Value::Null {
-                part(&mut hash, 3, &attr.0.to_le_bytes());
+                hash_part(&mut hash, 3, &attr.0.to_le_bytes());
                 add_value(&mut hash, &value);
             }
         }
@@ -44,36 +44,36 @@ impl RowSum {
 }
 
 /// Hashes tag, length and bytes, so that the encoding is unambiguous.
-fn part(hash: &mut Xxh3, what: u8, bytes: &[u8]) {
-    hash.update(&[what]);
+fn hash_part(hash: &mut Xxh3, tag: u8, bytes: &[u8]) {
+    hash.update(&[tag]);
     hash.update(&(bytes.len() as u64).to_le_bytes());
     hash.update(bytes);
 }
 
 fn add_value(hash: &mut Xxh3, value: &Value) {
     match value {
-        Value::Null => part(hash, 16, &[]),
-        Value::Bool(value) => part(hash, 17, &[u8::from(*value)]),
-        Value::Int(value) => part(hash, 18, &value.to_le_bytes()),
-        Value::Uint(value) => part(hash, 19, &value.to_le_bytes()),
-        Value::Float(value) => part(hash, 20, &value.to_bits().to_le_bytes()),
-        Value::Datetime(value) => part(hash, 21, &value.0.to_le_bytes()),
-        Value::Uuid(value) => part(hash, 22, value.as_bytes()),
-        Value::String(value) => part(hash, 23, value.as_bytes()),
-        Value::Bytes(value) => part(hash, 24, value),
+        Value::Null => hash_part(hash, 16, &[]),
+        Value::Bool(value) => hash_part(hash, 17, &[u8::from(*value)]),
+        Value::Int(value) => hash_part(hash, 18, &value.to_le_bytes()),
+        Value::Uint(value) => hash_part(hash, 19, &value.to_le_bytes()),
+        Value::Float(value) => hash_part(hash, 20, &value.to_bits().to_le_bytes()),
+        Value::Datetime(value) => hash_part(hash, 21, &value.0.to_le_bytes()),
+        Value::Uuid(value) => hash_part(hash, 22, value.as_bytes()),
+        Value::String(value) => hash_part(hash, 23, value.as_bytes()),
+        Value::Bytes(value) => hash_part(hash, 24, value),
         Value::Sparse(entries) => {
-            part(hash, 25, &(entries.len() as u64).to_le_bytes());
+            hash_part(hash, 25, &(entries.len() as u64).to_le_bytes());
             for (dimension, weight) in entries.iter() {
-                part(hash, 23, dimension.as_bytes());
+                hash_part(hash, 23, dimension.as_bytes());
                 hash.update(&weight.to_bits().to_le_bytes());
             }
         }
         Value::Array(elements) => {
-            part(hash, 26, &(elements.len() as u64).to_le_bytes());
+            hash_part(hash, 26, &(elements.len() as u64).to_le_bytes());
             elements.iter().for_each(|element| add_value(hash, element));
         }
         Value::Vector(numbers) => {
-            part(hash, 27, &(numbers.len() as u64).to_le_bytes());
+            hash_part(hash, 27, &(numbers.len() as u64).to_le_bytes());
             for number in numbers.iter() {
                 hash.update(&number.to_bits().to_le_bytes());
             }

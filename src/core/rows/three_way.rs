@@ -42,10 +42,10 @@ pub fn merge_schemas(
     theirs: &NamespaceSchema,
 ) -> Result<NamespaceSchema> {
     let mut merged = ours.clone();
-    merged.id_kind = agreed("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
+    merged.id_kind = merge_setting("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
         kind.name()
     })?;
-    merged.metric = agreed(
+    merged.metric = merge_setting(
         "the distance metric",
         ours.metric,
         theirs.metric,
@@ -54,28 +54,32 @@ pub fn merge_schemas(
     for (name, attribute) in &theirs.attributes {
         match (base.get(name), ours.get(name)) {
             (Some(_), None) => {}
-            (None, None) => add(&mut merged, name, attribute, ours.id_kind.is_some())?,
-            (shared, Some(own)) => {
-                let kind = common_type(own.kind, attribute.kind).ok_or_else(|| {
-                    mismatch(&format!("attribute `{name}`"), own.kind, attribute.kind)
+            (None, None) => add_attribute(&mut merged, name, attribute, ours.id_kind.is_some())?,
+            (shared, Some(our_attribute)) => {
+                let kind = common_type(our_attribute.kind, attribute.kind).ok_or_else(|| {
+                    mismatch(
+                        &format!("attribute `{name}`"),
+                        our_attribute.kind,
+                        attribute.kind,
+                    )
                 })?;
                 let is_untouched = shared.is_some_and(|shared| {
                     AttributeSchema {
-                        id: own.id,
-                        kind: own.kind,
+                        id: our_attribute.id,
+                        kind: our_attribute.kind,
                         ..shared.clone()
-                    } == *own
+                    } == *our_attribute
                 });
                 let becomes_objects = is_list(theirs, name) && !is_list(ours, name);
                 let options = if is_untouched || becomes_objects {
                     attribute
                 } else {
-                    own
+                    our_attribute
                 };
                 merged.attributes.insert(
                     name.clone(),
                     AttributeSchema {
-                        id: own.id,
+                        id: our_attribute.id,
                         kind,
                         ..options.clone()
                     },
@@ -109,15 +113,18 @@ fn merge_containers(
             continue;
         }
         // A list that was always empty can become one of objects, and so can one that was declared for them.
-        let is_open = |own: &AttributeSchema| {
-            let was_shared = base.get(path).is_some_and(|shared| shared.kind == own.kind);
-            *container == Container::List && (own.kind == AttributeType::ArrayUnknown || was_shared)
+        let can_become_list = |existing: &AttributeSchema| {
+            let was_shared = base
+                .get(path)
+                .is_some_and(|shared| shared.kind == existing.kind);
+            *container == Container::List
+                && (existing.kind == AttributeType::ArrayUnknown || was_shared)
         };
-        let fits = match ours.nesting.get(path) {
-            Some(own) => own == *container,
-            None => ours.get(path).is_none_or(is_open),
+        let is_compatible = match ours.nesting.get(path) {
+            Some(existing) => existing == *container,
+            None => ours.get(path).is_none_or(can_become_list),
         };
-        if !fits {
+        if !is_compatible {
             return Err(mismatch(
                 &format!("attribute `{path}`"),
                 "another type",
@@ -151,7 +158,7 @@ fn check_lists(
         let has_values = |schema: &NamespaceSchema| {
             schema
                 .get(name)
-                .is_some_and(|one| one.kind != AttributeType::ArrayUnknown)
+                .is_some_and(|attribute| attribute.kind != AttributeType::ArrayUnknown)
         };
         let is_moved = merged.nesting.source_list(name) != ours.nesting.source_list(name);
         let what = || format!("attribute `{name}`");
@@ -181,8 +188,10 @@ pub fn check_document(
 ) -> Result<()> {
     for (name, attribute) in &merged.attributes {
         let value = fields.get(name.as_str());
-        let is_stricter =
-            attribute.filterable && theirs.get(name).is_some_and(|own| !own.filterable);
+        let is_stricter = attribute.filterable
+            && theirs
+                .get(name)
+                .is_some_and(|their_attribute| !their_attribute.filterable);
         let problem = match value {
             None if attribute.kind.is_vector() => format!(
                 "expected {}, found nothing: give the document its vector in the branch",
@@ -217,7 +226,7 @@ fn longest_text(value: &Value) -> usize {
     }
 }
 
-fn add(
+fn add_attribute(
     merged: &mut NamespaceSchema,
     name: &str,
     attribute: &AttributeSchema,
@@ -263,7 +272,7 @@ fn common_type(ours: AttributeType, theirs: AttributeType) -> Option<AttributeTy
     }
 }
 
-fn agreed<T: Copy + PartialEq>(
+fn merge_setting<T: Copy + PartialEq>(
     what: &str,
     ours: Option<T>,
     theirs: Option<T>,
@@ -322,7 +331,11 @@ impl Revert {
 
     /// Leaves out a version that is neither taken back now nor kept: an earlier undo wrote it, or has taken it back.
     pub fn skip(&mut self, version: Option<Fields>) {
-        let hides = |fields: &Option<Fields>| fields.as_ref().map(|one| is_hidden(one, self.now));
+        let hides = |fields: &Option<Fields>| {
+            fields
+                .as_ref()
+                .map(|document| is_hidden(document, self.now))
+        };
         self.is_replaced |= hides(&self.reverted) == Some(true) && hides(&version) == Some(false);
         self.actual = version;
     }

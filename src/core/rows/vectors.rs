@@ -38,8 +38,8 @@ pub fn decode(element: VectorElement, bytes: &[u8], out: &mut Vec<f32>) {
             let (values, _) = bytes.as_chunks::<2>();
             let mut block = [f16::ZERO; 256];
             for values in values.chunks(block.len()) {
-                for (place, value) in block.iter_mut().zip(values) {
-                    *place = f16::from_le_bytes(*value);
+                for (element_out, value) in block.iter_mut().zip(values) {
+                    *element_out = f16::from_le_bytes(*value);
                 }
                 widen(block.get(..values.len()).unwrap_or_default(), out);
             }
@@ -51,8 +51,8 @@ pub fn decode(element: VectorElement, bytes: &[u8], out: &mut Vec<f32>) {
 fn widen(values: &[f16], out: &mut Vec<f32>) {
     let start = out.len();
     out.resize(start + values.len(), 0.0);
-    if let Some(room) = out.get_mut(start..) {
-        values.convert_to_f32_slice(room);
+    if let Some(appended) = out.get_mut(start..) {
+        values.convert_to_f32_slice(appended);
     }
 }
 
@@ -144,8 +144,8 @@ impl<'a> VectorColumn<'a> {
             Values::F32(values) => out.copy_from_slice(&values[range]),
             Values::F16(values) => values[range].convert_to_f32_slice(out),
             Values::I8(values) => {
-                for (slot, value) in out.iter_mut().zip(&values[range]) {
-                    *slot = f32::from(*value);
+                for (component, value) in out.iter_mut().zip(&values[range]) {
+                    *component = f32::from(*value);
                 }
             }
         }
@@ -188,9 +188,10 @@ fn little_endian<'a, T, const N: usize>(
     native: &'a [u8],
     bytes: impl Fn(&T) -> [u8; N],
 ) -> Cow<'a, [u8]> {
-    match cfg!(target_endian = "little") {
-        true => Cow::Borrowed(native),
-        false => Cow::Owned(values.iter().flat_map(bytes).collect()),
+    if cfg!(target_endian = "little") {
+        Cow::Borrowed(native)
+    } else {
+        Cow::Owned(values.iter().flat_map(bytes).collect())
     }
 }
 
@@ -214,13 +215,13 @@ impl VectorBuilder {
     pub fn new(dims: u32, element: VectorElement, rows: usize) -> Self {
         let dims = dims as usize;
         // Cap the preallocation: the schema may declare far more data than the rows contain.
-        let room = rows.saturating_mul(dims).min(1 << 24);
+        let capacity = rows.saturating_mul(dims).min(1 << 24);
         Self {
             dims,
             values: match element {
-                VectorElement::F32 => Buffer::F32(Vec::with_capacity(room)),
-                VectorElement::F16 => Buffer::F16(Vec::with_capacity(room)),
-                VectorElement::I8 => Buffer::I8(Vec::with_capacity(room)),
+                VectorElement::F32 => Buffer::F32(Vec::with_capacity(capacity)),
+                VectorElement::F16 => Buffer::F16(Vec::with_capacity(capacity)),
+                VectorElement::I8 => Buffer::I8(Vec::with_capacity(capacity)),
             },
             nulls: NullBufferBuilder::new(rows),
         }
@@ -289,8 +290,8 @@ impl VectorBuilder {
             Buffer::F16(values) => {
                 let start = values.len();
                 values.resize(start + vector.len(), f16::ZERO);
-                if let Some(room) = values.get_mut(start..) {
-                    room.convert_from_f32_slice(vector);
+                if let Some(appended) = values.get_mut(start..) {
+                    appended.convert_from_f32_slice(vector);
                 }
             }
             // Checked above to be integers in range.
@@ -311,7 +312,8 @@ impl VectorBuilder {
     }
 
     pub(super) fn finish(mut self) -> Result<ArrayRef> {
-        let broken = |error| Error::internal("cannot build a column of vectors").with_source(error);
+        let arrow_error =
+            |error| Error::internal("cannot build a column of vectors").with_source(error);
         let values: ArrayRef = match self.values {
             Buffer::F32(values) => Arc::new(Float32Array::from(values)),
             Buffer::F16(values) => Arc::new(Float16Array::new(values.into(), None)),
@@ -321,7 +323,7 @@ impl VectorBuilder {
             .map_err(|_| Error::internal(format!("vectors of {} dimensions", self.dims)))?;
         let item = layout::item_field(values.data_type().clone());
         let list = FixedSizeListArray::try_new(item, dims, values, self.nulls.finish());
-        Ok(Arc::new(list.map_err(broken)?))
+        Ok(Arc::new(list.map_err(arrow_error)?))
     }
 }
 

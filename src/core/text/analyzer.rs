@@ -46,7 +46,8 @@ impl Analyzer {
             maximum_token_length: Some(usize::from(analysis.max_token_length)),
             case_sensitive: analysis.case_sensitive,
             stopword_removal: stopwords.filter(|_| folds_case && analysis.remove_stopwords),
-            stemming: (folds_case && analysis.stemming).then(|| stems(analysis.language)),
+            stemming: (folds_case && analysis.stemming)
+                .then(|| stemming_language(analysis.language)),
             ascii_folding: analysis.ascii_folding,
         };
         Self {
@@ -63,7 +64,7 @@ impl Analyzer {
     }
 
     /// Creates a query analyzer, which emits a unigram only where there is no bigram.
-    pub(super) fn of_query(analysis: &Analysis) -> Self {
+    pub(super) fn for_query(analysis: &Analysis) -> Self {
         let stored = Self::new(analysis);
         let grams = match stored.grams {
             Grams::LettersAndPairs => Grams::Pairs,
@@ -72,19 +73,19 @@ impl Analyzer {
         Self { grams, ..stored }
     }
 
-    /// Calls `each` with every term of a text, in order.
-    pub fn each_token(&mut self, text: &str, each: &mut dyn FnMut(&str)) {
+    /// Calls `visit` with every term of a text, in order.
+    pub fn each_token(&mut self, text: &str, visit: &mut dyn FnMut(&str)) {
         self.each(text, |token| {
-            each(token.text);
+            visit(token.text);
             true
         });
     }
 
-    /// Calls `each` with every token of a text, in order, until it returns false.
-    pub fn each(&mut self, text: &str, mut each: impl FnMut(Token<'_>) -> bool) {
+    /// Calls `visit` with every token of a text, in order, until it returns false.
+    pub fn each(&mut self, text: &str, mut visit: impl FnMut(Token<'_>) -> bool) {
         let ideographs_alone = match self.tokenizer {
             Tokenizer::PreTokenizedArray => {
-                each(Token {
+                visit(Token {
                     text,
                     position: 0,
                     position_length: 1,
@@ -97,7 +98,7 @@ impl Analyzer {
                 self.pipeline.analyze(text, &mut self.buffer, |token| {
                     pairs(token.text, |pair, number| {
                         added += usize::from(number > 0);
-                        each(Token {
+                        visit(Token {
                             text: pair,
                             position: token.position + added,
                             position_length: 1,
@@ -107,13 +108,13 @@ impl Analyzer {
                 });
                 return;
             }
-            Tokenizer::MultilingualV1 if !self.filter.keeps(text) => {
-                self.each_filtered(text, each);
+            Tokenizer::MultilingualV1 if !self.filter.is_unchanged(text) => {
+                self.each_filtered(text, visit);
                 return;
             }
             Tokenizer::WordV3 | Tokenizer::WordV4 | Tokenizer::MultilingualV1 => {
                 self.pipeline.analyze(text, &mut self.buffer, |token| {
-                    each(Token {
+                    visit(Token {
                         text: token.text,
                         position: token.position,
                         position_length: 1,
@@ -127,13 +128,14 @@ impl Analyzer {
         };
         let emoji = self.tokenizer != Tokenizer::WordV0;
         let mut next = 0;
-        for piece in pieces::of(text, ideographs_alone, emoji) {
+        for piece in pieces::split(text, ideographs_alone, emoji) {
             let start = piece.range.start;
             let part = text.get(piece.range.clone()).unwrap_or_default();
-            if piece.is_whole {
-                let folded = match self.case_sensitive {
-                    true => part.to_owned(),
-                    false => part.to_lowercase(),
+            if piece.bypasses_pipeline {
+                let folded = if self.case_sensitive {
+                    part.to_owned()
+                } else {
+                    part.to_lowercase()
                 };
                 let token = Token {
                     text: &folded,
@@ -142,32 +144,32 @@ impl Analyzer {
                     range: piece.range,
                 };
                 next += 1;
-                if !each(token) {
+                if !visit(token) {
                     return;
                 }
                 continue;
             }
-            let (first, mut goes_on) = (next, true);
+            let (first, mut should_continue) = (next, true);
             // A removed token still takes a position.
             next += 1;
             self.pipeline.analyze(part, &mut self.buffer, |token| {
                 next = next.max(first + token.position + 1);
-                goes_on = each(Token {
+                should_continue = visit(Token {
                     text: token.text,
                     position: first + token.position,
                     position_length: 1,
                     range: start + token.byte_range.start..start + token.byte_range.end,
                 });
-                goes_on
+                should_continue
             });
-            if !goes_on {
+            if !should_continue {
                 return;
             }
         }
     }
 
     /// Tokenizes a text that needs the character filter.
-    fn each_filtered(&mut self, text: &str, mut each: impl FnMut(Token<'_>) -> bool) {
+    fn each_filtered(&mut self, text: &str, mut visit: impl FnMut(Token<'_>) -> bool) {
         self.filter.read(text);
         let (filter, grams) = (&self.filter, self.grams);
         let filtered = filter.text();
@@ -181,8 +183,8 @@ impl Analyzer {
             .analyze_inputs(parts, &mut self.buffer, |token| {
                 let part = filter.part(token.input_index);
                 let position = token.position + added;
-                let mut give = |text, position, position_length, range: Range<usize>| {
-                    each(Token {
+                let mut emit = |text, position, position_length, range: Range<usize>| {
+                    visit(Token {
                         text,
                         position,
                         position_length,
@@ -190,12 +192,12 @@ impl Analyzer {
                     })
                 };
                 if token.input_index % 2 == 0 {
-                    return give(token.text, position, 1, token.byte_range);
+                    return emit(token.text, position, 1, token.byte_range);
                 }
                 let run = &filtered[part.clone()];
                 let letters = each_gram(run, grams, |gram: Gram| {
                     let text = &run[gram.range.clone()];
-                    give(text, position + gram.position, gram.length, gram.range)
+                    emit(text, position + gram.position, gram.length, gram.range)
                 });
                 added += letters.unwrap_or(1) - 1;
                 letters.is_some()
@@ -211,17 +213,17 @@ impl fmt::Debug for Analyzer {
     }
 }
 
-/// Emits the bigrams of a Hangul or Katakana word, or any other word unchanged. Stops and returns false when `each` does.
-fn pairs(word: &str, mut each: impl FnMut(&str, usize) -> bool) -> bool {
+/// Emits the bigrams of a Hangul or Katakana word, or any other word unchanged. Stops and returns false when `visit` does.
+fn pairs(word: &str, mut visit: impl FnMut(&str, usize) -> bool) -> bool {
     let is_paired =
         |letter: char| matches!(letter, '\u{ac00}'..='\u{d7a3}' | '\u{30a0}'..='\u{30ff}');
     if !word.chars().all(is_paired) || word.chars().nth(2).is_none() {
-        return each(word, 0);
+        return visit(word, 0);
     }
     let starts = word.char_indices().map(|(start, _)| start);
     let ends = starts.clone().skip(2).chain([word.len()]);
     let mut pairs = starts.zip(ends).enumerate();
-    pairs.all(|(number, (start, end))| each(&word[start..end], number))
+    pairs.all(|(number, (start, end))| visit(&word[start..end], number))
 }
 
 /// Whether `alyze` has a stop word list for the language.
@@ -253,7 +255,7 @@ fn stopwords(language: Language) -> Option<LanguageWithStopwords> {
     })
 }
 
-fn stems(language: Language) -> StemmingLanguage {
+fn stemming_language(language: Language) -> StemmingLanguage {
     match language {
         Language::Arabic => StemmingLanguage::Arabic,
         Language::Danish => StemmingLanguage::Danish,

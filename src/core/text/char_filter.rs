@@ -83,11 +83,11 @@ impl Edits {
 pub(super) struct CharFilter {
     language: Language,
     /// Whether letter variants are folded; off for case-sensitive analysis.
-    folds: bool,
+    folds_letters: bool,
     strips_marks: bool,
     stems_arabic: bool,
     /// ASCII characters that may need rewriting; 0xff if unused.
-    stops: [u8; 2],
+    special_bytes: [u8; 2],
     /// The NFC form of the input, if it was not already normalised.
     composed: String,
     compositions: Edits,
@@ -99,19 +99,19 @@ pub(super) struct CharFilter {
 
 impl CharFilter {
     pub(super) fn new(analysis: &Analysis) -> Self {
-        let folds = !analysis.case_sensitive;
-        let stops = match analysis.language {
-            _ if !folds => [0xff; 2],
+        let folds_letters = !analysis.case_sensitive;
+        let special_bytes = match analysis.language {
+            _ if !folds_letters => [0xff; 2],
             Language::French | Language::Italian => [b'\'', 0xff],
             Language::Turkish => [b'\'', b'I'],
             _ => [0xff; 2],
         };
         Self {
             language: analysis.language,
-            folds,
+            folds_letters,
             strips_marks: analysis.ascii_folding,
             stems_arabic: analysis.stemming && analysis.language == Language::Arabic,
-            stops,
+            special_bytes,
             composed: String::new(),
             compositions: Edits::default(),
             text: String::new(),
@@ -120,14 +120,14 @@ impl CharFilter {
         }
     }
 
-    fn stops_at(&self, byte: u8) -> bool {
-        byte >= 0x80 || byte == self.stops[0] || byte == self.stops[1]
+    fn may_rewrite(&self, byte: u8) -> bool {
+        byte >= 0x80 || byte == self.special_bytes[0] || byte == self.special_bytes[1]
     }
 
     /// Whether a letter is common and never rewritten; runs of such letters are copied in bulk.
-    fn passes(&self, letter: char) -> bool {
+    fn is_plain_letter(&self, letter: char) -> bool {
         match letter {
-            '\0'..='\x7f' => !self.stops_at(letter as u8),
+            '\0'..='\x7f' => !self.may_rewrite(letter as u8),
             'À'..='Þ' | 'à'..='į' | 'ĳ'..='ň' | 'Ŋ'..='ž' => true,
             'А'..='я' | 'ب' | 'ت'..='غ' | 'ف'..='و' => true,
             _ => false,
@@ -135,9 +135,9 @@ impl CharFilter {
     }
 
     /// Whether a text needs no filtering, which holds for most ASCII text.
-    pub(super) fn keeps(&self, text: &str) -> bool {
+    pub(super) fn is_unchanged(&self, text: &str) -> bool {
         text.is_ascii()
-            && (self.stops == [0xff; 2] || !text.bytes().any(|byte| self.stops_at(byte)))
+            && (self.special_bytes == [0xff; 2] || !text.bytes().any(|byte| self.may_rewrite(byte)))
     }
 
     /// Filters a text; the other methods expose the result.
@@ -183,7 +183,7 @@ impl CharFilter {
 
     fn fold(&mut self, text: &str) {
         let mut at = 0;
-        while let Some(plain) = text[at..].find(|letter| !self.passes(letter)) {
+        while let Some(plain) = text[at..].find(|letter| !self.is_plain_letter(letter)) {
             self.text.push_str(&text[at..at + plain]);
             at += plain;
             let Some(letter) = text[at..].chars().next() else {
@@ -191,7 +191,7 @@ impl CharFilter {
             };
             let (end, new) = (at + letter.len_utf8(), self.text.len());
             at = match letter {
-                '\'' | '\u{2019}' | '\u{2bc}' | '\u{ff07}' if self.folds => {
+                '\'' | '\u{2019}' | '\u{2bc}' | '\u{ff07}' if self.folds_letters => {
                     self.push_apostrophe(at, end, &text[end..])
                 }
                 _ => {
@@ -220,8 +220,8 @@ impl CharFilter {
         let is_elided = |elided: &&str| self.text[start..].eq_ignore_ascii_case(elided);
         if is_followed && elisions.iter().any(is_elided) {
             let old = self.edits.old(start..new).start;
-            let kept = self.edits.0.partition_point(|edit| edit.new.start < start);
-            self.edits.0.truncate(kept);
+            let n_kept = self.edits.0.partition_point(|edit| edit.new.start < start);
+            self.edits.0.truncate(n_kept);
             self.text.truncate(start);
             self.text.push(' ');
             self.edits.add(old..end, start..start + 1);
@@ -250,7 +250,7 @@ impl CharFilter {
         if let '\u{300}'..='\u{36f}' = letter {
             return self.push_mark(letter);
         }
-        if !self.folds {
+        if !self.folds_letters {
             return self.text.push(letter);
         }
         let is_turkish = self.language == Language::Turkish;
@@ -285,9 +285,12 @@ impl CharFilter {
             'ک' => 'ك',
             '\u{fb00}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}' | '\u{ff01}'..='\u{ffef}' => {
                 let parts = NFKC.normalize_iter(std::iter::once(letter));
-                return parts.for_each(|part| match part == letter {
-                    true => self.text.push(part),
-                    false => self.push(part),
+                return parts.for_each(|part| {
+                    if part == letter {
+                        self.text.push(part)
+                    } else {
+                        self.push(part)
+                    }
                 });
             }
             '\u{660}'..='\u{17e9}' => digit(letter).unwrap_or(letter),
@@ -309,7 +312,7 @@ impl CharFilter {
 
     /// Appends or drops a combining mark that does not compose with the previous letter.
     fn push_mark(&mut self, mark: char) {
-        let before = self.text.chars().next_back().filter(|_| self.folds);
+        let before = self.text.chars().next_back().filter(|_| self.folds_letters);
         let is_dropped = match before {
             // The combining dot left by lowercasing `İ`.
             Some('i') => mark == '\u{307}',
@@ -351,7 +354,7 @@ fn compose(text: &str, composed: &mut String, edits: &mut Edits) {
     while let Some((start, mut last)) = letters.next() {
         while let Some((_, next)) = letters.peek().filter(|(_, next)| !next.is_ascii()) {
             match COMPOSITION.compose(last, *next) {
-                Some(one) => last = one,
+                Some(composite) => last = composite,
                 None if COMBINING_CLASS.get_u8(*next) != 0 => {}
                 None => break,
             }

@@ -23,11 +23,11 @@ pub(super) enum Grams {
     Pairs,
 }
 
-/// Emits the n-grams of a run in order. Returns the run's length in letters, or `None` once `each` returns false.
+/// Emits the n-grams of a run in order. Returns the run's length in letters, or `None` once `visit` returns false.
 pub(super) fn each_gram(
     run: &str,
     grams: Grams,
-    mut each: impl FnMut(Gram) -> bool,
+    mut visit: impl FnMut(Gram) -> bool,
 ) -> Option<usize> {
     let starts = run.char_indices().skip(1);
     let starts = starts.filter(|(_, letter)| !is_mark(*letter));
@@ -44,7 +44,7 @@ pub(super) fn each_gram(
                 position,
                 length,
             };
-            if !each(gram) {
+            if !visit(gram) {
                 return None;
             }
         }

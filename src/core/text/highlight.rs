@@ -67,18 +67,19 @@ impl OffsetUnit {
 }
 
 /// Converts byte offsets incrementally, because a text of several megabytes may match at every word.
-struct Counter<'a> {
+struct OffsetConverter<'a> {
     text: &'a str,
     unit: OffsetUnit,
     byte: usize,
     count: usize,
 }
 
-impl Counter<'_> {
+impl OffsetConverter<'_> {
     fn at(&mut self, byte: usize) -> usize {
-        match byte >= self.byte {
-            true => self.count += self.unit.length(&self.text[self.byte..byte]),
-            false => self.count -= self.unit.length(&self.text[byte..self.byte]),
+        if byte >= self.byte {
+            self.count += self.unit.length(&self.text[self.byte..byte])
+        } else {
+            self.count -= self.unit.length(&self.text[byte..self.byte])
         }
         self.byte = byte;
         self.count
@@ -147,9 +148,9 @@ impl Candidate {
             Some(last) if overlaps(last, &range) => last.end = last.end.max(range.end),
             _ => self.matches.push(range),
         }
-        let all = self.counts.iter_mut().flatten();
-        for (all, more) in all.zip(counts.iter().flatten()) {
-            *all += more;
+        let total = self.counts.iter_mut().flatten();
+        for (total, count) in total.zip(counts.iter().flatten()) {
+            *total += count;
         }
     }
 }
@@ -165,76 +166,88 @@ pub fn highlight(
     analysis: &Analysis,
     texts: &[&str],
     is_list: bool,
-    marked: &[HighlightTerms<'_>],
+    clauses: &[HighlightTerms<'_>],
     form: HighlightOptions,
     score: impl Fn(&[Vec<u32>], u32) -> f64,
 ) -> Vec<Fragment> {
     let mut analyzer = Analyzer::new(analysis);
     let mut scored: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
     for (element, text) in texts.iter().enumerate() {
-        let found = candidates(&mut analyzer, text, marked, form.by);
-        let found = found.into_iter().filter(|one| !one.matches.is_empty());
-        let mut counter = form.offsets.map(|unit| Counter {
+        let matching = candidates(&mut analyzer, text, clauses, form.by);
+        let matching = matching
+            .into_iter()
+            .filter(|candidate| !candidate.matches.is_empty());
+        let mut converter = form.offsets.map(|unit| OffsetConverter {
             text,
             unit,
             byte: 0,
             count: 0,
         });
-        scored.extend(found.map(|one| {
-            let place = counter.as_mut().map(|counter| FragmentOffsets {
-                range: counter.range(&one.range),
-                matches: one.matches.iter().map(|one| counter.range(one)).collect(),
+        scored.extend(matching.map(|candidate| {
+            let offsets = converter.as_mut().map(|converter| FragmentOffsets {
+                range: converter.range(&candidate.range),
+                matches: candidate
+                    .matches
+                    .iter()
+                    .map(|range| converter.range(range))
+                    .collect(),
                 element: is_list.then_some(element),
             });
-            (score(&one.counts, one.length), &text[one.range], place)
+            (
+                score(&candidate.counts, candidate.length),
+                &text[candidate.range],
+                offsets,
+            )
         }));
     }
     // The sort is stable, so ties stay in text order.
     scored.sort_by(|(a, ..), (b, ..)| b.total_cmp(a));
     scored.truncate(form.limit);
-    let told = |(_, text, place): (f64, &str, _)| Fragment {
+    let to_fragment = |(_, text, offsets): (f64, &str, _)| Fragment {
         text: text.to_owned(),
-        place,
+        place: offsets,
     };
-    scored.into_iter().map(told).collect()
+    scored.into_iter().map(to_fragment).collect()
 }
 
 /// Splits a text into candidate fragments and collects their matches.
 fn candidates(
     analyzer: &mut Analyzer,
     text: &str,
-    marked: &[HighlightTerms<'_>],
+    clauses: &[HighlightTerms<'_>],
     by: FragmentBy,
 ) -> Vec<Candidate> {
-    let none = || {
-        let counts = marked.iter().map(|marked| vec![0; marked.tokens.len() + 1]);
+    let zero_counts = || {
+        let counts = clauses
+            .iter()
+            .map(|clause| vec![0; clause.tokens.len() + 1]);
         counts.collect::<Vec<_>>()
     };
     let mut parts: Vec<Candidate> = parts(text, by)
         .into_iter()
         .map(|range| Candidate {
             range,
-            counts: none(),
+            counts: zero_counts(),
             ..Candidate::default()
         })
         .collect();
     let mut at = 0;
     analyzer.each(text, |token| {
-        let mut counts = none();
+        let mut counts = zero_counts();
         let mut is_match = false;
-        for (marked, counts) in marked.iter().zip(&mut counts) {
-            if let Ok(which) = marked
+        for (clause, counts) in clauses.iter().zip(&mut counts) {
+            if let Ok(index) = clause
                 .tokens
-                .binary_search_by(|one| (**one).cmp(token.text))
+                .binary_search_by(|term| (**term).cmp(token.text))
             {
-                counts[which] = 1;
+                counts[index] = 1;
                 is_match = true;
             }
-            if marked
+            if clause
                 .prefix
                 .is_some_and(|prefix| token.text.starts_with(prefix))
             {
-                counts[marked.tokens.len()] = 1;
+                counts[clause.tokens.len()] = 1;
                 is_match = true;
             }
         }

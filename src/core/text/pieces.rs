@@ -7,7 +7,7 @@ use std::ops::Range;
 pub(super) struct Piece {
     pub(super) range: Range<usize>,
     /// Whether the span bypasses the pipeline: it is an emoji or contains ideographs.
-    pub(super) is_whole: bool,
+    pub(super) bypasses_pipeline: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ fn kind(character: char) -> Kind {
 }
 
 /// Splits a text; `ideographs_alone` makes each ideograph a piece, and `emoji` each emoji.
-pub(super) fn of(
+pub(super) fn split(
     text: &str,
     ideographs_alone: bool,
     emoji: bool,
@@ -51,7 +51,7 @@ pub(super) fn of(
                 Kind::Ideograph => ideographs_alone,
                 Kind::Letter => false,
             };
-            let mut is_whole = first != Kind::Letter;
+            let mut bypasses_pipeline = first != Kind::Letter;
             let joins = |kind: Kind| match kind {
                 Kind::Letter => true,
                 Kind::Ideograph => !ideographs_alone,
@@ -62,11 +62,11 @@ pub(super) fn of(
                     characters.next_if(|(_, character)| joins(kind(*character)))
             {
                 end = at + next.len_utf8();
-                is_whole |= kind(next) == Kind::Ideograph;
+                bypasses_pipeline |= kind(next) == Kind::Ideograph;
             }
             return Some(Piece {
                 range: start..end,
-                is_whole,
+                bypasses_pipeline,
             });
         }
     })

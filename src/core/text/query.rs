@@ -25,24 +25,25 @@ pub fn parse(
         Tokenizer::PreTokenizedArray => "[]string",
         _ => "string",
     };
-    let is_cut = expected == "string" || !matches!(value, RawValue::String(_));
-    let texts = texts_of(value).filter(|_| is_cut);
+    let has_valid_type = expected == "string" || !matches!(value, RawValue::String(_));
+    let texts = as_strings(value).filter(|_| has_valid_type);
     let texts = texts.ok_or(TextQueryError::Type(expected))?;
     let length = texts.iter().map(|text| text.chars().count()).sum();
-    match length <= limits::TEXT_QUERY_CHARS_MAX {
-        true => Ok(analyze_query(analysis, &texts, last_as_prefix)),
-        false => Err(TextQueryError::Length(length)),
+    if length <= limits::TEXT_QUERY_CHARS_MAX {
+        Ok(analyze_query(analysis, &texts, last_as_prefix))
+    } else {
+        Err(TextQueryError::Length(length))
     }
 }
 
-fn texts_of(value: &RawValue) -> Option<Vec<&str>> {
+fn as_strings(value: &RawValue) -> Option<Vec<&str>> {
     match value {
-        RawValue::Array(values) => values.iter().map(text_of).collect(),
-        value => Some(vec![text_of(value)?]),
+        RawValue::Array(values) => values.iter().map(as_string).collect(),
+        value => Some(vec![as_string(value)?]),
     }
 }
 
-fn text_of(value: &RawValue) -> Option<&str> {
+fn as_string(value: &RawValue) -> Option<&str> {
     match value {
         RawValue::String(text) => Some(text),
         _ => None,
@@ -53,8 +54,8 @@ fn text_of(value: &RawValue) -> Option<&str> {
 ///
 /// With `last_as_prefix`, the last word skips stemming and stop word removal; only case and diacritics are folded.
 pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) -> QueryTokens {
-    let all = |analysis: &Analysis| {
-        let mut analyzer = Analyzer::of_query(analysis);
+    let tokenize = |analysis: &Analysis| {
+        let mut analyzer = Analyzer::for_query(analysis);
         let mut tokens: Vec<(usize, Box<str>)> = Vec::new();
         let mut base = 0;
         for text in texts {
@@ -69,7 +70,7 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
         }
         tokens
     };
-    let mut tokens = all(analysis);
+    let mut tokens = tokenize(analysis);
     let mut prefix = None;
     if last_as_prefix {
         let plain = Analysis {
@@ -78,11 +79,11 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
             ..*analysis
         };
         // N-grams of a script without spaces already match inside longer words and need no prefix search.
-        let is_whole = |(_, token): &(usize, Box<str>)| {
+        let is_gram = |(_, token): &(usize, Box<str>)| {
             analysis.tokenizer == Tokenizer::MultilingualV1
                 && token.chars().next().is_some_and(is_unspaced)
         };
-        prefix = all(&plain).pop().filter(|last| !is_whole(last));
+        prefix = tokenize(&plain).pop().filter(|last| !is_gram(last));
         if let Some((position, _)) = &prefix {
             tokens.retain(|(other, _)| other != position);
         }

@@ -1,4 +1,4 @@
-//! The finder loop: publishes hints, reads hints, and flushes due namespaces. `book.rs` and `board.rs` make the decisions.
+//! The finder loop: publishes hints, reads hints, and flushes due namespaces. `own_hints.rs` and `schedule.rs` make the decisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::BackgroundOptions;
-use super::board::{Board, Delays, is_within};
-use super::book::Book;
+use super::own_hints::OwnHints;
+use super::schedule::{Delays, Schedule, is_within};
 use super::sweep::Sweep;
 use crate::engine::{AttendOutcome, Engine, World};
 use crate::error::{Error, ErrorKind, Result};
@@ -19,10 +19,10 @@ use crate::store::{GetOutcome, ListEntry, StoreError};
 use crate::types::{NamespaceId, NamespaceName, limits};
 
 /// Timeout for the final hint at shutdown, milliseconds.
-const LAST_HINT_MS: u64 = 5_000;
+const FINAL_HINT_TIMEOUT_MS: u64 = 5_000;
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 /// Nodes that read the same hint are staggered over this fraction of the flush age.
-const SPREAD_PART: u64 = 16;
+const SPREAD_DIVISOR: u64 = 16;
 
 /// Outcomes of finished flush attempts, drained by the next round.
 type OutcomeQueue = Arc<Mutex<Vec<(NamespaceId, Result<AttendOutcome>)>>>;
@@ -34,10 +34,10 @@ pub(super) struct Finder {
     options: BackgroundOptions,
     /// A random id for this process.
     node: u128,
-    book: Book,
-    board: Board,
+    own_hints: OwnHints,
+    schedule: Schedule,
     sweep: Sweep,
-    ended: OutcomeQueue,
+    outcomes: OutcomeQueue,
     /// The key after which the next listing starts, if the hints span several pages.
     cursor: Option<String>,
     rounds: u64,
@@ -54,14 +54,14 @@ impl Finder {
         let interval_ms = options.interval_ms.max(1);
         let mut finder = Self {
             node: world.entropy.next_u128(),
-            book: Book::default(),
-            board: Board::new(Delays {
+            own_hints: OwnHints::default(),
+            schedule: Schedule::new(Delays {
                 age_ms: options.flush_age_ms,
                 slack_ms: interval_ms.saturating_mul(2),
-                again_ms: interval_ms,
+                retry_ms: interval_ms,
             }),
             sweep: Sweep::new(now, options.sweep_ms, world.entropy.next_u128()),
-            ended: OutcomeQueue::default(),
+            outcomes: OutcomeQueue::default(),
             cursor: None,
             rounds: 0,
             next_hint_ms: now,
@@ -76,8 +76,8 @@ impl Finder {
             },
         };
         // Stagger the requests of nodes that started together.
-        finder.next_round_ms = now.saturating_add(finder.below(interval_ms));
-        finder.next_reap_ms = now.saturating_add(finder.below(options.reap_ms));
+        finder.next_round_ms = now.saturating_add(finder.random_below(interval_ms));
+        finder.next_reap_ms = now.saturating_add(finder.random_below(options.reap_ms));
         finder.spread_ms = finder.draw_spread();
         finder
     }
@@ -87,20 +87,20 @@ impl Finder {
     }
 
     /// A random number below `end.max(1)`.
-    fn below(&self, end: u64) -> u64 {
+    fn random_below(&self, end: u64) -> u64 {
         (self.world.entropy.next_u128() % u128::from(end.max(1))) as u64
     }
 
     fn draw_spread(&self) -> u64 {
-        let most = self.options.flush_age_ms / SPREAD_PART;
-        self.below(most.max(self.options.interval_ms))
+        let max_spread_ms = self.options.flush_age_ms / SPREAD_DIVISOR;
+        self.random_below(max_spread_ms.max(self.options.interval_ms))
     }
 
     /// Runs until stopped, then publishes a final hint. A step in progress is cancelled: all its work is safe to repeat or skip.
     pub(super) async fn run(mut self, stop: Shutdown) {
         loop {
             let now = self.now();
-            let wait_ms = self.next_ms().saturating_sub(now);
+            let wait_ms = self.next_step_ms().saturating_sub(now);
             let may_put = now >= self.next_hint_ms;
             tokio::select! {
                 biased;
@@ -116,15 +116,16 @@ impl Finder {
         }
         self.take_notes();
         // A failure is already logged, and another node's sweep will find these namespaces.
-        let _ = within_ms(LAST_HINT_MS, self.put_hint()).await;
+        let _ = within_ms(FINAL_HINT_TIMEOUT_MS, self.put_hint()).await;
     }
 
     /// The time of the next scheduled step.
-    fn next_ms(&self) -> u64 {
+    fn next_step_ms(&self) -> u64 {
         // If a hint is allowed but none is needed, the next note wakes the loop.
-        match self.book.is_empty() && self.now() >= self.next_hint_ms {
-            true => self.next_round_ms,
-            false => self.next_round_ms.min(self.next_hint_ms),
+        if self.own_hints.is_empty() && self.now() >= self.next_hint_ms {
+            self.next_round_ms
+        } else {
+            self.next_round_ms.min(self.next_hint_ms)
         }
     }
 
@@ -132,10 +133,10 @@ impl Finder {
         let now = self.now();
         if now >= self.next_hint_ms {
             self.take_notes();
-            if !self.book.is_empty() {
+            if !self.own_hints.is_empty() {
                 // Set before the first await: a cancelled step must not rerun immediately.
                 self.next_hint_ms = now.saturating_add((self.options.interval_ms / 2).max(1));
-                self.hints().await;
+                self.update_hints().await;
             }
         }
         if now >= self.next_round_ms {
@@ -145,25 +146,25 @@ impl Finder {
     }
 
     /// Publishes a hint for this node's unflushed rows and deletes obsolete hints.
-    async fn hints(&mut self) {
+    async fn update_hints(&mut self) {
         self.put_hint().await;
-        for key in self.book.spent() {
+        for key in self.own_hints.obsolete_keys() {
             self.delete(&key).await;
         }
     }
 
     fn take_notes(&mut self) {
         for (id, note) in self.engine.take_dirty_notes() {
-            self.book.note(id, note);
+            self.own_hints.add_note(id, note);
         }
-        if !self.book.is_empty() {
-            self.book.reconcile(&self.engine.open_tails());
+        if !self.own_hints.is_empty() {
+            self.own_hints.reconcile(&self.engine.open_tails());
         }
     }
 
     async fn put_hint(&mut self) {
         let now = self.now();
-        let Some(draft) = self.book.draft(now) else {
+        let Some(draft) = self.own_hints.draft(now) else {
             return;
         };
         let hour = self.world.clock.now().0.div_euclid(HOUR_MS);
@@ -174,7 +175,7 @@ impl Finder {
         });
         let bytes = dirty::encode(&draft.hint);
         // A failed put may still be stored, so the next hint gets a new number.
-        self.book.sent(&draft);
+        self.own_hints.record_sent(&draft);
         match self.world.bucket.put(&key, bytes.into()).await {
             Ok(()) => {
                 self.world.metrics.finder.hints_put_total.inc();
@@ -182,20 +183,21 @@ impl Finder {
                 // An attempt started in this round may predate these rows.
                 let at = (now, self.rounds.saturating_add(1));
                 let hint = draft.hint.clone();
-                self.board.learn(key.clone(), hint, 0, spread_ms, at);
-                self.book.put(draft, key);
+                self.schedule.add_hint(key.clone(), hint, 0, spread_ms, at);
+                self.own_hints.record_stored(draft, key);
             }
-            Err(error) => self.failed("failed to write dirty hint", &error.into()),
+            Err(error) => self.report_failure("failed to write dirty hint", &error.into()),
         }
     }
 
     async fn delete(&mut self, key: &str) {
         match self.world.bucket.delete(key).await {
             Ok(()) => {
-                self.board.deleted(key);
-                self.book.gone(|gone| gone == key);
+                self.schedule.forget(key);
+                self.own_hints
+                    .forget_deleted(|deleted_key| deleted_key == key);
             }
-            Err(error) => self.failed("failed to delete dirty hint", &error.into()),
+            Err(error) => self.report_failure("failed to delete dirty hint", &error.into()),
         }
     }
 
@@ -212,59 +214,59 @@ impl Finder {
             self.next_reap_ms = self.now().saturating_add(self.options.reap_ms);
             self.engine.reap_soon();
         }
-        self.take_ended();
+        self.drain_outcomes();
         match self.list().await {
             Ok(listed) => self.read(&listed).await,
-            Err(error) => self.failed("failed to list dirty hints", &error.into()),
+            Err(error) => self.report_failure("failed to list dirty hints", &error.into()),
         }
-        self.begin();
-        for key in self.board.finished() {
+        self.start_due_flushes();
+        for key in self.schedule.deletable_hints() {
             self.delete(&key).await;
         }
-        self.sweep_on().await;
+        self.advance_sweep().await;
     }
 
-    fn take_ended(&mut self) {
-        let ended = std::mem::take(&mut *self.ended.lock());
+    fn drain_outcomes(&mut self) {
+        let outcomes = std::mem::take(&mut *self.outcomes.lock());
         let now = self.now();
-        for (id, attended) in ended {
-            if let Err(error) = &attended {
+        for (id, outcome) in outcomes {
+            if let Err(error) = &outcome {
                 self.world.metrics.finder.failures_total.inc();
                 let error = error.chain();
                 tracing::warn!(namespace_id = %id, error, "failed to flush due namespace");
             }
-            self.board.ended(id, attended.ok(), now);
+            self.schedule.record_outcome(id, outcome.ok(), now);
         }
     }
 
     /// Lists one page of hints and forgets the deleted ones. If there are more pages, the next round continues.
     async fn list(&mut self) -> Result<Vec<ListEntry>, StoreError> {
         let after = self.cursor.take();
-        let most = limits::HINTS_LISTED_MAX;
+        let max_keys = limits::HINTS_LISTED_MAX;
         let bucket = &self.world.bucket;
-        let listed = bucket
-            .list(path::DIRTY, after.as_deref(), Some(most))
+        let listing = bucket
+            .list(path::DIRTY, after.as_deref(), Some(max_keys))
             .await?;
-        if listed.len() >= most {
-            self.cursor = listed.last().map(|last| last.key.clone());
+        if listing.len() >= max_keys {
+            self.cursor = listing.last().map(|last| last.key.clone());
         }
-        let keys: BTreeSet<&str> = listed.iter().map(|listed| listed.key.as_str()).collect();
+        let keys: BTreeSet<&str> = listing.iter().map(|listing| listing.key.as_str()).collect();
         let (after, end) = (after.as_deref(), self.cursor.as_deref());
-        self.board.forget_unlisted(after, end, &keys);
-        self.book
-            .gone(|key| is_within(key, after, end) && !keys.contains(key));
-        Ok(listed)
+        self.schedule.forget_unlisted(after, end, &keys);
+        self.own_hints
+            .forget_deleted(|key| is_within(key, after, end) && !keys.contains(key));
+        Ok(listing)
     }
 
     /// Reads the hints that this node has not seen.
     async fn read(&mut self, listed: &[ListEntry]) {
-        let unread: Vec<ListEntry> = self.board.unread(listed).into_iter().cloned().collect();
+        let unread: Vec<ListEntry> = self.schedule.unread(listed).into_iter().cloned().collect();
         for listed in unread {
             let key = &listed.key;
             if path::parse_dirty(key).is_err() {
                 self.world.metrics.finder.hints_damaged_total.inc();
                 tracing::warn!(object_key = %key, "ignoring object that is not a dirty hint");
-                self.board.unknown(key);
+                self.schedule.ignore(key);
                 continue;
             }
             let (bytes, store_date) = match self.fetch(&listed).await {
@@ -272,7 +274,7 @@ impl Finder {
                 // Deleted since it was listed.
                 Ok(GetOutcome::Missing { .. }) => continue,
                 Err(error) => {
-                    self.failed("failed to read dirty hint", &error.into());
+                    self.report_failure("failed to read dirty hint", &error.into());
                     continue;
                 }
             };
@@ -284,28 +286,30 @@ impl Finder {
                 Ok(hint) => {
                     let spread_ms = self.draw_spread();
                     let at = (self.now(), self.rounds);
-                    self.board.learn(key.clone(), hint, age_ms, spread_ms, at);
+                    self.schedule
+                        .add_hint(key.clone(), hint, age_ms, spread_ms, at);
                 }
-                Err(error) => self.refuse(key, &error),
+                Err(error) => self.report_unusable_hint(key, &error),
             }
         }
     }
 
     /// Reads a hint. An oversized one is read only far enough for the decoder to reject it.
-    async fn fetch(&self, listed: &ListEntry) -> Result<GetOutcome, StoreError> {
-        let most = limits::DIRTY_HINT_BYTES_MAX;
+    async fn fetch(&self, entry: &ListEntry) -> Result<GetOutcome, StoreError> {
+        let max_bytes = limits::DIRTY_HINT_BYTES_MAX;
         let bucket = &self.world.bucket;
-        match listed.size_bytes > most {
-            true => bucket.get_range(&listed.key, 0..most + 1).await,
-            false => bucket.get(&listed.key).await,
+        if entry.size_bytes > max_bytes {
+            bucket.get_range(&entry.key, 0..max_bytes + 1).await
+        } else {
+            bucket.get(&entry.key).await
         }
     }
 
     /// Reports an unusable hint. A corrupt one will be deleted; one from a newer version is kept.
-    fn refuse(&mut self, key: &str, error: &Error) {
+    fn report_unusable_hint(&mut self, key: &str, error: &Error) {
         if error.kind() != ErrorKind::Corrupted {
-            self.board.unknown(key);
-        } else if !self.board.damaged(key) {
+            self.schedule.ignore(key);
+        } else if !self.schedule.record_failed_decode(key) {
             // Retry in the next round: the read may have been truncated.
             return;
         }
@@ -314,30 +318,30 @@ impl Finder {
     }
 
     /// Processes each due namespace on an engine task, so that a long flush does not block the loop.
-    fn begin(&mut self) {
+    fn start_due_flushes(&mut self) {
         if !self.engine.ready() {
             return;
         }
         let tails = self.engine.open_tails();
-        for (id, name) in self.board.due(self.now(), &tails, self.spread_ms) {
-            self.board.began(id, self.rounds);
-            let ended = Arc::clone(&self.ended);
-            let end = move |attended| ended.lock().push((id, attended));
-            self.engine.attend(name, id, end);
+        for (id, name) in self.schedule.due(self.now(), &tails, self.spread_ms) {
+            self.schedule.mark_in_flight(id, self.rounds);
+            let outcomes = Arc::clone(&self.outcomes);
+            let on_finish = move |outcome| outcomes.lock().push((id, outcome));
+            self.engine.flush_if_dirty(name, id, on_finish);
         }
     }
 
     /// Runs this round's share of the sweep.
-    async fn sweep_on(&mut self) {
-        if !self.sweep.is_on(self.now()) {
+    async fn advance_sweep(&mut self) {
+        if !self.sweep.is_active(self.now()) {
             return;
         }
-        let share = match self.sweep.next(&self.engine, self.now()).await {
-            Ok(share) => share,
-            Err(error) => return self.failed("failed to list names for a sweep", &error),
+        let names = match self.sweep.next(&self.engine, self.now()).await {
+            Ok(names) => names,
+            Err(error) => return self.report_failure("failed to list names for a sweep", &error),
         };
-        for name in share {
-            if let Err(error) = self.look(&name).await {
+        for name in names {
+            if let Err(error) = self.note_if_unflushed(&name).await {
                 self.world.metrics.finder.failures_total.inc();
                 tracing::warn!(namespace = %name, error = %error.chain(), "sweep skipped a namespace");
             }
@@ -345,29 +349,29 @@ impl Finder {
     }
 
     /// Adds a dirty note for a namespace that has unflushed rows but is in no hint.
-    async fn look(&mut self, name: &NamespaceName) -> Result<()> {
-        let Some(waiting) = self.engine.find_unflushed(name).await? else {
+    async fn note_if_unflushed(&mut self, name: &NamespaceName) -> Result<()> {
+        let Some(unflushed) = self.engine.find_unflushed(name).await? else {
             return Ok(());
         };
-        let id = waiting.namespace;
-        if self.book.names(id) || self.board.names(id) {
+        let id = unflushed.namespace;
+        if self.own_hints.contains(id) || self.schedule.contains(id) {
             return Ok(());
         }
         let now = self.world.clock.now().0;
-        let waited_ms = now.saturating_sub(waiting.written_at.0).max(0);
+        let waited_ms = now.saturating_sub(unflushed.written_at.0).max(0);
         let age_ms = i64::try_from(self.options.flush_age_ms).unwrap_or(i64::MAX);
         let since = i64::try_from(self.now()).unwrap_or(i64::MAX);
         let note = crate::engine::DirtyNote {
             name: name.clone(),
             since_ms: since.saturating_sub(waited_ms.min(age_ms)),
-            flushed: waiting.flushed,
+            flushed: unflushed.flushed,
         };
-        self.book.note(id, note);
+        self.own_hints.add_note(id, note);
         Ok(())
     }
 
-    fn failed(&self, what: &'static str, error: &Error) {
+    fn report_failure(&self, message: &'static str, error: &Error) {
         self.world.metrics.finder.failures_total.inc();
-        tracing::warn!(error = %error.chain(), "{what}");
+        tracing::warn!(error = %error.chain(), "{message}");
     }
 }

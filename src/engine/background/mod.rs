@@ -2,11 +2,11 @@
 //!
 //! Owns: the loop and its state. Must not know: how a flush works, slots, HTTP. Costs one LIST per round and none per namespace.
 //! Hints are advisory: one that is lost, stale or read by two nodes costs time or a request, never data. Read `finder.rs` first;
-//! `book.rs` and `board.rs` make the decisions and do no I/O.
+//! `own_hints.rs` and `schedule.rs` make the decisions and do no I/O.
 
-mod board;
-mod book;
 mod finder;
+mod own_hints;
+mod schedule;
 mod sweep;
 #[cfg(test)]
 mod tests;

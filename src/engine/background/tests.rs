@@ -1,8 +1,8 @@
 //! Tests of the background loop on in-memory stores in virtual time, and of its decisions in isolation.
 
-mod board;
-mod book;
 mod engines;
+mod own_hints;
+mod schedule;
 
 use uuid::Uuid;
 

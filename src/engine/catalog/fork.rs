@@ -48,19 +48,19 @@ pub(crate) struct Fork {
     vacancy: Vacancy,
     pub(crate) id: NamespaceId,
     /// The timestamp of its marker.
-    marked: Timestamp,
+    marked_at: Timestamp,
 }
 
 impl Catalog {
     /// Checks that a fork may take a name. Errors: `Conflict` with code `namespace_exists`; `InvalidRequest`; `Unavailable`.
     pub(crate) async fn vacancy(&self, name: &NamespaceName) -> Result<Vacancy> {
         self.shared.options.check_checkpoints()?;
-        let (found, now) = future::try_join(
+        let (lookup, now) = future::try_join(
             self.resolve_live::<()>(name, None),
             self.shared.store_time_or_own(),
         )
         .await?;
-        match found {
+        match lookup {
             Ok(_) => Err(exists(name)),
             Err(record) => Ok(Vacancy {
                 name: name.clone(),
@@ -85,7 +85,7 @@ impl Catalog {
             None => Genesis::Created { name },
         };
         // Dated ahead, so that the reaper leaves a fork alone even if there is no undelete period.
-        let marked = Timestamp(
+        let marked_at = Timestamp(
             vacancy
                 .now
                 .0
@@ -93,7 +93,7 @@ impl Catalog {
         );
         let (key, bytes) = (path::genesis(id), Bytes::from(record::encode(&genesis)));
         future::try_join(
-            shared.mark_dropped(id, Some(marked)),
+            shared.mark_dropped(id, Some(marked_at)),
             create_once(&*shared.bucket, &key, bytes),
         )
         .await?;
@@ -101,7 +101,7 @@ impl Catalog {
             catalog: Arc::clone(self),
             vacancy,
             id,
-            marked,
+            marked_at,
         })
     }
 
@@ -115,9 +115,9 @@ impl Catalog {
         snapshot: Option<&str>,
     ) -> Result<Arc<State>> {
         for _ in 0..TRIES_MAX {
-            let (vacancy, chosen) =
+            let (vacancy, point) =
                 future::join(self.vacancy(target), branch_point(source, snapshot)).await;
-            let ((checkpoint, snapshot), vacancy) = (chosen?, vacancy?);
+            let ((checkpoint, snapshot), vacancy) = (point?, vacancy?);
             self.shared.quotas.check(target, &checkpoint)?;
             let fork = self.begin_fork(vacancy, Some(source.id())).await?;
             let parent = Parent {
@@ -135,7 +135,7 @@ impl Catalog {
                 (Err(error), _) | (_, Err(error)) => return Err(fork.fail(error).await),
             }
         }
-        Err(maintain::unsettled(source))
+        Err(maintain::contended_error(source))
     }
 }
 
@@ -212,7 +212,7 @@ impl Fork {
     ///
     /// Errors: `Conflict` if the name was taken meanwhile; `Unavailable`; `OutcomeUnknown` if the whole namespace may exist.
     pub(crate) async fn publish(self, log: Log) -> Result<Arc<State>> {
-        let (shared, id, first) = (
+        let (shared, id, first_state) = (
             Arc::clone(&self.catalog.shared),
             self.id,
             Arc::clone(&log.state),
@@ -253,11 +253,11 @@ impl Fork {
             ))
             .with_source(error)
         })?;
-        self.catalog.keep(namespace);
+        self.catalog.register(namespace);
         let (node, state, marker) = (
             Arc::clone(&shared),
-            Arc::clone(&first),
-            path::dropped(self.marked, id),
+            Arc::clone(&first_state),
+            path::dropped(self.marked_at, id),
         );
         shared.tasks.spawn(async move {
             // The copies only speed up opening, and the reaper removes the marker of a live namespace itself.
@@ -267,7 +267,7 @@ impl Fork {
             )
             .await;
         });
-        Ok(first)
+        Ok(first_state)
     }
 
     /// Abandons the fork, and returns `error` as a failure that changed nothing.

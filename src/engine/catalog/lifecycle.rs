@@ -27,13 +27,13 @@ impl Catalog {
         namespace: &Arc<Namespace>,
         purge: bool,
     ) -> Result<()> {
-        let ended = drop_log(namespace).await?;
+        let last_live_state = drop_log(namespace).await?;
         self.forget(namespace);
         // The drop is committed and the record only frees the name. The next open completes this step, so a failure here is
         // not returned.
         let (id, name) = (namespace.id(), &namespace.name);
-        let next = namespace.record_of(&ended) + 1;
-        let since = purge.then(|| purged(&ended));
+        let next = namespace.binding_record(&last_live_state) + 1;
+        let since = purge.then(|| purged(&last_live_state));
         if let Err(error) = self.free_name(name, id, next, since).await {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
@@ -146,22 +146,24 @@ impl Catalog {
 
 /// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.
 async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
-    let ended = Mutex::new(None);
+    let last_live_state = Mutex::new(None);
     let dropped = maintain::commit_with(namespace, |state, batch| {
         if state.life != Lifecycle::Live {
             return Err(not_found(&namespace.name));
         }
-        *ended.lock() = Some(state.clone());
+        *last_live_state.lock() = Some(state.clone());
         Ok(Some(Entry::Drop { batch }))
     });
     dropped.await?;
-    ended.into_inner().ok_or_else(|| not_found(&namespace.name))
+    last_live_state
+        .into_inner()
+        .ok_or_else(|| not_found(&namespace.name))
 }
 
-/// Drops an unnamed log if it is unchanged since `seen`. Returns whether it did.
-pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, seen: &State) -> Result<bool> {
+/// Drops an unnamed log if it is unchanged since `expected`. Returns whether it did.
+pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, expected: &State) -> Result<bool> {
     let dropped = maintain::commit_with(namespace, |state, batch| {
-        let is_same = state.seq == seen.seq && state.life == Lifecycle::Live;
+        let is_same = state.seq == expected.seq && state.life == Lifecycle::Live;
         Ok(is_same.then_some(Entry::Drop { batch }))
     });
     Ok(dropped.await?.is_some())

@@ -24,7 +24,7 @@ use crate::types::NamespaceName;
 
 pub use self::name::NamespacePage;
 pub use self::reap::ReapReport;
-pub(crate) use self::reap::born_as;
+pub(crate) use self::reap::birth_name;
 
 /// Attempts per request when the name is concurrently dropped and recreated.
 pub(crate) const TRIES_MAX: u32 = 4;
@@ -83,7 +83,7 @@ impl Catalog {
     {
         for _ in 0..TRIES_MAX {
             match attempt().await? {
-                Attempt::Done(done) => return Ok(done),
+                Attempt::Done(value) => return Ok(value),
                 Attempt::Dropped(namespace) => self.forget(&namespace),
                 Attempt::Again => {}
             }

@@ -38,7 +38,7 @@ pub(crate) enum NameBinding {
         /// Number of the binding record.
         record: u64,
         /// Whether an undelete wrote that record.
-        restores: bool,
+        is_restore: bool,
     },
 }
 
@@ -47,17 +47,17 @@ pub(crate) enum NameBinding {
 /// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
 pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<NameBinding> {
     let (newest, hint) = look(bucket, name).await?;
-    means(bucket, name, newest, hint.map(|hint| hint.namespace)).await
+    read_binding(bucket, name, newest, hint.map(|hint| hint.namespace)).await
 }
 
 /// Finds the number of a name's newest record, and its hint if that can be read. Errors: as `resolve`.
 pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u64, Option<Hint>)> {
     let prefix = path::name_prefix(name);
     let hint_key = path::name_hint(name);
-    let (listed, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));
-    let listed = listed?;
+    let (listing, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));
+    let listing = listing?;
     // Without the slash, the prefix is compared with the folder's own name.
-    if !listed.is_empty()
+    if !listing.is_empty()
         && bucket.may_ignore_case()
         && bucket
             .list(prefix.trim_end_matches('/'), None, Some(1))
@@ -74,7 +74,7 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
             message,
         ));
     }
-    let newest = newest_record(name, &listed)?;
+    let newest = newest_record(name, &listing)?;
     // The hint is advisory, so ignore an unreadable one.
     let hint = hint.ok().and_then(GetOutcome::found).and_then(|found| {
         let hint: Hint = record::decode(&hint_key, &found.bytes).ok()?;
@@ -85,7 +85,7 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
 }
 
 /// Resolves a name from its newest record. `hinted` is the incarnation in its hint. Errors: as `resolve`.
-pub(crate) async fn means(
+pub(crate) async fn read_binding(
     bucket: &dyn Bucket,
     name: &NamespaceName,
     newest: u64,
@@ -100,20 +100,20 @@ pub(crate) async fn means(
         || bucket.get(&key),
         |bytes| record::decode(&key, &bytes),
     );
-    let found = read.await?.found().ok_or_else(|| {
+    let name_record = read.await?.found().ok_or_else(|| {
         Error::corrupted(format!("name record `{key}` was listed and is missing"))
             .with_fact(Fact::Object(key.clone()))
     })?;
-    match found {
+    match name_record {
         NameRecord::Created { namespace: id } | NameRecord::Restored { namespace: id } => {
             if hinted.is_some_and(|hinted| hinted != id) {
                 // Either the hint is from an earlier incarnation, or the record belongs to another name.
-                born_as(bucket, id, name, &key).await?;
+                check_birth_name(bucket, id, name, &key).await?;
             }
             Ok(NameBinding::Live {
                 id,
                 record: newest,
-                restores: matches!(found, NameRecord::Restored { .. }),
+                is_restore: matches!(name_record, NameRecord::Restored { .. }),
             })
         }
         NameRecord::Dropped { .. } => Err(Error::corrupted(format!(
@@ -124,7 +124,7 @@ pub(crate) async fn means(
 }
 
 /// Checks that the incarnation in record `key` was created under `name`.
-async fn born_as(
+async fn check_birth_name(
     bucket: &dyn Bucket,
     id: NamespaceId,
     name: &NamespaceName,
@@ -134,16 +134,18 @@ async fn born_as(
     let decode = |bytes: Bytes| record::decode::<Genesis>(&genesis, &bytes);
     let read = read_verified(&genesis, || bucket.get(&genesis), decode);
     match read.await?.found() {
-        Some(born) if born.name() != name.as_str() => Err(corrupt(key, "name", name, born.name())),
+        Some(birth) if birth.name() != name.as_str() => {
+            Err(corrupt(key, "name", name, birth.name()))
+        }
         // Without its birth record there is nothing to compare with.
         Some(_) | None => Ok(()),
     }
 }
 
 /// Returns the highest record number in a listing, or 0. Records are dense, so a gap is corruption.
-pub(crate) fn newest_record(name: &NamespaceName, listed: &[ListEntry]) -> Result<u64> {
+pub(crate) fn newest_record(name: &NamespaceName, listing: &[ListEntry]) -> Result<u64> {
     let mut newest = 0;
-    for object in listed {
+    for object in listing {
         if let (_, NameKey::Record(k)) = path::parse_name_key(&object.key)? {
             if k != newest + 1 {
                 return Err(Error::corrupted(format!(
@@ -169,11 +171,11 @@ pub(crate) async fn dropped_by(
     let read = read_verified(&key, || bucket.get(&key), decode);
     match read.await?.found() {
         Some(NameRecord::Dropped { namespace }) => Ok(namespace),
-        found => Err(corrupt(
+        other => Err(corrupt(
             &key,
             "record",
             "`dropped`",
-            match found {
+            match other {
                 Some(_) => "`created`",
                 None => "none",
             },
@@ -203,7 +205,11 @@ pub(crate) async fn put_record(
 }
 
 /// Overwrites a corrupt record.
-pub(crate) async fn put_back(bucket: &dyn Bucket, key: &str, entry: &NameRecord) -> Result<()> {
+pub(crate) async fn overwrite_record(
+    bucket: &dyn Bucket,
+    key: &str,
+    entry: &NameRecord,
+) -> Result<()> {
     let bytes = Bytes::from(record::encode(entry));
     Ok(bucket.put(key, bytes).await?)
 }
@@ -222,17 +228,17 @@ pub(crate) async fn list(
     // The current name and its newest record so far. Its keys may span list requests.
     let mut current: Option<(NamespaceName, u64)> = None;
     loop {
-        let listed = bucket
+        let listing = bucket
             .list(
                 &listed_prefix,
                 start_after.as_deref(),
                 Some(KEYS_PER_REQUEST),
             )
             .await?;
-        for object in &listed {
+        for object in &listing {
             let (name, key) = path::parse_name_key(&object.key)?;
             if current.as_ref().is_none_or(|(last, _)| *last != name) {
-                if page.close(current.take(), limit) {
+                if page.push_if_live(current.take(), limit) {
                     return Ok(page);
                 }
                 current = Some((name, 0));
@@ -241,17 +247,17 @@ pub(crate) async fn list(
                 *newest = k;
             }
         }
-        if listed.len() < KEYS_PER_REQUEST {
-            page.close(current, limit);
+        if listing.len() < KEYS_PER_REQUEST {
+            page.push_if_live(current, limit);
             return Ok(page);
         }
-        start_after = listed.last().map(|object| object.key.clone());
+        start_after = listing.last().map(|object| object.key.clone());
     }
 }
 
 impl NamespacePage {
     /// Adds a fully listed name if it is live. Returns `true` if the page is full and more names follow.
-    fn close(&mut self, name: Option<(NamespaceName, u64)>, limit: usize) -> bool {
+    fn push_if_live(&mut self, name: Option<(NamespaceName, u64)>, limit: usize) -> bool {
         let Some((name, newest)) = name else {
             return false;
         };

@@ -8,8 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures::stream::{self, StreamExt, TryStreamExt};
-
 use super::Catalog;
 use super::lifecycle::drop_unnamed;
 use super::name::{self, NameBinding};
@@ -26,9 +24,9 @@ use crate::store::{StoreKind, read_decoded};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Markers per list request.
-const MARKS_PER_REQUEST: usize = 1_000;
+const MARKERS_PER_REQUEST: usize = 1_000;
 /// Objects deleted at once.
-const REQUESTS_AT_ONCE: usize = 8;
+const DELETE_CONCURRENCY: usize = 8;
 
 /// The result of a reaper pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -77,67 +75,70 @@ impl Catalog {
     pub(crate) async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
         let bucket = &self.shared.bucket;
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
-        let mut reaped = ReapReport::default();
+        let mut report = ReapReport::default();
         let mut after: Option<String> = None;
         loop {
-            let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_PER_REQUEST));
-            let listed = listed.await?;
-            if listed.is_empty() {
-                return Ok(reaped);
+            let listing = bucket.list(path::DROPPED, after.as_deref(), Some(MARKERS_PER_REQUEST));
+            let listing = listing.await?;
+            if listing.is_empty() {
+                return Ok(report);
             }
             let now = self.shared.store_time_or_own().await?;
-            for object in &listed {
+            for object in &listing {
                 let (since, id) = match path::parse_dropped(&object.key) {
-                    Ok(mark) => mark,
+                    Ok(marker) => marker,
                     Err(error) => {
                         tracing::warn!(error = %error.chain(), "skipping unrecognized object");
                         continue;
                     }
                 };
-                let is_over = now.0.saturating_sub(since.0) >= grace_ms || is_purge(since);
-                if !is_over || self.shared.shutdown.is_triggered() {
-                    reaped.waiting += 1;
+                let is_grace_over = now.0.saturating_sub(since.0) >= grace_ms || is_purge(since);
+                if !is_grace_over || self.shared.shutdown.is_triggered() {
+                    report.waiting += 1;
                     continue;
                 }
-                let left = match dry_run {
-                    true => self.remains(id).await,
-                    false => self.reap_one(id, since, now).await,
+                let outcome = if dry_run {
+                    self.count_remaining(id).await
+                } else {
+                    self.reap_namespace(id, since, now).await
                 };
-                match left {
+                match outcome {
                     Ok(ReapOutcome::Nothing) if dry_run => {}
                     Ok(ReapOutcome::Nothing) => bucket.delete(&object.key).await?,
                     Ok(ReapOutcome::Alive(namespace)) if !dry_run => {
-                        self.unmark(&namespace, &object.key, since).await?;
+                        self.delete_marker(&namespace, &object.key, since).await?;
                     }
                     Ok(ReapOutcome::Alive(_)) => {}
                     Ok(ReapOutcome::Deleted(objects)) => {
-                        reaped.namespaces += 1;
-                        reaped.objects += objects;
+                        report.namespaces += 1;
+                        report.objects += objects;
                     }
-                    Ok(ReapOutcome::Held) => reaped.waiting += 1,
+                    Ok(ReapOutcome::Held) => report.waiting += 1,
                     Err(error) => {
-                        reaped.waiting += 1;
+                        report.waiting += 1;
                         self.shared.metrics.gc.failures_total.inc();
-                        self.shared.note_damage(&error);
+                        self.shared.report_damage(&error);
                         tracing::warn!(namespace_id = %id, error = %error.chain(), "dropped namespace was not removed");
                     }
                 }
             }
-            match listed.last() {
-                Some(last) if listed.len() == MARKS_PER_REQUEST => after = Some(last.key.clone()),
-                _ => return Ok(reaped),
+            match listing.last() {
+                Some(last) if listing.len() == MARKERS_PER_REQUEST => {
+                    after = Some(last.key.clone())
+                }
+                _ => return Ok(report),
             }
         }
     }
 
-    async fn reap_one(
+    async fn reap_namespace(
         &self,
         id: NamespaceId,
         since: Timestamp,
         now: Timestamp,
     ) -> Result<ReapOutcome> {
         let shared = &self.shared;
-        let Some(genesis) = genesis_of(shared, id).await? else {
+        let Some(genesis) = read_genesis(shared, id).await? else {
             return Ok(ReapOutcome::Nothing);
         };
         let name = NamespaceName::parse(genesis.name())?;
@@ -151,8 +152,11 @@ impl Catalog {
         };
         let mut state = Arc::clone(&namespace.view().state);
         if state.life != Lifecycle::Reaped {
-            if let Some(left) = self.not_over(&name, &namespace, &state, since).await? {
-                return Ok(left);
+            if let Some(outcome) = self
+                .reason_to_skip(&name, &namespace, &state, since)
+                .await?
+            {
+                return Ok(outcome);
             }
             // Any commit since the name was resolved, especially an undelete, defers the reap.
             let reap = |newest: &State, _| Ok((newest.seq == state.seq).then_some(Entry::Reap));
@@ -175,10 +179,12 @@ impl Catalog {
             path::head(id),
             path::quarantine_prefix(id),
         ] {
-            deleted += delete_below(shared, &prefix, &tombstone).await?;
+            deleted += delete_prefix(shared, &prefix, &tombstone).await?;
         }
         // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
-        if shared.bucket.kind() == StoreKind::Http && !is_old(shared, &tombstone, now).await? {
+        if shared.bucket.kind() == StoreKind::Http
+            && !outlived_proofs(shared, &tombstone, now).await?
+        {
             return Ok(match deleted {
                 0 => ReapOutcome::Held,
                 _ => ReapOutcome::Deleted(deleted),
@@ -211,17 +217,17 @@ impl Catalog {
     }
 
     /// Counts the objects that reaping a namespace would delete.
-    async fn remains(&self, id: NamespaceId) -> Result<ReapOutcome> {
+    async fn count_remaining(&self, id: NamespaceId) -> Result<ReapOutcome> {
         let bucket = &*self.shared.bucket;
-        let Some(name) = born_as(&self.shared, id).await? else {
+        let Some(name) = birth_name(&self.shared, id).await? else {
             return Ok(ReapOutcome::Nothing);
         };
         if matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id: live, .. } if live == id)
         {
             return Ok(ReapOutcome::Nothing);
         }
-        let listed = bucket.list(&path::all_of(id), None, None).await?;
-        let keys = listed.into_iter().map(|object| (object.key, ()));
+        let listing = bucket.list(&path::all_of(id), None, None).await?;
+        let keys = listing.into_iter().map(|object| (object.key, ()));
         let mut keys: BTreeMap<String, ()> = keys
             .filter(|(key, ())| path::parse_pin(id, key).is_none())
             .collect();
@@ -234,7 +240,7 @@ impl Catalog {
     }
 
     /// Returns the reason not to reap a marked namespace, or `None` to proceed.
-    async fn not_over(
+    async fn reason_to_skip(
         &self,
         name: &NamespaceName,
         namespace: &Arc<Namespace>,
@@ -251,8 +257,8 @@ impl Catalog {
         if !state.pins.is_empty() {
             return Ok(Some(ReapOutcome::Held));
         }
-        let meaning = name::resolve(&*self.shared.bucket, name).await?;
-        let is_named = matches!(meaning, NameBinding::Live { id, .. } if id == namespace.id());
+        let binding = name::resolve(&*self.shared.bucket, name).await?;
+        let is_named = matches!(binding, NameBinding::Live { id, .. } if id == namespace.id());
         Ok(match (state.life, is_named) {
             (Lifecycle::Live, true) => Some(ReapOutcome::Alive(Arc::clone(namespace))),
             // No name will ever resolve to it, so drop it.
@@ -269,26 +275,31 @@ impl Catalog {
             // The marker may predate the undelete, or be the one that a fork starts with.
             (_, false) if state.restored.is_some() || state.reset_at.is_some() => {
                 let now = self.shared.store_time_or_own().await?;
-                (!self.is_over(namespace.id(), now).await?).then_some(ReapOutcome::Held)
+                (!self.is_grace_over(namespace.id(), now).await?).then_some(ReapOutcome::Held)
             }
             (_, false) => None,
         })
     }
 
     /// Whether the grace period of the latest delete is over. Its marker exists, since it is written before the name is freed.
-    async fn is_over(&self, id: NamespaceId, now: Timestamp) -> Result<bool> {
-        let marks = marks(&self.shared).await?;
-        let of_it = marks
+    async fn is_grace_over(&self, id: NamespaceId, now: Timestamp) -> Result<bool> {
+        let markers = list_markers(&self.shared).await?;
+        let own_markers = markers
             .into_iter()
-            .filter(|(since, of)| *of == id && !is_purge(*since));
+            .filter(|(since, marked_id)| *marked_id == id && !is_purge(*since));
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
-        let newest = of_it.map(|(since, _)| since).max();
+        let newest = own_markers.map(|(since, _)| since).max();
         Ok(newest.is_some_and(|since| now.0.saturating_sub(since.0) >= grace_ms))
     }
 
     /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
-    async fn unmark(&self, namespace: &Arc<Namespace>, mark: &str, since: Timestamp) -> Result<()> {
-        self.shared.bucket.delete(mark).await?;
+    async fn delete_marker(
+        &self,
+        namespace: &Arc<Namespace>,
+        marker: &str,
+        since: Timestamp,
+    ) -> Result<()> {
+        self.shared.bucket.delete(marker).await?;
         // A later delete may have written the same marker, since the clock has one-second resolution.
         match namespace.refresh().await?.state.life {
             Lifecycle::Live => Ok(()),
@@ -300,31 +311,36 @@ impl Catalog {
 }
 
 /// Lists the markers of all dropped namespaces, skipping malformed keys.
-pub(super) async fn marks(shared: &NodeState) -> Result<Vec<(Timestamp, NamespaceId)>> {
-    let mut marks = Vec::new();
+pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, NamespaceId)>> {
+    let mut markers = Vec::new();
     let mut after: Option<String> = None;
     loop {
         let bucket = &shared.bucket;
-        let listed = bucket.list(path::DROPPED, after.as_deref(), Some(MARKS_PER_REQUEST));
-        let listed = listed.await?;
-        let parsed = listed.iter().map(|object| path::parse_dropped(&object.key));
-        marks.extend(parsed.filter_map(Result::ok));
-        match listed.last() {
-            Some(last) if listed.len() == MARKS_PER_REQUEST => after = Some(last.key.clone()),
-            _ => return Ok(marks),
+        let listing = bucket.list(path::DROPPED, after.as_deref(), Some(MARKERS_PER_REQUEST));
+        let listing = listing.await?;
+        let parsed = listing
+            .iter()
+            .map(|object| path::parse_dropped(&object.key));
+        markers.extend(parsed.filter_map(Result::ok));
+        match listing.last() {
+            Some(last) if listing.len() == MARKERS_PER_REQUEST => after = Some(last.key.clone()),
+            _ => return Ok(markers),
         }
     }
 }
 
 /// Returns the name in an incarnation's birth record, or `None` if there is no record.
-pub(crate) async fn born_as(shared: &NodeState, id: NamespaceId) -> Result<Option<NamespaceName>> {
-    genesis_of(shared, id)
+pub(crate) async fn birth_name(
+    shared: &NodeState,
+    id: NamespaceId,
+) -> Result<Option<NamespaceName>> {
+    read_genesis(shared, id)
         .await?
         .map(|genesis| NamespaceName::parse(genesis.name()))
         .transpose()
 }
 
-async fn genesis_of(shared: &NodeState, id: NamespaceId) -> Result<Option<Genesis>> {
+async fn read_genesis(shared: &NodeState, id: NamespaceId) -> Result<Option<Genesis>> {
     read_decoded(&*shared.bucket, &path::genesis(id), record::decode).await
 }
 
@@ -362,30 +378,24 @@ async fn delete_files(
     ))
 }
 
-/// Deletes all objects under `prefix` except `but`, and returns their count.
-async fn delete_below(shared: &NodeState, prefix: &str, but: &str) -> Result<u64> {
+/// Deletes all objects under `prefix` except `except`, and returns their count.
+async fn delete_prefix(shared: &NodeState, prefix: &str, except: &str) -> Result<u64> {
     let keys = shared
         .bucket
         .list(prefix, None, None)
         .await?
         .into_iter()
         .map(|object| object.key);
-    delete_keys(shared, keys.filter(|key| key != but).collect()).await
+    delete_keys(shared, keys.filter(|key| key != except).collect()).await
 }
 
 async fn delete_keys(shared: &NodeState, keys: Vec<String>) -> Result<u64> {
-    let n_keys = keys.len() as u64;
-    let deletes = stream::iter(keys).map(|key| async move { shared.bucket.delete(&key).await });
-    deletes
-        .buffer_unordered(REQUESTS_AT_ONCE)
-        .try_collect::<()>()
-        .await?;
-    Ok(n_keys)
+    maintain::delete_objects(&*shared.bucket, keys, DELETE_CONCURRENCY).await
 }
 
 /// Whether an object is older than any proof a node may trust, by the store's clock.
-async fn is_old(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
-    let listed = shared.bucket.list(key, None, Some(1)).await?;
-    let written = listed.first().map_or(now, |object| object.last_modified);
+async fn outlived_proofs(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
+    let listing = shared.bucket.list(key, None, Some(1)).await?;
+    let written = listing.first().map_or(now, |object| object.last_modified);
     Ok(now.0.saturating_sub(written.0) >= maintain::log_grace_ms(shared))
 }

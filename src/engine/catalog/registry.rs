@@ -31,7 +31,7 @@ const RECORD_BYTES: usize = 4 << 10;
 const TRIES_MAX: u32 = 5;
 
 impl Catalog {
-    fn lock_of(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
+    fn open_lock(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
         let mut opening = self.opening.lock();
         opening.retain(|_, lock| lock.strong_count() > 0);
         if let Some(lock) = opening.get(name).and_then(Weak::upgrade) {
@@ -50,15 +50,15 @@ impl Catalog {
     /// Opens a name, or returns `None` if it is unbound. A cached handle may have been dropped on another node: the caller
     /// sees that in its log and tells `retry`.
     pub(crate) async fn find(&self, name: &NamespaceName) -> Result<Option<Arc<Namespace>>> {
-        let found = self.find_speculating::<()>(name, None).await?;
-        Ok(found.map(|found| found.namespace))
+        let lookup = self.find_speculating::<()>(name, None).await?;
+        Ok(lookup.map(|lookup| lookup.namespace))
     }
 
     /// Like `find`, and records any damage. Errors: also `NotFound` if the name is unbound.
     pub(crate) async fn require(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
-        let found = self.find(name).await;
+        let lookup = self.find(name).await;
         self.shared
-            .inspect_damage(found)?
+            .inspect_damage(lookup)?
             .ok_or_else(|| not_found(name))
     }
 
@@ -72,7 +72,7 @@ impl Catalog {
             open.touch();
             return Ok(Some(NamespaceLookup::open(open)));
         }
-        let _one_at_a_time = self.lock_of(name).lock_owned().await;
+        let _guard = self.open_lock(name).lock_owned().await;
         if let Some(open) = self.get(name) {
             return Ok(Some(NamespaceLookup::open(open)));
         }
@@ -81,9 +81,9 @@ impl Catalog {
                 .scope(self.resolve_live(name, work))
                 .await?
             {
-                Ok(found) => {
-                    self.keep(Arc::clone(&found.namespace));
-                    Some(found)
+                Ok(lookup) => {
+                    self.register(Arc::clone(&lookup.namespace));
+                    Some(lookup)
                 }
                 Err(_next_record) => None,
             },
@@ -96,19 +96,19 @@ impl Catalog {
             open.touch();
             return Ok(open);
         }
-        let _one_at_a_time = self.lock_of(name).lock_owned().await;
+        let _guard = self.open_lock(name).lock_owned().await;
         for _ in 0..TRIES_MAX {
             if let Some(open) = self.get(name) {
                 return Ok(open);
             }
             match self.resolve_live::<()>(name, None).await? {
-                Ok(found) => return Ok(self.keep(found.namespace)),
+                Ok(lookup) => return Ok(self.register(lookup.namespace)),
                 Err(next_record) => {
                     admit_creation(name, next_record, true).await?;
                     let created = self.create(name, next_record).boxed().await;
-                    self.shared.writable.note(&created, RECORD_BYTES);
+                    self.shared.writable.record_outcome(&created, RECORD_BYTES);
                     if let Some(created) = created? {
-                        return Ok(self.keep(created));
+                        return Ok(self.register(created));
                     }
                 }
             }
@@ -128,8 +128,8 @@ impl Catalog {
         if let Some(open) = self.get(name) {
             return Ok(Some(open));
         }
-        let found = self.resolve_live::<()>(name, None).await?.ok();
-        Ok(found.map(|found| found.namespace))
+        let lookup = self.resolve_live::<()>(name, None).await?.ok();
+        Ok(lookup.map(|lookup| lookup.namespace))
     }
 
     /// Closes fully flushed namespaces unused for `idle_ms` and returns their count.
@@ -153,30 +153,30 @@ impl Catalog {
     /// Closes a handle whose incarnation was dropped.
     pub(crate) fn forget(&self, namespace: &Arc<Namespace>) {
         let mut open = self.open.write();
-        let same = open
+        let is_same = open
             .get(&namespace.name)
-            .is_some_and(|kept| Arc::ptr_eq(kept, namespace));
-        if same {
+            .is_some_and(|registered| Arc::ptr_eq(registered, namespace));
+        if is_same {
             open.remove(&namespace.name);
             self.shared.metrics.namespace.open_namespaces.dec();
         }
     }
 
-    pub(super) fn keep(&self, namespace: Arc<Namespace>) -> Arc<Namespace> {
-        self.close_beyond_budget(&namespace.name);
+    pub(super) fn register(&self, namespace: Arc<Namespace>) -> Arc<Namespace> {
+        self.evict_to_budget(&namespace.name);
         let view = namespace.view();
         maintain::start_upkeep(&namespace, &view);
-        let kept = Arc::clone(&namespace);
-        let before = self.open.write().insert(namespace.name.clone(), namespace);
-        if before.is_none() {
+        let handle = Arc::clone(&namespace);
+        let previous = self.open.write().insert(namespace.name.clone(), namespace);
+        if previous.is_none() {
             self.shared.metrics.namespace.open_namespaces.inc();
         }
-        kept
+        handle
     }
 
     /// Closes the least recently used idle namespaces until the node's tails fit their budget and there is
     /// room for one more. Closing is free: nothing local is durable.
-    fn close_beyond_budget(&self, but: &NamespaceName) {
+    fn evict_to_budget(&self, except: &NamespaceName) {
         let mut open = self.open.write();
         let mut total: u64 = open.values().map(|ns| ns.view().tail.memory_bytes).sum();
         let options = &self.shared.options;
@@ -188,7 +188,7 @@ impl Catalog {
         }
         let mut idle: Vec<_> = open
             .iter()
-            .filter(|(name, ns)| *name != but && Arc::strong_count(ns) == 1)
+            .filter(|(name, ns)| *name != except && Arc::strong_count(ns) == 1)
             .map(|(name, ns)| (ns.used_at_ms(), name.clone()))
             .collect();
         idle.sort();
@@ -215,8 +215,8 @@ impl Catalog {
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(id));
         let began_ms = shared.clock.monotonic_ms();
         let log = open_log(&shared, &wal, None).boxed().await?;
-        let named = (name.clone(), record);
-        Ok(Namespace::new(shared, named, wal, log, began_ms))
+        let name_record = (name.clone(), record);
+        Ok(Namespace::new(shared, name_record, wal, log, began_ms))
     }
 
     /// Opens the incarnation a name resolves to. The inner `Err` is the number of the record that would create one.
@@ -225,9 +225,9 @@ impl Catalog {
         name: &NamespaceName,
         work: Option<&dyn Speculation<T>>,
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
-        let found = self.resolve(name, work).boxed().await;
-        self.shared.unreadable.note(name, &found);
-        found
+        let lookup = self.resolve(name, work).boxed().await;
+        self.shared.unreadable.record_outcome(name, &lookup);
+        lookup
     }
 
     async fn resolve<T: Send>(
@@ -239,36 +239,36 @@ impl Catalog {
         for _ in 0..TRIES_MAX {
             let (newest, hint) = name::look(bucket, name).await?;
             let hinted = hint.as_ref().map(|hint| hint.namespace);
-            let (meaning, unverified) = futures::join!(
-                name::means(bucket, name, newest, hinted),
+            let (binding, unverified) = futures::join!(
+                name::read_binding(bucket, name, newest, hinted),
                 self.open_from_hint((name, newest), hint, work.is_some())
             );
-            let (id, record, restores) = match meaning? {
+            let (id, record, is_restore) = match binding? {
                 NameBinding::Nothing { next } => return Ok(Err(next)),
                 NameBinding::Live {
                     id,
                     record,
-                    restores,
-                } => (id, record, restores),
+                    is_restore,
+                } => (id, record, is_restore),
             };
             let proven = match unverified.filter(|(namespace, _)| namespace.id() == id) {
-                Some((namespace, below)) => verify_hint(namespace, &below, work).await?,
+                Some((namespace, anchor)) => verify_hint(namespace, &anchor, work).await?,
                 None => None,
             };
-            let found = match proven {
-                Some(found) => found,
+            let lookup = match proven {
+                Some(lookup) => lookup,
                 None => {
                     let opened = self.open_incarnation(name, id, record).await?;
                     let view = opened.view();
                     NamespaceLookup::opened(opened, view, None)
                 }
             };
-            let state = Arc::clone(&found.namespace.view().state);
+            let state = Arc::clone(&lookup.namespace.view().state);
             // Complete any interrupted delete or undelete, then resolve again.
-            match naming::next_step(record, restores, &state) {
-                Step::Serve => return Ok(Ok(found)),
+            match naming::next_step(record, is_restore, &state) {
+                Step::Serve => return Ok(Ok(lookup)),
                 Step::FreeName(next) => self.free_name(name, id, next, None).await?,
-                Step::Revive(record) => match revive_log(&found.namespace, record).await {
+                Step::Revive(record) => match revive_log(&lookup.namespace, record).await {
                     Err(error) if error.code() != Code::NamespaceReaped => return Err(error),
                     _ => {}
                 },
@@ -288,19 +288,19 @@ impl Catalog {
     ) -> Option<(Arc<Namespace>, TailAnchor)> {
         let Hint { namespace, state } = hint?;
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
-        let ahead = async {
+        let prefetching = async {
             if prefetch && shared.bucket.kind() == StoreKind::Http {
                 shared.open_segments(&state).await;
             }
         };
-        let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), ahead);
+        let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetching);
         match loaded {
             // A time of 0 marks the view as never proven.
-            Ok(TailLoad::Is(log, below)) => {
-                let named = (name.clone(), record);
-                Some((Namespace::new(shared, named, wal, *log, 0), below))
+            Ok(TailLoad::Loaded(log, anchor)) => {
+                let name_record = (name.clone(), record);
+                Some((Namespace::new(shared, name_record, wal, *log, 0), anchor))
             }
-            Ok(TailLoad::Lacks(_)) | Err(_) => None,
+            Ok(TailLoad::MissingSlot(_)) | Err(_) => None,
         }
     }
 
@@ -320,8 +320,14 @@ impl Catalog {
         let created = NameRecord::Created { namespace: id };
         match name::put_record(bucket, name, record, created).await? {
             Ownership::Ours => {
-                let (shared, named) = (Arc::clone(&self.shared), (name.clone(), record));
-                Ok(Some(Namespace::new(shared, named, wal, log, began_ms)))
+                let (shared, name_record) = (Arc::clone(&self.shared), (name.clone(), record));
+                Ok(Some(Namespace::new(
+                    shared,
+                    name_record,
+                    wal,
+                    log,
+                    began_ms,
+                )))
             }
             Ownership::Other(_) => {
                 // No name will ever resolve to it. If this fails, an object or two leak.
@@ -359,20 +365,24 @@ impl<T> NamespaceLookup<T> {
 /// Catches up a namespace opened from a hint while running `work` on it. `None` if the hint does not match the log.
 async fn verify_hint<T: Send>(
     namespace: Arc<Namespace>,
-    below: &TailAnchor,
+    anchor: &TailAnchor,
     work: Option<&dyn Speculation<T>>,
 ) -> Result<Option<NamespaceLookup<T>>> {
-    let guess = namespace.view();
-    let newest = async { futures::try_join!(namespace.refresh(), below.hold(&namespace.wal)) };
-    let is_guess = |(view, holds): &(Arc<View>, bool)| *holds && view.seq == guess.seq;
-    let ((view, holds), early) = match work {
+    let hinted_view = namespace.view();
+    let newest = async { futures::try_join!(namespace.refresh(), anchor.holds(&namespace.wal)) };
+    let is_hint_current =
+        |(view, anchor_holds): &(Arc<View>, bool)| *anchor_holds && view.seq == hinted_view.seq;
+    let ((view, anchor_holds), early) = match work {
         Some(work) => {
-            let early = work.speculate(&namespace, &guess);
-            while_proving(newest, is_guess, early).await?
+            let early = work.speculate(&namespace, &hinted_view);
+            while_proving(newest, is_hint_current, early).await?
         }
         None => (newest.await?, None),
     };
-    Ok(holds.then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early.flatten())))
+    Ok(
+        anchor_holds
+            .then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early.flatten())),
+    )
 }
 
 /// Writes the first slot of an empty incarnation.

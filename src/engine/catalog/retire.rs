@@ -16,7 +16,7 @@ use crate::store::create_once;
 use crate::types::{NamespaceId, NamespaceName};
 
 /// Name records read at once.
-const REQUESTS_AT_ONCE: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 
 impl Catalog {
     /// Retires all dropped incarnations of a name. Returns whether any was left. Errors: `Unavailable`, `OutcomeUnknown`.
@@ -36,8 +36,8 @@ impl Catalog {
     /// The number of the last name record of earlier tenants; 0 if there were none. Errors: `Unavailable`.
     pub(super) async fn last_retired_record(&self, name: &NamespaceName) -> Result<u64> {
         let prefix = path::retired_prefix(name);
-        let listed = self.shared.bucket.list(&prefix, None, None).await?;
-        let records = listed
+        let listing = self.shared.bucket.list(&prefix, None, None).await?;
+        let records = listing
             .iter()
             .filter_map(|marker| path::parse_retired(name, &marker.key));
         Ok(records.max().unwrap_or(0))
@@ -54,8 +54,8 @@ impl Catalog {
         }
         let (newest, _) = name::look(bucket, name).await?;
         let bindings: Vec<NameBinding> = stream::iter(retired.saturating_add(1)..=newest)
-            .map(|k| name::means(bucket, name, k, None))
-            .buffered(REQUESTS_AT_ONCE)
+            .map(|k| name::read_binding(bucket, name, k, None))
+            .buffered(READ_CONCURRENCY)
             .try_collect()
             .await?;
         let ids = bindings.into_iter().filter_map(|binding| match binding {

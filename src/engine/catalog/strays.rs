@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::Catalog;
 use super::name::{self, NameBinding};
-use super::reap::{born_as, marks};
+use super::reap::{birth_name, list_markers};
 use crate::error::Result;
 use crate::format::path::{self, KeyKind};
 use crate::lsm::state::Lifecycle;
@@ -24,24 +24,24 @@ impl Catalog {
     /// Counts strays, and marks them for the reaper unless `dry_run` is set.
     pub(crate) async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
         let bucket = &*self.shared.bucket;
-        let marked = marks(&self.shared).await?.into_iter();
+        let marked = list_markers(&self.shared).await?.into_iter();
         let marked: BTreeSet<NamespaceId> = marked.map(|(_, id)| id).collect();
         let mut after: Option<String> = None;
-        let mut found = 0;
+        let mut n_strays = 0;
         loop {
             // The birth record, the final manifest, and one more object if there is any.
-            let listed = bucket.list(path::NAMESPACES, after.as_deref(), Some(3));
-            let mut listed = listed.await?;
-            let Some(first) = listed.first() else {
-                return Ok(found);
+            let listing = bucket.list(path::NAMESPACES, after.as_deref(), Some(3));
+            let mut listing = listing.await?;
+            let Some(first) = listing.first() else {
+                return Ok(n_strays);
             };
             let id = path::namespace_of(&first.key);
             after = Some(path::end_of(id));
-            listed.retain(|object| path::namespace_of(&object.key) == id);
-            if !marked.contains(&id) && self.is_stray(id, &listed, dry_run).await? {
-                found += 1;
+            listing.retain(|object| path::namespace_of(&object.key) == id);
+            if !marked.contains(&id) && self.is_stray(id, &listing, dry_run).await? {
+                n_strays += 1;
             }
-            found += self.mark_stray_pins(id, &marked, dry_run).await?;
+            n_strays += self.mark_stray_pins(id, &marked, dry_run).await?;
         }
     }
 
@@ -52,14 +52,14 @@ impl Catalog {
         marked: &BTreeSet<NamespaceId>,
         dry_run: bool,
     ) -> Result<u64> {
-        let (bucket, mut found) = (&*self.shared.bucket, 0);
+        let (bucket, mut n_strays) = (&*self.shared.bucket, 0);
         for pin in bucket.list(&path::pin_prefix(source), None, None).await? {
             let Some(branch) =
                 path::parse_pin(source, &pin.key).filter(|branch| !marked.contains(branch))
             else {
                 continue;
             };
-            let Some(name) = born_as(&self.shared, branch).await? else {
+            let Some(name) = birth_name(&self.shared, branch).await? else {
                 continue;
             };
             let is_named = matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id, .. } if id == branch);
@@ -68,27 +68,37 @@ impl Catalog {
             }
             let now = self.shared.store_time_or_own().await?;
             if now.0.saturating_sub(pin.last_modified.0) >= CREATION_MS_MAX {
-                found += 1;
+                n_strays += 1;
                 if !dry_run {
                     self.shared.mark_dropped(branch, Some(now)).await?;
                 }
             }
         }
-        Ok(found)
+        Ok(n_strays)
     }
 
     /// Whether a namespace is a stray, judging by its first objects. If so, marks it.
-    async fn is_stray(&self, id: NamespaceId, first: &[ListEntry], dry_run: bool) -> Result<bool> {
-        let mut kinds = first.iter().map(|object| path::kind_of(&object.key));
-        let is_end = kinds.all(|kind| matches!(kind, KeyKind::Genesis | KeyKind::Manifest));
-        let (true, Some(birth)) = (!is_end || first.len() > 2, first.first()) else {
+    async fn is_stray(
+        &self,
+        id: NamespaceId,
+        first_objects: &[ListEntry],
+        dry_run: bool,
+    ) -> Result<bool> {
+        let mut kinds = first_objects
+            .iter()
+            .map(|object| path::kind_of(&object.key));
+        let is_tombstone = kinds.all(|kind| matches!(kind, KeyKind::Genesis | KeyKind::Manifest));
+        let (true, Some(birth)) = (
+            !is_tombstone || first_objects.len() > 2,
+            first_objects.first(),
+        ) else {
             return Ok(false);
         };
-        let Some(name) = born_as(&self.shared, id).await? else {
+        let Some(name) = birth_name(&self.shared, id).await? else {
             return Ok(false);
         };
-        let meaning = name::resolve(&*self.shared.bucket, &name).await?;
-        if matches!(meaning, NameBinding::Live { id: live, .. } if live == id) {
+        let binding = name::resolve(&*self.shared.bucket, &name).await?;
+        if matches!(binding, NameBinding::Live { id: live, .. } if live == id) {
             return Ok(false);
         }
         let now = self.shared.store_time_or_own().await?;

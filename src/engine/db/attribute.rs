@@ -61,6 +61,18 @@ impl Attribute {
         self
     }
 
+    /// Enables [`Filter::glob`](super::Filter::glob) even if the attribute is not filterable.
+    pub fn glob(mut self) -> Self {
+        self.0.glob = Some(true);
+        self
+    }
+
+    /// Enables fuzzy matches, which a [`QueryRequest`](crate::QueryRequest) can ask for.
+    pub fn fuzzy(mut self) -> Self {
+        self.0.fuzzy = Some(true);
+        self
+    }
+
     /// Sets whether comparisons and orders may use the attribute. On by default, except with full-text search or `regex`.
     pub fn filterable(mut self, filterable: bool) -> Self {
         self.0.filterable = Some(filterable);

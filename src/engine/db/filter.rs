@@ -2,7 +2,7 @@
 
 use std::ops::Not;
 
-use super::Literal;
+use super::document::Literal;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::filter::{CompareOp, Filter as Tree, ListOp, PatternOp, TokenOp};
@@ -151,29 +151,17 @@ impl Filter {
 
     /// Keeps only the depth of a tree beyond the limit: it will be rejected, and even dropping it could overflow the stack.
     fn branch(tree: Tree, depth: usize) -> Self {
-        let tree = match depth <= limits::FILTER_DEPTH_MAX {
-            true => tree,
-            false => Tree::Or(Vec::new()),
+        let tree = if depth <= limits::FILTER_DEPTH_MAX {
+            tree
+        } else {
+            Tree::Or(Vec::new())
         };
         Self { tree, depth }
     }
 
     pub(super) fn into_tree(self) -> Result<Tree> {
-        for (unit, found, most) in [
-            ("levels", self.depth, limits::FILTER_DEPTH_MAX),
-            ("nodes", nodes(&self.tree), limits::FILTER_NODES_MAX),
-            (
-                "patterns",
-                self.tree.patterns(),
-                limits::FILTER_PATTERNS_MAX,
-            ),
-        ] {
-            if found > most {
-                return Err(Error::invalid(format!(
-                    "a filter has at most {most} {unit}, found {found}"
-                )));
-            }
-        }
+        check_limit("levels", self.depth, limits::FILTER_DEPTH_MAX)?;
+        check_size(&self.tree)?;
         Ok(self.tree)
     }
 }
@@ -186,11 +174,26 @@ impl Not for Filter {
     }
 }
 
+/// Checks the numbers of nodes and patterns of a tree whose depth is bounded.
+pub(super) fn check_size(tree: &Tree) -> Result<()> {
+    check_limit("nodes", count_nodes(tree), limits::FILTER_NODES_MAX)?;
+    check_limit("patterns", tree.patterns(), limits::FILTER_PATTERNS_MAX)
+}
+
+fn check_limit(unit: &str, count: usize, max: usize) -> Result<()> {
+    if count > max {
+        return Err(Error::invalid(format!(
+            "a filter has at most {max} {unit}, found {count}"
+        )));
+    }
+    Ok(())
+}
+
 /// Counts the nodes of a tree and the elements of its list operands.
-fn nodes(tree: &Tree) -> usize {
+fn count_nodes(tree: &Tree) -> usize {
     1 + match tree {
-        Tree::And(children) | Tree::Or(children) => children.iter().map(nodes).sum(),
-        Tree::Not(child) => nodes(child),
+        Tree::And(children) | Tree::Or(children) => children.iter().map(count_nodes).sum(),
+        Tree::Not(child) => count_nodes(child),
         Tree::In { values, .. } => values.len(),
         Tree::Compare { value, .. } | Tree::List { value, .. } => raw::list_len(value).unwrap_or(0),
         _ => 0,

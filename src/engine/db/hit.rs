@@ -1,6 +1,6 @@
 //! Query results.
 
-use crate::query::reply::{Dist, Row};
+use crate::query::reply::{Change, ComputedValue, Dist, Row};
 use crate::types::{DocId, Value};
 
 /// A document that a query found, with the attributes that it selected.
@@ -8,6 +8,12 @@ use crate::types::{DocId, Value};
 /// The typed accessors return `None` for an attribute that is missing, was not selected or has another type.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Hit(pub(super) Row);
+
+impl From<Row> for Hit {
+    fn from(row: Row) -> Self {
+        Self(row)
+    }
+}
 
 impl Hit {
     /// The document's id.
@@ -29,6 +35,14 @@ impl Hit {
             Dist::Score(score) => Some(score),
             Dist::Distance(_) => None,
         }
+    }
+
+    /// The difference from the state at [`Query::since`](super::Query::since). A hit that has left has only its id.
+    pub fn change(&self) -> Option<Change> {
+        self.0.computed.iter().find_map(|(_, value)| match value {
+            ComputedValue::Change(change) => Some(*change),
+            ComputedValue::Dist(_) | ComputedValue::Fragments(_) => None,
+        })
     }
 
     /// The attributes in order of their names.

@@ -3,8 +3,8 @@
 use std::mem;
 use std::sync::Arc;
 
-use super::document::document_bytes;
-use super::{Document, Write};
+use super::document::{Document, document_bytes};
+use super::write::Write;
 use crate::engine::BulkLoad;
 use crate::error::{Error, Result};
 use crate::rows::raw;
@@ -31,9 +31,9 @@ where
 {
     let (mut batch, mut count) = (Batch::default(), 0);
     for document in documents {
-        let unreadable =
+        let read_error =
             |error| Error::invalid(format!("document {count} cannot be read")).with_source(error);
-        let document: Document = document.map_err(unreadable)?.into();
+        let document: Document = document.map_err(read_error)?.into();
         // The write reports an invalid id. It would also reject a repeated one, which therefore starts the next batch.
         let id = raw::doc_id(None, &document.0.id).ok();
         let is_full =

@@ -1,30 +1,47 @@
-//! The embedding API, and the assembly of an engine from its settings.
+//! The embedding API: all that a program can do to data.
 //!
-//! Owns: start and shutdown, the builders of writes and queries, and the input limits that binding to a schema does not check.
-//! Must not know: HTTP, the command line. Read `handle.rs` first, then `node.rs`.
+//! Owns: the builders of writes and queries, and the input limits that binding to a schema does not check. Must not know: HTTP,
+//! the command line. Read `handle.rs` first; `batch.rs`, `reads.rs`, `feed.rs`, `history.rs`, `backups.rs` and `admin.rs` extend its
+//! `Namespace`.
 
+mod admin;
+mod aggregation;
 mod attribute;
+mod backups;
+mod batch;
 mod document;
+mod feed;
 mod filter;
 mod handle;
+mod history;
 mod hit;
+mod idempotency;
 mod load;
-mod node;
 mod options;
-mod parts;
-pub mod preflight;
+mod page;
 mod query;
+mod read_options;
+mod reads;
 #[cfg(test)]
 mod tests;
+mod validate;
 mod write;
 
-pub use attribute::Attribute;
-pub use document::{Document, Literal};
-pub use filter::Filter;
-pub use handle::{Elacsym, Namespace};
-pub use hit::Hit;
-pub use node::Node;
-pub use options::Options;
-pub use parts::Parts;
-pub use query::{Query, asc, bm25, desc, hybrid, nearest, order_by, search};
-pub use write::Write;
+pub use self::aggregation::{Aggregation, aggregate};
+pub use self::attribute::Attribute;
+pub use self::backups::Backups;
+pub use self::batch::Operation;
+pub use self::document::{Document, Literal};
+pub use self::feed::Feed;
+pub use self::filter::Filter;
+pub use self::handle::{Elacsym, Namespace};
+pub use self::hit::Hit;
+pub use self::options::Options;
+pub use self::page::{Group, Groups, Page};
+pub use self::query::{
+    Query, asc, bm25, desc, hybrid, nearest, order_by, scan, search, search_with,
+};
+pub use self::read_options::{at_snapshot, at_time};
+pub use self::write::Write;
+#[doc(hidden)]
+pub use crate::node::{Node, Parts, preflight};

@@ -1,14 +1,19 @@
 //! The builder of queries.
 
-use super::{Filter, Literal};
+use super::document::Literal;
+use super::filter::Filter;
+use super::read_options::{PageStart, ReadOptions};
 use crate::error::{Error, Result};
+use crate::query::facets::Facet;
 use crate::query::request::{
-    self, Aggregate, Consistency, Fuse, FuseBy, Include, OrderKey, Paging, QueryRequest,
-    RANK_CONSTANT, RankBy, ScoreExpr, Subquery,
+    self, Consistency, Fuse, FuseBy, Include, OrderKey, Point, QueryRequest, RANK_CONSTANT, RankBy,
+    ScoreExpr, Subquery,
 };
 use crate::query::search::{SearchBox, SearchQuery};
 
 const DEFAULT_LIMIT: usize = 10;
+/// The default page size of a change feed.
+const DEFAULT_FEED_LIMIT: usize = 1_000;
 
 /// Ranks by the distance of a vector attribute from `vector`: approximate nearest-neighbour search.
 pub fn nearest(attribute: &str, vector: &[f32]) -> Query {
@@ -30,10 +35,20 @@ pub fn bm25(attribute: &str, text: &str) -> Query {
 
 /// Ranks by relevance to text as typed into a search box, such as `"exact phrase" +rust -java price:<10`. No text is an error.
 pub fn search(text: &str) -> Query {
+    search_with(SearchBox::new(text))
+}
+
+/// Like [`search`], with options such as the attributes to search and their weights.
+pub fn search_with(search_box: SearchBox) -> Query {
     Query {
-        search: Some(SearchBox::new(text)),
-        ..Query::new(Ranking::Single(RankBy::Id))
+        search: Some(search_box),
+        ..scan()
     }
+}
+
+/// Lists documents in the order of their ids. With [`Query::since`] it is a change feed.
+pub fn scan() -> Query {
+    Query::new(Ranking::Single(RankBy::Id))
 }
 
 /// Sorts by 1 to 8 keys from [`asc`] and [`desc`], then by id.
@@ -59,12 +74,13 @@ pub fn desc(attribute: &str) -> OrderKey {
 
 /// Combines 2 to 16 queries by reciprocal rank fusion.
 ///
-/// The filter and consistency of the result apply to all of them; its limit and selection to those without their own.
+/// The filter, consistency, `as_of`, `since` and target recall of the result apply to all of them; its limit and selection to
+/// those without their own.
 pub fn hybrid(queries: impl IntoIterator<Item = Query>) -> Query {
     Query::new(Ranking::Fusion(queries.into_iter().collect()))
 }
 
-/// A query, started by [`nearest`], [`bm25`], [`search`], [`order_by`] or [`hybrid`].
+/// A query, started by [`nearest`], [`bm25`], [`search`], [`order_by`], [`scan`] or [`hybrid`].
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Query {
@@ -74,7 +90,8 @@ pub struct Query {
     offset: usize,
     filter: Option<Filter>,
     include: Option<Include>,
-    consistency: Consistency,
+    facets: Vec<Facet>,
+    options: ReadOptions,
     weight: f64,
 }
 
@@ -93,12 +110,13 @@ impl Query {
             offset: 0,
             filter: None,
             include: None,
-            consistency: Consistency::Strong,
+            facets: Vec::new(),
+            options: ReadOptions::default(),
             weight: 1.0,
         }
     }
 
-    /// Sets the maximum number of hits: 1 to 10,000, by default 10.
+    /// Sets the maximum number of hits: 1 to 10,000, by default 10, or 1,000 in a change feed.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = Some(limit);
         self
@@ -129,9 +147,49 @@ impl Query {
         self
     }
 
+    /// Returns all attributes except these.
+    pub fn select_except(mut self, attributes: impl IntoIterator<Item: Into<String>>) -> Self {
+        let names = attributes.into_iter().map(Into::into);
+        self.include = Some(Include::Except(names.collect()));
+        self
+    }
+
+    /// Counts the `limit` most frequent values of an attribute among all matches, for [`Page::facets`](super::Page::facets).
+    pub fn facet(mut self, attribute: &str, limit: usize) -> Self {
+        let attribute = attribute.to_owned();
+        self.facets.push(Facet { attribute, limit });
+        self
+    }
+
+    /// Pages through one state: `None` for the first page, then the last [`Page::next_cursor`](super::Page::next_cursor).
+    /// Needs [`scan`] or [`order_by`].
+    pub fn cursor(mut self, cursor: Option<&str>) -> Self {
+        self.options.page_start = Some(PageStart::from(cursor));
+        self
+    }
+
+    /// Reads an earlier state: the `seq` of a write, [`at_snapshot`](super::at_snapshot) or [`at_time`](super::at_time).
+    pub fn as_of(mut self, point: impl Into<Point>) -> Self {
+        self.options.as_of = Some(point.into());
+        self
+    }
+
+    /// Returns only the hits that differ from the result at an earlier state, each with its [`Hit::change`](super::Hit::change).
+    /// Since `WalSeq(0)`, all are new.
+    pub fn since(mut self, point: impl Into<Point>) -> Self {
+        self.options.since = Some(point.into());
+        self
+    }
+
+    /// Sets the mean recall that vector searches aim for: 0.5 to 0.999, by default 0.98.
+    pub fn target_recall(mut self, recall: f64) -> Self {
+        self.options.target_recall = Some(recall);
+        self
+    }
+
     /// Sets the consistency level. The default, strong, asks the store for the writes of other processes.
     pub fn consistency(mut self, consistency: Consistency) -> Self {
-        self.consistency = consistency;
+        self.options.consistency = consistency;
         self
     }
 
@@ -141,14 +199,29 @@ impl Query {
         self
     }
 
-    pub(super) fn into_request(self) -> Result<QueryRequest> {
+    /// Builds the request, for [`Namespace::execute`](super::Namespace::execute), `estimate` or `explain`.
+    ///
+    /// Errors: `InvalidRequest` for what is invalid under any schema.
+    pub fn into_request(mut self) -> Result<QueryRequest> {
+        let options = std::mem::take(&mut self.options);
+        if options.since.is_some() && self.is_plain_scan() {
+            self.limit.get_or_insert(DEFAULT_FEED_LIMIT);
+        }
         let Ranking::Fusion(queries) = self.ranking else {
-            let consistency = self.consistency;
-            return Ok(QueryRequest {
-                consistency,
-                ..QueryRequest::new(vec![self.into_single()?])
-            });
+            let subquery = self.into_subquery(options.consistency)?;
+            return options.apply(QueryRequest::new(vec![subquery]));
         };
+        if !self.facets.is_empty() || queries.iter().any(|query| !query.facets.is_empty()) {
+            return Err(Error::invalid("a hybrid query cannot have facets"));
+        }
+        if queries
+            .iter()
+            .any(|query| query.options.has_request_option())
+        {
+            return Err(Error::invalid(
+                "`as_of`, `since`, `cursor` and `target_recall` do not apply to a part of a hybrid query",
+            ));
+        }
         let limit = self.limit.unwrap_or(DEFAULT_LIMIT);
         let fuse = Fuse {
             by: FuseBy::Ranks {
@@ -164,47 +237,39 @@ impl Query {
             if let Some(filter) = &self.filter {
                 query = query.filter(filter.clone());
             }
-            query.into_single()
+            query.into_subquery(options.consistency)
         });
-        Ok(QueryRequest {
+        let request = QueryRequest {
             fuse: Some(fuse),
-            consistency: self.consistency,
             ..QueryRequest::new(subqueries.collect::<Result<_>>()?)
-        })
+        };
+        options.apply(request)
     }
 
-    fn into_single(self) -> Result<Subquery> {
+    fn is_plain_scan(&self) -> bool {
+        matches!(self.ranking, Ranking::Single(RankBy::Id))
+            && self.search.is_none()
+            && self.facets.is_empty()
+    }
+
+    fn into_subquery(self, consistency: Consistency) -> Result<Subquery> {
         let Ranking::Single(rank_by) = self.ranking else {
             return Err(Error::invalid("hybrid queries cannot be nested"));
         };
         let base = Subquery::Rows(request::Query {
-            rank_by,
-            limit: self.limit.unwrap_or(DEFAULT_LIMIT),
-            per: None,
             offset: self.offset,
-            paging: Paging::Off,
             filter: self.filter.map(Filter::into_tree).transpose()?,
             include: self.include.unwrap_or_default(),
-            compute: Vec::new(),
-            distance_metric: None,
-            consistency: self.consistency,
-            allow_degraded: false,
+            consistency,
+            ..request::Query::new(rank_by, self.limit.unwrap_or(DEFAULT_LIMIT))
         });
-        Ok(match self.search {
-            None => base,
-            search => Subquery::Search(Box::new(SearchQuery {
-                base,
-                search,
-                facets: None,
-            })),
-        })
+        if self.search.is_none() && self.facets.is_empty() {
+            return Ok(base);
+        }
+        Ok(Subquery::Search(Box::new(SearchQuery {
+            base,
+            search: self.search,
+            facets: Some(self.facets).filter(|facets| !facets.is_empty()),
+        })))
     }
-}
-
-/// Builds the request that counts matching documents.
-pub(super) fn count(filter: Option<Filter>) -> Result<QueryRequest> {
-    let filter = filter.map(Filter::into_tree).transpose()?;
-    Ok(QueryRequest::new(vec![Subquery::Totals(Aggregate::count(
-        filter,
-    ))]))
 }

@@ -2,12 +2,20 @@
 
 use std::sync::Arc;
 
-use super::document::{document_bytes, entries_bytes, value_bytes};
-use super::{Attribute, Document, Filter, Literal};
+use super::attribute::Attribute;
+use super::document::{Document, Literal, document_bytes, entries_bytes, value_bytes};
+use super::filter::Filter;
+use super::idempotency;
+use super::validate::check_range;
+use crate::engine::IdempotencyKey;
 use crate::error::{Error, Fact, Result};
+use crate::filter::parse_condition;
 use crate::types::condition::Condition;
 use crate::types::document::{DeleteByFilter, PatchByFilter, RawValue, WriteBatch};
+use crate::types::schema::validate_attribute_name;
 use crate::types::{AttributeType, DistanceMetric, IdKind, limits};
+
+const JSON_DEPTH_MAX: usize = 128;
 
 /// The attributes that a patch sets.
 type Patch = Vec<(Arc<str>, RawValue)>;
@@ -22,6 +30,9 @@ pub struct Write {
     delete_by_filter: Option<Filter>,
     patches_by_filter: Vec<(Filter, Patch)>,
     condition: Option<Filter>,
+    json_condition: Option<serde_json::Value>,
+    allows_partial: bool,
+    idempotency_key: Option<String>,
 }
 
 impl Write {
@@ -77,6 +88,13 @@ impl Write {
         self
     }
 
+    /// Lets a delete or patch by filter stop at the limit of one write instead of failing. Repeat the write while its outcome
+    /// has `rows_remaining`.
+    pub fn allow_partial(mut self) -> Self {
+        self.allows_partial = true;
+        self
+    }
+
     /// Skips each operation by id unless the stored document matches. An upsert of a new id always applies.
     pub fn only_if(mut self, condition: Filter) -> Self {
         self.condition = self
@@ -84,6 +102,13 @@ impl Write {
             .into_iter()
             .chain([condition])
             .reduce(Filter::and);
+        self
+    }
+
+    /// Like [`only_if`](Self::only_if), for a condition of the HTTP API, which can refer to the new document:
+    /// `["version", "Lt", {"$ref_new": "version"}]`. Replaces an earlier one.
+    pub fn only_if_json(mut self, condition: serde_json::Value) -> Self {
+        self.json_condition = Some(condition);
         self
     }
 
@@ -98,6 +123,13 @@ impl Write {
     pub fn declare(mut self, name: &str, attribute: Attribute) -> Self {
         let schema = self.batch.schema.get_or_insert_default();
         schema.attributes.insert(name.to_owned(), attribute.0);
+        self
+    }
+
+    /// Drops an attribute with all its values, if it exists.
+    pub fn drop_attribute(mut self, name: &str) -> Self {
+        let schema = self.batch.schema.get_or_insert_default();
+        schema.drops.insert(name.to_owned());
         self
     }
 
@@ -119,38 +151,64 @@ impl Write {
         self
     }
 
+    /// Makes the write safe to repeat, also from another process: a repetition changes nothing and returns the first outcome's
+    /// counts. The key has 1 to 255 bytes, and a namespace remembers its last 1,024 keys.
+    ///
+    /// Another write under the same key fails with the code `IdempotencyKeyReused`.
+    pub fn idempotency_key(mut self, key: &str) -> Self {
+        self.idempotency_key = Some(key.to_owned());
+        self
+    }
+
+    pub(super) fn into_keyed_batch(mut self) -> Result<(WriteBatch, Option<IdempotencyKey>)> {
+        let text = self.idempotency_key.take();
+        let batch = self.into_batch()?;
+        let key = text.map(|text| idempotency::digests(&text, &batch));
+        Ok((batch, key.transpose()?))
+    }
+
     pub(super) fn into_batch(self) -> Result<WriteBatch> {
         let mut batch = self.batch;
         batch.default_metric = Some(DistanceMetric::Cosine);
         if let Some(filter) = self.delete_by_filter {
             batch.delete_by_filter = Some(DeleteByFilter {
                 filter: filter.into_tree()?,
-                allow_partial: false,
+                allow_partial: self.allows_partial,
             });
         }
         for (filter, attributes) in self.patches_by_filter {
             let patch = PatchByFilter {
                 filter: filter.into_tree()?,
                 attributes,
-                allow_partial: false,
+                allow_partial: self.allows_partial,
             };
             if batch.patch_by_filter.replace(patch).is_some() {
                 return Err(Error::invalid("a write has at most one `patch_by_filter`"));
             }
         }
-        if let Some(condition) = self.condition {
+        let condition = match (self.condition, self.json_condition) {
+            (None, None) => None,
+            (Some(filter), None) => Some(Condition::from(filter.into_tree()?)),
+            (None, Some(json)) => Some(parse_json_condition(&json)?),
+            (Some(_), Some(_)) => {
+                return Err(Error::invalid(
+                    "a write has either `only_if` or `only_if_json`",
+                ));
+            }
+        };
+        if let Some(condition) = condition {
             if !(batch.has_upserts || batch.has_patches || batch.has_deletes) {
                 return Err(Error::invalid(
                     "`only_if` needs `upsert`, `patch` or `delete`",
                 ));
             }
-            let condition = Condition::from(condition.into_tree()?);
             batch.upsert_condition = batch.has_upserts.then(|| condition.clone());
             batch.patch_condition = batch.has_patches.then(|| condition.clone());
             batch.delete_condition = batch.has_deletes.then_some(condition);
         }
         check_ids(&batch)?;
         check_dimensions(&batch)?;
+        check_drops(&batch)?;
         batch.bytes = checked_bytes(&batch)?;
         Ok(batch)
     }
@@ -161,6 +219,24 @@ impl<I: IntoIterator<Item: Into<Document>>> From<I> for Write {
     fn from(documents: I) -> Self {
         Self::new().upsert(documents)
     }
+}
+
+fn parse_json_condition(json: &serde_json::Value) -> Result<Condition> {
+    // The server's JSON reader has the same bound, on which the parser's recursion relies.
+    let (mut level, mut depth) = (vec![json], 0);
+    while !level.is_empty() {
+        depth += 1;
+        check_range("levels of `only_if_json`", 1..=JSON_DEPTH_MAX, depth)?;
+        let children = level.into_iter().flat_map(|value| {
+            let fields = value
+                .as_object()
+                .into_iter()
+                .flat_map(|fields| fields.values());
+            value.as_array().into_iter().flatten().chain(fields)
+        });
+        level = children.collect();
+    }
+    parse_condition("only_if_json", json)
 }
 
 fn check_ids(batch: &WriteBatch) -> Result<()> {
@@ -178,13 +254,28 @@ fn check_ids(batch: &WriteBatch) -> Result<()> {
 
 /// Rejects vector types that could be stored in a schema but not read back.
 fn check_dimensions(batch: &WriteBatch) -> Result<()> {
-    let most = limits::VECTOR_DIMS_MAX;
+    let max = limits::VECTOR_DIMS_MAX;
     for (name, attribute) in batch.schema.iter().flat_map(|schema| &schema.attributes) {
         if let AttributeType::Vector { dims, .. } = attribute.kind
-            && !(1..=most).contains(&(dims as usize))
+            && !(1..=max).contains(&(dims as usize))
         {
             return Err(Error::invalid(format!(
-                "attribute `{name}`: expected 1 to {most} dimensions, found {dims}"
+                "attribute `{name}`: expected 1 to {max} dimensions, found {dims}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn check_drops(batch: &WriteBatch) -> Result<()> {
+    let Some(schema) = &batch.schema else {
+        return Ok(());
+    };
+    for name in &schema.drops {
+        validate_attribute_name(name)?;
+        if schema.attributes.contains_key(name) {
+            return Err(Error::invalid(format!(
+                "attribute `{name}` is both declared and dropped: use two writes"
             )));
         }
     }
@@ -204,10 +295,10 @@ fn checked_bytes(batch: &WriteBatch) -> Result<usize> {
         .iter()
         .map(|patch| entries_bytes(&patch.attributes));
     let bytes = documents.chain(ids).chain(patch).sum();
-    let most = limits::REQUEST_BODY_BYTES_MAX;
-    if bytes > most {
+    let max = limits::REQUEST_BODY_BYTES_MAX;
+    if bytes > max {
         return Err(Error::invalid(format!(
-            "a write has at most {most} bytes, found {bytes}: split it, or use `load`"
+            "a write has at most {max} bytes, found {bytes}: split it, or use `load`"
         )));
     }
     Ok(bytes)

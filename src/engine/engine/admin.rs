@@ -24,7 +24,7 @@ impl Engine {
     /// open on this node.
     pub fn bring_up_to_date(&self, name: &NamespaceName) {
         if let Some(namespace) = self.catalog.get(name) {
-            maintain::flush_for_a_watcher(&namespace);
+            maintain::flush_for_status_poll(&namespace);
         }
     }
 
@@ -65,8 +65,8 @@ impl Engine {
         if view.state.life != Lifecycle::Live {
             return Err(not_found(name));
         }
-        let summed = read::row_sum(&namespace, &view).await;
-        Ok((view.seq, self.shared.inspect_damage(summed)?))
+        let sum = read::row_sum(&namespace, &view).await;
+        Ok((view.seq, self.shared.inspect_damage(sum)?))
     }
 
     /// Rebuilds the index file at key `index` if it is corrupt and still referenced. Returns whether it did. Errors:

@@ -8,18 +8,18 @@ use crate::format::backup::Backup;
 use crate::history::backup::{BackupList, BackupQuota, BackupReport, Repository};
 use crate::history::{self, Access, CopyReport, Source};
 use crate::maintain;
-use crate::namespace::HistoryRoom;
+use crate::namespace::HistoryBudget;
 use crate::runtime::clock::within_ms;
 use crate::telemetry::metrics::BackupOperation;
 use crate::types::id::validate_name;
 use crate::types::{NamespaceName, Timestamp};
 
 /// The prefix of the names of scheduled backups, which alone are pruned.
-const SCHEDULED: &str = "auto-";
+const SCHEDULED_PREFIX: &str = "auto-";
 /// Names per listing of a scheduled run.
-const NAMES_A_PAGE: usize = 500;
+const NAMES_PER_PAGE: usize = 500;
 /// A scheduled run begins at a random point in this fraction of its interval, so that one server usually does the work.
-const JITTER_ONE_IN: u64 = 10;
+const JITTER_DIVISOR: u64 = 10;
 
 impl Engine {
     /// Backs up all writes acknowledged before this call. Unless `is_full`, copies only the files that the previous backup lacks.
@@ -33,9 +33,9 @@ impl Engine {
         url: Option<&str>,
         is_full: bool,
     ) -> Result<BackupReport> {
-        let room = self.shared.quotas.history_room(name);
-        let room = room.filter(|_| url.is_none());
-        self.back_up(name, backup, url, is_full, room).await
+        let allowance = self.shared.quotas.history_budget(name);
+        let allowance = allowance.filter(|_| url.is_none());
+        self.back_up(name, backup, url, is_full, allowance).await
     }
 
     async fn back_up(
@@ -44,9 +44,9 @@ impl Engine {
         backup: &str,
         url: Option<&str>,
         is_full: bool,
-        room: Option<HistoryRoom>,
+        room: Option<HistoryBudget>,
     ) -> Result<BackupReport> {
-        let created = async {
+        let report = async {
             validate_name("backup", backup)?;
             // A request for a missing namespace must not create a directory.
             self.live(name).await?;
@@ -59,36 +59,36 @@ impl Engine {
                 let quota = quota.clone();
                 let (repository, backup) = (Arc::clone(&repository), backup.to_owned());
                 async move {
-                    let created = repository
+                    let report = repository
                         .create(&namespace, &backup, is_full, quota.as_ref())
                         .await;
-                    created.inspect_err(|error| maintain::consider_repair(&namespace, error))
+                    report.inspect_err(|error| maintain::consider_repair(&namespace, error))
                 }
             };
             self.with_namespace(name, create).await
         };
-        self.count_backup(BackupOperation::Create, created.await)
+        self.count_backup(BackupOperation::Create, report.await)
     }
 
     /// Exempts the backups of earlier tenants, and as many as the schedule keeps: anyone may choose their prefix.
-    async fn backup_quota(&self, name: &NamespaceName, room: HistoryRoom) -> Result<BackupQuota> {
+    async fn backup_quota(&self, name: &NamespaceName, room: HistoryBudget) -> Result<BackupQuota> {
         let options = &self.shared.options.backup;
-        let mut n_kept = if options.interval_ms == 0 {
+        let mut scheduled_to_keep = if options.interval_ms == 0 {
             0
         } else {
             options.keep.max(1)
         };
-        let own = self.catalog.tenant_incarnations(name).await?;
+        let incarnations = self.catalog.tenant_incarnations(name).await?;
         let mut exempt = Vec::new();
         for (label, backup) in self.backups(name, None).await?.iter().rev() {
-            if own
+            if incarnations
                 .as_ref()
-                .is_some_and(|own| !own.contains(&backup.namespace))
+                .is_some_and(|incarnations| !incarnations.contains(&backup.namespace))
             {
                 exempt.push(backup.manifest);
-            } else if label.starts_with(SCHEDULED) && n_kept > 0 {
+            } else if label.starts_with(SCHEDULED_PREFIX) && scheduled_to_keep > 0 {
                 exempt.push(backup.manifest);
-                n_kept -= 1;
+                scheduled_to_keep -= 1;
             }
         }
         Ok(BackupQuota { room, exempt })
@@ -119,9 +119,9 @@ impl Engine {
     /// Errors: `Unavailable`; `Corrupted` naming a name record.
     pub async fn tenant_backups(&self, name: &NamespaceName) -> Result<BackupList> {
         let mut list = self.backup_list(name, None).await?;
-        if let Some(own) = self.catalog.tenant_incarnations(name).await? {
+        if let Some(incarnations) = self.catalog.tenant_incarnations(name).await? {
             list.backups
-                .retain(|(_, backup)| own.contains(&backup.namespace));
+                .retain(|(_, backup)| incarnations.contains(&backup.namespace));
             list.unreadable.clear();
         }
         Ok(list)
@@ -129,13 +129,15 @@ impl Engine {
 
     /// Whether the default destination has a backup that `tenant_backups` hides. Errors: as that.
     pub async fn is_retired_backup(&self, name: &NamespaceName, backup: &str) -> Result<bool> {
-        let Some(own) = self.catalog.tenant_incarnations(name).await? else {
+        let Some(incarnations) = self.catalog.tenant_incarnations(name).await? else {
             return Ok(false);
         };
         let list = self.backup_list(name, None).await?;
         let mut backups = list.backups.iter();
-        Ok(list.unreadable.iter().any(|known| known == backup)
-            || backups.any(|(known, of)| known == backup && !own.contains(&of.namespace)))
+        Ok(list.unreadable.iter().any(|label| label == backup)
+            || backups.any(|(label, record)| {
+                label == backup && !incarnations.contains(&record.namespace)
+            }))
     }
 
     /// Compares every file of a backup with its hash. Errors: `NotFound`; `Corrupted` naming a file; `Unavailable`. Cancel safe.
@@ -145,7 +147,7 @@ impl Engine {
         backup: &str,
         url: Option<&str>,
     ) -> Result<Backup> {
-        let verified = async {
+        let verification = async {
             validate_name("backup", backup)?;
             Box::pin(
                 self.repository(name, url, Access::Read)
@@ -154,7 +156,7 @@ impl Engine {
             )
             .await
         };
-        self.count_backup(BackupOperation::Verify, verified.await)
+        self.count_backup(BackupOperation::Verify, verification.await)
     }
 
     /// Deletes a backup and the files that no other shares. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe.
@@ -164,7 +166,7 @@ impl Engine {
         backup: &str,
         url: Option<&str>,
     ) -> Result<()> {
-        let deleted = async {
+        let deletion = async {
             validate_name("backup", backup)?;
             let (repository, backup) = (
                 self.repository(name, url, Access::Read).await?,
@@ -173,7 +175,7 @@ impl Engine {
             self.detach(async move { repository.delete(&backup).await })
                 .await
         };
-        self.count_backup(BackupOperation::Delete, deleted.await)
+        self.count_backup(BackupOperation::Delete, deletion.await)
     }
 
     /// Restores a backup as the new namespace `target`; or under its own name, replacing any documents there in one commit.
@@ -186,7 +188,7 @@ impl Engine {
         url: Option<&str>,
         target: Option<&NamespaceName>,
     ) -> Result<CopyReport> {
-        let restored = async {
+        let restoration = async {
             validate_name("backup", backup)?;
             let (_, capture) = self
                 .repository(name, url, Access::Read)
@@ -194,9 +196,10 @@ impl Engine {
                 .open(backup)
                 .await?;
             let (source, target) = (Source::Backup(capture), target.unwrap_or(name).clone());
-            let existing = match target == *name {
-                true => self.live(name).await.map(Some),
-                false => Ok(None),
+            let existing = if target == *name {
+                self.live(name).await.map(Some)
+            } else {
+                Ok(None)
             };
             let catalog = Arc::clone(&self.catalog);
             match existing {
@@ -213,7 +216,7 @@ impl Engine {
                 }
             }
         };
-        self.count_backup(BackupOperation::Restore, restored.await)
+        self.count_backup(BackupOperation::Restore, restoration.await)
     }
 
     /// Runs `back_up_all` once in each interval of the schedule, until the engine drains. Cancel safe.
@@ -225,7 +228,7 @@ impl Engine {
         let mut wait_ms = 0;
         loop {
             let jitter_ms =
-                (shared.entropy.next_u128() % u128::from(interval_ms / JITTER_ONE_IN + 1)) as u64;
+                (shared.entropy.next_u128() % u128::from(interval_ms / JITTER_DIVISOR + 1)) as u64;
             if within_ms(
                 jitter_ms.saturating_add(wait_ms),
                 shared.shutdown.triggered(),
@@ -255,7 +258,7 @@ impl Engine {
         let mut after = None;
         loop {
             let page = self
-                .list(&options.prefix, after.as_ref(), NAMES_A_PAGE)
+                .list(&options.prefix, after.as_ref(), NAMES_PER_PAGE)
                 .await?;
             for name in page.names.iter().take_while(|_| self.ready()) {
                 match self.back_up_if_changed(name, &backup).await {
@@ -278,15 +281,15 @@ impl Engine {
     }
 
     async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
-        let look = async {
+        let inspection = async {
             let mut scheduled = self.backups(name, None).await?;
-            scheduled.retain(|(name, _)| name.starts_with(SCHEDULED));
+            scheduled.retain(|(name, _)| name.starts_with(SCHEDULED_PREFIX));
             let namespace = self
                 .catalog
                 .peek(name)
                 .await?
                 .ok_or_else(|| crate::namespace::not_found(name))?;
-            let is_done = match scheduled.last() {
+            let is_up_to_date = match scheduled.last() {
                 None => false,
                 Some((last, _)) if last == backup => true,
                 Some((last, _)) => {
@@ -294,18 +297,18 @@ impl Engine {
                     repository.is_current(last, &namespace).await?
                 }
             };
-            Ok((scheduled, is_done))
+            Ok((scheduled, is_up_to_date))
         };
-        let (scheduled, is_done) = look.await.inspect_err(|error| {
+        let (scheduled, is_up_to_date) = inspection.await.inspect_err(|error| {
             self.shared
                 .metrics
                 .history
                 .count_backup(BackupOperation::Create, Some(error))
         })?;
-        if !is_done {
+        if !is_up_to_date {
             self.back_up(name, backup, None, false, None).await?;
         }
-        let surplus = (scheduled.len() + usize::from(!is_done))
+        let surplus = (scheduled.len() + usize::from(!is_up_to_date))
             .saturating_sub(self.shared.options.backup.keep.max(1));
         for (old, _) in scheduled.iter().take(surplus) {
             self.delete_backup(name, old, None).await?;
@@ -344,5 +347,5 @@ fn scheduled_name(now: Timestamp, interval_ms: u64) -> String {
     )
     .to_rfc3339();
     let seconds = start.split('.').next().unwrap_or_default();
-    format!("{SCHEDULED}{}Z", seconds.replace(['-', ':'], ""))
+    format!("{SCHEDULED_PREFIX}{}Z", seconds.replace(['-', ':'], ""))
 }

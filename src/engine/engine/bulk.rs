@@ -1,7 +1,7 @@
 //! Bulk loads: batches of upserts become segments without passing through the log.
 //!
-//! Owns: which batches are buffered and which are logged, their order, and the memory of all loads. Must not know: HTTP, file
-//! formats. Read [`BulkLoad::write`] first, then `src/engine/write/bulk/`.
+//! Owns: the order of commits, and the fallback to the log. Must not know: HTTP, file formats. Read [`BulkLoad::write`] first,
+//! then `src/engine/write/bulk/`, which decides what is buffered.
 //! Protocol: `docs/decisions/0009-bulk-loads-write-segments.md`.
 
 use std::sync::Arc;
@@ -11,49 +11,26 @@ use tokio::sync::oneshot;
 use super::Engine;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
-use crate::maintain::{self, MergePause};
 use crate::namespace::IdempotencyKey;
-use crate::runtime::allocator;
-use crate::runtime::clock::{sleep_ms, within_ms};
-use crate::store::StoreKind;
+use crate::runtime::clock::sleep_ms;
 use crate::telemetry::Span;
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::write::{self, Batch, Run, bind};
+use crate::write::{self, Run, RunBuffer};
 
-/// Memory that a run reserves, as a multiple of its rows: they are sorted, encoded as Parquet, and indexed. Measured with
-/// shuffled ids, the allocator's reserve included.
-const MEMORY_TIMES: u64 = 6;
-/// Bytes of the first runs on a local directory, where a commit costs no round trips and larger runs are no faster.
-const LOCAL_RUN_BYTES: u64 = 12 << 20;
-/// Later runs are this fraction of the load so far, so that a large load leaves fewer segments to merge.
-const LOCAL_RUN_ONE_IN: u64 = 40;
-/// Time in which a run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither merges nor
-/// other loads.
-const RUN_AGE_MS: u64 = 20_000;
-/// Consecutive runs that may fall back to the log, due to concurrent writers, before the rest of the load is logged.
-const FALLBACKS_MAX: u32 = 2;
 /// Time for which a logged write is retried, milliseconds: flushes make room within seconds.
 const RETRY_TIMEOUT_MS: u64 = 120_000;
-const RETRY_MS: u64 = 200;
-const RETRY_MS_MAX: u64 = 2_000;
+const RETRY_DELAY_MS: u64 = 200;
+const RETRY_DELAY_MS_MAX: u64 = 2_000;
 
 /// A bulk load into one namespace. Batches take effect in their order; all are durable once [`Self::flush`] returns.
 #[derive(Debug)]
 pub struct BulkLoad {
     engine: Engine,
     name: NamespaceName,
-    /// The run that is being filled.
-    run: Option<Run>,
-    /// The run that is being written meanwhile.
-    writing: Option<oneshot::Receiver<RunOutcome>>,
-    /// A merge between a run's claim and its commit would void the run.
-    pause: Option<MergePause>,
-    logged_bytes: u64,
-    /// Bytes of all runs that were submitted.
-    submitted_bytes: u64,
-    fallbacks: u32,
-    is_slow: bool,
+    buffer: RunBuffer,
+    /// The run that is being written while the next one fills.
+    pending_commit: Option<oneshot::Receiver<RunOutcome>>,
     commits: Vec<WriteOutcome>,
 }
 
@@ -70,13 +47,8 @@ impl BulkLoad {
         Self {
             engine: engine.clone(),
             name: name.clone(),
-            run: None,
-            writing: None,
-            pause: None,
-            logged_bytes: 0,
-            submitted_bytes: 0,
-            fallbacks: 0,
-            is_slow: false,
+            buffer: RunBuffer::new(Arc::clone(&engine.shared), name.clone()),
+            pending_commit: None,
             commits: Vec::new(),
         }
     }
@@ -88,7 +60,7 @@ impl BulkLoad {
 
     /// Whether batches are buffered rather than committed individually.
     pub fn is_buffering(&self) -> bool {
-        self.run.is_some()
+        self.buffer.has_run()
     }
 
     /// Validates a batch, and buffers or commits it.
@@ -100,11 +72,11 @@ impl BulkLoad {
         batch: &Arc<WriteBatch>,
         key: Option<IdempotencyKey>,
     ) -> Result<()> {
-        if !self.buffer(batch, key).await? {
+        if !self.try_buffer(batch, key).await? {
             self.flush().await?;
-            self.pause = None;
+            self.buffer.resume_compaction();
             let outcome = log(&self.engine, &self.name, batch, key).await?;
-            self.logged_bytes += outcome.bytes_written;
+            self.buffer.record_logged(outcome.bytes_written);
             self.commits.push(outcome);
         }
         Ok(())
@@ -116,108 +88,39 @@ impl BulkLoad {
         self.wait().await
     }
 
-    /// Waits until the next batch is `ready`. If the client stalls, commits the buffered batches and lets merges run.
+    /// Waits until the next batch is `ready`. If the client stalls, commits the buffered batches and lets compaction run.
     ///
     /// Errors and cancellation: as [`Self::write`].
     pub async fn idle(&mut self, ready: impl Future + Send) -> Result<()> {
-        if self.pause.is_some() && within_ms(RUN_AGE_MS, ready).await.is_none() {
-            self.is_slow = true;
+        if self.buffer.detect_stall(ready).await {
             self.flush().await?;
-            self.pause = None;
+            self.buffer.resume_compaction();
         }
         Ok(())
     }
 
-    /// Bytes of a full run: one is filled while another is written.
-    fn run_bytes(&self) -> u64 {
-        let shared = &self.engine.shared;
-        let most = shared
-            .options
-            .flush_bytes
-            .min(shared.options.bulk_bytes / (2 * MEMORY_TIMES));
-        match shared.bucket.kind() {
-            StoreKind::Local => {
-                most.min(LOCAL_RUN_BYTES.max(self.submitted_bytes / LOCAL_RUN_ONE_IN))
-            }
-            _ => most,
-        }
-    }
-
     /// Adds a batch to the run; `false` if it must be logged instead.
-    async fn buffer(
+    async fn try_buffer(
         &mut self,
         batch: &Arc<WriteBatch>,
         key: Option<IdempotencyKey>,
     ) -> Result<bool> {
-        let (shared, run_bytes) = (Arc::clone(&self.engine.shared), self.run_bytes());
-        if needs_log(&self.engine, &self.name) {
-            return Ok(false);
-        }
-        // A small load does not justify its own segment.
-        if self.logged_bytes + self.submitted_bytes <= run_bytes / 4
-            || self.fallbacks >= FALLBACKS_MAX
-            || self.is_slow
-            || !is_plain(batch)
-        {
+        if !self.buffer.accepts(batch) {
             return Ok(false);
         }
         let Some(namespace) = self.engine.catalog.get(&self.name) else {
             return Ok(false);
         };
-        let state = Arc::clone(&namespace.view().state);
-        if key.is_some_and(|key| state.keyed.iter().any(|(_, known)| known.key.0 == key.key)) {
+        let Some(pending) = self.buffer.bind(&namespace, batch, key).await? else {
             return Ok(false);
-        }
-        let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
-        let now = shared.clock.now();
-        let bound = shared
-            .compute
-            .run(move || {
-                allocator::purge();
-                bind::bind(&schema, &documents, now)
-            })
-            .await??;
-        if bound.schema_changed {
-            return Ok(false);
-        }
-        let author = batch
-            .author
-            .clone()
-            .filter(|_| shared.options.names_authors());
-        let batch = Batch::new(bound, key);
-        let fits = |run: &Run| {
-            run.schema == state.schema
-                && run.author == author
-                && run.bytes() + batch.memory_bytes <= run_bytes
         };
-        if !self.run.as_ref().is_none_or(fits) {
+        if !self.buffer.fits(&pending) {
             self.submit().await?;
         }
-        let mut run = match self.run.take() {
-            Some(run) => run,
-            None => {
-                let Ok(memory) = shared
-                    .bulk
-                    .reserve_clamped(MEMORY_TIMES * self.run_bytes())
-                    .await
-                else {
-                    self.is_slow = true;
-                    return Ok(false);
-                };
-                Run::new(
-                    Arc::clone(&state.schema),
-                    author,
-                    shared.clock.monotonic_ms(),
-                    memory,
-                )
-            }
-        };
-        run.batches.push(batch);
-        self.is_slow = shared.clock.monotonic_ms() >= run.began_ms + RUN_AGE_MS;
-        self.run = Some(run);
-        self.pause
-            .get_or_insert_with(|| maintain::pause_merges(&namespace));
-        if self.is_slow {
+        if !self.buffer.push(&namespace, pending).await {
+            return Ok(false);
+        }
+        if self.buffer.is_slow() {
             self.submit().await?;
         }
         Ok(true)
@@ -225,10 +128,9 @@ impl BulkLoad {
 
     /// Starts writing the run once the previous one is committed. If that failed, drops the run: a load has no gaps.
     async fn submit(&mut self) -> Result<()> {
-        let Some(run) = self.run.take().map(Arc::new) else {
+        let Some(run) = self.buffer.take_run().map(Arc::new) else {
             return Ok(());
         };
-        self.submitted_bytes += run.bytes();
         let (engine, name) = (self.engine.clone(), self.name.clone());
         let draft = async {
             let namespace = engine.catalog.require(&name).await?;
@@ -244,42 +146,23 @@ impl BulkLoad {
                 // The client may have disconnected.
                 let _ = sender.send(write_run(&engine, &name, run, draft).await);
             }));
-        self.writing = Some(receiver);
+        self.pending_commit = Some(receiver);
         Ok(())
     }
 
     async fn wait(&mut self) -> Result<()> {
-        let Some(writing) = &mut self.writing else {
+        let Some(pending_commit) = &mut self.pending_commit else {
             return Ok(());
         };
-        let outcome = writing.await;
-        self.writing = None;
+        let outcome = pending_commit.await;
+        self.pending_commit = None;
         let outcome = outcome.map_err(|_| {
             Error::outcome_unknown("the task of a bulk load ended without a result")
         })?;
         self.commits.extend(outcome.commits);
-        self.fallbacks = if outcome.is_logged {
-            self.fallbacks + 1
-        } else {
-            0
-        };
+        self.buffer.record_run(outcome.is_logged);
         outcome.error.map_or(Ok(()), Err)
     }
-}
-
-/// Whether a name has a quota that only commits to the log check.
-fn needs_log(engine: &Engine, name: &NamespaceName) -> bool {
-    let quotas = engine.shared.quotas.of(name);
-    quotas.limits_size() || quotas.max_dimension.is_some()
-}
-
-/// Whether a batch has only upserts, and these depend on no stored document.
-fn is_plain(batch: &WriteBatch) -> bool {
-    let has_more = batch.is_patching()
-        || batch.is_deleting()
-        || batch.reads_documents()
-        || batch.return_affected_ids;
-    !batch.upserts.is_empty() && !has_more
 }
 
 /// Writes a run as a segment, or else through the log.
@@ -291,7 +174,7 @@ async fn write_run(
 ) -> RunOutcome {
     let as_segment = async {
         let namespace = engine.catalog.require(name).await?;
-        if needs_log(engine, name) {
+        if write::needs_log(&engine.shared, name) {
             return Err(Error::unavailable("a quota was set during the load"));
         }
         let commit = write::commit_run(&namespace, &run, draft?).await;
@@ -310,22 +193,27 @@ async fn write_run(
     // Safe after an unknown outcome too: the segment's slot precedes every slot that is written from here on.
     tracing::info!(namespace = %name, reason = %error.chain(), "bulk load falls back to the log");
     let mut commits = Vec::new();
-    let logged = async {
-        for (at, batch) in run.batches.iter().enumerate() {
+    let log_batches = async {
+        for (index, batch) in run.batches.iter().enumerate() {
             let run = Arc::clone(&run);
-            let upserts = engine.shared.compute.run(move || run.upserts(at)).await?;
+            let upserts = engine
+                .shared
+                .compute
+                .run(move || run.upserts(index))
+                .await?;
             commits.push(log(engine, name, &upserts, batch.key).await?);
         }
         Ok::<_, Error>(())
     };
-    let error = logged.await.err().map(|error| {
+    let error = log_batches.await.err().map(|error| {
         // The caller must not take this for a refusal of its current batch, and go on with a gap.
-        match error.row().is_some() || error.kind() == ErrorKind::TooLarge {
-            true => Error::invalid(format!(
+        if error.row().is_some() || error.kind() == ErrorKind::TooLarge {
+            Error::invalid(format!(
                 "the schema changed during the load: {}",
                 error.message()
-            )),
-            false => error,
+            ))
+        } else {
+            error
         }
     });
     RunOutcome {
@@ -343,7 +231,7 @@ async fn log(
     key: Option<IdempotencyKey>,
 ) -> Result<WriteOutcome> {
     let clock = &engine.shared.clock;
-    let until_ms = clock.monotonic_ms() + RETRY_TIMEOUT_MS;
+    let deadline_ms = clock.monotonic_ms() + RETRY_TIMEOUT_MS;
     loop {
         let error = match engine.write(name, batch.clone(), key).await {
             Ok(outcome) => return Ok(outcome),
@@ -354,9 +242,15 @@ async fn log(
             error.kind(),
             ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
         ) && error.code() != Code::QuotaExceeded;
-        if !is_transient || clock.monotonic_ms() >= until_ms || !engine.ready() {
+        if !is_transient || clock.monotonic_ms() >= deadline_ms || !engine.ready() {
             return Err(error);
         }
-        sleep_ms(error.retry_after_ms().unwrap_or(RETRY_MS).min(RETRY_MS_MAX)).await;
+        sleep_ms(
+            error
+                .retry_after_ms()
+                .unwrap_or(RETRY_DELAY_MS)
+                .min(RETRY_DELAY_MS_MAX),
+        )
+        .await;
     }
 }

@@ -19,15 +19,15 @@ use crate::{read, rows, write};
 /// The `Date` header of a store drops fractions of a second.
 const STORE_DATE_RESOLUTION_MS: i64 = 1_000;
 /// Purged documents above which maintenance reclaims space without waiting for the next flush.
-const RECLAIM_ABOVE: u64 = 100;
+const RECLAIM_THRESHOLD_ROWS: u64 = 100;
 
 impl Engine {
     /// Permanently deletes the expired documents and returns their number. Errors and cancel safety: as `write`.
     pub async fn expire(&self, name: &NamespaceName) -> Result<u64> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let purged = purge_expired(&namespace, 0).await;
-            Attempt::of(namespace, self.shared.inspect_damage(purged))
+            let count = purge_expired(&namespace, 0).await;
+            Attempt::of(namespace, self.shared.inspect_damage(count))
         };
         self.catalog.retry(name, attempt).await
     }
@@ -67,7 +67,7 @@ async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
     if expired + soft_deleted > 0 {
         tracing::info!(namespace = %namespace.name, expired, soft_deleted, "documents purged");
     }
-    if expired + soft_deleted > RECLAIM_ABOVE
+    if expired + soft_deleted > RECLAIM_THRESHOLD_ROWS
         && namespace.shared.options.compaction.of(&settings).enabled
     {
         let handle = Arc::clone(namespace);
@@ -84,13 +84,13 @@ async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
 async fn reclaim(namespace: &Arc<Namespace>) -> Result<()> {
     maintain::flush(namespace).await?;
     let state = Arc::clone(&namespace.view().state);
-    let all: u64 = state.segments.iter().map(|segment| segment.rows).sum();
+    let total_rows: u64 = state.segments.iter().map(|segment| segment.rows).sum();
     let deleted: u64 = state
         .segments
         .iter()
         .map(|segment| segment.deletions.rows)
         .sum();
-    if 100 * deleted >= namespace.merge_policy(&state).dead_percent * all {
+    if 100 * deleted >= namespace.compaction_policy(&state).dead_percent * total_rows {
         maintain::compact(namespace, false).await?;
     }
     Ok(())
@@ -122,21 +122,21 @@ async fn purge_after_grace(namespace: &Arc<Namespace>) -> Result<u64> {
             .0
             .saturating_sub_unsigned(grace_ms),
     );
-    match may_purge(namespace, Purge::Expired(until)) {
-        true => purge_expired(namespace, grace_ms).await,
-        false => Ok(0),
+    if !may_purge(namespace, Purge::Expired(until)) {
+        return Ok(0);
     }
+    purge_expired(namespace, grace_ms).await
 }
 
 /// Purges the documents that expired `grace_ms` ago by both this node's clock and the store's.
 async fn purge_expired(namespace: &Arc<Namespace>, grace_ms: u64) -> Result<u64> {
     let shared = &namespace.shared;
-    let of_store = shared
+    let store_ms = shared
         .store_time_or_own()
         .await?
         .0
         .saturating_add(STORE_DATE_RESOLUTION_MS);
-    let now = shared.clock.now().0.min(of_store);
+    let now = shared.clock.now().0.min(store_ms);
     purge(
         namespace,
         Purge::Expired(Timestamp(now.saturating_sub_unsigned(grace_ms))),
@@ -152,7 +152,7 @@ async fn purge_soft_deleted(namespace: &Arc<Namespace>, if_needed: bool) -> Resu
     if if_needed {
         let counts = read::count_rows(namespace).await?;
         let (policy, hidden) = (
-            namespace.merge_policy(&counts.view.state),
+            namespace.compaction_policy(&counts.view.state),
             counts.soft_deleted,
         );
         if hidden < policy.dead_rows

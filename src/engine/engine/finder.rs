@@ -8,7 +8,7 @@ use crate::catalog::Attempt;
 use crate::error::{Error, Result};
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
-use crate::namespace::{DirtyNote, Namespace, waits_for};
+use crate::namespace::{DirtyNote, Namespace, unflushed_after};
 use crate::query::request::Consistency;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
@@ -51,17 +51,17 @@ pub struct UnflushedTail {
 struct CompletionGuard<F: FnOnce(Result<AttendOutcome>)>(Option<F>);
 
 impl<F: FnOnce(Result<AttendOutcome>)> CompletionGuard<F> {
-    fn tell(mut self, attended: Result<AttendOutcome>) {
-        if let Some(ended) = self.0.take() {
-            ended(attended);
+    fn complete(mut self, outcome: Result<AttendOutcome>) {
+        if let Some(on_complete) = self.0.take() {
+            on_complete(outcome);
         }
     }
 }
 
 impl<F: FnOnce(Result<AttendOutcome>)> Drop for CompletionGuard<F> {
     fn drop(&mut self) {
-        if let Some(ended) = self.0.take() {
-            ended(Err(Error::internal(
+        if let Some(on_complete) = self.0.take() {
+            on_complete(Err(Error::internal(
                 "background flush task ended without a result",
             )));
         }
@@ -81,13 +81,14 @@ impl Engine {
 
     /// All open namespaces, from memory.
     pub fn open_tails(&self) -> BTreeMap<NamespaceId, OpenTail> {
-        let open = self.catalog.all();
+        let namespaces = self.catalog.all();
         let tail = |namespace: &Arc<Namespace>| OpenTail {
             name: namespace.name.clone(),
             flushed: namespace.view().state.flushed_seq,
             waits_since_ms: namespace.waits_since_ms(),
         };
-        open.iter()
+        namespaces
+            .iter()
             .map(|namespace| (namespace.id(), tail(namespace)))
             .collect()
     }
@@ -100,23 +101,34 @@ impl Engine {
         self.catalog.close_idle(idle_ms)
     }
 
-    /// Flushes one incarnation if it has unflushed rows and passes the outcome to `ended`. Runs on an engine task, which
-    /// `finish` waits for.
+    #[doc(hidden)]
+    #[deprecated = "use `flush_if_dirty`"]
     pub fn attend(
         &self,
         name: NamespaceName,
         id: NamespaceId,
-        ended: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
+        on_complete: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
+    ) {
+        self.flush_if_dirty(name, id, on_complete);
+    }
+
+    /// Flushes one incarnation if it has unflushed rows and passes the outcome to `on_complete`. Runs on an engine task, which
+    /// `finish` waits for.
+    pub fn flush_if_dirty(
+        &self,
+        name: NamespaceName,
+        id: NamespaceId,
+        on_complete: impl FnOnce(Result<AttendOutcome>) + Send + 'static,
     ) {
         let engine = self.clone();
-        let ended = CompletionGuard(Some(ended));
+        let on_complete = CompletionGuard(Some(on_complete));
         self.shared.tasks.spawn(async move {
-            let attempt = || engine.try_attend(&name, id);
-            ended.tell(engine.catalog.retry(&name, attempt).await);
+            let attempt = || engine.try_flush_if_dirty(&name, id);
+            on_complete.complete(engine.catalog.retry(&name, attempt).await);
         });
     }
 
-    async fn try_attend(
+    async fn try_flush_if_dirty(
         &self,
         name: &NamespaceName,
         id: NamespaceId,
@@ -133,14 +145,14 @@ impl Engine {
             return Ok(Attempt::Dropped(namespace));
         }
         maintain::start_upkeep(&namespace, &view);
-        if namespace.id() != id || waits_for(&view).is_none() {
+        if namespace.id() != id || unflushed_after(&view).is_none() {
             return Ok(Attempt::Done(AttendOutcome::Nothing));
         }
         if !maintain::flush_unless_running(&namespace).await? {
             return Ok(Attempt::Done(AttendOutcome::Busy));
         }
         self.shared.metrics.finder.flushes_total.inc();
-        Ok(Attempt::Done(match waits_for(&namespace.view()) {
+        Ok(Attempt::Done(match unflushed_after(&namespace.view()) {
             None => AttendOutcome::Flushed,
             Some(_) => AttendOutcome::FlushedInPart,
         }))
@@ -156,14 +168,14 @@ impl Engine {
         };
         let view = namespace.view_at(Consistency::Strong).await?;
         maintain::start_upkeep(&namespace, &view);
-        if view.state.life == Lifecycle::Live && waits_for(&view).is_none() {
-            maintain::clean_rest(&namespace, &view.state).await?;
+        if view.state.life == Lifecycle::Live && unflushed_after(&view).is_none() {
+            maintain::finish_log_cleanup(&namespace, &view.state).await?;
         }
         maintain::collect_soon(&namespace);
         if self.shared.options.maintenance_ms > 0 {
             expiry::maintain_or_warn(&namespace).await;
         }
-        Ok(waits_for(&view).map(|flushed| UnflushedTail {
+        Ok(unflushed_after(&view).map(|flushed| UnflushedTail {
             namespace: namespace.id(),
             flushed,
             written_at: view.state.written_at,

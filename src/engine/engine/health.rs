@@ -18,13 +18,13 @@ impl Engine {
 
     /// Reports this node's health. Costs one store read, plus a write if the latest write failed.
     pub async fn health(&self) -> Health {
-        let asked = self.shared.bucket.get(path::STORE).await;
+        let probe = self.shared.bucket.get(path::STORE).await;
         let write_error = self.shared.writable.fault(&self.shared).await;
         let gauges = &self.shared.metrics.namespace;
         let wal = &self.shared.metrics.wal;
         Health {
-            store_ok: asked.is_ok(),
-            store_error: asked.err().map(|error| error.to_string()),
+            store_ok: probe.is_ok(),
+            store_error: probe.err().map(|error| error.to_string()),
             store_write_error: write_error,
             store_url: self.shared.bucket.url().to_owned(),
             namespaces_open: gauges.open_namespaces.get().max(0) as u64,

@@ -27,8 +27,8 @@ impl Engine {
         target: &NamespaceName,
         source: &NamespaceName,
     ) -> Result<CopyReport> {
-        let branched = self.branch_at(target, source, None).await;
-        self.count(HistoryOperation::Branch, branched)
+        let report = self.branch_at(target, source, None).await;
+        self.count(HistoryOperation::Branch, report)
     }
 
     async fn branch_at(
@@ -66,7 +66,7 @@ impl Engine {
             let (catalog, target) = (Arc::clone(&self.catalog), target.clone());
             async move { history::copy_to_new(&catalog, &target, &source).await }
         };
-        let copied = async {
+        let report = async {
             match location.url(&self.shared.options.remote)? {
                 None => {
                     self.with_namespace(source, |namespace| copy(Source::Own(namespace)))
@@ -79,7 +79,7 @@ impl Engine {
                 }
             }
         };
-        self.count(HistoryOperation::Copy, copied.await)
+        self.count(HistoryOperation::Copy, report.await)
     }
 
     /// Names the current state, which then stays readable. Errors: `Conflict` if the name is taken; `InvalidRequest`; as `flush`.
@@ -137,11 +137,11 @@ impl Engine {
             let snapshot = snapshot.to_owned();
             async move { history::restore_snapshot(&namespace, &snapshot).await }
         };
-        let restored = match target.filter(|target| *target != name) {
+        let report = match target.filter(|target| *target != name) {
             Some(target) => self.branch_at(target, name, Some(snapshot)).await,
             None => self.with_namespace(name, in_place).await,
         };
-        self.count(HistoryOperation::Restore, restored)
+        self.count(HistoryOperation::Restore, report)
     }
 
     /// Applies the changes of a branch to its source `name`.
@@ -152,14 +152,14 @@ impl Engine {
             author: self.author(request.author.as_ref()),
             ..request.clone()
         };
-        let merged = async {
+        let report = async {
             let branch = self.live(&request.from).await?;
             let merge = |source: Arc<Namespace>| {
                 let (branch, request) = (Arc::clone(&branch), request.clone());
                 async move {
                     let run = || history::merge(&source, &branch, &request);
-                    let merged = source.shared.with_memory_indexes(run).await;
-                    merged.inspect_err(|error| {
+                    let report = source.shared.with_memory_indexes(run).await;
+                    report.inspect_err(|error| {
                         maintain::consider_repair(&source, error);
                         maintain::consider_repair(&branch, error);
                     })
@@ -167,7 +167,7 @@ impl Engine {
             };
             self.with_namespace(name, merge).await
         };
-        self.count(HistoryOperation::Merge, merged.await)
+        self.count(HistoryOperation::Merge, report.await)
     }
 
     /// Takes back writes and keeps later ones. Errors: `Gone` if the log does not reach back far enough; as `write`.
@@ -224,8 +224,8 @@ impl Engine {
     {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let done = self.detach(work(Arc::clone(&namespace))).await;
-            Attempt::of(namespace, done)
+            let result = self.detach(work(Arc::clone(&namespace))).await;
+            Attempt::of(namespace, result)
         };
         self.catalog.retry(name, attempt).await
     }
@@ -239,7 +239,8 @@ impl Engine {
     }
 
     fn author(&self, key: Option<&Arc<str>>) -> Option<Arc<str>> {
-        key.filter(|_| self.shared.options.names_authors()).cloned()
+        key.filter(|_| self.shared.options.records_authors())
+            .cloned()
     }
 
     fn count<T>(&self, operation: HistoryOperation, outcome: Result<T>) -> Result<T> {

@@ -52,32 +52,32 @@ impl Engine {
                     Ok(()) => self.purge(name).await?,
                 }
             }
-            purged => purged?,
+            result => result?,
         }
-        let was_left = self.catalog.retire(name).await?;
-        was_left.then_some(()).ok_or_else(|| not_found(name))
+        let had_namespace = self.catalog.retire(name).await?;
+        had_namespace.then_some(()).ok_or_else(|| not_found(name))
     }
 
     async fn end(&self, name: &NamespaceName, purge: bool) -> Result<()> {
         let attempt = || async {
-            let dropped = match self.catalog.require(name).await {
+            let result = match self.catalog.require(name).await {
                 Ok(namespace) => {
                     // Cancellation must not leave the name half dropped.
                     let (catalog, handle) = (Arc::clone(&self.catalog), Arc::clone(&namespace));
-                    let dropping = async move { catalog.drop_namespace(&handle, purge).await };
-                    Attempt::of(namespace, self.shared.run_detached(dropping).await)
+                    let deletion = async move { catalog.drop_namespace(&handle, purge).await };
+                    Attempt::of(namespace, self.shared.run_detached(deletion).await)
                 }
                 Err(error) => Err(error),
             };
-            match dropped {
+            match result {
                 // The documents are being discarded anyway.
                 Err(error) if error.kind() == ErrorKind::Corrupted => {
-                    repair::for_delete(&self.catalog, name, error)
+                    repair::repair_for_delete(&self.catalog, name, error)
                         .boxed()
                         .await?;
                     Ok(Attempt::Again)
                 }
-                dropped => dropped,
+                result => result,
             }
         };
         self.catalog.retry(name, attempt).await
@@ -95,12 +95,12 @@ impl Engine {
 
     async fn undelete_within(&self, name: &NamespaceName, quotas: Quotas) -> Result<()> {
         let (catalog, name) = (Arc::clone(&self.catalog), name.clone());
-        let restoring = async move {
+        let restoration = async move {
             catalog
                 .retry(&name, || catalog.try_undelete(&name, quotas))
                 .await
         };
-        self.shared.run_detached(restoring).await
+        self.shared.run_detached(restoration).await
     }
 
     /// Starts a background pass unless one is running. Costs one LIST if nothing was dropped.

@@ -16,8 +16,6 @@ mod operations;
 mod requests;
 mod stats;
 mod tenancy;
-#[cfg(test)]
-mod tests;
 mod watch;
 mod widen;
 
@@ -62,8 +60,8 @@ pub use crate::write::bind;
 /// The engine of one node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Engine {
-    shared: Arc<NodeState>,
-    catalog: Arc<Catalog>,
+    pub(crate) shared: Arc<NodeState>,
+    pub(crate) catalog: Arc<Catalog>,
     operations: Arc<Operations>,
 }
 
@@ -82,9 +80,9 @@ impl Engine {
     pub async fn describe(&self, name: &NamespaceName) -> Result<Description> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let counted = read::count_rows(&namespace).await;
-            let counted = counted.inspect_err(|error| maintain::consider_repair(&namespace, error));
-            Attempt::of(namespace, self.shared.inspect_damage(counted))
+            let counts = read::count_rows(&namespace).await;
+            let counts = counts.inspect_err(|error| maintain::consider_repair(&namespace, error));
+            Attempt::of(namespace, self.shared.inspect_damage(counts))
         };
         let counts = self.catalog.retry(name, attempt).await?;
         let view = &counts.view;
@@ -123,8 +121,8 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let handle = Arc::clone(&namespace);
-            let configuring = async move { write::configure(&handle, change).await };
-            Attempt::of(namespace, self.shared.run_detached(configuring).await)
+            let commit = async move { write::configure(&handle, change).await };
+            Attempt::of(namespace, self.shared.run_detached(commit).await)
         };
         self.catalog.retry(name, attempt).await
     }

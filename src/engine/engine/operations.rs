@@ -21,7 +21,7 @@ use crate::telemetry::Span;
 use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
-const REMEMBERED_MAX: usize = 256;
+const TRACKED_MAX: usize = 256;
 
 /// The outcome and end time of an operation.
 #[derive(Debug)]
@@ -94,20 +94,20 @@ impl Operations {
         began_at: Timestamp,
         is_compaction: bool,
     ) -> Result<(Arc<Operation>, OutcomeSender)> {
-        let mut known = self.0.lock();
-        if known.len() >= REMEMBERED_MAX {
-            let mut ended = known.iter();
+        let mut operations = self.0.lock();
+        if operations.len() >= TRACKED_MAX {
+            let mut ended = operations.iter();
             let Some(oldest) = ended.position(|operation| operation.has_ended().is_some()) else {
                 return Err(Error::unavailable(format!(
-                    "{REMEMBERED_MAX} operations are already running on this node"
+                    "{TRACKED_MAX} operations are already running on this node"
                 ))
                 .with_retry_after_ms(5_000));
             };
-            known.remove(oldest);
+            operations.remove(oldest);
         }
-        let (sender, told) = oneshot::channel();
-        let ended = told.map(move |told| {
-            Arc::new(told.unwrap_or_else(|_| OperationOutcome {
+        let (sender, receiver) = oneshot::channel();
+        let ended = receiver.map(move |result| {
+            Arc::new(result.unwrap_or_else(|_| OperationOutcome {
                 at: began_at,
                 outcome: Err(Error::outcome_unknown("the task ended without a result")),
             }))
@@ -119,16 +119,16 @@ impl Operations {
             began_at,
             ended: ended.boxed().shared(),
         });
-        known.push_back(Arc::clone(&operation));
+        operations.push_back(Arc::clone(&operation));
         Ok((operation, sender))
     }
 
     fn find(&self, namespace: &NamespaceName, token: &str) -> Option<Arc<Operation>> {
-        let known = self.0.lock();
-        let found = known
+        let operations = self.0.lock();
+        let operation = operations
             .iter()
             .find(|operation| operation.namespace == *namespace && operation.token() == token);
-        found.map(Arc::clone)
+        operation.map(Arc::clone)
     }
 }
 
@@ -142,7 +142,7 @@ impl Engine {
     pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
         let operation = self.begin_compaction(name, if_needed).await?;
         match &operation.ended().await.outcome {
-            Ok(Report::Compaction(compacted)) => Ok(compacted.clone()),
+            Ok(Report::Compaction(report)) => Ok(report.clone()),
             Ok(other) => Err(Error::internal(format!(
                 "a compaction ended with {other:?}"
             ))),
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn oldest_finished_operation_is_evicted_but_never_a_running_one() {
         let operations = Operations::default();
-        let mut running: Vec<_> = (0..REMEMBERED_MAX as u128)
+        let mut running: Vec<_> = (0..TRACKED_MAX as u128)
             .map(|id| begin(&operations, id).expect("room"))
             .collect();
         let refused = begin(&operations, 999).expect_err("full");

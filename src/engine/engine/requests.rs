@@ -10,15 +10,12 @@ use crate::namespace::{IdempotencyKey, WriteRequest, not_found};
 use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
 use crate::read::{self, Estimate, QueryRunner};
-use crate::rows;
 use crate::store::count::RequestCounter;
 use crate::telemetry::Span;
 use crate::telemetry::metrics::usage::{Requests, Tally};
+use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::types::operation::OperationKind;
-use crate::types::quota::Footprint;
-use crate::types::{NamespaceName, NamespaceSchema};
-use crate::write::{self, bind};
+use crate::write;
 
 impl Engine {
     /// The idempotency keys that an open namespace remembers, as of this node's last read or write.
@@ -27,7 +24,7 @@ impl Engine {
             return Vec::new();
         };
         let state = Arc::clone(&namespace.view().state);
-        state.keyed.iter().map(|(_, known)| known.key.0).collect()
+        state.keyed.iter().map(|(_, entry)| entry.key.0).collect()
     }
 
     /// Writes a batch. Resolves once it is durable and visible to every strong read.
@@ -42,68 +39,37 @@ impl Engine {
         key: Option<IdempotencyKey>,
     ) -> Result<WriteOutcome> {
         let began_us = self.shared.clock.monotonic_us();
-        batch.author = batch.author.filter(|_| self.shared.options.names_authors());
+        batch.author = batch
+            .author
+            .filter(|_| self.shared.options.records_authors());
         let request = WriteRequest {
             batch: Arc::new(batch),
             key,
         };
         let attempt = || async {
             let namespace = match self.catalog.find(name).await? {
-                Some(open) => open,
-                None => match self.check_first_write(name, &request.batch)? {
+                Some(namespace) => namespace,
+                None => match write::check_first_write(&self.shared, name, &request.batch)? {
                     Some(failures) => return Ok(Attempt::Done(failures)),
                     None => self.catalog.find_or_create(name).await?,
                 },
             };
-            let written = write::write(&namespace, request.clone()).await;
-            let written = written.inspect_err(|error| maintain::consider_repair(&namespace, error));
-            Attempt::of(namespace, written)
+            let result = write::write(&namespace, request.clone()).await;
+            let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
+            Attempt::of(namespace, result)
         };
-        let written = self.catalog.retry(name, attempt).await;
+        let result = self.catalog.retry(name, attempt).await;
         let seconds = self.shared.clock.seconds_since(began_us);
-        if let Ok(outcome) = &written {
+        if let Ok(outcome) = &result {
             self.shared.metrics.write.observe(outcome, seconds);
         }
         self.tally(
             name,
             |requests| &mut requests.writes,
             seconds,
-            written.is_err(),
+            result.is_err(),
         );
-        self.shared.inspect_damage(written)
-    }
-
-    /// Checks that a write may create its namespace: it is valid, and says so or has documents. Returns the outcome instead if
-    /// all of its operations fail.
-    fn check_first_write(
-        &self,
-        name: &NamespaceName,
-        batch: &WriteBatch,
-    ) -> Result<Option<WriteOutcome>> {
-        let mut operations = batch.operations.iter().flatten();
-        let has_documents = !batch.upserts.is_empty()
-            || operations.any(|operation| operation.kind == OperationKind::Upsert);
-        if !batch.create_namespace.unwrap_or(has_documents) {
-            return Err(not_found(name));
-        }
-        let (empty, now) = (NamespaceSchema::default(), self.shared.clock.now());
-        let bound = if batch.operations.is_none() {
-            bind::bind(&empty, batch, now)?
-        } else {
-            let net = write::fold(&empty, batch, now, |_| Ok(None))?;
-            match net.schema() {
-                Some(schema) => bind::bind(schema, &net.batch, now)?,
-                None => return Ok(Some(net.outcome)),
-            }
-        };
-        let footprint = Footprint {
-            rows: bound.ids.len() as u64,
-            bytes: rows::logical_bytes(&bound.rows),
-        };
-        let quotas = self.shared.quotas.of(name);
-        quotas.check_dimensions(&bound.schema)?;
-        quotas.check_growth(Footprint::default(), footprint)?;
-        write::check_level(&bound.schema, self.shared.options.format_level).map(|()| None)
+        self.shared.inspect_damage(result)
     }
 
     /// Runs all subqueries of a request against one state.
@@ -142,9 +108,10 @@ impl Engine {
             let counter = RequestCounter::billed();
             let response = counter.scope(self.catalog.retry(name, attempt)).await;
             if let Some(namespace) = self.catalog.get(name) {
-                namespace
-                    .account
-                    .add_query(response.as_ref().ok().map(rows_of), counter.snapshot());
+                namespace.account.add_query(
+                    response.as_ref().ok().map(count_results),
+                    counter.snapshot(),
+                );
             }
             let mut response = response?;
             record_costs(&mut response.coverage, &counter);
@@ -198,7 +165,7 @@ impl Engine {
 }
 
 /// The rows and groups of a response.
-fn rows_of(response: &QueryResponse) -> u64 {
+fn count_results(response: &QueryResponse) -> u64 {
     let rows = response.found.iter().map(|found| match found {
         SubqueryResult::Rows(rows) => rows.len(),
         SubqueryResult::Groups { groups, .. } => groups.len(),

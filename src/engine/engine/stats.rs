@@ -11,21 +11,21 @@ use crate::read::{self, RowCounts};
 use crate::types::{AttributeType, NamespaceName, limits};
 
 /// Approximate maximum of file blocks sampled to estimate cached bytes.
-const BLOCKS_LOOKED_AT: u64 = 16_384;
+const SAMPLED_BLOCKS_MAX: u64 = 16_384;
 
 impl Engine {
     /// Returns strongly consistent storage statistics. Errors: `NotFound`, `Unavailable`. Cancel safe.
     pub async fn stats(&self, name: &NamespaceName) -> Result<Stats> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let counted = read::count_rows(&namespace).await;
-            Attempt::of(namespace, self.shared.inspect_damage(counted))
+            let counts = read::count_rows(&namespace).await;
+            Attempt::of(namespace, self.shared.inspect_damage(counts))
         };
         let counts = self.catalog.retry(name, attempt).await?;
         let view = &counts.view;
         let merging = view.state.settings().merging;
         let compaction = self.shared.options.compaction.of(&merging);
-        let mut stats = of(&counts, compaction);
+        let mut stats = namespace_stats(&counts, compaction);
         stats.segments.cached_bytes = self.cached_bytes(&view.state);
         Ok(stats)
     }
@@ -35,15 +35,15 @@ impl Engine {
         let files = state.segments.iter();
         let files = files.flat_map(|segment| [&segment.parquet, &segment.index]);
         let bytes: u64 = files.clone().map(|file| file.bytes).sum();
-        let every = bytes / limits::FILE_BLOCK_BYTES / BLOCKS_LOOKED_AT + 1;
-        let every = u32::try_from(every).unwrap_or(u32::MAX);
+        let stride = bytes / limits::FILE_BLOCK_BYTES / SAMPLED_BLOCKS_MAX + 1;
+        let stride = u32::try_from(stride).unwrap_or(u32::MAX);
         files
-            .map(|file| self.shared.cache.kept_bytes(file, every))
+            .map(|file| self.shared.cache.kept_bytes(file, stride))
             .sum()
     }
 }
 
-fn of(counts: &RowCounts, compaction: Compaction) -> Stats {
+fn namespace_stats(counts: &RowCounts, compaction: Compaction) -> Stats {
     let view = &counts.view;
     let state = &view.state;
     let vectors = state.schema.attributes.iter();
@@ -63,7 +63,7 @@ fn of(counts: &RowCounts, compaction: Compaction) -> Stats {
         soft_deleted_rows: counts.soft_deleted,
         live_bytes: view.tail.live_bytes + counts.segment_bytes,
         purges_soft_deleted: state.settings().merging.purge_soft_deleted == Some(true),
-        segments: of_segments(state, counts.segment_rows, &compaction.policy),
+        segments: segment_stats(state, counts.segment_rows, &compaction.policy),
         tail_rows: view.tail.live_rows,
         tail_bytes: view.tail.live_bytes,
         tail_memory_bytes: view.tail.memory_bytes,
@@ -72,21 +72,23 @@ fn of(counts: &RowCounts, compaction: Compaction) -> Stats {
             blocks.map(|block| block.bytes).sum(),
         ),
         floor: state.floor,
-        claims: claims.map(|(seq, of)| (*seq, named(*of))).collect(),
+        claims: claims
+            .map(|(seq, kind)| (*seq, claim_name(*kind)))
+            .collect(),
         debt_bytes: pick::debt(state, &compaction.policy),
         compaction,
     }
 }
 
-fn of_segments(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
+fn segment_stats(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
     let mut stats = SegmentStats {
         count: state.segments.len() as u64,
         rows,
         ..SegmentStats::default()
     };
-    let mut all_rows = 0;
+    let mut total_rows = 0;
     for segment in &state.segments {
-        all_rows += segment.rows;
+        total_rows += segment.rows;
         stats.document_bytes += segment.parquet.bytes;
         stats.index_bytes += segment.index.bytes;
         stats.logical_bytes += segment.logical_bytes;
@@ -95,11 +97,11 @@ fn of_segments(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
         level.rows += segment.live_rows();
         level.logical_bytes += segment.live_bytes();
     }
-    stats.deleted_rows = all_rows.saturating_sub(rows);
+    stats.deleted_rows = total_rows.saturating_sub(rows);
     stats
 }
 
-fn named(claim: ClaimKind) -> &'static str {
+fn claim_name(claim: ClaimKind) -> &'static str {
     match claim {
         ClaimKind::Flush => "flush",
         ClaimKind::Write => "write",

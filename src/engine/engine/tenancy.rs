@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Engine, Location, QuotaSource};
+use super::Engine;
 use crate::catalog::name;
 use crate::error::Result;
 use crate::format::usage::Usage;
+use crate::history::Location;
+use crate::namespace::QuotaSource;
 use crate::store::Bucket;
 use crate::types::{Clock, Entropy, NamespaceName};
 

@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{BulkLoad, Engine};
+use super::Engine;
+use super::bulk::BulkLoad;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::namespace::IdempotencyKey;
 use crate::types::document::{SchemaSpec, WriteBatch};
@@ -49,14 +50,14 @@ impl Engine {
         if spec.attributes.is_empty() {
             return Ok(());
         }
-        match self.write(name, change_of(spec, batch), None).await {
+        match self.write(name, schema_change(spec, batch), None).await {
             Err(error) if error.kind() != ErrorKind::InvalidRequest => Err(error),
             _ => Ok(()),
         }
     }
 }
 
-fn change_of(spec: SchemaSpec, cause: &WriteBatch) -> WriteBatch {
+fn schema_change(spec: SchemaSpec, cause: &WriteBatch) -> WriteBatch {
     WriteBatch {
         schema: Some(spec),
         author: cause.author.clone(),
@@ -70,25 +71,25 @@ pub struct Widener {
     engine: Engine,
     name: NamespaceName,
     /// Attributes that keep their type: the load declared it, or their widening was refused.
-    fixed: BTreeSet<String>,
-    widened: BTreeSet<String>,
+    fixed_attributes: BTreeSet<String>,
+    widened_attributes: BTreeSet<String>,
 }
 
 impl Widener {
     /// Begins for a load whose user made these declarations.
-    pub fn new(engine: &Engine, name: &NamespaceName, declared: &SchemaSpec) -> Self {
+    pub fn new(engine: &Engine, name: &NamespaceName, declarations: &SchemaSpec) -> Self {
         Self {
             engine: engine.clone(),
             name: name.clone(),
-            fixed: declared.attributes.keys().cloned().collect(),
-            widened: BTreeSet::new(),
+            fixed_attributes: declarations.attributes.keys().cloned().collect(),
+            widened_attributes: BTreeSet::new(),
         }
     }
 
     /// A note for the user on each attribute that was widened.
     pub fn notes(&self) -> impl Iterator<Item = String> {
         let note = |name| format!("`{name}` was widened from int to float, as it has fractions");
-        self.widened.iter().map(note)
+        self.widened_attributes.iter().map(note)
     }
 
     /// Writes a batch to `load`, after the widenings that it needs. Errors and cancellation: as [`BulkLoad::write`].
@@ -100,22 +101,22 @@ impl Widener {
     ) -> Result<()> {
         loop {
             self.check_exact(batch)?;
-            let Err(refused) = load.write(batch, key).await else {
+            let Err(refusal) = load.write(batch, key).await else {
                 return Ok(());
             };
             let view = self.engine.catalog.get(&self.name).map(|open| open.view());
             let Some((row, spec)) =
-                view.and_then(|view| self.remedy(&view.schema, batch, &refused))
+                view.and_then(|view| self.widening_for(&view.schema, batch, &refusal))
             else {
-                return Err(refused);
+                return Err(refusal);
             };
             load.flush().await?;
             let names: Vec<String> = spec.attributes.keys().cloned().collect();
-            let change = change_of(spec, batch);
+            let change = schema_change(spec, batch);
             match self.engine.write(&self.name, change, None).await {
-                Ok(_) => self.widened.extend(names),
+                Ok(_) => self.widened_attributes.extend(names),
                 Err(error) if error.kind() == ErrorKind::InvalidRequest => {
-                    self.fixed.extend(names);
+                    self.fixed_attributes.extend(names);
                     let message = format!("upsert row {row}: {}", error.message());
                     return Err(Error::invalid(message).with_fact(Fact::Row(row)));
                 }
@@ -134,37 +135,39 @@ impl Widener {
     ) -> Result<BoundWrite> {
         loop {
             self.check_exact(batch)?;
-            let refused = match bind(schema, batch, self.engine.shared.clock.now()) {
+            let refusal = match bind(schema, batch, self.engine.shared.clock.now()) {
                 Ok(bound) => return Ok(bound),
-                Err(refused) => refused,
+                Err(refusal) => refusal,
             };
-            let (_, spec) = self.remedy(schema, batch, &refused).ok_or(refused)?;
+            let (_, spec) = self.widening_for(schema, batch, &refusal).ok_or(refusal)?;
             *schema = widen::applied(schema, &spec);
-            self.widened.extend(spec.attributes.into_keys());
+            self.widened_attributes.extend(spec.attributes.into_keys());
         }
     }
 
     /// The row of an error, and the schema change that would admit it.
-    fn remedy(
+    fn widening_for(
         &self,
         schema: &NamespaceSchema,
         batch: &WriteBatch,
-        refused: &Error,
+        refusal: &Error,
     ) -> Option<(usize, SchemaSpec)> {
-        let (row, now) = (refused.row()?, self.engine.shared.clock.now());
+        let (row, now) = (refusal.row()?, self.engine.shared.clock.now());
         let spec = widen::needed(schema, batch, batch.upserts.get(row)?, false, now);
-        let is_open = |name| !self.fixed.contains(name) && !self.widened.contains(name);
-        (!spec.attributes.is_empty() && spec.attributes.keys().all(is_open)).then_some((row, spec))
+        let may_widen =
+            |name| !self.fixed_attributes.contains(name) && !self.widened_attributes.contains(name);
+        (!spec.attributes.is_empty() && spec.attributes.keys().all(may_widen))
+            .then_some((row, spec))
     }
 
     /// Refuses an integer that would have been stored exactly without the widening.
     fn check_exact(&self, batch: &WriteBatch) -> Result<()> {
-        if self.widened.is_empty() {
+        if self.widened_attributes.is_empty() {
             return Ok(());
         }
         for (row, document) in batch.upserts.iter().enumerate() {
             if let Some(name) = inexact_integers(document)
-                .intersection(&self.widened)
+                .intersection(&self.widened_attributes)
                 .next()
             {
                 let message = format!(

@@ -13,7 +13,7 @@ use crate::namespace::{Namespace, NodeState, snapshot_in};
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
 /// The claim in the keys of a new namespace's files. No entry has this position.
-const BEFORE_THE_LOG: WalSeq = WalSeq(0);
+const PRE_LOG_CLAIM: WalSeq = WalSeq(0);
 
 /// The result of a branch, copy or restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +47,11 @@ pub(crate) async fn copy_to_new(
 ) -> Result<CopyReport> {
     let shared = &catalog.shared;
     let vacancy = catalog.vacancy(target).await?;
-    let first = source.capture(shared).await?;
+    let capture = source.capture(shared).await?;
     let fork = catalog.begin_fork(vacancy, None).await?;
     let prepared = async {
         let (checkpoint, copied_bytes) =
-            copy_files(shared, source, first, Destination::New(target, fork.id)).await?;
+            copy_files(shared, source, capture, Destination::New(target, fork.id)).await?;
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
     };
     match prepared.await {
@@ -65,7 +65,7 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
     let shared = &namespace.shared;
     shared.options.check_checkpoints()?;
     maintain::check_writable(namespace, &namespace.live_view().await?.state)?;
-    let first = source.capture(shared).await?;
+    let capture = source.capture(shared).await?;
     let claimed = maintain::commit_with(namespace, |state, _| {
         maintain::check_writable(namespace, state)?;
         Ok(Some(Entry::Claim {
@@ -75,12 +75,12 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
     });
     let claim = claimed
         .await?
-        .ok_or_else(|| maintain::unsettled(namespace))?;
+        .ok_or_else(|| maintain::contended_error(namespace))?;
     let restored = async {
         let (checkpoint, copied_bytes) = copy_files(
             shared,
             source,
-            first,
+            capture,
             Destination::Existing(namespace, claim),
         )
         .await?;
@@ -150,7 +150,7 @@ async fn copy_files(
         let (id, claim) = match destination {
             Destination::New(name, id) => {
                 shared.quotas.check(name, &capture.checkpoint)?;
-                (id, BEFORE_THE_LOG)
+                (id, PRE_LOG_CLAIM)
             }
             Destination::Existing(namespace, claim) => {
                 check_replacement(namespace, &capture.checkpoint).await?;
@@ -162,7 +162,7 @@ async fn copy_files(
         });
         match transfer.run(shared, &capture, &*shared.bucket, false).await {
             Ok(()) => return Ok((checkpoint, transfer.copied_bytes())),
-            Err(error) => restarts.admit(error)?,
+            Err(error) => restarts.allow_retry(error)?,
         }
         capture = source.capture(shared).await?;
     }

@@ -62,19 +62,14 @@ impl Fold {
         let is_undone = selects(&self.after, seq, key);
         self.has_effect |= is_undone != selects(&self.before, seq, key);
         if is_undone {
-            self.leave_out(seq, key, version);
+            self.exclude(seq, key, version);
         } else {
             self.revert.keep(version, nesting);
         }
     }
 
     /// Adds a version that takes no part in the result, such as that of an earlier undo.
-    pub(super) fn leave_out(
-        &mut self,
-        seq: WalSeq,
-        key: Option<&Arc<str>>,
-        version: Option<Fields>,
-    ) {
+    pub(super) fn exclude(&mut self, seq: WalSeq, key: Option<&Arc<str>>, version: Option<Fields>) {
         if self.selection.contains(seq, key) {
             self.is_matched = true;
             self.revert.undo(version);
@@ -85,7 +80,9 @@ impl Fold {
 }
 
 fn selects(selections: &[Arc<Selection>], seq: WalSeq, key: Option<&Arc<str>>) -> bool {
-    selections.iter().any(|one| one.contains(seq, key))
+    selections
+        .iter()
+        .any(|selection| selection.contains(seq, key))
 }
 
 /// Adds to `later` the selections of those undos that no later one takes back.

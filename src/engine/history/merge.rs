@@ -11,7 +11,7 @@ use std::sync::Arc;
 use self::bases::{Bases, Head};
 use self::changes::Changes;
 use self::plan::{Change, Plan, Planner};
-use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_share, reserve};
+use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_cost_bytes, reserve_memory};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -22,9 +22,9 @@ use crate::types::{DocId, NamespaceName, NamespaceSchema, WalSeq};
 use crate::write::{self, Replacement};
 
 /// Conflicting ids listed in a report.
-const CONFLICTS_LISTED: usize = 1_000;
+const REPORTED_CONFLICTS_MAX: usize = 1_000;
 /// Conflicting ids listed in an error.
-const CONFLICTS_IN_ERROR: usize = 100;
+const ERROR_CONFLICTS_MAX: usize = 100;
 
 /// The rule for documents that both sides have changed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -73,7 +73,7 @@ struct Pass<'a> {
     /// The views of the base and of unfinished merges, then the state to merge.
     states: Vec<Arc<View>>,
     lineage: Lineage,
-    writes: bool,
+    should_write: bool,
     report: MergeReport,
 }
 
@@ -88,9 +88,9 @@ pub(crate) async fn merge(
     request: &Merge,
 ) -> Result<MergeReport> {
     let (ours, newest) = (source.live_view().await?, branch.live_view().await?);
-    Bases::of(source, branch, &newest.state)?;
+    Bases::from_state(source, branch, &newest.state)?;
     maintain::check_writable(source, &ours.state)?;
-    let _memory = reserve(source).await?;
+    let _memory = reserve_memory(source).await?;
     let (report, unfinished) = check(source, branch, request).await?;
     if request.dry_run {
         return Ok(report);
@@ -107,7 +107,7 @@ async fn check(
 ) -> Result<(MergeReport, Option<Head>)> {
     let mut newest = branch.live_view().await?;
     for _ in 0..TRIES_MAX {
-        let bases = Bases::of(source, branch, &newest.state)?;
+        let bases = Bases::from_state(source, branch, &newest.state)?;
         let checked = async {
             let mut pass = Pass::new(source, branch, request, bases.clone(), &newest).await?;
             let is_same = |view: &mut Arc<View>| {
@@ -120,7 +120,7 @@ async fn check(
                 .last()
                 .filter(|_| pass.states.pop_if(is_same).is_some());
             if unfinished.is_none() {
-                bases.check_room(branch)?;
+                bases.check_head_limit(branch)?;
             }
             pass.states.push(Arc::clone(&newest));
             pass.run().await?;
@@ -143,19 +143,19 @@ async fn commit(
     request: &Merge,
     unfinished: Option<Head>,
 ) -> Result<MergeReport> {
-    let (head, resumes) = bases::take_head(branch, unfinished).await?;
+    let (head, is_resumed) = bases::take_head(branch, unfinished).await?;
     let newest = branch.live_view().await?;
-    let bases = Bases::of(source, branch, &newest.state)?;
+    let bases = Bases::from_state(source, branch, &newest.state)?;
     if bases.heads.last() != Some(&head) {
         return Err(bases::replaced(branch));
     }
     let mut commits = Commits::default();
     let merged = async {
-        if resumes || bases.heads.len() > 1 {
+        if is_resumed || bases.heads.len() > 1 {
             bases::fence(source, &head).await?;
         }
         let mut pass = Pass::new(source, branch, request, bases.clone(), &newest).await?;
-        pass.writes = true;
+        pass.should_write = true;
         let lineage = pass.run().await;
         commits = pass.report.commits;
         bases.advance(branch, head.1, &lineage?).await?;
@@ -168,13 +168,13 @@ async fn commit(
             // The merge that replaced this one may have released its files.
             let newest = branch.live_view().await.ok();
             let replaced = newest.and_then(|view| bases.confirm(branch, &view.state).err());
-            if commits.count == 0 && !resumes {
+            if commits.count == 0 && !is_resumed {
                 bases.abandon(branch).await;
             }
             replaced.unwrap_or(error)
         }
     };
-    Err(commits.explain(error))
+    Err(commits.annotate_error(error))
 }
 
 fn refuse_conflicts(request: &Merge, count: u64, ids: &[DocId]) -> Result<()> {
@@ -187,15 +187,15 @@ fn refuse_conflicts(request: &Merge, count: u64, ids: &[DocId]) -> Result<()> {
     let message = format!(
         "both sides changed {count} of the documents, first `{first}`: set `on_conflict` to `theirs` or `ours`"
     );
-    let listed: Vec<String> = ids
+    let id_texts: Vec<String> = ids
         .iter()
-        .take(CONFLICTS_IN_ERROR)
+        .take(ERROR_CONFLICTS_MAX)
         .map(DocId::to_string)
         .collect();
     Err(
         Error::new(ErrorKind::Conflict, Code::MergeConflict, message)
             .with_fact(Fact::Conflicts(count))
-            .with_fact(Fact::Ids(listed.join(","))),
+            .with_fact(Fact::Ids(id_texts.join(","))),
     )
 }
 
@@ -217,7 +217,7 @@ impl<'a> Pass<'a> {
             bases,
             states,
             lineage,
-            writes: false,
+            should_write: false,
             report: MergeReport::default(),
         })
     }
@@ -231,7 +231,7 @@ impl<'a> Pass<'a> {
             check_running(&self.source.shared)?;
             for change in next {
                 let largest = change.versions.iter().flatten().map(fields_bytes).max();
-                bytes += commit_share(&schema, largest.unwrap_or(0)) * (self.states.len() - 1);
+                bytes += commit_cost_bytes(&schema, largest.unwrap_or(0)) * (self.states.len() - 1);
                 pending.push(change);
             }
             if bytes >= COMMIT_BYTES {
@@ -247,11 +247,11 @@ impl<'a> Pass<'a> {
 
     /// Applies some changes to the source in one commit, and returns the lineage afterwards.
     async fn apply(&mut self, changes: &[Change]) -> Result<Lineage> {
-        let ids: Vec<DocId> = changes.iter().map(|one| one.id.clone()).collect();
+        let ids: Vec<DocId> = changes.iter().map(|change| change.id.clone()).collect();
         let branch: Vec<&NamespaceSchema> = self.states.iter().map(|view| &*view.schema).collect();
         for _ in 0..TRIES_MAX {
             let view = self.source.live_view().await?;
-            if self.writes {
+            if self.should_write {
                 let newest = self.branch.live_view().await?;
                 self.bases.confirm(self.branch, &newest.state)?;
             }
@@ -275,10 +275,10 @@ impl<'a> Pass<'a> {
             } = planner.plan(changes, ours)?;
             let planned = Commits::planned(documents.iter().map(|(_, fields)| fields.as_ref()));
             let mut seq = None;
-            if self.writes {
+            if self.should_write {
                 refuse_conflicts(self.request, conflicts.len() as u64, &conflicts)?;
             }
-            if self.writes && (!documents.is_empty() || schema != view.schema) {
+            if self.should_write && (!documents.is_empty() || schema != view.schema) {
                 let replacement = Replacement {
                     schema: Arc::clone(&schema),
                     documents,
@@ -293,9 +293,9 @@ impl<'a> Pass<'a> {
             self.report.commits.add(planned, seq);
             self.report.n_conflicts += conflicts.len() as u64;
             self.report.conflicts.extend(conflicts);
-            self.report.conflicts.truncate(CONFLICTS_LISTED);
+            self.report.conflicts.truncate(REPORTED_CONFLICTS_MAX);
             return Ok(lineage.after_merge(&branch, &schema, view.seq));
         }
-        Err(maintain::unsettled(self.source))
+        Err(maintain::contended_error(self.source))
     }
 }

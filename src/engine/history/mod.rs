@@ -77,7 +77,7 @@ impl Commits {
     }
 
     /// Tells in an error that earlier commits stand.
-    fn explain(&self, error: Error) -> Error {
+    fn annotate_error(&self, error: Error) -> Error {
         match self.count {
             0 => error,
             count => error
@@ -88,12 +88,12 @@ impl Commits {
 }
 
 /// The share of a commit that a document of `bytes` takes, with the columns that it leaves empty.
-fn commit_share(schema: &NamespaceSchema, bytes: usize) -> usize {
+fn commit_cost_bytes(schema: &NamespaceSchema, bytes: usize) -> usize {
     DOCUMENT_BYTES + bytes.max(rows::padded_bytes(schema, 1))
 }
 
 /// Reserves the memory of a merge or undo: three versions of a commit's documents, and its rows.
-async fn reserve(namespace: &Arc<Namespace>) -> Result<Permit> {
+async fn reserve_memory(namespace: &Arc<Namespace>) -> Result<Permit> {
     namespace
         .shared
         .bulk
@@ -103,8 +103,9 @@ async fn reserve(namespace: &Arc<Namespace>) -> Result<Permit> {
 
 /// Stops long work at shutdown.
 fn check_running(shared: &NodeState) -> Result<()> {
-    match shared.shutdown.is_triggered() {
-        true => Err(Error::unavailable("the server is shutting down").with_retry_after_ms(1_000)),
-        false => Ok(()),
+    if shared.shutdown.is_triggered() {
+        Err(Error::unavailable("the server is shutting down").with_retry_after_ms(1_000))
+    } else {
+        Ok(())
     }
 }

@@ -77,9 +77,9 @@ impl PastReader {
         ids: &[DocId],
     ) -> Result<Vec<Option<Fields>>> {
         let documents = Documents::all(namespace, Arc::clone(view)).await?;
-        let found = documents.with_schema(&self.stored).get(ids).await?;
+        let rows = documents.with_schema(&self.stored).get(ids).await?;
         let converted = |fields: Option<Fields>| fields.map(|fields| self.converted(fields));
-        Ok(found.into_iter().map(converted).collect())
+        Ok(rows.into_iter().map(converted).collect())
     }
 
     /// Looks up the ascending `ids` in a segment, as `read::documents_in` does.
@@ -89,9 +89,9 @@ impl PastReader {
         segment: &Segment,
         ids: &[DocId],
     ) -> Result<Vec<(usize, Fields)>> {
-        let found = read::documents_in(namespace, segment, ids, &self.reader).await?;
-        let converted = |(at, fields)| (at, self.converted(fields));
-        Ok(found.into_iter().map(converted).collect())
+        let rows = read::documents_in(namespace, segment, ids, &self.reader).await?;
+        let converted = |(index, fields)| (index, self.converted(fields));
+        Ok(rows.into_iter().map(converted).collect())
     }
 
     fn converted(&self, mut fields: Fields) -> Fields {

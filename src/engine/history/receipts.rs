@@ -53,14 +53,14 @@ async fn selected_writes(
     last: WalSeq,
 ) -> Result<BTreeSet<WalSeq>> {
     let (wal, view, first) = (&namespace.wal, namespace.view(), *range.start());
-    let gone = || not_retained(&namespace.name, first, view.seq);
+    let not_retained_error = || not_retained(&namespace.name, first, view.seq);
     let before = wal.last_slot(&view.state, |header| header.seq < first);
-    let before = before.await?.ok_or_else(gone)?;
+    let before = before.await?.ok_or_else(not_retained_error)?;
     let (mut slots, mut seq) = (SlotReader::after(wal.clone(), before), before.seq);
     // The receipt of a bulk load follows its segment, possibly after the end of the range.
     let (mut selected, mut awaits_receipt) = (BTreeSet::new(), false);
     while seq < last && (seq < *range.end() || awaits_receipt) {
-        let slot = slots.next(last).await?.ok_or_else(gone)?;
+        let slot = slots.next(last).await?.ok_or_else(not_retained_error)?;
         seq = slot.header.seq;
         match &slot.entry {
             Entry::Flush { claim, .. } => {
@@ -69,7 +69,7 @@ async fn selected_writes(
             Entry::Write(write) => {
                 let is_receipt = slot.effects.is_empty() && std::mem::take(&mut awaits_receipt);
                 let is_author =
-                    |key: &Arc<str>| write.authors.iter().any(|known| known.key == *key);
+                    |key: &Arc<str>| write.authors.iter().any(|writer| writer.key == *key);
                 if (is_receipt || range.contains(&seq)) && author.is_none_or(is_author) {
                     selected.insert(seq);
                 }

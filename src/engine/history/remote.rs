@@ -34,16 +34,16 @@ impl Location {
         match self {
             Self::Url(url) => Ok(Some(url)),
             Self::Region(region) if !options.regions.is_empty() => {
-                let found = options.regions.iter().find(|(name, _)| name == region);
-                found.map(|(_, url)| Some(url.as_str())).ok_or_else(|| {
-                    let known: Vec<&str> = options
+                let entry = options.regions.iter().find(|(name, _)| name == region);
+                entry.map(|(_, url)| Some(url.as_str())).ok_or_else(|| {
+                    let region_names: Vec<&str> = options
                         .regions
                         .iter()
                         .map(|(name, _)| name.as_str())
                         .collect();
                     Error::invalid(format!(
                         "`source_region`: expected {} of `remote.regions`, found `{region}`",
-                        known.join(" or ")
+                        region_names.join(" or ")
                     ))
                 })
             }
@@ -91,9 +91,10 @@ pub(crate) async fn open_bucket(
             format!("directory `{url}` does not exist"),
         ));
     }
-    let options = match Provider::of_url(url) == shared.bucket.provider() {
-        true => &remote.same_provider,
-        false => &remote.other_provider,
+    let options = if Provider::from_url(url) == shared.bucket.provider() {
+        &remote.same_provider
+    } else {
+        &remote.other_provider
     };
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
     Ok(Arc::new(RetryLayer::new(
@@ -110,13 +111,13 @@ fn allows(allowed: &str, url: &str) -> bool {
         part != ".."
             && part
                 .chars()
-                .all(|one| one.is_alphanumeric() || "-_.".contains(one))
+                .all(|c| c.is_alphanumeric() || "-_.".contains(c))
     };
-    let below = url
+    let suffix = url
         .trim_end_matches('/')
         .strip_prefix(allowed.trim_end_matches('/'));
     allowed == "*"
-        || below.is_some_and(|rest| {
+        || suffix.is_some_and(|rest| {
             (rest.is_empty() || rest.starts_with('/')) && rest.split('/').all(is_plain)
         })
 }

@@ -46,7 +46,7 @@ pub(super) struct Write {
 #[derive(Debug)]
 pub(super) struct Edit {
     /// The index of its id among those asked for.
-    pub(super) at: usize,
+    pub(super) id_index: usize,
     /// The key, unless it is a load.
     pub(super) key: Key,
     pub(super) fields: Option<Fields>,
@@ -70,11 +70,11 @@ impl Replay {
     /// Begins after the state of `start`. Errors: `Gone` if the log does not reach back to it.
     pub(super) async fn after(namespace: &Arc<Namespace>, start: &View) -> Result<Self> {
         let newest = namespace.view();
-        let found = namespace
+        let last_slot = namespace
             .wal
             .last_slot(&newest.state, |header| header.seq <= start.seq)
             .await?;
-        let Some(header) = found.filter(|header| header.seq == start.seq) else {
+        let Some(header) = last_slot.filter(|header| header.seq == start.seq) else {
             return Err(namespace
                 .with_oldest(
                     not_retained(&namespace.name, start.seq, newest.seq),
@@ -110,7 +110,7 @@ impl Replay {
             let step = match slot.entry {
                 Entry::Write(write) if !slot.effects.is_empty() => {
                     self.last_write = self.seq;
-                    let undo = write.authors.last().and_then(Selection::of_mark);
+                    let undo = write.authors.last().and_then(Selection::from_mark);
                     Step::Write(Write {
                         authors: write.authors,
                         effects: slot.effects,
@@ -149,8 +149,8 @@ impl Replay {
         let n_before = self.conversions.len();
         // A conversion rewrites documents, which only a write can.
         if matches!(entry, Entry::Write(_)) {
-            let found = Conversion::between(&self.schema, schema);
-            self.conversions.extend(found);
+            let conversions = Conversion::between(&self.schema, schema);
+            self.conversions.extend(conversions);
         }
         self.schema = Arc::clone(schema);
         self.conversions.len() > n_before
@@ -158,13 +158,14 @@ impl Replay {
 
     async fn check_floor(&self) -> Result<()> {
         let newest = self.namespace.live_view().await?;
-        match newest.state.floor > self.start.slot.block {
-            true => Err(not_retained(
+        if newest.state.floor > self.start.slot.block {
+            Err(not_retained(
                 &self.namespace.name,
                 self.start.seq,
                 newest.seq,
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }
@@ -173,10 +174,10 @@ impl Write {
     /// The upserts by row, then the deletes, each with its key.
     pub(super) fn edits(&self) -> impl Iterator<Item = (DocId, Option<usize>, Option<&Arc<str>>)> {
         let keys = move |count: fn(&Author) -> u64| {
-            let known = self.authors.iter().flat_map(move |author| {
+            let author_keys = self.authors.iter().flat_map(move |author| {
                 (0..count(author)).map(move |_| Some(&author.key).filter(|key| !key.is_empty()))
             });
-            known.chain(std::iter::repeat(None))
+            author_keys.chain(std::iter::repeat(None))
         };
         let upserts = self.effects.upserts.iter();
         let upserts = upserts
@@ -201,14 +202,14 @@ impl Step {
         ids: &[DocId],
         reader: &PastReader,
     ) -> Result<Vec<Edit>> {
-        let mut found = Vec::new();
+        let mut edits = Vec::new();
         match self {
             Self::Write(write) => {
                 for (id, row, key) in write.edits() {
-                    if let Ok(at) = ids.binary_search(&id) {
+                    if let Ok(id_index) = ids.binary_search(&id) {
                         let row = write.effects.upserts.as_ref().zip(row);
-                        found.push(Edit {
-                            at,
+                        edits.push(Edit {
+                            id_index,
                             key: key.cloned(),
                             fields: row.map(|(batch, row)| reader.row(batch, row)),
                         });
@@ -218,8 +219,8 @@ impl Step {
             Self::Load(segments) => {
                 for segment in segments {
                     let stored = reader.in_segment(namespace, segment, ids).await?;
-                    found.extend(stored.into_iter().map(|(at, fields)| Edit {
-                        at,
+                    edits.extend(stored.into_iter().map(|(id_index, fields)| Edit {
+                        id_index,
                         key: None,
                         fields: Some(fields),
                     }));
@@ -227,7 +228,7 @@ impl Step {
             }
             Self::Receipt(_) => {}
         }
-        Ok(found)
+        Ok(edits)
     }
 
     /// Whether one of its versions, written at `time`, is the purge of `before`: nobody's delete of a hidden document.
@@ -268,9 +269,10 @@ pub(super) async fn starts(
         if as_of.seq == WalSeq(0) {
             as_of.seq = WalSeq(1);
         }
-        return match as_of.seq < first {
-            true => Err(spans_restore(first)),
-            false => Ok(vec![as_of.into()]),
+        return if as_of.seq < first {
+            Err(spans_restore(first))
+        } else {
+            Ok(vec![as_of.into()])
         };
     }
     let retained = namespace.retained_seqs(&newest.state).await?;

@@ -26,8 +26,8 @@ use crate::telemetry::Metrics;
 use crate::types::{NamespaceId, NamespaceName, ObjectRef, limits};
 
 /// Limits on the files in flight. A larger file travels alone.
-const FILES_AT_ONCE: usize = 16;
-const BYTES_AT_ONCE: u64 = 128 << 20;
+const FILES_IN_FLIGHT_MAX: usize = 16;
+const BYTES_IN_FLIGHT_MAX: u64 = 128 << 20;
 /// Checkpoints tried when the source keeps replacing its files.
 const CAPTURES_MAX: usize = 8;
 
@@ -53,9 +53,9 @@ pub(crate) struct Capture {
 }
 
 /// The identity of a file's contents.
-pub(super) type Content = (u128, u64);
+pub(super) type ContentId = (u128, u64);
 
-pub(super) fn content_of(file: &ObjectRef) -> Content {
+pub(super) fn content_id(file: &ObjectRef) -> ContentId {
     (file.hash, file.bytes)
 }
 
@@ -81,7 +81,7 @@ pub(super) struct Restarts(Vec<String>);
 
 impl Restarts {
     /// Allows another attempt if `error` reports a file that may have been replaced. One that is missing twice is lost.
-    pub(super) fn admit(&mut self, error: Error) -> Result<()> {
+    pub(super) fn allow_retry(&mut self, error: Error) -> Result<()> {
         let Some(key) = error
             .object()
             .filter(|_| is_missing(&error) && self.0.len() < CAPTURES_MAX)
@@ -102,7 +102,7 @@ pub(super) fn lost(key: &str) -> Error {
 
 /// Reads a namespace of another bucket. Its tail is sealed in memory, as a flush would.
 async fn capture_remote(
-    own: &NodeState,
+    local_node: &NodeState,
     bucket: &Arc<dyn Bucket>,
     name: &NamespaceName,
 ) -> Result<Capture> {
@@ -112,16 +112,16 @@ async fn capture_remote(
     let world = World {
         bucket: Arc::clone(bucket),
         disk: None,
-        clock: Arc::clone(&own.clock),
-        entropy: Arc::clone(&own.entropy),
-        compute: Arc::clone(&own.compute),
+        clock: Arc::clone(&local_node.clock),
+        entropy: Arc::clone(&local_node.entropy),
+        compute: Arc::clone(&local_node.compute),
         metrics: Arc::new(Metrics::new()?),
     };
     let shared = Arc::new(NodeState::new(
         world,
         EngineOptions {
             cache_bytes: limits::CACHE_BYTES_MIN,
-            ..own.options.clone()
+            ..local_node.options.clone()
         },
     ));
     let wal = shared.wal(id);
@@ -157,7 +157,7 @@ async fn capture_remote(
         }
     }
     if let Some(sealed) = maintain::seal_tail(&namespace, &view).await? {
-        let segment = maintain::segment_of(
+        let segment = maintain::describe_segment(
             id,
             SegmentId {
                 claim: checkpoint.seq,
@@ -183,24 +183,24 @@ async fn capture_remote(
 pub(super) async fn read_file(bucket: &dyn Bucket, file: &ObjectRef) -> Result<Bytes> {
     let describe = |file: &ObjectRef| format!("{} bytes with hash {:032x}", file.bytes, file.hash);
     let verify = |bytes: Bytes| match object_ref(file.path.clone(), &bytes) {
-        found if found == *file => Ok(bytes),
-        found => Err(corrupt(
+        actual if actual == *file => Ok(bytes),
+        actual => Err(corrupt(
             &file.path,
             "content",
             describe(file),
-            describe(&found),
+            describe(&actual),
         )),
     };
     let read = read_verified(&file.path, || bucket.get(&file.path), verify).await?;
     read.found().ok_or_else(|| missing(&file.path))
 }
 
-/// Runs `each` on files, as many at a time as the memory budget allows. Adds those that succeed to `done`.
-pub(super) async fn for_files<'a, F>(
+/// Runs `action` on files, as many at a time as the memory budget allows. Adds those that succeed to `succeeded`.
+pub(super) async fn for_each_file<'a, F>(
     shared: &NodeState,
     mut files: &'a [ObjectRef],
-    done: &mut Vec<ObjectRef>,
-    each: impl Fn(&'a ObjectRef) -> F + Send,
+    succeeded: &mut Vec<ObjectRef>,
+    action: impl Fn(&'a ObjectRef) -> F + Send,
 ) -> Result<()>
 where
     F: Future<Output = Result<()>> + Send,
@@ -208,9 +208,9 @@ where
     while !files.is_empty() {
         check_running(shared)?;
         let mut bytes = 0_u64;
-        let fitting = files.iter().take(FILES_AT_ONCE).take_while(|file| {
+        let fitting = files.iter().take(FILES_IN_FLIGHT_MAX).take_while(|file| {
             bytes = bytes.saturating_add(file.bytes);
-            bytes <= BYTES_AT_ONCE
+            bytes <= BYTES_IN_FLIGHT_MAX
         });
         let group;
         (group, files) = files.split_at(fitting.count().max(1));
@@ -218,8 +218,8 @@ where
             .bulk
             .reserve_clamped(group.iter().map(|file| file.bytes).sum())
             .await?;
-        let outcomes = future::join_all(group.iter().map(&each)).await;
-        done.extend(
+        let outcomes = future::join_all(group.iter().map(&action)).await;
+        succeeded.extend(
             group
                 .iter()
                 .zip(&outcomes)
@@ -235,9 +235,9 @@ where
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     /// The key of each file that is complete in the destination.
-    pub(super) present: BTreeMap<Content, String>,
+    pub(super) present: BTreeMap<ContentId, String>,
     /// The keys of the files to copy.
-    planned: BTreeMap<Content, String>,
+    planned: BTreeMap<ContentId, String>,
     /// Files copied so far.
     pub(super) copied: Vec<ObjectRef>,
 }
@@ -250,45 +250,46 @@ impl Transfer {
         mut new_key: impl FnMut(&ObjectRef) -> String,
     ) -> Checkpoint {
         self.planned.clear();
-        checkpoint.relocated(|file| match self.present.get(&content_of(file)) {
+        checkpoint.relocated(|file| match self.present.get(&content_id(file)) {
             Some(key) => key.clone(),
             None => self
                 .planned
-                .entry(content_of(file))
+                .entry(content_id(file))
                 .or_insert_with(|| new_key(file))
                 .clone(),
         })
     }
 
-    /// Copies the planned files; with `reads_back`, each is then verified in the destination.
+    /// Copies the planned files; with `verify_copy`, each is then verified in the destination.
     pub(super) async fn run(
         &mut self,
         shared: &NodeState,
         from: &Capture,
         to: &dyn Bucket,
-        reads_back: bool,
+        verify_copy: bool,
     ) -> Result<()> {
         let mut keys = std::mem::take(&mut self.planned);
         let planned = keys.clone();
         let files: Vec<ObjectRef> = from
             .checkpoint
             .objects()
-            .filter(|file| keys.remove(&content_of(file)).is_some())
+            .filter(|file| keys.remove(&content_id(file)).is_some())
             .cloned()
             .collect();
-        let (mut done, planned) = (Vec::new(), &planned);
-        let copy = |file| copy_file(from, file, to, &planned[&content_of(file)], reads_back);
-        let outcome = for_files(shared, &files, &mut done, copy).await;
+        let (mut copied, planned) = (Vec::new(), &planned);
+        let copy = |file| copy_file(from, file, to, &planned[&content_id(file)], verify_copy);
+        let outcome = for_each_file(shared, &files, &mut copied, copy).await;
         self.present.extend(
-            done.iter()
-                .map(|file| (content_of(file), planned[&content_of(file)].clone())),
+            copied
+                .iter()
+                .map(|file| (content_id(file), planned[&content_id(file)].clone())),
         );
         shared
             .metrics
             .history
             .copied_bytes_total
-            .inc_by(done.iter().map(|file| file.bytes).sum());
-        self.copied.extend(done);
+            .inc_by(copied.iter().map(|file| file.bytes).sum());
+        self.copied.extend(copied);
         outcome
     }
 
@@ -303,7 +304,7 @@ async fn copy_file(
     file: &ObjectRef,
     to: &dyn Bucket,
     key: &str,
-    reads_back: bool,
+    verify_copy: bool,
 ) -> Result<()> {
     let bytes = match from.in_memory.get(&file.path) {
         Some(bytes) => bytes.clone(),
@@ -314,7 +315,7 @@ async fn copy_file(
             "object `{key}` already exists: expected this copy to be its only writer"
         )));
     }
-    if reads_back {
+    if verify_copy {
         let copy = ObjectRef {
             path: key.to_owned(),
             ..file.clone()

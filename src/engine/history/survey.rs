@@ -21,7 +21,7 @@ const DOCUMENTS_MAX: usize = 1_000_000;
 
 /// The findings between two positions.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub(super) struct UndoScope {
     pub(super) start: Arc<View>,
     pub(super) end: WalSeq,
     /// The documents of the selected writes, each with the size of its largest version among them.
@@ -35,20 +35,20 @@ pub(super) struct Survey {
     pub(super) conversions: Vec<Conversion>,
 }
 
-impl Survey {
-    /// Reads the log after `start`. If it has undos of earlier writes, starts before those, as far back as `reach` and the log
+impl UndoScope {
+    /// Reads the log after `start`. If it has undos of earlier writes, starts before those, as far back as `earliest_seq` and the log
     /// allow. Errors: as `Replay::next`; `TooLarge`.
-    pub(super) async fn of(
+    pub(super) async fn discover(
         namespace: &Arc<Namespace>,
         selection: &Selection,
         start: &Arc<View>,
-        mut reach: WalSeq,
+        mut earliest_seq: WalSeq,
     ) -> Result<Self> {
         let newest = namespace.live_view().await?;
-        let mut survey = Self::read(namespace, selection, Arc::clone(start), newest.seq).await?;
-        while let Some(since) = survey.undo_starts.range(reach..).next().copied()
-            && since < survey.start.seq
-            && !survey.documents.is_empty()
+        let mut scope = Self::read(namespace, selection, Arc::clone(start), newest.seq).await?;
+        while let Some(since) = scope.undo_starts.range(earliest_seq..).next().copied()
+            && since < scope.start.seq
+            && !scope.documents.is_empty()
         {
             let earlier = async {
                 let point = Point::from(since);
@@ -56,12 +56,12 @@ impl Survey {
                 Self::read(namespace, selection, start, newest.seq).await
             };
             match earlier.await {
-                Ok(earlier) => survey = earlier,
-                Err(error) if is_too_early(&error) => reach = since.next(),
+                Ok(earlier) => scope = earlier,
+                Err(error) if is_too_early(&error) => earliest_seq = since.next(),
                 Err(error) => return Err(error),
             }
         }
-        Ok(survey)
+        Ok(scope)
     }
 
     async fn read(
@@ -71,7 +71,7 @@ impl Survey {
         end: WalSeq,
     ) -> Result<Self> {
         let (mut replay, mut last_load) = (Replay::after(namespace, &start).await?, None);
-        let mut survey = Self {
+        let mut scope = Self {
             start,
             end,
             documents: BTreeMap::new(),
@@ -86,36 +86,36 @@ impl Survey {
             match step {
                 Step::Write(write) => {
                     let since = write.undo.as_ref().map(|undo| undo.since);
-                    survey.undo_starts.extend(since);
+                    scope.undo_starts.extend(since);
                     for (id, row, key) in write.edits() {
                         if selection.contains(seq, key) {
                             let row = write.effects.upserts.as_ref().zip(row);
                             let bytes = row.map_or(0, |(batch, row)| rows::row_bytes(batch, row));
-                            survey.note(seq, id, bytes)?;
+                            scope.add_document(seq, id, bytes)?;
                         }
                     }
                 }
                 Step::Load(segments) => {
                     if selection.contains(seq, None) {
-                        survey.note_load(namespace, seq, &segments).await?;
+                        scope.add_load(namespace, seq, &segments).await?;
                     }
                     last_load = Some((seq, segments));
                 }
                 Step::Receipt(key) => {
                     if let Some((seq, segments)) = last_load.take() {
                         if selection.key.is_some() && selection.contains(seq, Some(&key)) {
-                            survey.note_load(namespace, seq, &segments).await?;
+                            scope.add_load(namespace, seq, &segments).await?;
                         }
-                        survey.load_keys.insert(seq, key);
+                        scope.load_keys.insert(seq, key);
                     }
                 }
             }
         }
-        survey.conversions = replay.conversions;
-        Ok(survey)
+        scope.conversions = replay.conversions;
+        Ok(scope)
     }
 
-    async fn note_load(
+    async fn add_load(
         &mut self,
         namespace: &Namespace,
         seq: WalSeq,
@@ -127,14 +127,14 @@ impl Survey {
             let mut columns = reader.id_columns().await?;
             while let Some(ids) = columns.try_next().await? {
                 for id in rows::ids_of(&ids) {
-                    self.note(seq, id, bytes)?;
+                    self.add_document(seq, id, bytes)?;
                 }
             }
         }
         Ok(())
     }
 
-    fn note(&mut self, seq: WalSeq, id: DocId, bytes: u64) -> Result<()> {
+    fn add_document(&mut self, seq: WalSeq, id: DocId, bytes: u64) -> Result<()> {
         self.first = Some(self.first.map_or(seq, |first| first.min(seq)));
         let largest = self.documents.entry(id).or_default();
         *largest = bytes.max(*largest);

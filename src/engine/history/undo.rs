@@ -9,8 +9,8 @@ use super::fold::{Fold, PastUndo};
 use super::reader::PastReader;
 use super::receipts::void_receipts;
 use super::replay::{self, Replay, Step, is_too_early};
-use super::survey::Survey;
-use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_share, reserve};
+use super::survey::UndoScope;
+use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_cost_bytes, reserve_memory};
 use crate::error::{Error, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -54,12 +54,12 @@ pub struct UndoReport {
     pub commits: Commits,
 }
 
-/// An undo of the documents that a survey found.
-struct Run<'a> {
+/// An undo of the documents in a scope.
+struct UndoRun<'a> {
     namespace: &'a Arc<Namespace>,
     request: &'a Undo,
     selection: Arc<Selection>,
-    survey: &'a Survey,
+    scope: &'a UndoScope,
 }
 
 /// Takes back the selected writes. Repeating an undo that failed halfway completes it.
@@ -82,8 +82,8 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
             .min(newest.seq),
         None => newest.seq,
     };
-    let _memory = reserve(namespace).await?;
-    let mut failure = maintain::unsettled(namespace);
+    let _memory = reserve_memory(namespace).await?;
+    let mut failure = maintain::contended_error(namespace);
     let starts = replay::starts(namespace, request.since.as_ref(), &newest).await?;
     for (n_lost, start) in starts.into_iter().enumerate() {
         let mut report = UndoReport {
@@ -111,7 +111,7 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
         let may_retry = is_too_early(&error) && report.commits.count == 0;
         failure = report
             .commits
-            .explain(namespace.past_error(error, report.since).await);
+            .annotate_error(namespace.explain_past_read(error, report.since).await);
         if !may_retry {
             break;
         }
@@ -131,21 +131,21 @@ async fn undo_after(
         until: report.until,
         key: request.key.clone(),
     };
-    let (mut reach, mut n_tries) = (WalSeq(0), 0);
+    let (mut earliest_seq, mut n_tries) = (WalSeq(0), 0);
     while n_tries < TRIES_MAX {
         (report.rows_matched, report.rows_with_later_writes) = (0, 0);
         if request.dry_run {
             report.commits = Commits::default();
         }
-        let survey = Survey::of(namespace, &selection, start, reach).await?;
-        let Some(first) = survey.first else {
+        let scope = UndoScope::discover(namespace, &selection, start, earliest_seq).await?;
+        let Some(first) = scope.first else {
             return Ok(());
         };
         if !request.dry_run {
             let range = start.seq.next()..=selection.until;
             void_receipts(namespace, request.key.as_ref(), &range).await?;
         }
-        let run = Run {
+        let run = UndoRun {
             namespace,
             request,
             // Later undos read the log from this `since`, so it is as late as possible.
@@ -153,27 +153,27 @@ async fn undo_after(
                 since: WalSeq(first.0 - 1),
                 ..selection.clone()
             }),
-            survey: &survey,
+            scope: &scope,
         };
         match run.run(report).await {
             Ok(true) => return Ok(()),
             Ok(false) => n_tries += 1,
             // The state before an earlier undo has lost its files.
-            Err(error) if is_too_early(&error) && survey.start.seq < start.seq => {
-                reach = survey.start.seq.next();
+            Err(error) if is_too_early(&error) && scope.start.seq < start.seq => {
+                earliest_seq = scope.start.seq.next();
             }
             Err(error) => return Err(error),
         }
     }
-    Err(maintain::unsettled(namespace))
+    Err(maintain::contended_error(namespace))
 }
 
-impl Run<'_> {
-    /// Reverts all documents; `false` if the survey is outdated.
+impl UndoRun<'_> {
+    /// Reverts all documents; `false` if the scope is outdated.
     async fn run(&self, report: &mut UndoReport) -> Result<bool> {
         let batches = self.batches();
         // A value that does not fit its new type must refuse the undo before its first commit.
-        if batches.len() > 1 && !self.survey.conversions.is_empty() && !self.request.dry_run {
+        if batches.len() > 1 && !self.scope.conversions.is_empty() && !self.request.dry_run {
             for ids in &batches {
                 self.revert(ids, false, &mut UndoReport::default()).await?;
             }
@@ -189,10 +189,10 @@ impl Run<'_> {
     /// The ids of each commit, ascending.
     fn batches(&self) -> Vec<Vec<DocId>> {
         let schema = Arc::clone(&self.namespace.view().schema);
-        let usual = read::document_bytes(&self.survey.start);
+        let typical_bytes = read::document_bytes(&self.scope.start);
         let (mut batches, mut ids, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for (id, size) in &self.survey.documents {
-            bytes += commit_share(&schema, usual.max(*size) as usize);
+        for (id, size) in &self.scope.documents {
+            bytes += commit_cost_bytes(&schema, typical_bytes.max(*size) as usize);
             ids.push(id.clone());
             if bytes >= COMMIT_BYTES {
                 batches.push(std::mem::take(&mut ids));
@@ -203,24 +203,29 @@ impl Run<'_> {
         batches
     }
 
-    /// Reverts some documents in one commit, folding in the writes that arrive meanwhile; `false` if the survey is outdated.
-    async fn revert(&self, ids: &[DocId], writes: bool, report: &mut UndoReport) -> Result<bool> {
-        let (namespace, survey) = (self.namespace, self.survey);
+    /// Reverts some documents in one commit, folding in the writes that arrive meanwhile; `false` if the scope is outdated.
+    async fn revert(
+        &self,
+        ids: &[DocId],
+        should_write: bool,
+        report: &mut UndoReport,
+    ) -> Result<bool> {
+        let (namespace, scope) = (self.namespace, self.scope);
         let mut view = namespace.live_view().await?;
         let schema = Arc::clone(&view.schema);
-        let reader = PastReader::new(&schema, &survey.conversions);
-        let first = reader.in_view(namespace, &survey.start, ids).await?;
+        let reader = PastReader::new(&schema, &scope.conversions);
+        let first = reader.in_view(namespace, &scope.start, ids).await?;
         let mut folds: Vec<Fold> = first
             .into_iter()
             .zip(self.past_undos(ids).await?)
             .map(|(first, undos)| Fold::new(first, &self.selection, &undos))
             .collect();
-        let mut replay = Replay::after(namespace, &survey.start).await?;
+        let mut replay = Replay::after(namespace, &scope.start).await?;
         for _ in 0..TRIES_MAX {
             while let Some((header, step)) = replay.next(view.seq).await? {
                 check_running(&namespace.shared)?;
                 for edit in step.versions(namespace, ids, &reader).await? {
-                    let fold = &mut folds[edit.at];
+                    let fold = &mut folds[edit.id_index];
                     if step.only_converts(&edit, fold.revert.actual()) {
                         continue;
                     }
@@ -228,20 +233,20 @@ impl Run<'_> {
                         continue;
                     }
                     fold.revert.set_time(header.written_at);
-                    let key = edit.key.as_ref().or(survey.load_keys.get(&header.seq));
+                    let key = edit.key.as_ref().or(scope.load_keys.get(&header.seq));
                     match self.undo_in(&step) {
-                        _ if step.undo().is_some() && header.seq > survey.end => return Ok(false),
-                        Some(_) => fold.leave_out(header.seq, key, edit.fields),
+                        _ if step.undo().is_some() && header.seq > scope.end => return Ok(false),
+                        Some(_) => fold.exclude(header.seq, key, edit.fields),
                         None => fold.add_write(header.seq, key, edit.fields, &schema.nesting),
                     }
                 }
             }
-            if view.schema != schema || replay.conversions != survey.conversions {
+            if view.schema != schema || replay.conversions != scope.conversions {
                 return Ok(false);
             }
             let planned = Commits::planned(folds.iter().filter_map(|fold| fold.revert.change()));
             let (replacement, mut seq) = (self.replacement(&schema, ids, &folds)?, None);
-            if writes && !replacement.documents.is_empty() {
+            if should_write && !replacement.documents.is_empty() {
                 let Some(outcome) = write::replace(namespace, &view, replacement).await? else {
                     view = namespace.live_view().await?;
                     continue;
@@ -255,30 +260,30 @@ impl Run<'_> {
             }
             return Ok(true);
         }
-        Err(maintain::unsettled(namespace))
+        Err(maintain::contended_error(namespace))
     }
 
     /// The selection of an earlier undo. If the log has lost some of its writes, it counts as an ordinary write instead.
     fn undo_in<'s>(&self, step: &'s Step) -> Option<&'s Arc<Selection>> {
         step.undo()
-            .filter(|selection| selection.since >= self.survey.start.seq)
+            .filter(|selection| selection.since >= self.scope.start.seq)
     }
 
     /// The earlier undos of each of the ascending `ids`, oldest first.
     async fn past_undos(&self, ids: &[DocId]) -> Result<Vec<Vec<PastUndo>>> {
         let mut undos = vec![Vec::new(); ids.len()];
-        if self.survey.undo_starts.is_empty() {
+        if self.scope.undo_starts.is_empty() {
             return Ok(undos);
         }
-        let mut replay = Replay::after(self.namespace, &self.survey.start).await?;
-        while let Some((header, step)) = replay.next(self.survey.end).await? {
+        let mut replay = Replay::after(self.namespace, &self.scope.start).await?;
+        while let Some((header, step)) = replay.next(self.scope.end).await? {
             check_running(&self.namespace.shared)?;
             let (Step::Write(write), Some(selection)) = (&step, self.undo_in(&step)) else {
                 continue;
             };
             for (id, _, key) in write.edits() {
-                if let Ok(at) = ids.binary_search(&id) {
-                    undos[at].push(PastUndo {
+                if let Ok(id_index) = ids.binary_search(&id) {
+                    undos[id_index].push(PastUndo {
                         seq: header.seq,
                         key: key.cloned(),
                         selection: Arc::clone(selection),
@@ -295,7 +300,7 @@ impl Run<'_> {
         ids: &[DocId],
         folds: &[Fold],
     ) -> Result<Replacement> {
-        let is_recorded = self.namespace.shared.options.names_authors();
+        let is_recorded = self.namespace.shared.options.records_authors();
         let mut documents = Vec::new();
         for (id, fold) in ids.iter().zip(folds) {
             let unchanged = (is_recorded && fold.has_effect).then(|| fold.revert.actual());

@@ -55,7 +55,7 @@ pub(crate) async fn versions(
 ) -> Result<Versions> {
     let newest = namespace.live_view().await?;
     let id = raw::lenient_id(newest.schema.id_kind, id)?;
-    let mut failure = maintain::unsettled(namespace);
+    let mut failure = maintain::contended_error(namespace);
     for start in replay::starts(namespace, since, &newest).await? {
         let start = match namespace.view_of(&start, Arc::clone(&newest)).await {
             Ok(start) => start,
@@ -67,7 +67,7 @@ pub(crate) async fn versions(
         };
         match read(namespace, &id, &start, &newest, limit).await {
             Err(error) if is_too_early(&error) => {
-                failure = namespace.past_error(error, start.seq).await
+                failure = namespace.explain_past_read(error, start.seq).await
             }
             versions => return versions,
         }
@@ -82,17 +82,19 @@ async fn read(
     newest: &View,
     limit: usize,
 ) -> Result<Versions> {
-    let (found, conversions) = read_with(namespace, id, start, newest, limit, &[]).await?;
+    let (history, conversions) =
+        read_with_conversions(namespace, id, start, newest, limit, &[]).await?;
     if conversions.is_empty() {
-        return Ok(found);
+        return Ok(history);
     }
     // Only now is it known under which numbers the older rows hold their values.
-    let (found, _) = read_with(namespace, id, start, newest, limit, &conversions).await?;
-    Ok(found)
+    let (history, _) =
+        read_with_conversions(namespace, id, start, newest, limit, &conversions).await?;
+    Ok(history)
 }
 
 /// Reads the versions, given the conversions after `start`. Also returns those that it found.
-async fn read_with(
+async fn read_with_conversions(
     namespace: &Arc<Namespace>,
     id: &DocId,
     start: &Arc<View>,
@@ -102,7 +104,7 @@ async fn read_with(
 ) -> Result<(Versions, Vec<Conversion>)> {
     let ids = std::slice::from_ref(id);
     let reader = PastReader::new(&newest.schema, conversions);
-    let mut found = Versions {
+    let mut history = Versions {
         id: id.clone(),
         since: start.seq,
         before: reader.in_view(namespace, start, ids).await?.pop().flatten(),
@@ -115,7 +117,7 @@ async fn read_with(
             Step::Load(_) => last_load = Some(header.seq),
             Step::Receipt(key) => {
                 let load = last_load.take();
-                found
+                history
                     .versions
                     .iter_mut()
                     .filter(|version| Some(version.seq) == load)
@@ -124,14 +126,14 @@ async fn read_with(
             Step::Write(..) => {}
         }
         for edit in step.versions(namespace, ids, &reader).await? {
-            if step.purges(&edit, found.newest(), header.written_at) {
+            if step.purges(&edit, history.newest(), header.written_at) {
                 continue;
             }
             // An undo also writes the documents whose values it leaves.
-            if step.undo().is_some() && edit.fields.as_ref() == found.newest() {
+            if step.undo().is_some() && edit.fields.as_ref() == history.newest() {
                 continue;
             }
-            found.push(
+            history.push(
                 Version {
                     seq: header.seq,
                     written_at: header.written_at,
@@ -142,7 +144,7 @@ async fn read_with(
             );
         }
     }
-    Ok((found, replay.conversions))
+    Ok((history, replay.conversions))
 }
 
 impl Versions {
@@ -156,7 +158,7 @@ impl Versions {
         let bytes = |versions: &VecDeque<Version>| {
             versions
                 .iter()
-                .flat_map(|one| &one.fields)
+                .flat_map(|version| &version.fields)
                 .map(fields_bytes)
                 .sum::<usize>()
         };

@@ -15,9 +15,9 @@ use crate::namespace::{AppendAttempt, Claims, Log, Namespace, View};
 use crate::types::{WalSeq, limits};
 
 /// Assumed merge rate of the slowest worker, in bytes per millisecond (2 MiB/s).
-const MERGED_BYTES_PER_MS: u64 = 2 << 10;
+const COMPACTION_BYTES_PER_MS: u64 = 2 << 10;
 /// Maximum number of times that revocations double the merge timeout.
-const MERGE_DOUBLINGS_MAX: u32 = 4;
+const TIMEOUT_DOUBLINGS_MAX: u32 = 4;
 
 /// Returns a number that changes whenever work of this kind makes progress.
 fn progress(kind: ClaimKind, state: &State) -> u64 {
@@ -48,19 +48,19 @@ pub(crate) async fn acquire_claim(
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.live().await?;
-        let nothing = is_done(log);
-        let (flushed_seq, dead) = (log.state.flushed_seq, dead_claims(namespace, kind, log));
-        if nothing {
+        let is_finished = is_done(log);
+        let (flushed_seq, expired) = (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
+        if is_finished {
             return Ok(ClaimOutcome::Nothing(flushed_seq));
         }
-        match dead {
+        match expired {
             None => {
                 // Catch up to see the other worker's commit.
                 guard.catch_up().await?;
                 return Ok(ClaimOutcome::Busy);
             }
-            Some(dead) => {
-                for claim in dead {
+            Some(expired) => {
+                for claim in expired {
                     let entry = Entry::Abort { claim };
                     append_plain(namespace, &mut guard, entry).await?;
                 }
@@ -84,14 +84,14 @@ pub(crate) async fn acquire_claim(
 pub(super) async fn is_claimed(namespace: &Arc<Namespace>, kind: ClaimKind) -> Result<bool> {
     let mut guard = namespace.lock_log().await;
     let log = guard.live().await?;
-    let is_claimed = unless_alive(namespace, kind, log).is_none();
+    let is_claimed = expired_claims(namespace, kind, log).is_none();
     if is_claimed {
         guard.catch_up().await?;
     }
     Ok(is_claimed)
 }
 
-fn claims_of(namespace: &Namespace, kind: ClaimKind) -> &Mutex<Claims> {
+fn claim_tracker(namespace: &Namespace, kind: ClaimKind) -> &Mutex<Claims> {
     match kind {
         ClaimKind::Flush | ClaimKind::Write => &namespace.flusher.claims,
         ClaimKind::IndexBuild => &namespace.builder.claims,
@@ -100,72 +100,76 @@ fn claims_of(namespace: &Namespace, kind: ClaimKind) -> &Mutex<Claims> {
 }
 
 /// Returns the expired claims to abort, or `None` while any claim is unexpired.
-fn dead_claims(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
-    let active = unless_alive(namespace, kind, log)?;
-    note_revoked(namespace, kind, &log.state);
+fn claims_to_abort(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
+    let active = expired_claims(namespace, kind, log)?;
+    record_revocation(namespace, kind, &log.state);
     Some(active)
 }
 
 /// Returns the expired merge claims. The timeout grows with the size of the inputs.
-pub(super) fn dead_merges(namespace: &Namespace, state: &State) -> Vec<WalSeq> {
+pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) -> Vec<WalSeq> {
     let shared = &namespace.shared;
     let now = shared.clock.monotonic_ms();
     let mut claims = namespace.compactor.claims.lock();
     claims
-        .seen
+        .first_seen
         .retain(|claim, _| state.merging.contains_key(claim));
-    let mut dead = Vec::new();
-    for (claim, taken) in &state.merging {
-        let first = *claims.seen.entry(*claim).or_insert(Some(now));
-        let taken = taken.iter().filter_map(|id| state.segment(*id));
-        let bytes: u64 = taken.map(|segment| segment.live_bytes()).sum();
-        let work_ms = bytes / MERGED_BYTES_PER_MS;
+    let mut expired = Vec::new();
+    for (claim, inputs) in &state.merging {
+        let first_seen_ms = *claims.first_seen.entry(*claim).or_insert(Some(now));
+        let inputs = inputs.iter().filter_map(|id| state.segment(*id));
+        let bytes: u64 = inputs.map(|segment| segment.live_bytes()).sum();
+        let work_ms = bytes / COMPACTION_BYTES_PER_MS;
         let base_ms = shared.options.claim_patience_ms.saturating_add(work_ms);
-        let patience_ms = base_ms.saturating_mul(1 << claims.revocations.min(MERGE_DOUBLINGS_MAX));
-        match first {
-            Some(first) if now.saturating_sub(first) < patience_ms => {}
-            _ => dead.push(*claim),
+        let timeout_ms = base_ms.saturating_mul(1 << claims.revocations.min(TIMEOUT_DOUBLINGS_MAX));
+        match first_seen_ms {
+            Some(first_seen_ms) if now.saturating_sub(first_seen_ms) < timeout_ms => {}
+            _ => expired.push(*claim),
         }
     }
-    dead
+    expired
 }
 
 /// Records a revocation of other nodes' claims.
-pub(super) fn note_revoked(namespace: &Namespace, kind: ClaimKind, state: &State) {
-    let mut claims = claims_of(namespace, kind).lock();
-    if claims.seen.values().any(Option::is_some) {
-        claims.note_revoked(progress(kind, state));
+pub(super) fn record_revocation(namespace: &Namespace, kind: ClaimKind, state: &State) {
+    let mut claims = claim_tracker(namespace, kind).lock();
+    if claims.first_seen.values().any(Option::is_some) {
+        claims.record_revocation(progress(kind, state));
     }
 }
 
 /// Returns the active claims, or `None` while any of them is unexpired.
-fn unless_alive(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
+fn expired_claims(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
     let now = namespace.shared.clock.monotonic_ms();
     let active: Vec<WalSeq> = log
         .state
         .claims
         .iter()
-        .filter(|(_, of)| **of == kind)
+        .filter(|(_, claim_kind)| **claim_kind == kind)
         .map(|(claim, _)| *claim)
         .collect();
-    let mut claims = claims_of(namespace, kind).lock();
-    claims.seen.retain(|claim, _| active.contains(claim));
+    let mut claims = claim_tracker(namespace, kind).lock();
+    claims.first_seen.retain(|claim, _| active.contains(claim));
     for claim in &active {
-        claims.seen.entry(*claim).or_insert(Some(now));
+        claims.first_seen.entry(*claim).or_insert(Some(now));
     }
     if active.is_empty() {
         return Some(active);
     }
     let progress = progress(kind, &log.state);
-    let patience_ms = claims.patience_ms(namespace.shared.options.claim_patience_ms, progress);
-    let mut of_others = claims.seen.values().flatten();
-    let is_alive = of_others.any(|first| now.saturating_sub(*first) < patience_ms);
+    let timeout_ms = claims.timeout_ms(namespace.shared.options.claim_patience_ms, progress);
+    let mut first_seen_times = claims.first_seen.values().flatten();
+    let is_alive =
+        first_seen_times.any(|first_seen_ms| now.saturating_sub(*first_seen_ms) < timeout_ms);
     (!is_alive).then_some(active)
 }
 
 /// Aborts a claim, best effort. On failure the next worker aborts it.
 pub(crate) async fn abort_claim(namespace: &Arc<Namespace>, kind: ClaimKind, claim: WalSeq) {
-    claims_of(namespace, kind).lock().seen.insert(claim, None);
+    claim_tracker(namespace, kind)
+        .lock()
+        .first_seen
+        .insert(claim, None);
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let Ok(log) = guard.live().await else {

@@ -8,7 +8,7 @@ use crate::types::AttributeType;
 use crate::vector::ivf::build::is_similar_size;
 
 /// Number of candidate segments, largest first.
-const SEGMENTS_TRIED: usize = 4;
+const CANDIDATE_SEGMENTS_MAX: usize = 4;
 
 /// Finds clusters for a new index of `rows` rows, from the largest segment with suitable ones.
 ///
@@ -24,10 +24,10 @@ pub(crate) async fn clusters_to_share(
     };
     let segments = view.state.segments.iter();
     let mut segments: Vec<_> = segments
-        .filter(|one| is_similar_size(rows, one.rows))
+        .filter(|segment| is_similar_size(rows, segment.rows))
         .collect();
     segments.sort_by_key(|segment| Reverse(segment.rows));
-    segments.truncate(SEGMENTS_TRIED);
+    segments.truncate(CANDIDATE_SEGMENTS_MAX);
     for (_, attribute) in view.schema.vectors() {
         let AttributeType::Vector { dims, element } = attribute.kind else {
             continue;
@@ -39,7 +39,7 @@ pub(crate) async fn clusters_to_share(
             let reader = namespace.shared.reader(segment).in_background();
             let clusters = reader.clusters(attribute.id, metric).await;
             if let Ok(Some(clusters)) = clusters
-                && clusters.suits(vectors)
+                && clusters.is_reusable(vectors)
             {
                 shared.insert(attribute.id, clusters);
                 break;

@@ -16,10 +16,10 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::claims::abort_claim;
 use super::commit::append_plain;
-use super::holders::{borrowed, exclude_snapshots, release_merge_base};
+use super::holders::{borrowed_objects, exclude_snapshots, release_merge_base};
 use super::job::spawn_job;
 use super::manifests::{create_manifest, list_manifests, load_manifest, put_manifest};
-use super::truncate::{clean_rest, truncate_log};
+use super::truncate::{finish_log_cleanup, truncate_log};
 use crate::error::{Code, Error, Result};
 use crate::format::path;
 use crate::format::references::{Reachability, References};
@@ -35,9 +35,9 @@ const KEYS_PER_REQUEST: usize = 1_000;
 /// Maximum objects deleted per pass, to bound memory. The next pass continues.
 const OBJECTS_PER_PASS_MAX: usize = 10_000;
 /// Concurrent manifest reads or object deletes.
-const REQUESTS_AT_ONCE: usize = 8;
+const REQUEST_CONCURRENCY: usize = 8;
 /// Minimum delay after a pass that left garbage, in milliseconds.
-const AGAIN_MS_MIN: u64 = 10_000;
+const NEXT_PASS_DELAY_MS_MIN: u64 = 10_000;
 
 /// The result of a garbage collection pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -71,11 +71,14 @@ pub(crate) fn consider_collection(namespace: &Arc<Namespace>) {
     if !gc.enabled || namespace.shared.shutdown.is_triggered() {
         return;
     }
-    namespace.collector.asked.store(true, Ordering::Release);
+    namespace
+        .collector
+        .is_requested
+        .store(true, Ordering::Release);
     if !namespace.collector.job.is_running() {
         let now = namespace.shared.clock.monotonic_ms();
         let at = now.saturating_add(gc.interval_ms);
-        namespace.collector.job.backoff.until(at);
+        namespace.collector.job.backoff.delay_until(at);
         collect_soon(namespace);
     }
 }
@@ -93,30 +96,38 @@ pub(crate) fn collect_soon(namespace: &Arc<Namespace>) {
 
 /// Runs one pass under the node-wide permit. Returns `true` if another should follow.
 async fn collect_step(namespace: &Arc<Namespace>) -> bool {
-    namespace.collector.asked.store(false, Ordering::Release);
+    namespace
+        .collector
+        .is_requested
+        .store(false, Ordering::Release);
     let shutdown = &namespace.shared.shutdown;
-    let collected = tokio::select! {
+    let report = tokio::select! {
         biased;
-        turn = namespace.shared.collections.acquire() => match turn {
-            Ok(_turn) => collect(namespace, false).await,
+        permit = namespace.shared.collections.acquire() => match permit {
+            Ok(_permit) => collect(namespace, false).await,
             Err(_) => return false,
         },
         () = shutdown.triggered() => return false,
     };
     let now = namespace.shared.clock.monotonic_ms();
     let backoff = &namespace.collector.job.backoff;
-    let more = match collected {
-        Ok(collected) => {
-            backoff.note_success();
-            let again_ms = namespace.shared.options.gc.interval_ms.max(AGAIN_MS_MIN);
-            backoff.until(now.saturating_add(again_ms));
-            collected.kept > 0 || namespace.collector.asked.load(Ordering::Acquire)
+    let has_more = match report {
+        Ok(report) => {
+            backoff.record_success();
+            let delay_ms = namespace
+                .shared
+                .options
+                .gc
+                .interval_ms
+                .max(NEXT_PASS_DELAY_MS_MIN);
+            backoff.delay_until(now.saturating_add(delay_ms));
+            report.kept > 0 || namespace.collector.is_requested.load(Ordering::Acquire)
         }
         Err(error) if error.code() == Code::NamespaceNotFound => false,
         Err(error) => {
-            backoff.note_failure(now);
+            backoff.record_failure(now);
             namespace.shared.metrics.gc.failures_total.inc();
-            namespace.shared.note_damage(&error);
+            namespace.shared.report_damage(&error);
             tracing::warn!(namespace = %namespace.name, error = %error.chain(), "garbage collection failed");
             true
         }
@@ -124,7 +135,7 @@ async fn collect_step(namespace: &Arc<Namespace>) -> bool {
     namespace
         .collector
         .job
-        .end_step(more && !shutdown.is_triggered())
+        .end_step(has_more && !shutdown.is_triggered())
 }
 
 /// Deletes unreferenced objects, or only reports them with `dry_run`.
@@ -139,35 +150,34 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
         state = Arc::clone(&namespace.view().state);
     }
     let (bucket, id) = (&*namespace.shared.bucket, namespace.id());
-    let mut pin = borrowed(namespace, &state).await?;
+    let mut pin = borrowed_objects(namespace, &state).await?;
     let GcCandidates {
         mut orphans,
         pending,
-    } = unreferenced(namespace, &state, &pin).await?;
+    } = list_unreferenced(namespace, &state, &pin).await?;
     let mut kept: u64 = pending.values().map(|(_, objects)| objects).sum();
     if !dry_run {
-        clean_rest(namespace, &state).await?;
+        finish_log_cleanup(namespace, &state).await?;
         abort_expired_claims(namespace, &state, &pending).await?;
     }
     let n_unreferenced = orphans.len();
     exclude_snapshots(namespace, &state, &mut orphans).await?;
     let mut held = (n_unreferenced - orphans.len()) as u64;
     if !orphans.is_empty() {
-        let before = orphans.len();
-        let named_by = match dry_run {
-            true => manifests_kept(namespace, &state).await?,
-            false => {
-                renew_manifests(namespace, &orphans).await?;
-                list_manifests(namespace).await?
-            }
+        let n_before = orphans.len();
+        let manifests = if dry_run {
+            manifests_kept(namespace, &state).await?
+        } else {
+            renew_manifests(namespace, &orphans).await?;
+            list_manifests(namespace).await?
         };
-        exclude_referenced(namespace, named_by, &mut orphans).await?;
-        kept += (before - orphans.len()) as u64;
+        exclude_referenced(namespace, manifests, &mut orphans).await?;
+        kept += (n_before - orphans.len()) as u64;
     }
     held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;
     let n_borrowed = pin.len();
     orphans.retain(|key, _| !pin.remove(key));
-    let collected = GcReport {
+    let report = GcReport {
         objects: orphans.len() as u64,
         bytes: orphans.values().sum(),
         kept,
@@ -176,53 +186,55 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
         keys: orphans.into_keys().collect(),
     };
     if !dry_run {
-        if collected.objects + collected.released > 0 {
+        if report.objects + report.released > 0 {
             ensure_manifest(namespace, &state).await?;
         }
-        if let Some(parent) = state.parent.as_ref().filter(|_| collected.released > 0) {
+        if let Some(parent) = state.parent.as_ref().filter(|_| report.released > 0) {
             pins::shrink(bucket, parent.namespace, id, pin).await?;
         }
-        delete_all(namespace, &collected.keys).await?;
+        delete_all(namespace, &report.keys).await?;
         let metrics = &namespace.shared.metrics.gc;
         metrics.passes_total.inc();
-        metrics.deleted_objects_total.inc_by(collected.objects);
-        metrics.deleted_bytes_total.inc_by(collected.bytes);
+        metrics.deleted_objects_total.inc_by(report.objects);
+        metrics.deleted_bytes_total.inc_by(report.bytes);
     }
-    Ok(collected)
+    Ok(report)
 }
 
 /// Lists the own and the `borrowed` objects that `state` does not reference. `state` must have been read before the call.
-async fn unreferenced(
+async fn list_unreferenced(
     namespace: &Namespace,
     state: &State,
     borrowed: &BTreeSet<String>,
 ) -> Result<GcCandidates> {
     let mut references = References::default();
     references.add_state("the newest state", state)?;
-    let mut found = GcCandidates::default();
+    let mut candidates = GcCandidates::default();
     let unused = borrowed.iter().filter(|key| !references.contains(key));
-    found.orphans.extend(unused.map(|key| (key.clone(), 0)));
+    candidates
+        .orphans
+        .extend(unused.map(|key| (key.clone(), 0)));
     for prefix in [
         path::segment_prefix(namespace.id()),
         path::deletions_prefix(namespace.id()),
     ] {
         let mut start_after: Option<String> = None;
-        while found.orphans.len() < OBJECTS_PER_PASS_MAX {
+        while candidates.orphans.len() < OBJECTS_PER_PASS_MAX {
             let bucket = &namespace.shared.bucket;
-            let listed = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST));
-            let listed = listed.await?;
-            start_after = listed.last().map(|last| last.key.clone());
-            let is_last = listed.len() < KEYS_PER_REQUEST;
-            for object in listed {
+            let listing = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST));
+            let listing = listing.await?;
+            start_after = listing.last().map(|last| last.key.clone());
+            let is_last = listing.len() < KEYS_PER_REQUEST;
+            for object in listing {
                 match references.reachability(namespace.id(), state, &object.key) {
                     Reachability::Orphan => {
-                        found.orphans.insert(object.key, object.size_bytes);
+                        candidates.orphans.insert(object.key, object.size_bytes);
                     }
                     Reachability::Pending(claim) => {
                         let written = (object.last_modified, 0);
-                        let of_claim = found.pending.entry(claim).or_insert(written);
-                        of_claim.0 = of_claim.0.max(object.last_modified);
-                        of_claim.1 += 1;
+                        let uploads = candidates.pending.entry(claim).or_insert(written);
+                        uploads.0 = uploads.0.max(object.last_modified);
+                        uploads.1 += 1;
                     }
                     Reachability::Referenced | Reachability::Newer | Reachability::Unrecognized => {
                     }
@@ -233,7 +245,7 @@ async fn unreferenced(
             }
         }
     }
-    Ok(found)
+    Ok(candidates)
 }
 
 /// Aborts claims with no upload within the grace period.
@@ -247,8 +259,8 @@ async fn abort_expired_claims(
     }
     let now = namespace.shared.store_time_or_own().await?;
     let grace_ms = namespace.shared.options.gc.claim_grace_ms;
-    for (claim, (written, _)) in pending {
-        let age_ms = u64::try_from(now.0.saturating_sub(written.0)).unwrap_or(0);
+    for (claim, (last_upload, _)) in pending {
+        let age_ms = u64::try_from(now.0.saturating_sub(last_upload.0)).unwrap_or(0);
         if let Some(kind) = state.claims.get(claim).filter(|_| age_ms >= grace_ms) {
             tracing::info!(namespace = %namespace.name, %claim, age_ms, "aborting expired claim");
             abort_claim(namespace, *kind, *claim).await;
@@ -264,22 +276,22 @@ async fn renew_manifests(
     orphans: &BTreeMap<String, u64>,
 ) -> Result<()> {
     for _ in 0..MANIFESTS_KEPT {
-        let listed = list_manifests(namespace).await?;
+        let manifests = list_manifests(namespace).await?;
         let now = namespace.shared.store_time_or_own().await?;
         let history_ms = namespace.shared.options.history_ms;
-        if truncate::n_young(&listed, now, history_ms) > 0 {
+        if truncate::n_young(&manifests, now, history_ms) > 0 {
             break;
         }
-        let mut is_named = false;
-        for (seq, _) in listed.iter().take(MANIFESTS_KEPT) {
+        let mut is_referenced = false;
+        for (seq, _) in manifests.iter().take(MANIFESTS_KEPT) {
             // A corrupt manifest may reference anything, so replace it.
             let state = load_manifest(namespace, *seq).await?;
-            is_named |= state.is_none_or(|state| names_any(&state, orphans));
+            is_referenced |= state.is_none_or(|state| references_any(&state, orphans));
         }
-        if !is_named {
+        if !is_referenced {
             break;
         }
-        put_another_manifest(namespace, listed, now).await?;
+        put_another_manifest(namespace, manifests, now).await?;
     }
     truncate_log(namespace, 1).await
 }
@@ -287,7 +299,7 @@ async fn renew_manifests(
 /// Appends an entry to advance the seq past all existing manifests, then writes a new manifest.
 async fn put_another_manifest(
     namespace: &Arc<Namespace>,
-    mut listed: Vec<(WalSeq, Timestamp)>,
+    mut manifests: Vec<(WalSeq, Timestamp)>,
     now: Timestamp,
 ) -> Result<()> {
     let state = {
@@ -295,8 +307,8 @@ async fn put_another_manifest(
         let log = guard.live().await?;
         let next = log.state.seq.next();
         // Include the manifest about to be written.
-        listed.insert(0, (next, now));
-        let mut retained = truncate::retained(&listed, now, namespace.shared.options.history_ms);
+        manifests.insert(0, (next, now));
+        let mut retained = truncate::retained(&manifests, now, namespace.shared.options.history_ms);
         retained.retain(|seq| *seq != next);
         let entry = Entry::Truncate {
             floor: None,
@@ -330,35 +342,35 @@ async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
 
 /// Returns the existing manifests that `renew_manifests` would keep.
 async fn manifests_kept(namespace: &Namespace, state: &State) -> Result<Vec<(WalSeq, Timestamp)>> {
-    let mut listed = list_manifests(namespace).await?;
+    let mut manifests = list_manifests(namespace).await?;
     let now = namespace.shared.store_time_or_own().await?;
     let history_ms = namespace.shared.options.history_ms;
-    let n_young = truncate::n_young(&listed, now, history_ms);
+    let n_young = truncate::n_young(&manifests, now, history_ms);
     // The manifests it would write come first.
     let n_new = match (n_young, history_ms) {
         (0, 0) => MANIFESTS_KEPT,
         (0, _) => 1,
         _ => 0,
     };
-    let new = (1..=n_new as u64)
+    let planned = (1..=n_new as u64)
         .rev()
         .map(|n| (WalSeq(state.seq.0 + n), now));
-    let all: Vec<_> = new.chain(listed.iter().copied()).collect();
-    let retained = truncate::retained(&all, now, history_ms);
-    listed.retain(|(seq, _)| retained.contains(seq) || state.is_pinned(*seq));
-    Ok(listed)
+    let with_planned: Vec<_> = planned.chain(manifests.iter().copied()).collect();
+    let retained = truncate::retained(&with_planned, now, history_ms);
+    manifests.retain(|(seq, _)| retained.contains(seq) || state.is_pinned(*seq));
+    Ok(manifests)
 }
 
 /// Removes from `orphans` every object that a listed manifest references.
 async fn exclude_referenced(
     namespace: &Namespace,
-    listed: Vec<(WalSeq, Timestamp)>,
+    manifests: Vec<(WalSeq, Timestamp)>,
     orphans: &mut BTreeMap<String, u64>,
 ) -> Result<()> {
     let (bucket, id) = (&*namespace.shared.bucket, namespace.id());
-    let mut states = stream::iter(listed)
+    let mut states = stream::iter(manifests)
         .map(|(seq, _)| manifest::load_at(bucket, id, seq))
-        .buffered(REQUESTS_AT_ONCE);
+        .buffered(REQUEST_CONCURRENCY);
     while let Some(state) = states.next().await {
         // A manifest deleted since the listing was released.
         for object in state?.iter().flat_map(State::objects) {
@@ -371,7 +383,7 @@ async fn exclude_referenced(
 async fn delete_all(namespace: &Namespace, keys: &[String]) -> Result<()> {
     stream::iter(keys.to_vec())
         .map(|key| delete_orphan(namespace, key))
-        .buffer_unordered(REQUESTS_AT_ONCE)
+        .buffer_unordered(REQUEST_CONCURRENCY)
         .try_collect()
         .await
 }
@@ -388,7 +400,7 @@ async fn delete_orphan(namespace: &Namespace, key: String) -> Result<()> {
     }
 }
 
-fn names_any(state: &State, orphans: &BTreeMap<String, u64>) -> bool {
+fn references_any(state: &State, orphans: &BTreeMap<String, u64>) -> bool {
     state
         .objects()
         .any(|object: &ObjectRef| orphans.contains_key(&object.path))

@@ -15,15 +15,18 @@ use crate::namespace::{AppendAttempt, LogGuard, Namespace, ensure_effective, not
 use crate::runtime::{FailPoint, failpoint};
 use crate::types::{WalSeq, limits};
 
-/// Commits an entry that is valid in any state with the given `life`. Errors: `NotFound` once `life` differs.
+/// Commits an entry that is valid in any state with the given `lifecycle`. Errors: `NotFound` once `lifecycle` differs.
 pub(crate) async fn commit_in_lifecycle(
     namespace: &Arc<Namespace>,
-    life: Lifecycle,
+    lifecycle: Lifecycle,
     entry: impl Fn(Id16) -> Entry + Send + Sync,
 ) -> Result<WalSeq> {
-    let committed = commit_with(namespace, |state, batch| match state.life == life {
-        true => Ok(Some(entry(batch))),
-        false => Err(not_found(&namespace.name)),
+    let committed = commit_with(namespace, |state, batch| {
+        if state.life == lifecycle {
+            Ok(Some(entry(batch)))
+        } else {
+            Err(not_found(&namespace.name))
+        }
     });
     committed.await?.ok_or_else(|| not_found(&namespace.name))
 }
@@ -38,18 +41,18 @@ pub(crate) async fn commit_with(
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get().await?;
         let batch = Id16(namespace.shared.entropy.next_u128());
-        let decided = decide(&log.state, batch);
-        if !matches!(decided, Ok(Some(_))) {
+        let decision = decide(&log.state, batch);
+        if !matches!(decision, Ok(Some(_))) {
             namespace.publish(log);
         }
-        let Some(entry) = decided? else {
+        let Some(entry) = decision? else {
             return Ok(None);
         };
         let effects = Effects::default();
         let body = Body::encode(&entry, &effects)?;
-        let (tried, due) = guard.append(Some(batch), entry, effects, body).await?;
+        let (attempt, due) = guard.append(Some(batch), entry, effects, body).await?;
         after_commit(namespace, due);
-        if let AppendAttempt::Committed(seq, applied) = tried {
+        if let AppendAttempt::Committed(seq, applied) = attempt {
             ensure_effective(seq, applied)?;
             return Ok(Some(seq));
         }
@@ -86,7 +89,7 @@ pub(crate) async fn append_plain(
     guard: &mut LogGuard<'_>,
     entry: Entry,
 ) -> Result<AppendAttempt> {
-    let appending = encloses(&entry).map(failpoint::reach);
+    let appending = failpoint_around(&entry).map(failpoint::reach);
     if let Some(appending) = &appending
         && appending.before().await.is_some()
     {
@@ -94,18 +97,18 @@ pub(crate) async fn append_plain(
     }
     let effects = Effects::default();
     let body = Body::encode(&entry, &effects)?;
-    let (tried, due) = guard.append(None, entry, effects, body).boxed().await?;
+    let (attempt, due) = guard.append(None, entry, effects, body).boxed().await?;
     after_commit(namespace, due);
     if let Some(appending) = &appending
         && appending.after().await.is_some()
     {
         return Err(Error::outcome_unknown("failpoint after an append"));
     }
-    Ok(tried)
+    Ok(attempt)
 }
 
 /// The failpoint that encloses the append of an entry.
-fn encloses(entry: &Entry) -> Option<FailPoint> {
+fn failpoint_around(entry: &Entry) -> Option<FailPoint> {
     match entry {
         Entry::Claim { claim, .. } => match claim {
             ClaimKind::Flush => Some(FailPoint::F1),

@@ -15,11 +15,11 @@ use super::commit::commit_claimed;
 use super::manifests::put_manifest;
 use super::suspects::consider_repair;
 use super::truncate::clean_log;
-use super::upload::{place_deletions, seal_tail, upload_segment};
+use super::upload::{seal_tail, store_deletions, upload_segment};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::Entry;
 use crate::lsm::entry::ClaimKind;
-use crate::namespace::{Flusher, Namespace, PATIENCE_MS_MAX, View};
+use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, Flusher, Namespace, View};
 use crate::runtime::FailPoint;
 use crate::runtime::clock::sleep_ms;
 use crate::store::StoreKind;
@@ -29,10 +29,10 @@ use crate::types::{WalSeq, limits};
 /// Poll interval while waiting for another flusher, in milliseconds.
 const POLL_MS: u64 = 100;
 /// Delay between an index status request and the flush it triggers, in milliseconds. Lets ongoing writes join the flush.
-const WATCHED_MS: u64 = 2_000;
+const STATUS_FLUSH_DELAY_MS: u64 = 2_000;
 /// Minimum gap between such a flush and the previous one, in milliseconds. Otherwise a polling client would cause one
 /// segment per write.
-const WATCHED_EVERY_MS: u64 = 30_000;
+const STATUS_FLUSH_INTERVAL_MS: u64 = 30_000;
 /// Maximum rebases of a flush onto concurrent merges. Each costs a slot but uploads no rows again.
 const REBASES_MAX: u32 = 8;
 
@@ -66,13 +66,13 @@ pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
 
 /// Requests a size-based flush unless one is pending. Respects the backoff.
 pub(crate) fn flush_soon(namespace: &Arc<Namespace>) {
-    if !namespace.flusher.asked.swap(true, Ordering::AcqRel) {
-        flush_after(namespace, 0, |flusher| &flusher.asked);
+    if !namespace.flusher.is_requested.swap(true, Ordering::AcqRel) {
+        flush_after(namespace, 0, |flusher| &flusher.is_requested);
     }
 }
 
 /// Records the outcome of a flush.
-fn note_flush(namespace: &Namespace, flushed: &Result<FlushOutcome>) {
+fn record_flush(namespace: &Namespace, flushed: &Result<FlushOutcome>) {
     let backoff = &namespace.flusher.backoff;
     let now_ms = namespace.shared.clock.monotonic_ms();
     let Err(error) = flushed else {
@@ -80,42 +80,50 @@ fn note_flush(namespace: &Namespace, flushed: &Result<FlushOutcome>) {
             .flusher
             .flushed_ms
             .store(now_ms, Ordering::Relaxed);
-        return backoff.note_success();
+        return backoff.record_success();
     };
-    backoff.note_failure(now_ms);
+    backoff.record_failure(now_ms);
     namespace.shared.metrics.flush.failures_total.inc();
-    namespace.shared.note_damage(error);
+    namespace.shared.report_damage(error);
     tracing::warn!(namespace = %namespace.name, error = %error.chain(), "flush failed");
 }
 
 /// Schedules an age-based flush unless one is pending.
 fn flush_by_age(namespace: &Arc<Namespace>) {
-    if !namespace.flusher.timed.swap(true, Ordering::AcqRel) {
+    if !namespace.flusher.has_age_timer.swap(true, Ordering::AcqRel) {
         flush_after(
             namespace,
             namespace.shared.options.flush_age_ms,
-            |flusher| &flusher.timed,
+            |flusher| &flusher.has_age_timer,
         );
     }
 }
 
 /// Schedules an early flush for a client polling the index status. Many clients wait for an up-to-date index before
 /// they search.
-pub(crate) fn flush_for_a_watcher(namespace: &Arc<Namespace>) {
-    if namespace.flusher.watched.swap(true, Ordering::AcqRel) {
+pub(crate) fn flush_for_status_poll(namespace: &Arc<Namespace>) {
+    if namespace
+        .flusher
+        .has_status_timer
+        .swap(true, Ordering::AcqRel)
+    {
         return;
     }
     let wait_ms = match namespace.flusher.flushed_ms.load(Ordering::Relaxed) {
-        0 => WATCHED_MS,
-        flushed_ms => (flushed_ms + WATCHED_EVERY_MS)
+        0 => STATUS_FLUSH_DELAY_MS,
+        flushed_ms => (flushed_ms + STATUS_FLUSH_INTERVAL_MS)
             .saturating_sub(namespace.shared.clock.monotonic_ms())
-            .max(WATCHED_MS),
+            .max(STATUS_FLUSH_DELAY_MS),
     };
-    flush_after(namespace, wait_ms, |flusher| &flusher.watched);
+    flush_after(namespace, wait_ms, |flusher| &flusher.has_status_timer);
 }
 
-/// Clears the `asked` flag and starts a background flush after a delay.
-fn flush_after(namespace: &Arc<Namespace>, after_ms: u64, asked: fn(&Flusher) -> &AtomicBool) {
+/// Clears the pending flag and starts a background flush after a delay.
+fn flush_after(
+    namespace: &Arc<Namespace>,
+    after_ms: u64,
+    pending_flag: fn(&Flusher) -> &AtomicBool,
+) {
     let handle = Arc::downgrade(namespace);
     let shutdown = namespace.shared.shutdown.clone();
     namespace.shared.tasks.spawn(async move {
@@ -133,9 +141,9 @@ fn flush_after(namespace: &Arc<Namespace>, after_ms: u64, asked: fn(&Flusher) ->
                 return;
             };
             let now = namespace.shared.clock.monotonic_ms();
-            wait_ms = namespace.flusher.backoff.left_ms(now);
+            wait_ms = namespace.flusher.backoff.remaining_ms(now);
             if wait_ms == 0 {
-                asked(&namespace.flusher).store(false, Ordering::Release);
+                pending_flag(&namespace.flusher).store(false, Ordering::Release);
                 // Boxed because every dirty namespace has such a task, and it is mostly asleep.
                 return Box::pin(flush_in_background(&namespace)).await;
             }
@@ -164,7 +172,7 @@ pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<b
     };
     let flushed = flush_once(namespace).await;
     if !matches!(&flushed, Err(error) if error.code() == Code::NamespaceNotFound) {
-        note_flush(namespace, &flushed);
+        record_flush(namespace, &flushed);
     }
     flushed.map(|_| true)
 }
@@ -195,11 +203,11 @@ async fn flush_once(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
 async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();
-    let waits = 2 * PATIENCE_MS_MAX / POLL_MS;
+    let max_polls = 2 * CLAIM_TIMEOUT_MS_MAX / POLL_MS;
     // Surface read errors before claiming: a failure after that costs two slots.
     let view = namespace.view();
     namespace.changed_segments(&view, view.seq).await?;
-    for _ in 0..waits {
+    for _ in 0..max_polls {
         match acquire_claim(namespace, ClaimKind::Flush, |log| !log.tail.is_touched()).await? {
             ClaimOutcome::Nothing(seq) => return Ok(FlushOutcome::Nothing(seq)),
             ClaimOutcome::Busy => sleep_ms(POLL_MS).await,
@@ -211,7 +219,7 @@ async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
                 span.text("db.namespace", &namespace.name)
                     .number("elacsym.rows", view.tail.live_rows);
                 namespace.segment_spans.push(claim.0, &span);
-                let flushed = match span.scope(flush_under(namespace, claim, &view)).await {
+                let flushed = match span.scope(flush_claimed(namespace, claim, &view)).await {
                     Ok(flushed) => flushed,
                     Err(error) => {
                         span.fail(error.code().name());
@@ -236,7 +244,7 @@ async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
 }
 
 /// Builds, uploads and commits all tail rows of a claim's view.
-async fn flush_under(
+async fn flush_claimed(
     namespace: &Arc<Namespace>,
     claim: WalSeq,
     view: &Arc<View>,
@@ -248,13 +256,13 @@ async fn flush_under(
         segments.push(upload_segment(namespace, claim, 0, sealed, FailPoint::F2).await?);
     }
     let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
-    let (mut attempt, mut seen) = (0, Arc::clone(view));
-    let mut last = "no commit was attempted";
+    let (mut attempt, mut base_view) = (0, Arc::clone(view));
+    let mut last_reason = "no commit was attempted";
     for _ in 0..REBASES_MAX {
         let mut deletions = Vec::with_capacity(changed.len());
         for changed in changed {
             // Never reuse a key for different contents.
-            deletions.push(place_deletions(namespace, claim, attempt, changed).await?);
+            deletions.push(store_deletions(namespace, claim, attempt, changed).await?);
             attempt += 1;
         }
         let entry = Entry::Flush {
@@ -271,19 +279,19 @@ async fn flush_under(
                 put_manifest(namespace, &state).await;
                 return Ok(FlushOutcome::Done(view.seq));
             }
-            Err(reason) => last = reason,
+            Err(reason) => last_reason = reason,
         }
         // Segments with deleted rows were merged meanwhile. Only the deletions need rebasing.
         let newest = namespace.view();
-        let stands = newest.state.claims.contains_key(&claim);
+        let is_claim_active = newest.state.claims.contains_key(&claim);
         let is_first = newest.state.flushed_seq == view.state.flushed_seq;
-        if !stands || !is_first || newest.state.segments == seen.state.segments {
+        if !is_claim_active || !is_first || newest.state.segments == base_view.state.segments {
             break;
         }
         changed = namespace.changed_segments(&newest, view.seq).await?;
-        seen = newest;
+        base_view = newest;
     }
-    Err(superseded(&namespace.name, last))
+    Err(superseded(&namespace.name, last_reason))
 }
 
 fn superseded(name: &crate::types::NamespaceName, reason: &str) -> Error {

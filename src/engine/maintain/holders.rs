@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::snapshot::{change_snapshots, unsettled};
+use super::snapshot::{change_snapshots, contended_error};
 use crate::error::{Code, Result};
 use crate::lsm::State;
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
@@ -12,7 +12,10 @@ use crate::manifest::{self, LoadOptions, pins};
 use crate::namespace::Namespace;
 
 /// The objects that a branch holds of its source; none for any other namespace.
-pub(super) async fn borrowed(namespace: &Namespace, state: &State) -> Result<BTreeSet<String>> {
+pub(super) async fn borrowed_objects(
+    namespace: &Namespace,
+    state: &State,
+) -> Result<BTreeSet<String>> {
     match &state.parent {
         Some(parent) => {
             pins::read(&*namespace.shared.bucket, parent.namespace, namespace.id()).await
@@ -33,15 +36,15 @@ pub(super) async fn exclude_snapshots(
         if orphans.is_empty() {
             break;
         }
-        let held =
+        let snapshot_state =
             namespace
                 .snapshot_state(*snapshot)
                 .await
                 .map_err(|error| match error.code() {
-                    Code::StateNotRetained => unsettled(namespace),
+                    Code::StateNotRetained => contended_error(namespace),
                     _ => error,
                 })?;
-        for object in held.objects() {
+        for object in snapshot_state.objects() {
             orphans.remove(&object.path);
         }
     }
@@ -50,8 +53,8 @@ pub(super) async fn exclude_snapshots(
 
 /// Deletes the snapshots that a branch keeps for merges, once its source is gone for good.
 pub(super) async fn release_merge_base(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
-    let is_of_merges = |name: &&String| *name == MERGE_BASE || is_merge_head(name);
-    let names: Vec<&String> = state.snapshots.keys().filter(is_of_merges).collect();
+    let is_merge_snapshot = |name: &&String| *name == MERGE_BASE || is_merge_head(name);
+    let names: Vec<&String> = state.snapshots.keys().filter(is_merge_snapshot).collect();
     let Some(parent) = state.parent.as_ref().filter(|_| !names.is_empty()) else {
         return Ok(());
     };

@@ -17,7 +17,7 @@ use super::collect::consider_collection;
 use super::commit::commit_claimed;
 use super::job::spawn_job;
 use super::manifests::put_manifest;
-use super::suspects::{is_index_damaged, note_repaired};
+use super::suspects::{is_index_damaged, record_repair};
 use super::upload::put_new;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
@@ -44,12 +44,12 @@ pub(super) struct BuildTarget {
 
 impl BuildTarget {
     /// Whether the build is still needed in `state`.
-    fn is_wanted(&self, state: &State) -> bool {
+    fn is_needed(&self, state: &State) -> bool {
         let id = self.segment.id;
-        let Some(now) = state.segment(id) else {
+        let Some(current) = state.segment(id) else {
             return false;
         };
-        let is_same = now.index.path == self.segment.index.path;
+        let is_same = current.index.path == self.segment.index.path;
         (self.is_suspect && is_same) || indexing::lacking(state).any(|segment| segment.id == id)
     }
 }
@@ -66,7 +66,7 @@ pub(super) enum BuildOutcome {
 
 /// Starts building the view's missing and corrupt indexes, unless a build is running.
 pub(super) fn consider_index_build(namespace: &Arc<Namespace>, view: &View) {
-    let is_due = view.state.life == Lifecycle::Live && wants_index(namespace, view);
+    let is_due = view.state.life == Lifecycle::Live && needs_index(namespace, view);
     if !is_due || namespace.shared.shutdown.is_triggered() {
         return;
     }
@@ -77,7 +77,7 @@ pub(super) fn consider_index_build(namespace: &Arc<Namespace>, view: &View) {
     );
 }
 
-fn wants_index(namespace: &Namespace, view: &View) -> bool {
+fn needs_index(namespace: &Namespace, view: &View) -> bool {
     view.lacks_index() || namespace.builder.suspects.any()
 }
 
@@ -87,25 +87,26 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
     let built = tokio::select! {
         biased;
         // One at a time on a node: each takes a few times a segment's memory.
-        turn = namespace.shared.index_builds.acquire() => match turn {
-            Ok(_turn) => build_indexes(namespace).await,
+        permit = namespace.shared.index_builds.acquire() => match permit {
+            Ok(_permit) => build_indexes(namespace).await,
             Err(_) => return false,
         },
         () = shutdown.triggered() => return false,
     };
-    let gone = matches!(&built, Err(error) if error.code() == Code::NamespaceNotFound);
+    let is_dropped = matches!(&built, Err(error) if error.code() == Code::NamespaceNotFound);
     if let Err(error) = &built
-        && !gone
+        && !is_dropped
     {
         let now = namespace.shared.clock.monotonic_ms();
-        namespace.builder.job.backoff.note_failure(now);
+        namespace.builder.job.backoff.record_failure(now);
         namespace.shared.metrics.index_build.failures_total.inc();
-        namespace.shared.note_damage(error);
+        namespace.shared.report_damage(error);
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "index build failed");
     }
     // The same task handles retries and newly needed indexes.
-    let is_over = gone || shutdown.is_triggered() || !wants_index(namespace, &namespace.view());
-    namespace.builder.job.end_step(!is_over)
+    let is_finished =
+        is_dropped || shutdown.is_triggered() || !needs_index(namespace, &namespace.view());
+    namespace.builder.job.end_step(!is_finished)
 }
 
 /// Builds all missing and corrupt index files sequentially.
@@ -133,7 +134,7 @@ async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
                     .builder
                     .job
                     .backoff
-                    .until(now.saturating_add(again_ms(namespace)));
+                    .delay_until(now.saturating_add(busy_retry_ms(namespace)));
                 break;
             }
             Err(error) if error.kind() == ErrorKind::Corrupted => {
@@ -149,14 +150,14 @@ async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
     match damage {
         Some(damage) => Err(damage),
         None => {
-            namespace.builder.job.backoff.note_success();
+            namespace.builder.job.backoff.record_success();
             Ok(())
         }
     }
 }
 
 /// Retry delay when another node holds the claim, in milliseconds.
-pub(super) fn again_ms(namespace: &Namespace) -> u64 {
+pub(super) fn busy_retry_ms(namespace: &Namespace) -> u64 {
     namespace.shared.options.claim_patience_ms.max(POLL_MS)
 }
 
@@ -166,12 +167,12 @@ fn next_target(
     view: &View,
     tried: &BTreeSet<SegmentId>,
 ) -> Option<BuildTarget> {
-    let suspects = namespace.builder.suspects.of(&view.state);
+    let suspects = namespace.builder.suspects.segments_in(&view.state);
     let mut suspects = suspects.into_iter().map(|segment| (segment, true));
     let mut lacking = indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
     let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried.contains(&segment.id);
-    let found = suspects.find(is_new).or_else(|| lacking.find(is_new));
-    found.map(|(segment, is_suspect)| BuildTarget {
+    let target = suspects.find(is_new).or_else(|| lacking.find(is_new));
+    target.map(|(segment, is_suspect)| BuildTarget {
         segment,
         is_suspect,
     })
@@ -200,7 +201,7 @@ pub(super) async fn build_index(
         read => read?,
     };
     let claimed = acquire_claim(namespace, ClaimKind::IndexBuild, |log| {
-        !target.is_wanted(&log.state)
+        !target.is_needed(&log.state)
     });
     let (claim, view) = match claimed.await? {
         ClaimOutcome::Nothing(_) => return Ok(BuildOutcome::Nothing),
@@ -208,7 +209,7 @@ pub(super) async fn build_index(
         ClaimOutcome::Ours(claim, view) => (claim, view),
     };
     let built = match view.state.segment(id) {
-        Some(segment) => build_under(namespace, claim, segment, &view, documents).await,
+        Some(segment) => build_claimed(namespace, claim, segment, &view, documents).await,
         None => Err(discarded(namespace, "its segment is gone")),
     };
     if built.is_err() {
@@ -220,7 +221,7 @@ pub(super) async fn build_index(
     }
     let state = built?;
     if target.is_suspect {
-        note_repaired(namespace, segment);
+        record_repair(namespace, segment);
     }
     let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
     let metrics = &shared.metrics.index_build;
@@ -231,7 +232,7 @@ pub(super) async fn build_index(
 }
 
 /// Builds, uploads and commits an index file under a claim.
-async fn build_under(
+async fn build_claimed(
     namespace: &Arc<Namespace>,
     claim: WalSeq,
     segment: &Arc<Segment>,
@@ -277,13 +278,13 @@ async fn read_documents(namespace: &Namespace, segment: &Arc<Segment>) -> Result
     let file = &segment.parquet;
     let mut reads = 0;
     loop {
-        let found = namespace.shared.bucket.get(&file.path).await?.into_bytes();
-        let bytes = found.ok_or_else(|| missing(&file.path))?;
-        let (proved, expected) = (bytes.clone(), file.clone());
-        let prove = move || codec::verify_object(&expected, &proved);
-        let proved = namespace.shared.compute.run_background(prove).await?;
+        let object = namespace.shared.bucket.get(&file.path).await?.into_bytes();
+        let bytes = object.ok_or_else(|| missing(&file.path))?;
+        let (verified, expected) = (bytes.clone(), file.clone());
+        let verify = move || codec::verify_object(&expected, &verified);
+        let verified = namespace.shared.compute.run_background(verify).await?;
         reads += 1;
-        match proved {
+        match verified {
             Ok(()) => return Ok(bytes),
             Err(error) if reads == READS_MAX => return Err(error),
             Err(_) => {}

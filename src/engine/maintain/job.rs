@@ -23,7 +23,7 @@ pub(super) fn spawn_job(
         loop {
             let backoff_ms = job(&namespace)
                 .backoff
-                .left_ms(namespace.shared.clock.monotonic_ms());
+                .remaining_ms(namespace.shared.clock.monotonic_ms());
             if backoff_ms > 0 {
                 // If the namespace is closed meanwhile, its next use restarts the job.
                 let handle = Arc::downgrade(&namespace);

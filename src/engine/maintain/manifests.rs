@@ -61,15 +61,15 @@ pub(crate) async fn list_manifests(namespace: &Namespace) -> Result<Vec<(WalSeq,
 /// Returns the listed manifests that history retention keeps, and whether it also covers the states before the first of them.
 pub(super) async fn retained_manifests(
     namespace: &Namespace,
-    listed: &[(WalSeq, Timestamp)],
+    manifests: &[(WalSeq, Timestamp)],
 ) -> Result<(Vec<WalSeq>, bool)> {
     let history_ms = namespace.shared.options.history_ms;
     let now = match history_ms {
         0 => Timestamp(0),
         _ => namespace.shared.store_time_or_own().await?,
     };
-    let retained = truncate::retained(listed, now, history_ms);
-    let are_all_young = truncate::n_young(listed, now, history_ms) == retained.len();
+    let retained = truncate::retained(manifests, now, history_ms);
+    let are_all_young = truncate::n_young(manifests, now, history_ms) == retained.len();
     let covers_start = are_all_young && retained.len() < limits::HISTORY_MANIFESTS_MAX;
     Ok((retained, covers_start))
 }
@@ -78,7 +78,7 @@ pub(super) async fn retained_manifests(
 pub(super) async fn load_manifest(namespace: &Namespace, seq: WalSeq) -> Result<Option<State>> {
     match manifest::load_at(&*namespace.shared.bucket, namespace.id(), seq).await {
         Err(error) if error.kind() == ErrorKind::Corrupted => {
-            namespace.shared.note_damage(&error);
+            namespace.shared.report_damage(&error);
             Ok(None)
         }
         loaded => loaded,

@@ -8,6 +8,7 @@ mod clusters;
 mod collect;
 mod commit;
 mod compact;
+mod delete;
 mod flush;
 mod holders;
 mod index_build;
@@ -31,19 +32,20 @@ pub use self::collect::GcReport;
 pub(crate) use self::collect::{collect, collect_soon, consider_collection};
 pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_with};
 pub use self::compact::CompactionReport;
-pub(crate) use self::compact::{MergePause, compact, pause_merges};
+pub(crate) use self::compact::{CompactionPause, compact, pause_compactions};
+pub(crate) use self::delete::delete_objects;
 pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
-    flush, flush_and_hold, flush_for_a_watcher, flush_soon, flush_unless_running,
+    flush, flush_and_hold, flush_for_status_poll, flush_soon, flush_unless_running,
 };
 pub(crate) use self::manifests::{create_manifest, put_manifest};
 pub(crate) use self::snapshot::{
-    change_snapshots, check_writable, checkpoint, create_snapshot, delete_snapshot, restore,
-    unsettled,
+    change_snapshots, check_writable, checkpoint, contended_error, create_snapshot,
+    delete_snapshot, restore,
 };
 pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
-pub(crate) use self::truncate::{clean_log, clean_rest, delete_blocks_below, log_grace_ms};
-pub(crate) use self::upload::{place_deletions, seal_tail, segment_of, upload_segment};
+pub(crate) use self::truncate::{clean_log, delete_blocks_below, finish_log_cleanup, log_grace_ms};
+pub(crate) use self::upload::{describe_segment, seal_tail, store_deletions, upload_segment};
 #[cfg(test)]
 pub(crate) use self::{commit::commit_claimed, manifests::list_manifests};
 

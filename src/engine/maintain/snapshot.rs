@@ -16,13 +16,13 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Checkpoint, Entry, RestoreSource, Snapshot, State};
-use crate::namespace::{HistoryRoom, Namespace, not_found, read_only, snapshot_in};
+use crate::namespace::{HistoryBudget, Namespace, not_found, read_only, snapshot_in};
 use crate::types::{WalSeq, limits};
 
 /// Attempts when the schema or the segments change at the wrong moment.
 const TRIES_MAX: u32 = 8;
 /// Manifests read at once.
-const REQUESTS_AT_ONCE: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 
 /// Flushes if necessary, and returns a checkpoint of all writes acknowledged before this call, with the state it comes from.
 ///
@@ -45,31 +45,34 @@ pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint
         };
         return Ok((Checkpoint::of(&view.state, seq), Arc::clone(&view.state)));
     }
-    Err(unsettled(namespace))
+    Err(contended_error(namespace))
 }
 
-/// Creates a snapshot; with `replaces`, also over one of the same name.
+/// Creates a snapshot; with `may_replace`, also over one of the same name.
 ///
 /// Errors: `Conflict` if the name is taken; `InvalidRequest` at the limit; `QuotaExceeded`; as `checkpoint`.
 pub(crate) async fn create_snapshot(
     namespace: &Arc<Namespace>,
     name: &str,
-    replaces: bool,
+    may_replace: bool,
 ) -> Result<Snapshot> {
     namespace.shared.options.check_checkpoints()?;
-    let admit = |state: &State| match replaces {
-        true => Ok(()),
-        false => check_vacancy(namespace, state, name),
+    let admit = |state: &State| {
+        if may_replace {
+            Ok(())
+        } else {
+            check_vacancy(namespace, state, name)
+        }
     };
     for _ in 0..TRIES_MAX {
         let (checkpoint, flushed) = checkpoint(namespace).await?;
         admit(&flushed)?;
         // The snapshots of merges take no room.
-        let room = namespace.shared.quotas.history_room(&namespace.name);
-        let room = room.filter(|_| !replaces);
-        let is_limited = room.is_some();
-        if let Some(room) = room {
-            check_room(namespace, room, &flushed, &checkpoint).await?;
+        let budget = namespace.shared.quotas.history_budget(&namespace.name);
+        let budget = budget.filter(|_| !may_replace);
+        let is_limited = budget.is_some();
+        if let Some(budget) = budget {
+            check_quota(namespace, budget, &flushed, &checkpoint).await?;
         }
         create_manifest(&namespace.shared, namespace.id(), &flushed).await?;
         let snapshot = Snapshot {
@@ -88,13 +91,13 @@ pub(crate) async fn create_snapshot(
             return Ok(snapshot);
         }
     }
-    Err(unsettled(namespace))
+    Err(contended_error(namespace))
 }
 
 /// Checks that the snapshots of `state` leave room for one more. Errors: `QuotaExceeded`; as `snapshot_state`.
-async fn check_room(
+async fn check_quota(
     namespace: &Arc<Namespace>,
-    mut room: HistoryRoom,
+    mut budget: HistoryBudget,
     state: &State,
     checkpoint: &Checkpoint,
 ) -> Result<()> {
@@ -105,15 +108,15 @@ async fn check_room(
         .collect();
     let mut states = stream::iter(counted)
         .map(|snapshot| namespace.snapshot_state(snapshot))
-        .buffered(REQUESTS_AT_ONCE);
-    while let Some(held) = states.next().await {
-        match held {
+        .buffered(READ_CONCURRENCY);
+    while let Some(snapshot_state) = states.next().await {
+        match snapshot_state {
             // Deleted meanwhile.
             Err(error) if error.code() == Code::StateNotRetained => {}
-            held => room.add(&held?.segments),
+            snapshot_state => budget.add(&snapshot_state?.segments),
         }
     }
-    room.admit("snapshots", checkpoint)
+    budget.admit("snapshots", checkpoint)
 }
 
 fn check_vacancy(namespace: &Namespace, state: &State, name: &str) -> Result<()> {
@@ -128,13 +131,14 @@ fn check_vacancy(namespace: &Namespace, state: &State, name: &str) -> Result<()>
             message,
         ));
     }
-    match state.snapshots.len() < limits::SNAPSHOTS_MAX {
-        true => Ok(()),
-        false => Err(Error::invalid(format!(
+    if state.snapshots.len() < limits::SNAPSHOTS_MAX {
+        Ok(())
+    } else {
+        Err(Error::invalid(format!(
             "namespace `{}` has the maximum of {} snapshots: delete one first",
             namespace.name,
             limits::SNAPSHOTS_MAX
-        ))),
+        )))
     }
 }
 
@@ -190,14 +194,14 @@ pub(crate) async fn restore(
             checkpoint,
         }))
     });
-    let seq = committed.await?.ok_or_else(|| unsettled(namespace))?;
+    let seq = committed.await?.ok_or_else(|| contended_error(namespace))?;
     put_manifest(namespace, &namespace.view().state).await;
     consider_collection(namespace);
     Ok(seq)
 }
 
 /// The error for work that other commits kept invalidating.
-pub(crate) fn unsettled(namespace: &Namespace) -> Error {
+pub(crate) fn contended_error(namespace: &Namespace) -> Error {
     Error::unavailable(format!(
         "other requests changed namespace `{}` while this one depended on it: try again",
         namespace.name

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 
-use super::index_build::{BuildOutcome, BuildTarget, again_ms, build_index, consider_index_build};
+use super::index_build::{
+    BuildOutcome, BuildTarget, build_index, busy_retry_ms, consider_index_build,
+};
 use super::manifests::put_manifest;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{self as codec, Footer};
@@ -17,7 +19,7 @@ use crate::runtime::clock::sleep_ms;
 use crate::segment::missing;
 
 /// Time for which a verified index file is not suspected again, in milliseconds.
-const WHOLE_MS: u64 = 60 * 1_000;
+const VERIFIED_TTL_MS: u64 = 60 * 1_000;
 /// Read attempts before a file is declared corrupt, since corruption may happen in transit.
 const READS_MAX: u32 = 2;
 /// Attempts of a manual repair while another node holds the claim.
@@ -47,25 +49,28 @@ pub(super) async fn is_index_damaged(
     namespace: &Namespace,
     segment: &Arc<Segment>,
 ) -> Result<bool> {
-    let found = damage_of_index(namespace, segment).await?;
-    match &found {
-        Some(damage) => namespace.shared.note_damage(damage),
+    let verdict = verify_index(namespace, segment).await?;
+    match &verdict {
+        Some(damage) => namespace.shared.report_damage(damage),
         None => {
             let now = namespace.shared.clock.monotonic_ms();
-            let until_ms = now.saturating_add(WHOLE_MS);
-            namespace.builder.suspects.clear_for(segment, until_ms);
+            let until_ms = now.saturating_add(VERIFIED_TTL_MS);
+            namespace
+                .builder
+                .suspects
+                .mark_intact_until(segment, until_ms);
         }
     }
-    Ok(found.is_some())
+    Ok(verdict.is_some())
 }
 
-async fn damage_of_index(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Option<Error>> {
+async fn verify_index(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Option<Error>> {
     let file = &segment.index;
     let mut reads = 0;
     loop {
-        let found = namespace.shared.bucket.get(&file.path).await?.into_bytes();
+        let object = namespace.shared.bucket.get(&file.path).await?.into_bytes();
         reads += 1;
-        let Some(bytes) = found else {
+        let Some(bytes) = object else {
             return Ok(
                 match namespace.diagnose_missing(missing(&file.path)).await? {
                     MissingObject::Lost(damage) => Some(damage),
@@ -74,14 +79,14 @@ async fn damage_of_index(namespace: &Namespace, segment: &Arc<Segment>) -> Resul
             );
         };
         let segment = Arc::clone(segment);
-        let prove = move || {
+        let verify = move || {
             let file = &segment.index;
             codec::verify_object(file, &bytes)?;
             let start = usize::try_from(segment.footer.offset).unwrap_or(usize::MAX);
             let footer = bytes.get(start..).unwrap_or_default();
             Footer::open(&file.path, &segment.footer, footer).map(drop)
         };
-        match namespace.shared.compute.run_background(prove).await? {
+        match namespace.shared.compute.run_background(verify).await? {
             Ok(()) => return Ok(None),
             Err(error) if reads < READS_MAX => {
                 tracing::debug!(namespace = %namespace.name, error = %error.chain(), "verification failed, rereading index");
@@ -93,7 +98,7 @@ async fn damage_of_index(namespace: &Namespace, segment: &Arc<Segment>) -> Resul
 }
 
 /// Records that a segment's corrupt index file was replaced.
-pub(super) fn note_repaired(namespace: &Namespace, damaged: &Segment) {
+pub(super) fn record_repair(namespace: &Namespace, damaged: &Segment) {
     namespace.builder.suspects.clear(damaged);
     namespace.compactor.forget_damaged(damaged.id);
     namespace.shared.metrics.index_build.repairs_total.inc();
@@ -109,11 +114,11 @@ pub(super) fn note_repaired(namespace: &Namespace, damaged: &Segment) {
 ///
 /// Errors: `Corrupted` if the documents are corrupt too; `Unavailable`, also if another node holds the claim.
 pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) -> Result<bool> {
-    let turn = namespace.shared.index_builds.acquire().await;
-    let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
-    for looks in 0..REBUILD_TRIES_MAX {
-        if looks > 0 {
-            sleep_ms(again_ms(namespace)).await;
+    let permit = namespace.shared.index_builds.acquire().await;
+    let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
+    for attempt in 0..REBUILD_TRIES_MAX {
+        if attempt > 0 {
+            sleep_ms(busy_retry_ms(namespace)).await;
         }
         let view = namespace.current_view().await?;
         let mut segments = view.state.segments.iter();

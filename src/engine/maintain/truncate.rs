@@ -24,26 +24,28 @@ const LOG_GRACE_MS: i64 = 60 * 60 * 1_000;
 /// The grace period on Azure, where a request stays valid as long as its token: up to 28 hours.
 const AZURE_LOG_GRACE_MS: i64 = 30 * LOG_GRACE_MS;
 /// Maximum floor markers per grace period. Floors raised in quicker succession share a marker.
-const FLOOR_MARKS: i64 = 60;
+const FLOOR_MARKERS_MAX: i64 = 60;
 /// Manifests released per truncation if no block is. An entry for each would cost more than it saves.
-const MANIFESTS_AT_ONCE: usize = 8;
+const RELEASED_MANIFESTS_MIN: usize = 8;
 
 /// Truncates the log as far as retained manifests allow and deletes obsolete objects. Failures are only logged: the
 /// next flush retries.
 pub(crate) async fn clean_log(namespace: &Arc<Namespace>) {
-    if let Err(error) = truncate_log(namespace, MANIFESTS_AT_ONCE).await {
+    if let Err(error) = truncate_log(namespace, RELEASED_MANIFESTS_MIN).await {
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "log cleanup failed");
     }
 }
 
 /// Deletes objects that the last flush left because of the grace period, history retention or a crash, since an idle
 /// namespace never flushes again. Costs at most one request if there is nothing to do.
-pub(crate) async fn clean_rest(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
+pub(crate) async fn finish_log_cleanup(namespace: &Arc<Namespace>, state: &State) -> Result<()> {
     let bucket = &*namespace.shared.bucket;
     let keep_blocks = namespace.shared.options.keep_blocks;
-    let alone = std::slice::from_ref(state);
-    if truncate::floor_below(alone, state, keep_blocks).is_some_and(|floor| floor >= state.floor) {
-        return truncate_log(namespace, MANIFESTS_AT_ONCE).await;
+    let only_state = std::slice::from_ref(state);
+    if truncate::floor_below(only_state, state, keep_blocks)
+        .is_some_and(|floor| floor >= state.floor)
+    {
+        return truncate_log(namespace, RELEASED_MANIFESTS_MIN).await;
     }
     if state.floor == 0 {
         return Ok(());
@@ -54,16 +56,18 @@ pub(crate) async fn clean_rest(namespace: &Arc<Namespace>, state: &State) -> Res
         .first()
         .and_then(|listed| path::parse_slot(namespace.id(), &listed.key).ok());
     match first {
-        Some(slot) if slot.block < state.floor => truncate_log(namespace, MANIFESTS_AT_ONCE).await,
+        Some(slot) if slot.block < state.floor => {
+            truncate_log(namespace, RELEASED_MANIFESTS_MIN).await
+        }
         _ => Ok(()),
     }
 }
 
-/// Like `clean_log`. Releases at least `at_once` manifests at a time, since each truncation costs a slot.
-pub(super) async fn truncate_log(namespace: &Arc<Namespace>, at_once: usize) -> Result<()> {
-    let listed = list_manifests(namespace).await?;
+/// Like `clean_log`. Releases at least `min_released` manifests at a time, since each truncation costs a slot.
+pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize) -> Result<()> {
+    let manifests = list_manifests(namespace).await?;
     let mut protected = Vec::with_capacity(MANIFESTS_KEPT + 1);
-    for (seq, _) in &listed {
+    for (seq, _) in &manifests {
         protected.extend(load_manifest(namespace, *seq).await?);
         if protected.len() == MANIFESTS_KEPT {
             break;
@@ -73,7 +77,7 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, at_once: usize) -> 
         return Ok(());
     };
     let (newest, second) = (newest.seq, second.seq);
-    let (mut retained, covers_start) = retained_manifests(namespace, &listed).await?;
+    let (mut retained, covers_start) = retained_manifests(namespace, &manifests).await?;
     // No manifest precedes the earliest retained states, so they are replayed from the first slot.
     if covers_start && namespace.view().state.floor == 0 {
         return Ok(());
@@ -88,15 +92,15 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, at_once: usize) -> 
     }
     let mut retained: BTreeSet<WalSeq> = retained.into_iter().collect();
     retained.extend([newest, second]);
-    let before = listed.iter().map(|(seq, _)| *seq);
-    let before = before.filter(|seq| *seq < second && !retained.contains(seq));
-    let before: Vec<WalSeq> = before.collect();
-    let floor = append_truncation(namespace, &protected, &retained, &before, at_once);
+    let obsolete = manifests.iter().map(|(seq, _)| *seq);
+    let obsolete = obsolete.filter(|seq| *seq < second && !retained.contains(seq));
+    let obsolete: Vec<WalSeq> = obsolete.collect();
+    let floor = append_truncation(namespace, &protected, &retained, &obsolete, min_released);
     let floor = floor.await?;
-    delete_manifests(namespace, before.into_iter()).await?;
+    delete_manifests(namespace, obsolete.into_iter()).await?;
     match floor_past_grace(namespace, floor).await? {
         0 => Ok(()),
-        past => delete_blocks_below(&namespace.shared, namespace.id(), past)
+        safe_floor => delete_blocks_below(&namespace.shared, namespace.id(), safe_floor)
             .await
             .map(drop),
     }
@@ -107,16 +111,16 @@ async fn append_truncation(
     namespace: &Arc<Namespace>,
     protected: &[State],
     retained: &BTreeSet<WalSeq>,
-    before: &[WalSeq],
-    at_once: usize,
+    obsolete: &[WalSeq],
+    min_released: usize,
 ) -> Result<u64> {
     let mut guard = namespace.lock_log().await;
     let log = guard.live().await?;
     let (state, keep_blocks) = (Arc::clone(&log.state), namespace.shared.options.keep_blocks);
     let floor = truncate::floor_below(protected, &state, keep_blocks);
     let floor = floor.filter(|floor| *floor >= state.floor);
-    let n_given_up = before.iter().filter(|seq| state.retains(**seq)).count();
-    if floor.is_none() && n_given_up < at_once {
+    let n_released = obsolete.iter().filter(|seq| state.retains(**seq)).count();
+    if floor.is_none() && n_released < min_released {
         return Ok(state.floor);
     }
     let retained = retained.iter().copied().collect();
@@ -148,21 +152,23 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
         Ok((mark, since)) => Some((mark, now.0.saturating_sub(since.0), listed.key)),
         Err(error) => skip_unrecognized(namespace, &error),
     };
-    let marks: Vec<(u64, i64, String)> = listed.into_iter().filter_map(mark).collect();
-    let (newest, grace_ms) = (marks.last(), log_grace_ms(&namespace.shared));
-    if newest.is_none_or(|(newest, age_ms, _)| *newest < floor && *age_ms >= grace_ms / FLOOR_MARKS)
-    {
+    let markers: Vec<(u64, i64, String)> = listed.into_iter().filter_map(mark).collect();
+    let (newest, grace_ms) = (markers.last(), log_grace_ms(&namespace.shared));
+    if newest.is_none_or(|(newest, age_ms, _)| {
+        *newest < floor && *age_ms >= grace_ms / FLOOR_MARKERS_MAX
+    }) {
         // If the marker is not created, the next flush retries.
         let key = path::floor(namespace.id(), floor, now);
         bucket.create(&key, Bytes::new()).await?;
     }
-    let standing = |(mark, age_ms, _): &&(u64, i64, String)| *mark <= floor && *age_ms >= grace_ms;
-    let past = marks.iter().rev().find(standing);
-    let past = past.map_or(0, |(mark, ..)| *mark);
-    for (_, _, key) in marks.iter().filter(|(mark, ..)| *mark < past) {
+    let is_past_grace =
+        |(mark, age_ms, _): &&(u64, i64, String)| *mark <= floor && *age_ms >= grace_ms;
+    let safe_floor = markers.iter().rev().find(is_past_grace);
+    let safe_floor = safe_floor.map_or(0, |(mark, ..)| *mark);
+    for (_, _, key) in markers.iter().filter(|(mark, ..)| *mark < safe_floor) {
         bucket.delete(key).await?;
     }
-    Ok(past)
+    Ok(safe_floor)
 }
 
 /// The grace period of truncated slots on an HTTP store.
@@ -184,8 +190,8 @@ pub(crate) async fn delete_blocks_below(
     let bucket = &*shared.bucket;
     let prefix = path::wal_prefix(id);
     let mut blocks: BTreeMap<u64, Vec<String>> = BTreeMap::new();
-    for listed in bucket.list(&prefix, None, None).await? {
-        let slot = match path::parse_slot(id, &listed.key) {
+    for object in bucket.list(&prefix, None, None).await? {
+        let slot = match path::parse_slot(id, &object.key) {
             Ok(slot) => slot,
             Err(error) => {
                 tracing::warn!(namespace_id = %id, error = %error.chain(), "skipping unrecognized object");
@@ -195,7 +201,7 @@ pub(crate) async fn delete_blocks_below(
         if slot.block >= floor {
             break;
         }
-        blocks.entry(slot.block).or_default().push(listed.key);
+        blocks.entry(slot.block).or_default().push(object.key);
     }
     let mut n_deleted = 0;
     for (block, keys) in blocks {

@@ -43,9 +43,9 @@ pub(crate) async fn upload_segment(
     sealed: SealedSegment,
     point: FailPoint,
 ) -> Result<Segment> {
-    let segment = segment_of(namespace.id(), SegmentId { claim, n }, &sealed);
-    let documents = put_new(namespace, &segment.parquet.path, sealed.parquet);
-    let derived = async {
+    let segment = describe_segment(namespace.id(), SegmentId { claim, n }, &sealed);
+    let documents_upload = put_new(namespace, &segment.parquet.path, sealed.parquet);
+    let index_upload = async {
         let uploading = failpoint::reach(point);
         if uploading.before().await.is_some() {
             return Err(Error::unavailable("failpoint of an upload"));
@@ -56,12 +56,16 @@ pub(crate) async fn upload_segment(
             None => Ok(()),
         }
     };
-    future::try_join(documents, derived).await?;
+    future::try_join(documents_upload, index_upload).await?;
     Ok(segment)
 }
 
 /// Describes a sealed segment under the keys that `id` gives it.
-pub(crate) fn segment_of(namespace: NamespaceId, id: SegmentId, sealed: &SealedSegment) -> Segment {
+pub(crate) fn describe_segment(
+    namespace: NamespaceId,
+    id: SegmentId,
+    sealed: &SealedSegment,
+) -> Segment {
     let reference = |path, file: &Bytes, hash| ObjectRef {
         path,
         bytes: file.len() as u64,
@@ -89,13 +93,13 @@ pub(crate) fn segment_of(namespace: NamespaceId, id: SegmentId, sealed: &SealedS
     }
 }
 
-pub(crate) async fn place_deletions(
+pub(crate) async fn store_deletions(
     namespace: &Namespace,
     claim: WalSeq,
     attempt: u32,
     changed: SegmentDeletes,
 ) -> Result<DeletionUpdate> {
-    let bitmap = place_bitmap(namespace, claim, attempt, &changed.rows).await?;
+    let bitmap = store_bitmap(namespace, claim, attempt, &changed.rows).await?;
     Ok(DeletionUpdate {
         segment: changed.segment,
         base: changed.base,
@@ -105,7 +109,7 @@ pub(crate) async fn place_deletions(
 }
 
 /// Inlines a small bitmap in the log, or uploads a large one under `claim` and `attempt`.
-pub(super) async fn place_bitmap(
+pub(super) async fn store_bitmap(
     namespace: &Namespace,
     claim: WalSeq,
     attempt: u32,

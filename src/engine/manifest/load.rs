@@ -48,16 +48,16 @@ pub struct LoadOutcome<T> {
 pub async fn load_newest(
     bucket: &dyn Bucket,
     id: NamespaceId,
-    wanted: LoadOptions,
+    options: LoadOptions,
 ) -> Result<LoadOutcome<Option<(State, Origin)>>> {
-    let LoadOutcome { states, damaged } = newest(bucket, id, 1, wanted.below).await?;
+    let LoadOutcome { states, damaged } = newest(bucket, id, 1, options.below).await?;
     let mut newest = states.into_iter().next();
     let mut origin = Origin::Manifest;
     if !damaged.is_empty()
-        && wanted.head
+        && options.head
         && let Some(copy) = load_head(bucket, id).await?
-        && newest.as_ref().is_none_or(|known| known.seq < copy.seq)
-        && wanted.below.is_none_or(|below| copy.seq < below)
+        && newest.as_ref().is_none_or(|state| state.seq < copy.seq)
+        && options.below.is_none_or(|below| copy.seq < below)
     {
         tracing::warn!(namespace = %id, seq = %copy.seq, "manifest is damaged, using its head copy");
         (newest, origin) = (Some(copy), Origin::Head);
@@ -70,7 +70,7 @@ pub async fn load_newest(
 
 /// Loads the manifest at `seq`, if it exists. Errors: `Unavailable`; `Corrupted`; `unknown_format`.
 pub async fn load_at(bucket: &dyn Bucket, id: NamespaceId, seq: WalSeq) -> Result<Option<State>> {
-    load_one(bucket, id, &path::manifest(id, seq), None).await
+    load_by_key(bucket, id, &path::manifest(id, seq), None).await
 }
 
 async fn newest(
@@ -79,25 +79,25 @@ async fn newest(
     count: usize,
     below: Option<WalSeq>,
 ) -> Result<LoadOutcome<Vec<State>>> {
-    let mut found: LoadOutcome<Vec<State>> = LoadOutcome::default();
+    let mut outcome: LoadOutcome<Vec<State>> = LoadOutcome::default();
     for ListEntry { key, .. } in bucket.list(&path::manifest_prefix(id), None, None).await? {
-        if found.states.len() == count {
+        if outcome.states.len() == count {
             break;
         }
-        match load_one(bucket, id, &key, below).await {
-            Ok(state) => found.states.extend(state),
+        match load_by_key(bucket, id, &key, below).await {
+            Ok(state) => outcome.states.extend(state),
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::error!(object_key = %key, error = %error, "manifest is damaged");
-                found.damaged.push(error);
+                outcome.damaged.push(error);
             }
             Err(error) => return Err(error),
         }
     }
-    Ok(found)
+    Ok(outcome)
 }
 
 /// Returns `None` if the manifest was deleted after being listed, or is excluded by `below`.
-async fn load_one(
+async fn load_by_key(
     bucket: &dyn Bucket,
     id: NamespaceId,
     key: &str,

@@ -15,7 +15,7 @@ use crate::store::{Bucket, create_once, read_decoded};
 use crate::types::NamespaceId;
 
 /// Pins read at once.
-const REQUESTS_AT_ONCE: usize = 16;
+const READ_CONCURRENCY: usize = 16;
 
 /// Creates the pin of a new branch. Errors: `Unavailable`, `OutcomeUnknown`.
 pub async fn create(
@@ -50,13 +50,12 @@ pub async fn shrink(
     objects: BTreeSet<String>,
 ) -> Result<()> {
     let key = path::pin(source, branch);
-    match objects.is_empty() {
-        true => bucket.delete(&key).await?,
-        false => {
-            bucket
-                .put(&key, Bytes::from(record::encode(&Pin { objects })))
-                .await?
-        }
+    if objects.is_empty() {
+        bucket.delete(&key).await?
+    } else {
+        bucket
+            .put(&key, Bytes::from(record::encode(&Pin { objects })))
+            .await?
     }
     Ok(())
 }
@@ -69,26 +68,26 @@ pub async fn exclude<T: Send>(
     source: NamespaceId,
     candidates: &mut BTreeMap<String, T>,
 ) -> Result<BTreeSet<String>> {
-    let mut held = BTreeSet::new();
+    let mut pinned = BTreeSet::new();
     if candidates.is_empty() {
-        return Ok(held);
+        return Ok(pinned);
     }
-    let listed = bucket.list(&path::pin_prefix(source), None, None).await?;
-    let branches: Vec<NamespaceId> = listed
+    let listing = bucket.list(&path::pin_prefix(source), None, None).await?;
+    let branches: Vec<NamespaceId> = listing
         .iter()
         .filter_map(|pin| path::parse_pin(source, &pin.key))
         .collect();
     let mut pins = stream::iter(branches)
         .map(|branch| read(bucket, source, branch))
-        .buffered(REQUESTS_AT_ONCE);
+        .buffered(READ_CONCURRENCY);
     while !candidates.is_empty()
         && let Some(objects) = pins.next().await
     {
-        held.extend(
+        pinned.extend(
             objects?
                 .into_iter()
                 .filter(|key| candidates.remove(key).is_some()),
         );
     }
-    Ok(held)
+    Ok(pinned)
 }

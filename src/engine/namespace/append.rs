@@ -18,7 +18,7 @@ use crate::wal::AppendStatus;
 
 /// Slots of at least this size are evicted from the page cache once committed: their rows are in memory, and only a node that
 /// opens or catches up reads them again.
-const EVICT_FROM_BYTES: usize = 64 << 10;
+const EVICT_BYTES_MIN: usize = 64 << 10;
 
 /// An append attempt whose outcome is known.
 pub(crate) enum AppendAttempt {
@@ -53,10 +53,13 @@ impl LogGuard<'_> {
             .wal
             .append(&log.state, &mut body, &mut log.proof)
             .await;
-        namespace.shared.writable.note(&appended, body.len());
+        namespace
+            .shared
+            .writable
+            .record_outcome(&appended, body.len());
         let attempt = match appended {
             Ok(AppendStatus::Committed(header)) => {
-                if body.len() >= EVICT_FROM_BYTES {
+                if body.len() >= EVICT_BYTES_MIN {
                     self.evict_hint(header.slot);
                 }
                 let mut state = (*log.state).clone();
@@ -147,7 +150,7 @@ impl LogGuard<'_> {
             return Err(Error::internal("failpoint w5"));
         }
         let slot = committed.header.slot;
-        let brought_rows = matches!(committed.entry, Entry::Write(_));
+        let has_rows = matches!(committed.entry, Entry::Write(_));
         let changed_segments = matches!(
             committed.entry,
             Entry::Flush { .. } | Entry::Compact { .. } | Entry::Restore { .. }
@@ -166,7 +169,7 @@ impl LogGuard<'_> {
         *due = DueAfterCommit {
             view: Some(view),
             // Not after a flush's own entries: a failing flush would keep triggering the next.
-            flush: brought_rows,
+            flush: has_rows,
             manifest: slot.idx == 0 && slot.block > 0,
         };
         if applying.after().await.is_some() {
@@ -193,7 +196,7 @@ impl LogGuard<'_> {
         let log = self.namespace.reopen_log().await.map_err(unknown)?;
         // An error injected here only simulates the false alarm: the lookup must still find the batch.
         let _ = reopening.after().await;
-        let disposition = batch.map_or(BatchStatus::Forgotten, |batch| {
+        let batch_status = batch.map_or(BatchStatus::Forgotten, |batch| {
             log.state.find_batch(batch, from)
         });
         if log.state.life == Lifecycle::Reaped {
@@ -202,7 +205,7 @@ impl LogGuard<'_> {
         }
         self.namespace.publish(&log);
         self.keep(log);
-        match disposition {
+        match batch_status {
             BatchStatus::Committed(seq) => {
                 Ok(AppendAttempt::Committed(seq, ApplyOutcome::Effective))
             }

@@ -11,7 +11,7 @@ use roaring::RoaringBitmap;
 use tokio::sync::Mutex;
 
 use super::handle::Namespace;
-use super::lost::of_segment;
+use super::lost::with_segment_context;
 use super::view::View;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
@@ -23,7 +23,7 @@ use crate::types::quota::Footprint;
 use crate::types::{DocId, WalSeq};
 
 /// Ids looked up at once: bounds memory.
-const IDS_AT_ONCE: usize = 65_536;
+const LOOKUP_BATCH_IDS: usize = 65_536;
 
 /// A row deleted after the last flush, and the seq that deleted it.
 type PendingDelete = (u32, WalSeq);
@@ -56,26 +56,26 @@ pub(crate) struct SegmentDeletes {
 impl Namespace {
     /// The rows of each segment that a view sees, in the order of its segments. Cancel safe.
     pub(crate) async fn live_rows(&self, view: &View) -> Result<Arc<[Arc<RowMask>]>> {
-        let all = BTreeSet::new();
-        let live = view
-            .live_rows
-            .get_or_try_init(|| Box::pin(self.with_deletes(view, |known| known.masks(view, &all))));
+        let none_skipped = BTreeSet::new();
+        let live = view.live_rows.get_or_try_init(|| {
+            Box::pin(self.with_deletes(view, |cache| cache.masks(view, &none_skipped)))
+        });
         live.await.cloned()
     }
 
-    /// Like `live_rows`, but segments in `left_out` are not read and have no visible rows.
+    /// Like `live_rows`, but segments in `skipped` are not read and have no visible rows.
     ///
     /// This resurrects no rows elsewhere: each segment has its own bitmap, and the tail's ids are looked up in each
     /// independently.
     pub(crate) async fn live_rows_without(
         &self,
         view: &View,
-        left_out: &BTreeSet<SegmentId>,
+        skipped: &BTreeSet<SegmentId>,
     ) -> Result<Arc<[Arc<RowMask>]>> {
         // Computed for this query only: the cache must cover every segment.
-        let mut own = self.deletes.0.lock().await.since(view.state.flushed_seq);
-        self.resolve(&mut own, view, left_out).await?;
-        own.masks(view, left_out)
+        let mut private_cache = self.deletes.0.lock().await.rebased(view.state.flushed_seq);
+        self.resolve(&mut private_cache, view, skipped).await?;
+        private_cache.masks(view, skipped)
     }
 
     /// Returns the number of visible segment rows and their approximate logical bytes.
@@ -83,11 +83,11 @@ impl Namespace {
         let live = self.live_rows(view).await?;
         let totals = view.state.segments.iter().zip(live.iter());
         Ok(totals.fold((0, 0), |(rows, bytes), (segment, mask)| {
-            let seen = mask.count() as u64;
+            let n_visible = mask.count() as u64;
             // Assume that dead rows are of average size.
-            let weight = u128::from(segment.logical_bytes) * u128::from(seen)
+            let weight = u128::from(segment.logical_bytes) * u128::from(n_visible)
                 / u128::from(segment.rows.max(1));
-            (rows + seen, bytes + weight as u64)
+            (rows + n_visible, bytes + weight as u64)
         }))
     }
 
@@ -106,13 +106,13 @@ impl Namespace {
         view: &View,
         up_to: WalSeq,
     ) -> Result<Vec<SegmentDeletes>> {
-        let changed = |known: &DeleteCache| {
+        let changed = |cache: &DeleteCache| {
             let changed = view.state.segments.iter().filter_map(|segment| {
-                let pending = known.pending.get(&segment.id)?;
+                let pending = cache.pending.get(&segment.id)?;
                 if !pending.iter().any(|(_, seq)| *seq <= up_to) {
                     return None;
                 }
-                let rows = known.gone(segment, up_to);
+                let rows = cache.deleted_rows(segment, up_to);
                 // A touched id's row may have been deleted already.
                 (rows.len() > segment.deletions.rows).then(|| SegmentDeletes {
                     segment: segment.id,
@@ -125,82 +125,85 @@ impl Namespace {
         self.with_deletes(view, changed).await
     }
 
-    /// Resolves deletions up to the view's seq and passes them to `look`.
+    /// Resolves deletions up to the view's seq and passes them to `inspect`.
     async fn with_deletes<T>(
         &self,
         view: &View,
-        look: impl FnOnce(&DeleteCache) -> Result<T>,
+        inspect: impl FnOnce(&DeleteCache) -> Result<T>,
     ) -> Result<T> {
-        let mut kept = self.deletes.0.lock().await;
-        if kept.flushed > view.state.flushed_seq {
+        let mut guard = self.deletes.0.lock().await;
+        if guard.flushed > view.state.flushed_seq {
             // An older view is still being read: resolve it without caching.
-            let mut own = kept.since(view.state.flushed_seq);
-            drop(kept);
-            self.resolve(&mut own, view, &BTreeSet::new()).await?;
-            return look(&own);
+            let mut private_cache = guard.rebased(view.state.flushed_seq);
+            drop(guard);
+            self.resolve(&mut private_cache, view, &BTreeSet::new())
+                .await?;
+            return inspect(&private_cache);
         }
         // Take the cache, so that a failure or cancellation leaves no partial result in it.
-        let mut known = std::mem::take(&mut *kept);
-        if known.flushed < view.state.flushed_seq {
-            known = known.since(view.state.flushed_seq);
+        let mut cache = std::mem::take(&mut *guard);
+        if cache.flushed < view.state.flushed_seq {
+            cache = cache.rebased(view.state.flushed_seq);
         }
-        self.resolve(&mut known, view, &BTreeSet::new()).await?;
-        let seen = look(&known);
-        *kept = known;
-        seen
+        self.resolve(&mut cache, view, &BTreeSet::new()).await?;
+        let result = inspect(&cache);
+        *guard = cache;
+        result
     }
 
     async fn resolve(
         &self,
-        known: &mut DeleteCache,
+        cache: &mut DeleteCache,
         view: &View,
-        left_out: &BTreeSet<SegmentId>,
+        skipped: &BTreeSet<SegmentId>,
     ) -> Result<()> {
         let segments = view.state.segments.iter();
-        for segment in segments.filter(|segment| !left_out.contains(&segment.id)) {
-            let loaded = self.load_committed(known, segment).await;
-            loaded.map_err(|error| of_segment(error, segment))?;
+        for segment in segments.filter(|segment| !skipped.contains(&segment.id)) {
+            let loaded = self.load_committed(cache, segment).await;
+            loaded.map_err(|error| with_segment_context(error, segment))?;
         }
-        known.forget_all_but(&view.state.segments);
+        cache.retain_segments(&view.state.segments);
         // Group segments by resolved seq. There is nearly always one group.
         let mut behind: BTreeMap<WalSeq, Vec<&SegmentReader>> = BTreeMap::new();
         for reader in view.segments.iter() {
             let id = reader.segment().id;
-            let resolved = known.resolved.get(&id).copied().unwrap_or(known.flushed);
-            if resolved < view.seq && !left_out.contains(&id) {
+            let resolved = cache.resolved.get(&id).copied().unwrap_or(cache.flushed);
+            if resolved < view.seq && !skipped.contains(&id) {
                 behind.entry(resolved).or_default().push(reader);
             }
         }
         for (resolved, segments) in behind {
             let touched = view.tail.touched.between(resolved, view.seq);
             // The first entry that touched an id deleted its row.
-            let mut first: BTreeMap<DocId, WalSeq> = BTreeMap::new();
+            let mut first_touch: BTreeMap<DocId, WalSeq> = BTreeMap::new();
             for (seq, ids) in &touched {
                 for id in rows::ids_of(ids) {
-                    first.entry(id).or_insert(*seq);
+                    first_touch.entry(id).or_insert(*seq);
                 }
-                if first.len() >= IDS_AT_ONCE {
-                    known.record(std::mem::take(&mut first), &segments).await?;
+                if first_touch.len() >= LOOKUP_BATCH_IDS {
+                    cache
+                        .record(std::mem::take(&mut first_touch), &segments)
+                        .await?;
                 }
             }
-            known.record(first, &segments).await?;
+            cache.record(first_touch, &segments).await?;
             let ids = segments.iter().map(|reader| reader.segment().id);
-            known.resolved.extend(ids.map(|id| (id, view.seq)));
+            cache.resolved.extend(ids.map(|id| (id, view.seq)));
         }
         Ok(())
     }
 
-    async fn load_committed(&self, known: &mut DeleteCache, segment: &Segment) -> Result<()> {
+    async fn load_committed(&self, cache: &mut DeleteCache, segment: &Segment) -> Result<()> {
         let generation = segment.deletions.generation;
-        if let Some((kept, _)) = known.committed.get(&segment.id)
-            && *kept == generation
+        if let Some((cached_generation, _)) = cache.committed.get(&segment.id)
+            && *cached_generation == generation
         {
             return Ok(());
         }
-        let gone = self.read_deletions(segment).await?;
-        known
+        let deleted = self.read_deletions(segment).await?;
+        cache
             .committed
-            .insert(segment.id, (generation, Arc::new(gone)));
+            .insert(segment.id, (generation, Arc::new(deleted)));
         Ok(())
     }
 
@@ -227,7 +230,7 @@ impl Namespace {
 
 impl DeleteCache {
     /// Returns a copy for another flushed seq, with the committed bitmaps but no pending deletions.
-    fn since(&self, flushed: WalSeq) -> Self {
+    fn rebased(&self, flushed: WalSeq) -> Self {
         Self {
             flushed,
             resolved: BTreeMap::new(),
@@ -236,46 +239,46 @@ impl DeleteCache {
         }
     }
 
-    fn forget_all_but(&mut self, live: &[Arc<Segment>]) {
-        let alive = |id: &SegmentId| live.iter().any(|segment| segment.id == *id);
-        self.committed.retain(|id, _| alive(id));
-        self.pending.retain(|id, _| alive(id));
-        self.resolved.retain(|id, _| alive(id));
+    fn retain_segments(&mut self, live: &[Arc<Segment>]) {
+        let is_live = |id: &SegmentId| live.iter().any(|segment| segment.id == *id);
+        self.committed.retain(|id, _| is_live(id));
+        self.pending.retain(|id, _| is_live(id));
+        self.resolved.retain(|id, _| is_live(id));
     }
 
     /// Looks up ids in segments and records their rows as deleted.
     async fn record(
         &mut self,
-        first: BTreeMap<DocId, WalSeq>,
+        first_touch: BTreeMap<DocId, WalSeq>,
         segments: &[&SegmentReader],
     ) -> Result<()> {
-        if first.is_empty() {
+        if first_touch.is_empty() {
             return Ok(());
         }
-        let (ids, seqs): (Vec<DocId>, Vec<WalSeq>) = first.into_iter().unzip();
+        let (ids, seqs): (Vec<DocId>, Vec<WalSeq>) = first_touch.into_iter().unzip();
         for reader in segments {
             let segment = reader.segment();
             let rows = reader.find(&ids).await;
-            let rows = rows.map_err(|error| of_segment(error, segment))?;
-            let found = rows
+            let rows = rows.map_err(|error| with_segment_context(error, segment))?;
+            let deletes = rows
                 .into_iter()
                 .zip(&seqs)
                 .filter_map(|(row, seq)| Some((row?, *seq)));
-            // Duplicates are harmless: in `gone` the earlier seq wins.
-            self.pending.entry(segment.id).or_default().extend(found);
+            // Duplicates are harmless: in `deleted_rows` the earlier seq wins.
+            self.pending.entry(segment.id).or_default().extend(deletes);
         }
         Ok(())
     }
 
-    /// Returns the visible rows of each segment. Masks of `left_out` segments are empty.
-    fn masks(&self, view: &View, left_out: &BTreeSet<SegmentId>) -> Result<Arc<[Arc<RowMask>]>> {
+    /// Returns the visible rows of each segment. Masks of `skipped` segments are empty.
+    fn masks(&self, view: &View, skipped: &BTreeSet<SegmentId>) -> Result<Arc<[Arc<RowMask>]>> {
         let masks = view.state.segments.iter().map(|segment| {
-            let rows = rows_of(segment)?;
-            if left_out.contains(&segment.id) {
+            let rows = row_count(segment)?;
+            if skipped.contains(&segment.id) {
                 return Ok(Arc::new(RowMask::none(rows)));
             }
             let mut mask = RowMask::all(rows);
-            for row in self.gone(segment, view.seq) {
+            for row in self.deleted_rows(segment, view.seq) {
                 mask.set(row as usize, false);
             }
             Ok(Arc::new(mask))
@@ -284,21 +287,21 @@ impl DeleteCache {
     }
 
     /// The rows of a segment that a view at `seq` does not see.
-    fn gone(&self, segment: &Segment, seq: WalSeq) -> RoaringBitmap {
+    fn deleted_rows(&self, segment: &Segment, seq: WalSeq) -> RoaringBitmap {
         let committed = self.committed.get(&segment.id);
-        let mut gone = committed.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
+        let mut deleted = committed.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
         let pending = self.pending.get(&segment.id).into_iter().flatten();
-        gone.extend(
+        deleted.extend(
             pending
-                .filter(|(_, died)| *died <= seq)
+                .filter(|(_, deleted_at)| *deleted_at <= seq)
                 .map(|(row, _)| *row),
         );
-        gone
+        deleted
     }
 }
 
 /// Returns a segment's row count as a `usize`.
-fn rows_of(segment: &Segment) -> Result<usize> {
+fn row_count(segment: &Segment) -> Result<usize> {
     usize::try_from(segment.rows)
         .ok()
         .filter(|rows| u32::try_from(*rows).is_ok())

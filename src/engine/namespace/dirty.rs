@@ -78,32 +78,32 @@ impl Default for DirtyTracker {
 }
 
 /// Returns the view's flushed seq if it has unflushed rows.
-pub(crate) fn waits_for(view: &View) -> Option<WalSeq> {
+pub(crate) fn unflushed_after(view: &View) -> Option<WalSeq> {
     (view.state.life == Lifecycle::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
 }
 
 impl Namespace {
     /// Tracks the age of unflushed rows as views are published.
-    pub(super) fn time_waiting(&self, view: &View) {
-        let after = waits_for(view).map_or(0, |flushed| flushed.0.saturating_add(1));
-        if self.waits.after.swap(after, Ordering::AcqRel) == after {
+    pub(super) fn track_dirty_age(&self, view: &View) {
+        let after = unflushed_after(view).map_or(0, |flushed| flushed.0.saturating_add(1));
+        if self.dirty.after.swap(after, Ordering::AcqRel) == after {
             return;
         }
         let since_ms = match after {
             0 => NEVER,
             _ => self.shared.clock.monotonic_ms(),
         };
-        self.waits.since_ms.store(since_ms, Ordering::Release);
+        self.dirty.since_ms.store(since_ms, Ordering::Release);
     }
 
     pub(crate) fn waits_since_ms(&self) -> Option<u64> {
-        let since_ms = self.waits.since_ms.load(Ordering::Acquire);
+        let since_ms = self.dirty.since_ms.load(Ordering::Acquire);
         (since_ms != NEVER).then_some(since_ms)
     }
 
     /// Records, once per flush, that this node committed unflushed rows. Makes no store requests.
     pub(super) fn note_dirty(&self, view: &View) {
-        if let Some(flushed) = waits_for(view) {
+        if let Some(flushed) = unflushed_after(view) {
             self.note_maybe_dirty(flushed);
         }
     }
@@ -111,7 +111,7 @@ impl Namespace {
     /// Like `note_dirty`, for a commit with an unknown outcome.
     pub(super) fn note_maybe_dirty(&self, flushed: WalSeq) {
         let noted = flushed.0.saturating_add(1);
-        if self.waits.noted.swap(noted, Ordering::AcqRel) == noted {
+        if self.dirty.noted.swap(noted, Ordering::AcqRel) == noted {
             return;
         }
         let now = self.shared.clock.monotonic_ms();

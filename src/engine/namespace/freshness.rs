@@ -90,8 +90,8 @@ impl Namespace {
         if is_local {
             after_ready_tasks().await;
         }
-        let found = span.scope(round).await;
-        found.map_err(|error| error.duplicate())
+        let result = span.scope(round).await;
+        result.map_err(|error| error.duplicate())
     }
 
     /// Like `current_view`. Errors: also `NotFound` if the namespace was dropped.
@@ -159,7 +159,7 @@ impl Namespace {
         let began_ms = self.shared.clock.monotonic_ms();
         let view = self.view();
         if self.is_stopped() {
-            return self.refresh_apart().await;
+            return self.refresh_detached().await;
         }
         if let ProbeOutcome::Current { proof } = self.wal.probe(view.probe, view.proof()).await? {
             view.renew(proof);
@@ -168,11 +168,11 @@ impl Namespace {
         }
         // The log has new slots, or was truncated under this view. An in-flight commit on this node holds the lock and publishes
         // before releasing it.
-        self.refresh_apart().await
+        self.refresh_detached().await
     }
 
     /// Catches up on a separate task, which outlives cancelled waiters so that the next reader benefits.
-    async fn refresh_apart(self: &Arc<Self>) -> Result<Arc<View>> {
+    async fn refresh_detached(self: &Arc<Self>) -> Result<Arc<View>> {
         let (sender, receiver) = oneshot::channel();
         let (namespace, counter) = (
             Arc::clone(self),
@@ -181,7 +181,7 @@ impl Namespace {
         self.shared.tasks.spawn(Span::current().scope(async move {
             let _ = sender.send(counter.scope(namespace.refresh()).await);
         }));
-        let found = receiver.await;
-        found.unwrap_or_else(|_| Err(Error::unavailable("the task that reads the log ended")))
+        let result = receiver.await;
+        result.unwrap_or_else(|_| Err(Error::unavailable("the task that reads the log ended")))
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct Namespace {
     pub(crate) builder: Builder,
     pub(crate) compactor: Compactor,
     pub(crate) collector: Collector,
-    pub(crate) waits: DirtyTracker,
+    pub(crate) dirty: DirtyTracker,
     pub(super) activity: Activity,
     /// Spans of commits, for their flush.
     pub(crate) commit_spans: Links,
@@ -75,7 +75,7 @@ impl Namespace {
             builder: Builder::default(),
             compactor: Compactor::default(),
             collector: Collector::default(),
-            waits: DirtyTracker::default(),
+            dirty: DirtyTracker::default(),
             activity: Activity::default(),
             commit_spans: Links::default(),
             segment_spans: Links::default(),
@@ -89,9 +89,9 @@ impl Namespace {
             wal,
         });
         let view = namespace.view();
-        namespace.count_tail(0, 0, &view);
-        namespace.time_waiting(&view);
-        namespace.count_debt(&view);
+        namespace.update_tail_gauges(0, 0, &view);
+        namespace.track_dirty_age(&view);
+        namespace.update_debt(&view);
         namespace
     }
 
@@ -100,7 +100,7 @@ impl Namespace {
     }
 
     /// Returns the name record that binds the name to this log in `state`.
-    pub(crate) fn record_of(&self, state: &State) -> u64 {
+    pub(crate) fn binding_record(&self, state: &State) -> u64 {
         state.restored.unwrap_or(self.record)
     }
 
@@ -134,15 +134,15 @@ impl Namespace {
         let before = self.view();
         let view = Arc::new(View::of(log, Some(&before), &self.shared));
         let old = self.view.swap(Arc::clone(&view));
-        self.count_tail(old.tail.live_rows, old.tail.memory_bytes, &view);
-        self.time_waiting(&view);
+        self.update_tail_gauges(old.tail.live_rows, old.tail.memory_bytes, &view);
+        self.track_dirty_age(&view);
         if before.state.segments != view.state.segments {
-            self.count_debt(&view);
+            self.update_debt(&view);
         }
         view
     }
 
-    fn count_tail(&self, old_rows: u64, old_bytes: u64, view: &View) {
+    fn update_tail_gauges(&self, old_rows: u64, old_bytes: u64, view: &View) {
         let gauges = &self.shared.metrics.namespace;
         let change = |new: u64, old: u64| new as i64 - old as i64;
         gauges.tail_rows.add(change(view.tail.live_rows, old_rows));

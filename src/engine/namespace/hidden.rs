@@ -6,8 +6,8 @@ use futures::future;
 use futures::stream::TryStreamExt;
 
 use super::handle::Namespace;
-use super::lost::of_segment;
-use super::node::SEGMENTS_AT_ONCE;
+use super::lost::with_segment_context;
+use super::node::SEGMENT_CONCURRENCY;
 use super::view::View;
 use super::visibility::Visibility;
 use crate::error::{Error, ErrorKind, Result};
@@ -34,11 +34,11 @@ impl Namespace {
         }
         // The lock lets concurrent queries share one computation.
         let mut cached = view.visibility.lock().await;
-        if let Some(known) = cached
+        if let Some(previous) = cached
             .as_ref()
-            .filter(|known| known.period.holds_for(cutoffs))
+            .filter(|previous| previous.period.holds_for(cutoffs))
         {
-            return Ok(known.clone());
+            return Ok(previous.clone());
         }
         let visibility = Box::pin(self.hide(view, live, cutoffs)).await?;
         Ok(cached.insert(visibility).clone())
@@ -57,7 +57,7 @@ impl Namespace {
         for (number, reader) in view.segments.iter().enumerate() {
             for cutoff in cutoffs.iter() {
                 match reader.segment().stats.earliest(cutoff.attr) {
-                    Some(time) if time > cutoff.until => visibility.note_next(time),
+                    Some(time) if time > cutoff.until => visibility.limit_validity(time),
                     Some(_) if visibility.segments[number].count() > 0 => {
                         due.push((number, cutoff))
                     }
@@ -66,7 +66,7 @@ impl Namespace {
             }
         }
         let compute = &self.shared.compute;
-        for due in due.chunks(SEGMENTS_AT_ONCE) {
+        for due in due.chunks(SEGMENT_CONCURRENCY) {
             let loads = due.iter().map(|&(number, cutoff)| async move {
                 let schedule = self.schedule(&view.segments[number], cutoff).await?;
                 Ok::<_, Error>((number, cutoff, schedule))
@@ -125,13 +125,13 @@ impl Namespace {
                 Ok(Some(stored)) if stored.covers(cutoff.until) => return Ok(stored),
                 Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::Corrupted => {
-                    self.shared.note_damage(&error)
+                    self.shared.report_damage(&error)
                 }
                 Err(error) => return Err(error),
             }
             reader.column_schedule(cutoff.attr).await
         };
         load.await
-            .map_err(|error| of_segment(error, reader.segment()))
+            .map_err(|error| with_segment_context(error, reader.segment()))
     }
 }

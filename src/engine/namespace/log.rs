@@ -106,9 +106,9 @@ impl LogGuard<'_> {
     ) -> Result<T> {
         let log = self.take().await?;
         let pool = &self.namespace.shared.compute;
-        let (done, log) = pool.run(move || (work(&log), log)).await?;
+        let (result, log) = pool.run(move || (work(&log), log)).await?;
         self.keep(log);
-        Ok(done)
+        Ok(result)
     }
 
     /// Catches up with the bucket and publishes a view. An error never leaves the log partly updated.
@@ -126,7 +126,7 @@ impl LogGuard<'_> {
             Ok(advanced) => advanced,
             Err(error) => {
                 self.keep(log);
-                namespace.note_stop(&error);
+                namespace.record_corrupt_slot(&error);
                 return Err(error);
             }
         };
@@ -225,7 +225,7 @@ impl Namespace {
     /// Reopens the log.
     pub(super) async fn reopen_log(&self) -> Result<Log> {
         let opened = open_log(&self.shared, &self.wal, None).boxed().await;
-        let log = opened.inspect_err(|error| self.note_stop(error))?;
+        let log = opened.inspect_err(|error| self.record_corrupt_slot(error))?;
         self.resume(&log.state)?;
         Ok(log)
     }
@@ -236,7 +236,7 @@ impl Namespace {
     }
 
     /// Records the corrupt slot that `error` names, if any.
-    fn note_stop(&self, error: &Error) {
+    fn record_corrupt_slot(&self, error: &Error) {
         if error.kind() != ErrorKind::Corrupted {
             return;
         }
@@ -245,7 +245,7 @@ impl Namespace {
             .and_then(|key| path::parse_slot(self.id(), key).ok());
         if let Some(slot) = slot {
             let outcome: Result<()> = Err(error.duplicate());
-            self.shared.unreadable.note(&self.name, &outcome);
+            self.shared.unreadable.record_outcome(&self.name, &outcome);
             let mut stopped = self.stopped.lock();
             *stopped = (*stopped).max(Some(slot));
         }
@@ -267,7 +267,7 @@ impl Namespace {
             }
             _ => {
                 if stopped.take().is_some() {
-                    self.shared.unreadable.note(&self.name, &Ok(()));
+                    self.shared.unreadable.record_outcome(&self.name, &Ok(()));
                 }
                 Ok(())
             }

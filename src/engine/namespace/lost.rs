@@ -35,13 +35,13 @@ impl Namespace {
     /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
     /// state references is lost. Errors: as `refresh`. Cancel safe.
     pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
-        self.shared.memory_indexes.note(&error);
+        self.shared.memory_indexes.record_damage(&error);
         let newest = self.refresh().await?;
         Ok(classify_missing(error, &newest))
     }
 
     /// Explains the failure of a read from position `seq` on: an object that is missing and no longer live was not retained.
-    pub(crate) async fn past_error(&self, error: Error, seq: WalSeq) -> Error {
+    pub(crate) async fn explain_past_read(&self, error: Error, seq: WalSeq) -> Error {
         if !is_missing(&error) {
             return error;
         }
@@ -77,31 +77,32 @@ pub(crate) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObjec
     .with_fact(Fact::Expected("the object".into()))
     .with_fact(Fact::Found("none".into()))
     .with_source(error);
-    MissingObject::Lost(of_segment(lost, segment))
+    MissingObject::Lost(with_segment_context(lost, segment))
 }
 
 /// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
-pub(crate) fn of_segment(error: Error, segment: &Segment) -> Error {
-    let about_objects = error.kind() == ErrorKind::Corrupted || is_missing(&error);
-    let named = error.segment().is_some();
-    match about_objects && !named {
-        true => error.with_fact(Fact::Segment(segment.id)),
-        false => error,
+pub(crate) fn with_segment_context(error: Error, segment: &Segment) -> Error {
+    let is_object_error = error.kind() == ErrorKind::Corrupted || is_missing(&error);
+    let has_segment = error.segment().is_some();
+    if is_object_error && !has_segment {
+        error.with_fact(Fact::Segment(segment.id))
+    } else {
+        error
     }
 }
 
 /// The segment of a view that an error is about.
 pub(crate) fn segment_in(error: &Error, view: &View) -> Option<SegmentId> {
-    let named = error.segment()?;
+    let segment_id = error.segment()?;
     let mut ids = view.state.segments.iter().map(|segment| segment.id);
-    ids.find(|id| *id == named)
+    ids.find(|id| *id == segment_id)
 }
 
-/// Describes the data missing from a response that skips the segments in `left_out`.
-pub(crate) fn degraded(view: &View, left_out: &BTreeSet<SegmentId>) -> Option<Degradation> {
+/// Describes the data missing from a response that skips the segments in `skipped`.
+pub(crate) fn degraded(view: &View, skipped: &BTreeSet<SegmentId>) -> Option<Degradation> {
     let segments = view.state.segments.iter();
     let lost: Vec<&Arc<Segment>> = segments
-        .filter(|segment| left_out.contains(&segment.id))
+        .filter(|segment| skipped.contains(&segment.id))
         .collect();
     (!lost.is_empty()).then(|| Degradation {
         segments: lost.iter().map(|segment| segment.id.to_string()).collect(),

@@ -28,18 +28,21 @@ mod visibility;
 pub(crate) use self::append::{AppendAttempt, ensure_effective};
 pub(crate) use self::deletes::SegmentDeletes;
 pub use self::dirty::DirtyNote;
-pub(crate) use self::dirty::waits_for;
+pub(crate) use self::dirty::unflushed_after;
 pub(crate) use self::dropped::{is_purge, purged};
 pub(crate) use self::due::{DueAfterCommit, DueOnRead, ReportDue};
 pub(crate) use self::handle::{Namespace, not_found, read_only};
 pub use self::jobs::RecentMerges;
-pub(crate) use self::jobs::{BackgroundJob, Claims, Flusher, MergeScope, PATIENCE_MS_MAX};
+pub(crate) use self::jobs::{
+    BackgroundJob, CLAIM_TIMEOUT_MS_MAX, Claims, CompactionScope, Flusher,
+};
 pub(crate) use self::log::{Log, LogGuard};
 pub(crate) use self::lost::{
-    MissingObject, RESTARTS_MAX, classify_missing, degraded, is_missing, of_segment, segment_in,
+    MissingObject, RESTARTS_MAX, classify_missing, degraded, is_missing, segment_in,
+    with_segment_context,
 };
 pub use self::node::{Creation, CreationGuard, with_creation_guard};
-pub(crate) use self::node::{HistoryRoom, NodeState, RecallFloor, SEGMENTS_AT_ONCE};
+pub(crate) use self::node::{HistoryBudget, NodeState, RecallFloor, SEGMENT_CONCURRENCY};
 pub use self::node::{QuotaSource, WarmProgress, World};
 pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};

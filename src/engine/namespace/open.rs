@@ -31,24 +31,24 @@ pub(crate) async fn open_log(
     wal: &Wal,
     hinted: Option<State>,
 ) -> Result<Log> {
-    let (mut hinted, mut wanted) = (hinted, LoadOptions::ANY);
+    let (mut hinted, mut options) = (hinted, LoadOptions::ANY);
     // The first manifest corruption, and the last manifest that did not match the log.
-    let (mut damage, mut unfit): (Option<Error>, Option<WalSeq>) = (None, None);
+    let (mut damage, mut mismatched_seq): (Option<Error>, Option<WalSeq>) = (None, None);
     for _ in 0..TRIES_MAX {
         if let Some(state) = hinted.take() {
-            if let OpenOutcome::Is(log) = open_from(wal, state, NEWEST).await? {
+            if let OpenOutcome::Opened(log) = open_from(wal, state, NEWEST).await? {
                 return Ok(log);
             }
             continue;
         }
-        let found = manifest::load_newest(wal.bucket(), wal.id(), wanted).await?;
-        for error in found.damaged {
-            shared.note_damage(&error);
+        let loaded = manifest::load_newest(wal.bucket(), wal.id(), options).await?;
+        for error in loaded.damaged {
+            shared.report_damage(&error);
             damage.get_or_insert(error);
         }
-        let (state, origin) = match (found.states, damage.take()) {
-            (Some((state, origin)), known) => {
-                damage = known;
+        let (state, origin) = match (loaded.states, damage.take()) {
+            (Some((state, origin)), earlier_damage) => {
+                damage = earlier_damage;
                 (state, Some(origin))
             }
             (None, Some(damage)) => return Err(damage),
@@ -56,20 +56,20 @@ pub(crate) async fn open_log(
         };
         let seq = state.seq;
         let slot = match open_from(wal, state, NEWEST).await? {
-            OpenOutcome::Is(log) => return Ok(log),
-            OpenOutcome::Unfit(slot) => slot,
+            OpenOutcome::Opened(log) => return Ok(log),
+            OpenOutcome::Mismatch(slot) => slot,
         };
         match origin {
             None => {}
-            Some(Origin::Head) => wanted.head = false,
+            Some(Origin::Head) => options.head = false,
             // A truncation would have left newer manifests, so this manifest or the log is wrong.
-            Some(Origin::Manifest) if unfit == Some(seq) => {
-                let error = misfit(wal, seq, slot);
-                shared.note_damage(&error);
+            Some(Origin::Manifest) if mismatched_seq == Some(seq) => {
+                let error = mismatch_error(wal, seq, slot);
+                shared.report_damage(&error);
                 damage.get_or_insert(error);
-                wanted.below = Some(seq);
+                options.below = Some(seq);
             }
-            Some(Origin::Manifest) => unfit = Some(seq),
+            Some(Origin::Manifest) => mismatched_seq = Some(seq),
         }
     }
     Err(damage.unwrap_or_else(|| {
@@ -95,33 +95,33 @@ pub(crate) async fn open_log_at(
     wal: &Wal,
     seq: WalSeq,
 ) -> Result<Option<HistoricalLog>> {
-    let wanted = LoadOptions {
+    let options = LoadOptions {
         below: Some(seq.next()),
         head: true,
     };
-    let found = manifest::load_newest(wal.bucket(), wal.id(), wanted).await?;
-    for error in &found.damaged {
-        shared.note_damage(error);
+    let loaded = manifest::load_newest(wal.bucket(), wal.id(), options).await?;
+    for error in &loaded.damaged {
+        shared.report_damage(error);
     }
-    let from_start = found.states.is_none();
-    let base = match found.states {
+    let from_start = loaded.states.is_none();
+    let base = match loaded.states {
         Some((state, _)) => state,
         None => State::initial(Rotation::default()),
     };
     Ok(match open_from(wal, base, seq).await? {
-        OpenOutcome::Is(log) if log.state.seq == seq => Some(HistoricalLog { log, from_start }),
-        OpenOutcome::Is(_) | OpenOutcome::Unfit(_) => None,
+        OpenOutcome::Opened(log) if log.state.seq == seq => Some(HistoricalLog { log, from_start }),
+        OpenOutcome::Opened(_) | OpenOutcome::Mismatch(_) => None,
     })
 }
 
 /// The outcome of opening a log from a base state.
 enum OpenOutcome {
-    Is(Log),
+    Opened(Log),
     /// The log was truncated concurrently, a hint was stale, or this slot does not match the state.
-    Unfit(SlotName),
+    Mismatch(SlotName),
 }
 
-fn misfit(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
+fn mismatch_error(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
     let (manifest, slot) = (path::manifest(wal.id(), seq), path::slot(wal.id(), slot));
     Error::corrupted(format!(
         "object `{manifest}` does not match the log: slot `{slot}` is missing or differs"
@@ -131,24 +131,24 @@ fn misfit(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
 }
 
 async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome> {
-    let (mut log, below) = match load_tail(wal, base).await? {
-        TailLoad::Is(log, below) => (*log, below),
-        TailLoad::Lacks(slot) => return Ok(OpenOutcome::Unfit(slot)),
+    let (mut log, tail_anchor) = match load_tail(wal, base).await? {
+        TailLoad::Loaded(log, tail_anchor) => (*log, tail_anchor),
+        TailLoad::MissingSlot(slot) => return Ok(OpenOutcome::Mismatch(slot)),
     };
     // A reaped state is final, and its slots may be gone.
     if log.state.life == Lifecycle::Reaped {
-        return Ok(OpenOutcome::Is(log));
+        return Ok(OpenOutcome::Opened(log));
     }
     let next = log.state.next_slot();
     let advanced = wal.advance_until((*log.state).clone(), until);
-    let (advanced, holds) = try_join(advanced, below.hold(wal)).await?;
+    let (advanced, holds) = try_join(advanced, tail_anchor.holds(wal)).await?;
     let (state, adopted, proof) = match advanced {
         AdvanceOutcome::Current {
             state,
             adopted,
             proof,
         } if holds => (state, adopted, proof),
-        _ => return Ok(OpenOutcome::Unfit(anchored(below.oldest, next))),
+        _ => return Ok(OpenOutcome::Mismatch(anchor_slot(tail_anchor.oldest, next))),
     };
     if state.seq == WalSeq(0) {
         let slot = path::slot(wal.id(), state.next_slot());
@@ -160,28 +160,28 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome>
     }
     log.adopt(Arc::from(state), &adopted)?;
     log.proof = proof;
-    Ok(OpenOutcome::Is(log))
+    Ok(OpenOutcome::Opened(log))
 }
 
 /// The outcome of loading a state's tail.
 pub(crate) enum TailLoad {
     /// The log, not yet proven current. It is valid only if the tail's anchor holds.
-    Is(Box<Log>, TailAnchor),
+    Loaded(Box<Log>, TailAnchor),
     /// This slot of the tail no longer exists.
-    Lacks(SlotName),
+    MissingSlot(SlotName),
 }
 
 /// The anchor of the slots that a tail was loaded from.
 pub(crate) struct TailAnchor {
     oldest: Anchor,
-    any: bool,
+    has_slots: bool,
 }
 
 impl TailAnchor {
     /// Whether the slots belong to the log. Checks the oldest block read, since a head does not cover earlier blocks. Call
     /// it after reading the slots.
-    pub(crate) async fn hold(&self, wal: &Wal) -> Result<bool> {
-        Ok(!self.any || wal.anchor_holds(self.oldest).await?)
+    pub(crate) async fn holds(&self, wal: &Wal) -> Result<bool> {
+        Ok(!self.has_slots || wal.anchor_holds(self.oldest).await?)
     }
 }
 
@@ -190,26 +190,33 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
     let oldest = base.tail_anchor();
     let slots = match base.life {
         Lifecycle::Reaped => Vec::new(),
-        _ => match read_known(wal, &base).await? {
+        _ => match read_tail_slots(wal, &base).await? {
             TailSlots::All(slots) => slots,
-            TailSlots::Lacks(slot) => return Ok(TailLoad::Lacks(slot)),
+            TailSlots::MissingSlot(slot) => return Ok(TailLoad::MissingSlot(slot)),
         },
     };
     let state = Arc::new(base);
     let mut log = Log::flushed(Arc::clone(&state));
     if let Err(error) = log.adopt(state, &slots) {
         // Behind a truncation, a void slot may hold rows of another schema.
-        return match wal.anchor_holds(oldest).await? {
-            true => Err(error),
-            false => Ok(TailLoad::Lacks(anchored(oldest, log.state.next_slot()))),
+        return if wal.anchor_holds(oldest).await? {
+            Err(error)
+        } else {
+            Ok(TailLoad::MissingSlot(anchor_slot(
+                oldest,
+                log.state.next_slot(),
+            )))
         };
     }
-    let any = !slots.is_empty();
-    Ok(TailLoad::Is(Box::new(log), TailAnchor { oldest, any }))
+    let has_slots = !slots.is_empty();
+    Ok(TailLoad::Loaded(
+        Box::new(log),
+        TailAnchor { oldest, has_slots },
+    ))
 }
 
 /// The slot of an anchor, or `next` if it has none.
-fn anchored(anchor: Anchor, next: SlotName) -> SlotName {
+fn anchor_slot(anchor: Anchor, next: SlotName) -> SlotName {
     match anchor {
         Anchor::Head { slot, .. } => slot,
         Anchor::NoManifest => next,
@@ -220,11 +227,11 @@ fn anchored(anchor: Anchor, next: SlotName) -> SlotName {
 enum TailSlots {
     All(Vec<(Slot, ApplyOutcome)>),
     /// This slot is missing.
-    Lacks(SlotName),
+    MissingSlot(SlotName),
 }
 
 /// Reads the tail slots that the state already covers.
-async fn read_known(wal: &Wal, base: &State) -> Result<TailSlots> {
+async fn read_tail_slots(wal: &Wal, base: &State) -> Result<TailSlots> {
     let seqs = base.flushed_seq.0 + 1..=base.seq.0;
     // State invariants guarantee a slot for each seq.
     let slots = seqs.map(|seq| base.slot_of(WalSeq(seq)).ok_or(base.next_slot()));
@@ -238,9 +245,9 @@ async fn read_known(wal: &Wal, base: &State) -> Result<TailSlots> {
         .buffered(SLOTS_IN_FLIGHT)
         .try_collect()
         .await?;
-    let whole: std::result::Result<Vec<Slot>, SlotName> = read.into_iter().collect();
-    Ok(match whole {
-        Err(slot) => TailSlots::Lacks(slot),
+    let slots_or_gap: std::result::Result<Vec<Slot>, SlotName> = read.into_iter().collect();
+    Ok(match slots_or_gap {
+        Err(slot) => TailSlots::MissingSlot(slot),
         Ok(slots) => TailSlots::All(
             slots
                 .into_iter()

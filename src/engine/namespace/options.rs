@@ -98,8 +98,8 @@ impl EngineOptions {
     pub(crate) fn check_checkpoints(&self) -> Result<()> {
         match self.format_level {
             checkpoint::LEVEL.. => Ok(()),
-            found => Err(Error::invalid(format!(
-                "branches, copies, snapshots and restores need `wal.format_level` {}, found {found}: raise it once all servers on \
+            level => Err(Error::invalid(format!(
+                "branches, copies, snapshots and restores need `wal.format_level` {}, found {level}: raise it once all servers on \
                  this store are upgraded",
                 checkpoint::LEVEL
             ))),
@@ -107,20 +107,21 @@ impl EngineOptions {
     }
 
     /// Whether the log records the API key of each write.
-    pub(crate) fn names_authors(&self) -> bool {
-        self.is_linking()
+    pub(crate) fn records_authors(&self) -> bool {
+        self.writes_links()
     }
 
     /// Whether writes may use a format that older versions cannot read.
-    fn is_linking(&self) -> bool {
+    fn writes_links(&self) -> bool {
         self.format_level >= Link::LEVEL
     }
 
     /// The schema stored in segments. Includes log positions unless older versions must read them.
     pub(crate) fn stored(&self, schema: &NamespaceSchema) -> NamespaceSchema {
-        match self.is_linking() {
-            true => schema.with_seq(),
-            false => schema.clone(),
+        if self.writes_links() {
+            schema.with_seq()
+        } else {
+            schema.clone()
         }
     }
 
@@ -159,7 +160,7 @@ impl Compaction {
             // A namespace cannot enable merging on a server that disables it.
             enabled: self.enabled && enabled.unwrap_or(true),
             policy: Policy {
-                max_segments: max_segments.map_or(policy.max_segments, |most| most as usize),
+                max_segments: max_segments.map_or(policy.max_segments, |max| max as usize),
                 dead_rows: dead_rows.unwrap_or(policy.dead_rows),
                 dead_percent: dead_percent.map_or(policy.dead_percent, u64::from),
                 ..policy

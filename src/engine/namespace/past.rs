@@ -18,14 +18,14 @@ use crate::query::request::{AsOf, Point};
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
 /// Time for which an unused state stays cached, milliseconds.
-const KEPT_MS: u64 = 5 * 60 * 1_000;
+const VIEW_TTL_MS: u64 = 5 * 60 * 1_000;
 /// Maximum cached states.
-const KEPT_MAX: usize = 64;
+const VIEWS_MAX: usize = 64;
 
 /// The views that a node caches for pagination, most recently used last.
 #[derive(Debug)]
 pub(crate) struct PastViews {
-    kept: Mutex<Vec<CachedView>>,
+    views: Mutex<Vec<CachedView>>,
     /// Limit on the total bytes of their tails.
     bytes_max: u64,
 }
@@ -41,45 +41,46 @@ impl PastViews {
     /// Creates a cache for up to `bytes_max` of tails. A shared tail is counted once per view.
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
-            kept: Mutex::default(),
+            views: Mutex::default(),
             bytes_max,
         }
     }
 
     fn get(&self, namespace: NamespaceId, seq: WalSeq, now_ms: u64) -> Option<Arc<View>> {
-        let mut kept = self.kept.lock();
-        let is_it = |kept: &CachedView| kept.namespace == namespace && kept.view.seq == seq;
-        let at = kept.iter().position(is_it)?;
-        let mut found = kept.remove(at);
-        found.used_at_ms = now_ms;
-        let view = Arc::clone(&found.view);
-        kept.push(found);
+        let mut views = self.views.lock();
+        let is_match =
+            |cached: &CachedView| cached.namespace == namespace && cached.view.seq == seq;
+        let index = views.iter().position(is_match)?;
+        let mut entry = views.remove(index);
+        entry.used_at_ms = now_ms;
+        let view = Arc::clone(&entry.view);
+        views.push(entry);
         Some(view)
     }
 
     /// Evicts views that have not been used recently.
     pub(crate) fn expire(&self, now_ms: u64) {
-        let is_used = |kept: &CachedView| now_ms.saturating_sub(kept.used_at_ms) < KEPT_MS;
-        self.kept.lock().retain(is_used);
+        let is_used = |cached: &CachedView| now_ms.saturating_sub(cached.used_at_ms) < VIEW_TTL_MS;
+        self.views.lock().retain(is_used);
     }
 
     fn keep(&self, namespace: NamespaceId, view: &Arc<View>, now_ms: u64) {
         self.expire(now_ms);
-        let mut kept = self.kept.lock();
-        kept.retain(|kept| kept.namespace != namespace || kept.view.seq != view.seq);
-        kept.push(CachedView {
+        let mut views = self.views.lock();
+        views.retain(|cached| cached.namespace != namespace || cached.view.seq != view.seq);
+        views.push(CachedView {
             namespace,
             view: Arc::clone(view),
             used_at_ms: now_ms,
         });
         let mut bytes = 0_u64;
-        let fits = |kept: &&CachedView| {
-            bytes = bytes.saturating_add(kept.view.tail.memory_bytes);
+        let fits = |cached: &&CachedView| {
+            bytes = bytes.saturating_add(cached.view.tail.memory_bytes);
             bytes <= self.bytes_max
         };
-        let fitting = kept.iter().rev().take(KEPT_MAX).take_while(fits).count();
-        let over = kept.len() - fitting;
-        kept.drain(..over);
+        let fitting = views.iter().rev().take(VIEWS_MAX).take_while(fits).count();
+        let n_evicted = views.len() - fitting;
+        views.drain(..n_evicted);
     }
 }
 
@@ -133,32 +134,35 @@ impl Namespace {
         if time >= newest.written_at {
             return Ok(newest.seq);
         }
-        let found = self
+        let last_slot = self
             .wal
             .last_slot(newest, |header| header.written_at <= time)
             .await?;
-        let now = self.current_view().await?;
-        match found {
-            _ if now.state.floor != newest.floor => Err(Error::unavailable(
+        let current = self.current_view().await?;
+        match last_slot {
+            _ if current.state.floor != newest.floor => Err(Error::unavailable(
                 "the log was truncated while it was searched",
             )
             .with_retry_after_ms(100)),
             Some(header) => Ok(header.seq),
             None if newest.floor == 0 => Ok(WalSeq(0)),
             None => Err(self
-                .with_oldest(gone(&self.name, time.to_rfc3339(), now.seq), &now.state)
+                .with_oldest(
+                    not_retained_at(&self.name, time.to_rfc3339(), current.seq),
+                    &current.state,
+                )
                 .await),
         }
     }
 
     /// The positions of the retained manifests, oldest first: states from the first on can be read. Errors: `Unavailable`.
     pub(crate) async fn retained_seqs(&self, state: &State) -> Result<Vec<WalSeq>> {
-        let listed = self
+        let listing = self
             .shared
             .bucket
             .list(&path::manifest_prefix(self.id()), None, None)
             .await?;
-        let seqs = listed
+        let seqs = listing
             .iter()
             .rev()
             .filter_map(|object| path::parse_manifest(self.id(), &object.key).ok());
@@ -207,9 +211,10 @@ impl Namespace {
         newest: Arc<View>,
     ) -> Result<Arc<View>> {
         let seq = as_of.seq;
-        let newest = match newest.seq < seq {
-            true => self.current_view().await?,
-            false => newest,
+        let newest = if newest.seq < seq {
+            self.current_view().await?
+        } else {
+            newest
         };
         // The newest state reports a drop: the name may already refer to another incarnation.
         if newest.state.life != Lifecycle::Live {
@@ -279,12 +284,12 @@ impl Namespace {
     fn past_view(&self, log: &Log, newest: &View) -> Arc<View> {
         self.shared.metrics.query.past_states_total.inc();
         let view = Arc::new(View::of(log, Some(newest), &self.shared));
-        self.keep_past(&view);
+        self.cache_past_view(&view);
         view
     }
 
     /// Caches a view for a while.
-    pub(crate) fn keep_past(&self, view: &Arc<View>) {
+    pub(crate) fn cache_past_view(&self, view: &Arc<View>) {
         let now = self.shared.clock.monotonic_ms();
         self.shared.past.keep(self.id(), view, now);
     }
@@ -304,10 +309,10 @@ pub(crate) fn snapshot_in(
 
 /// The error for a state that is no longer retained.
 pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest: WalSeq) -> Error {
-    gone(name, seq, newest).with_fact(Fact::Seq(seq))
+    not_retained_at(name, seq, newest).with_fact(Fact::Seq(seq))
 }
 
-fn gone(name: &NamespaceName, at: impl std::fmt::Display, newest: WalSeq) -> Error {
+fn not_retained_at(name: &NamespaceName, at: impl std::fmt::Display, newest: WalSeq) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::StateNotRetained,

@@ -49,8 +49,8 @@ struct QueueState {
 impl Namespace {
     /// Adds a request; `true` if the caller must start the committing task.
     pub(crate) fn enqueue(&self, request: WriteRequest, reply: WriteReply) -> Result<bool> {
-        let mut waiting = self.queue.0.lock();
-        if waiting.requests.len() >= limits::WRITE_QUEUE_MAX {
+        let mut queue = self.queue.0.lock();
+        if queue.requests.len() >= limits::WRITE_QUEUE_MAX {
             return Err(Error::unavailable(format!(
                 "namespace `{}` is at its limit of {} queued writes",
                 self.name,
@@ -58,38 +58,38 @@ impl Namespace {
             ))
             .with_retry_after_ms(1_000));
         }
-        waiting.requests.push_back((request, reply));
-        Ok(!std::mem::replace(&mut waiting.running, true))
+        queue.requests.push_back((request, reply));
+        Ok(!std::mem::replace(&mut queue.running, true))
     }
 
     /// Returns requests of the last group to the front of the queue, in their order.
     pub(crate) fn put_back(&self, requests: Vec<(WriteRequest, WriteReply)>) {
-        let mut waiting = self.queue.0.lock();
+        let mut queue = self.queue.0.lock();
         for request in requests.into_iter().rev() {
-            waiting.requests.push_front(request);
+            queue.requests.push_front(request);
         }
     }
 
     /// Takes the requests of the next commit. `None` tells the committing task to end.
     pub(crate) fn next_group(&self) -> Option<(Arc<[WriteRequest]>, Vec<WriteReply>)> {
-        let mut waiting = self.queue.0.lock();
+        let mut queue = self.queue.0.lock();
         let mut requests = Vec::new();
         let mut replies = Vec::new();
         let mut bytes = 0;
-        while let Some((next, _)) = waiting.requests.front() {
+        while let Some((next, _)) = queue.requests.front() {
             bytes += next.batch.bytes;
             // Filters are evaluated against the state before the group, so a write by filter must come first.
-            let later = bytes > limits::GROUP_BYTES_MAX || next.batch.is_by_filter();
-            if !requests.is_empty() && later {
+            let needs_own_group = bytes > limits::GROUP_BYTES_MAX || next.batch.is_by_filter();
+            if !requests.is_empty() && needs_own_group {
                 break;
             }
-            if let Some((request, reply)) = waiting.requests.pop_front() {
+            if let Some((request, reply)) = queue.requests.pop_front() {
                 requests.push(request);
                 replies.push(reply);
             }
         }
         if requests.is_empty() {
-            waiting.running = false;
+            queue.running = false;
             return None;
         }
         Some((requests.into(), replies))

@@ -17,7 +17,7 @@ use crate::types::NamespaceId;
 use crate::types::system::Cutoffs;
 
 /// Divisor of the capacity that limits one entry, so that a few exports do not evict everything else.
-const ENTRY_SHARE: u64 = 32;
+const ENTRY_DIVISOR: u64 = 32;
 /// Memory of an entry's key, its place in the table, and the allocation of its view, which it keeps alive.
 const ENTRY_BYTES: u64 = 256 + (size_of::<Entry>() + size_of::<View>()) as u64;
 
@@ -72,10 +72,10 @@ impl ResultCache {
 
     /// The key of a request; `None` if it is not to be cached.
     pub(crate) fn key(&self, namespace: NamespaceId, request: &QueryRequest) -> Option<ResultKey> {
-        let most = self.entries.capacity_bytes() / ENTRY_SHARE;
-        let fingerprint = (most > 0).then(|| request.fingerprint())??;
+        let max_bytes = self.entries.capacity_bytes() / ENTRY_DIVISOR;
+        let fingerprint = (max_bytes > 0).then(|| request.fingerprint())??;
         let request_bytes = ENTRY_BYTES + fingerprint.bytes;
-        (request_bytes <= most).then(|| ResultKey {
+        (request_bytes <= max_bytes).then(|| ResultKey {
             text: format!("{namespace}/{:x}", fingerprint.hash),
             request_bytes,
         })
@@ -112,8 +112,8 @@ impl ResultCache {
         period: Period,
         response: &QueryResponse,
     ) {
-        let whole_bytes = key.request_bytes + response.memory_bytes();
-        let fits = whole_bytes <= self.entries.capacity_bytes() / ENTRY_SHARE;
+        let total_bytes = key.request_bytes + response.memory_bytes();
+        let fits = total_bytes <= self.entries.capacity_bytes() / ENTRY_DIVISOR;
         let entry = Entry {
             request: request.normalized(),
             view: Arc::downgrade(view),
@@ -124,7 +124,7 @@ impl ResultCache {
         self.entries.insert(
             &key.text.into(),
             Arc::new(entry),
-            if fits { whole_bytes } else { key.request_bytes },
+            if fits { total_bytes } else { key.request_bytes },
         );
         self.metrics
             .result_bytes

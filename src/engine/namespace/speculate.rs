@@ -23,16 +23,17 @@ pub(crate) async fn while_proving<P, T>(
     match select(Box::pin(proving), work).await {
         Either::Left((newest, work)) => {
             let newest = newest?;
-            let done = match is_same(&newest) {
-                true => Some(work.await),
-                false => None,
+            let result = if is_same(&newest) {
+                Some(work.await)
+            } else {
+                None
             };
-            Ok((newest, done))
+            Ok((newest, result))
         }
-        Either::Right((done, proving)) => {
+        Either::Right((result, proving)) => {
             let newest = proving.await?;
-            let done = is_same(&newest).then_some(done);
-            Ok((newest, done))
+            let result = is_same(&newest).then_some(result);
+            Ok((newest, result))
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::jobs::MergeScope;
+use super::jobs::CompactionScope;
 use super::log::Log;
 use super::node::NodeState;
 use super::options::Compaction;
@@ -33,7 +33,7 @@ pub(crate) struct View {
     /// Whether a segment lacks an index that the schema requires, computed lazily.
     lacks_index: OnceLock<bool>,
     /// Number of reads that triggers a merge, computed lazily. 0 means immediately.
-    merge_after: OnceLock<u64>,
+    compact_after_reads: OnceLock<u64>,
     /// Number of queries that read this view's segments.
     reads: AtomicU64,
     /// The probe that checks whether this view is current.
@@ -46,13 +46,15 @@ impl View {
     /// Builds the view of a log, reusing the segment readers of `before` and their caches.
     pub(crate) fn of(log: &Log, before: Option<&Self>, shared: &NodeState) -> Self {
         let state = &log.state;
-        let known: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
+        let old_readers: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
         // Both lists are sorted by id.
-        let reader = |segment: &Arc<Segment>| match known
+        let reader = |segment: &Arc<Segment>| match old_readers
             .binary_search_by_key(&segment.id, |reader| reader.segment().id)
         {
             // Compare index files: the index may have been rebuilt.
-            Ok(at) if known[at].segment().index == segment.index => known[at].clone(),
+            Ok(index) if old_readers[index].segment().index == segment.index => {
+                old_readers[index].clone()
+            }
             _ => shared.reader(segment),
         };
         Self {
@@ -60,7 +62,7 @@ impl View {
             live_rows: OnceCell::new(),
             visibility: tokio::sync::Mutex::default(),
             lacks_index: OnceLock::new(),
-            merge_after: OnceLock::new(),
+            compact_after_reads: OnceLock::new(),
             reads: AtomicU64::new(0),
             seq: state.seq,
             schema: Arc::clone(&state.schema),
@@ -78,7 +80,7 @@ impl View {
             live_rows: self.live_rows.clone(),
             visibility: tokio::sync::Mutex::default(),
             lacks_index: OnceLock::new(),
-            merge_after: OnceLock::new(),
+            compact_after_reads: OnceLock::new(),
             reads: AtomicU64::new(0),
             seq: self.seq,
             schema,
@@ -113,22 +115,23 @@ impl View {
     }
 
     /// Returns the merge due under the node's policy and the namespace's settings.
-    pub(crate) fn due_merge(&self, compaction: &Compaction) -> Option<MergeScope> {
-        let after = *self.merge_after.get_or_init(|| {
+    pub(crate) fn due_compaction(&self, compaction: &Compaction) -> Option<CompactionScope> {
+        let after = *self.compact_after_reads.get_or_init(|| {
             let Compaction {
                 enabled, policy, ..
             } = compaction.of(&self.state.settings().merging);
             if !enabled {
                 return u64::MAX;
             }
-            match lsm::pick::is_due(&self.state, &policy) {
-                true => 0,
-                false => lsm::pick::break_even_reads(&self.state, &policy).unwrap_or(u64::MAX),
+            if lsm::pick::is_due(&self.state, &policy) {
+                0
+            } else {
+                lsm::pick::break_even_reads(&self.state, &policy).unwrap_or(u64::MAX)
             }
         });
         match after {
-            0 => Some(MergeScope::Due),
-            _ => (self.reads.load(Ordering::Relaxed) >= after).then_some(MergeScope::Small),
+            0 => Some(CompactionScope::Due),
+            _ => (self.reads.load(Ordering::Relaxed) >= after).then_some(CompactionScope::Small),
         }
     }
 
@@ -138,7 +141,7 @@ impl View {
 
     /// Renews the proof after a probe of this view.
     pub(crate) fn renew(&self, proof: Proof) {
-        let mut mine = self.proof.lock();
-        *mine = mine.newer(proof);
+        let mut current = self.proof.lock();
+        *current = current.newer(proof);
     }
 }

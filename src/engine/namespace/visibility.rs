@@ -21,8 +21,10 @@ impl Period {
     /// Whether `cutoffs` hide the same rows.
     pub(super) fn holds_for(self, cutoffs: Cutoffs) -> bool {
         let is_same_period = match (self.cutoffs.expired, cutoffs.expired) {
-            (Some(own), Some(other)) => (own.until..self.next_expiry).contains(&other.until),
-            (own, other) => own == other,
+            (Some(current), Some(other)) => {
+                (current.until..self.next_expiry).contains(&other.until)
+            }
+            (current, other) => current == other,
         };
         is_same_period && self.cutoffs.soft_deleted == cutoffs.soft_deleted
     }
@@ -58,7 +60,7 @@ impl Visibility {
     }
 
     /// Limits the validity by a row that is due at `time`.
-    pub(super) fn note_next(&mut self, time: Timestamp) {
+    pub(super) fn limit_validity(&mut self, time: Timestamp) {
         self.period.next_expiry = self.period.next_expiry.min(time);
     }
 
@@ -77,7 +79,7 @@ impl Visibility {
         }
         let n_hidden = before - mask.count();
         self.count(cutoff, n_hidden as u64);
-        self.note_next(schedule.next_after(cutoff.until).unwrap_or(Timestamp::MAX));
+        self.limit_validity(schedule.next_after(cutoff.until).unwrap_or(Timestamp::MAX));
     }
 
     /// Counts the hidden rows of the tail.
@@ -87,7 +89,7 @@ impl Visibility {
             for cutoff in self.period.cutoffs.iter() {
                 for (row, time) in rows::times(chunk.rows(), cutoff.attr) {
                     if time > cutoff.until {
-                        self.note_next(time);
+                        self.limit_validity(time);
                     } else if chunk.is_visible(row, tail.seq) && !hidden.contains(row) {
                         hidden.set(row, true);
                         self.count(cutoff, 1);
@@ -99,9 +101,10 @@ impl Visibility {
     }
 
     fn count(&mut self, cutoff: Cutoff, n_rows: u64) {
-        match self.period.cutoffs.expired == Some(cutoff) {
-            true => self.expired += n_rows,
-            false => self.soft_deleted += n_rows,
+        if self.period.cutoffs.expired == Some(cutoff) {
+            self.expired += n_rows
+        } else {
+            self.soft_deleted += n_rows
         }
     }
 }

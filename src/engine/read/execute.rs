@@ -5,11 +5,13 @@ use std::pin::pin;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::sample::sample_recall;
-use super::scan::{self, ScanStats, SubqueryOutput};
+use super::aggregate::totals;
+use super::bind::{BoundSubquery, PreparedSubquery};
+use super::output::{ScanStats, SubqueryOutput};
+use super::recall::sample::sample_recall;
 use super::source::Source;
-use super::subquery::{BoundAsk, BoundSubquery};
-use super::{explain_rows, recall, totals, typos};
+use super::text::typos;
+use super::{explain, recall, search};
 use crate::error::Result;
 use crate::namespace::Namespace;
 use crate::query::facets::{self, Facet, FacetCounts};
@@ -19,27 +21,27 @@ use crate::query::{self, search::SearchQuery};
 use crate::telemetry::Span;
 
 /// Subqueries of a request, and facets of a subquery, that run concurrently. Bounds memory, as each scans segments.
-const SUBQUERIES_AT_ONCE: usize = 2;
-const FACETS_AT_ONCE: usize = 4;
+const SUBQUERY_CONCURRENCY: usize = 2;
+const FACET_CONCURRENCY: usize = 4;
 
-type Answer = SubqueryOutput<(SubqueryResult, SearchReport)>;
+type ReportedOutput = SubqueryOutput<(SubqueryResult, SearchReport)>;
 
 /// Runs the subqueries of a request with bounded concurrency. Errors: as for a query. Cancel safe.
 pub(super) async fn run(
     namespace: &Namespace,
     source: &Source,
     request: &QueryRequest,
-    bound: Vec<BoundAsk<'_>>,
+    prepared: Vec<PreparedSubquery<'_>>,
 ) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
-    let answers: Vec<Answer> = match <[BoundAsk<'_>; 1]>::try_from(bound) {
-        Ok([only]) => vec![run_ask(namespace, source, (0, &request.asks[0]), only).await?],
+    let outputs: Vec<ReportedOutput> = match <[PreparedSubquery<'_>; 1]>::try_from(prepared) {
+        Ok([only]) => vec![run_prepared(namespace, source, (0, &request.asks[0]), only).await?],
         Err(several) => {
-            let asks = request.asks.iter().enumerate().zip(several);
-            let answers: Vec<_> = asks
-                .map(|(ask, bound)| run_ask(namespace, source, ask, bound))
+            let subqueries = request.asks.iter().enumerate().zip(several);
+            let outputs: Vec<_> = subqueries
+                .map(|(subquery, prepared)| run_prepared(namespace, source, subquery, prepared))
                 .collect();
-            stream::iter(answers)
-                .buffered(SUBQUERIES_AT_ONCE)
+            stream::iter(outputs)
+                .buffered(SUBQUERY_CONCURRENCY)
                 .try_collect()
                 .await?
         }
@@ -47,73 +49,79 @@ pub(super) async fn run(
     let has_reports = request
         .asks
         .iter()
-        .any(|ask| matches!(ask, Subquery::Search(_)));
-    let (mut found, mut reports) = (Vec::with_capacity(answers.len()), Vec::new());
+        .any(|subquery| matches!(subquery, Subquery::Search(_)));
+    let (mut results, mut reports) = (Vec::with_capacity(outputs.len()), Vec::new());
     let (mut stats, mut next) = (ScanStats::default(), None);
-    for answer in answers {
-        found.push(answer.found.0);
-        reports.extend(has_reports.then_some(answer.found.1));
-        stats.add(answer.stats);
+    for output in outputs {
+        results.push(output.result.0);
+        reports.extend(has_reports.then_some(output.result.1));
+        stats.add(output.stats);
         // At most one cursor: only single-query requests are paginated.
-        next = next.or(answer.next);
+        next = next.or(output.next);
     }
     if let Some(fuse) = request.fuse.clone() {
-        let lists = found.into_iter().map(SubqueryResult::into_rows).collect();
+        let lists = results.into_iter().map(SubqueryResult::into_rows).collect();
         let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
-        found = vec![SubqueryResult::Rows(rows.await?)];
-        let first = |first: SearchReport, other: SearchReport| SearchReport {
+        results = vec![SubqueryResult::Rows(rows.await?)];
+        let merge_reports = |first: SearchReport, other: SearchReport| SearchReport {
             interpretation: first.interpretation.or(other.interpretation),
             facets: first.facets.or(other.facets),
         };
-        reports = Vec::from_iter(reports.into_iter().reduce(first));
+        reports = Vec::from_iter(reports.into_iter().reduce(merge_reports));
     }
     Ok(SubqueryOutput {
-        found: (found, reports),
+        result: (results, reports),
         next,
         stats,
     })
 }
 
 /// Runs the subquery with index `at`.
-async fn run_ask(
+async fn run_prepared(
     namespace: &Namespace,
     source: &Source,
-    (at, ask): (usize, &Subquery),
-    bound: BoundAsk<'_>,
-) -> Result<Answer> {
-    match ask {
+    (at, subquery): (usize, &Subquery),
+    prepared: PreparedSubquery<'_>,
+) -> Result<ReportedOutput> {
+    match subquery {
         Subquery::Search(search) => {
-            Box::pin(run_search(namespace, source, (at, ask, search), bound)).await
+            Box::pin(run_search(
+                namespace,
+                source,
+                (at, subquery, search),
+                prepared,
+            ))
+            .await
         }
-        _ => Ok(run_explained(namespace, source, at, &bound)
+        _ => Ok(run_explained(namespace, source, at, &prepared)
             .await?
-            .map(|found| (found, SearchReport::default()))),
+            .map(|result| (result, SearchReport::default()))),
     }
 }
 
 async fn run_search<'a>(
     namespace: &Namespace,
     source: &Source,
-    (at, ask, search): (usize, &'a Subquery, &SearchQuery),
-    mut bound: BoundAsk<'a>,
-) -> Result<Answer> {
-    if let Some(translation) = &bound.translation {
+    (at, subquery, search): (usize, &'a Subquery, &SearchQuery),
+    mut prepared: PreparedSubquery<'a>,
+) -> Result<ReportedOutput> {
+    if let Some(translation) = &prepared.translation {
         let corrections = Span::child("spell")
             .scope(typos::correct(source, &translation.words))
             .await?;
         if !corrections.is_empty() {
-            bound = BoundAsk::of(ask, &source.schema, &corrections)?;
+            prepared = PreparedSubquery::bind(subquery, &source.schema, &corrections)?;
         }
     }
-    let facets = count_facets(source, search.facets.as_deref(), &bound);
+    let facets = count_facets(source, search.facets.as_deref(), &prepared);
     let (output, facets) =
-        future::try_join(run_explained(namespace, source, at, &bound), facets).await?;
-    let interpretation = bound
+        future::try_join(run_explained(namespace, source, at, &prepared), facets).await?;
+    let interpretation = prepared
         .translation
         .map(|translation| translation.interpretation);
-    Ok(output.map(|found| {
+    Ok(output.map(|result| {
         (
-            found,
+            result,
             SearchReport {
                 interpretation,
                 facets,
@@ -125,22 +133,22 @@ async fn run_search<'a>(
 async fn count_facets(
     source: &Source,
     facets: Option<&[Facet]>,
-    bound: &BoundAsk<'_>,
+    prepared: &PreparedSubquery<'_>,
 ) -> Result<Option<FacetCounts>> {
-    let (Some(facets), Some((total, by_value))) = (facets, bound.facets.split_first()) else {
+    let (Some(facets), Some((total, by_value))) = (facets, prepared.facets.split_first()) else {
         return Ok(None);
     };
     // The total goes first, so that the others find the filter's matches cached.
-    let total = totals::run(source, total).await?.found.count();
+    let total = totals::run(source, total).await?.result.count();
     let counts = facets.iter().zip(by_value).map(|(facet, plan)| async move {
-        let (facet, groups) = (facet.clone(), totals::run(source, plan).await?.found);
+        let (facet, groups) = (facet.clone(), totals::run(source, plan).await?.result);
         source
             .compute
             .run(move || facets::most_frequent(facet, groups))
             .await
     });
     let facets = stream::iter(counts.collect::<Vec<_>>())
-        .buffered(FACETS_AT_ONCE)
+        .buffered(FACET_CONCURRENCY)
         .try_collect()
         .await?;
     Ok(Some(FacetCounts { total, facets }))
@@ -150,19 +158,24 @@ async fn run_explained(
     namespace: &Namespace,
     source: &Source,
     at: usize,
-    ask: &BoundAsk<'_>,
+    subquery: &PreparedSubquery<'_>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
-    let own = source
+    let explaining_source = source
         .work
         .is_some()
         .then(|| Box::new(source.clone().with_explanations(true)));
-    let mut output = run_subquery(namespace, own.as_deref().unwrap_or(source), &ask.bound).await?;
-    if let Some(source) = own {
-        Box::pin(explain_rows::complete(
+    let mut output = run_subquery(
+        namespace,
+        explaining_source.as_deref().unwrap_or(source),
+        &subquery.bound,
+    )
+    .await?;
+    if let Some(source) = explaining_source {
+        Box::pin(explain::rows::complete(
             &source,
             at,
-            &ask.plain,
-            &mut output.found,
+            &subquery.plain,
+            &mut output.result,
         ))
         .await?;
     }
@@ -175,25 +188,28 @@ async fn run_subquery(
     bound: &BoundSubquery,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
     let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
-    let answered = match bound {
+    let output = match bound {
         BoundSubquery::Rows(query) => {
-            let answered = span.scope(pin!(scan::run(source, query))).await?;
-            if answered.stats.by_codes {
-                sample_recall(namespace, source, query, &answered.found);
+            let output = span.scope(pin!(search::run(source, query))).await?;
+            if output.stats.is_approximate {
+                sample_recall(namespace, source, query, &output.result);
             }
-            answered.map(SubqueryResult::Rows)
+            output.map(SubqueryResult::Rows)
         }
         BoundSubquery::Totals(plan) => span.scope(Box::pin(totals::run(source, plan))).await?,
-        BoundSubquery::Recall(asked) => span.scope(Box::pin(recall::run(source, asked))).await?,
+        BoundSubquery::Recall(measurement) => {
+            span.scope(Box::pin(recall::measure::run(source, measurement)))
+                .await?
+        }
     };
     let kind = bound.kind();
     span.text("elacsym.kind", kind)
-        .number("elacsym.segments", answered.stats.segments_searched);
+        .number("elacsym.segments", output.stats.segments_searched);
     let seconds = namespace.shared.clock.seconds_since(began_us);
     namespace
         .shared
         .metrics
         .query
-        .observe(kind, seconds, answered.stats.scanned_rows);
-    Ok(answered)
+        .observe(kind, seconds, output.stats.scanned_rows);
+    Ok(output)
 }

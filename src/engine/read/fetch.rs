@@ -6,14 +6,13 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::merge::{Winner, Winners};
 use super::source::{RowAddress, Source};
 use crate::error::{Error, Result};
 use crate::filter::{Columns, RowMask};
-use crate::namespace::{Namespace, SEGMENTS_AT_ONCE, View, of_segment};
+use crate::namespace::{Namespace, SEGMENT_CONCURRENCY, View, with_segment_context};
 use crate::query::bind::BoundQuery;
 use crate::query::compute::BoundCompute;
-use crate::query::reply::{ComputedValue, Explanation, Row};
+use crate::query::reply::{ComputedValue, Dist, Explanation, Row};
 use crate::rows;
 use crate::runtime::Permit;
 use crate::segment::{SegmentBatch, SegmentReader};
@@ -21,10 +20,27 @@ use crate::store::cache::Purpose;
 use crate::types::{AttrId, DocId, Value};
 
 /// Maximum result rows that are sized individually.
-const WEIGHED_MAX: usize = 64;
+const SIZED_ROWS_MAX: usize = 64;
 
 /// Smaller fetches reserve no memory: query permits already bound them.
-const COUNTED_BYTES_MIN: u64 = 1 << 20;
+const RESERVED_BYTES_MIN: u64 = 1 << 20;
+
+/// A result row: its address, id and distance.
+#[derive(Debug, Clone)]
+pub(super) struct Winner {
+    pub(super) address: RowAddress,
+    pub(super) id: DocId,
+    pub(super) dist: Option<Dist>,
+}
+
+/// The winners in order, the first `offset` included.
+#[derive(Debug)]
+pub(super) enum Winners {
+    /// Attributes are yet to be fetched.
+    Ranked(Vec<Winner>),
+    /// Attributes were fetched with the ids.
+    Fetched(Vec<Winner>, FetchedRows),
+}
 
 /// Rows fetched from segments.
 #[derive(Debug, Default)]
@@ -38,7 +54,7 @@ pub(super) struct FetchedRows {
 
 impl FetchedRows {
     /// The batch number and offset of a row.
-    fn place(&self, segment: usize, row: u32) -> Result<(usize, usize)> {
+    fn batch_position(&self, segment: usize, row: u32) -> Result<(usize, usize)> {
         self.rows.get(&(segment, row)).copied().ok_or_else(|| {
             Error::internal(format!("row {row} of segment {segment} was not fetched"))
         })
@@ -46,7 +62,7 @@ impl FetchedRows {
 
     /// The value of a fetched attribute.
     pub(super) fn value(&self, segment: usize, row: u32, attr: AttrId) -> Result<Value> {
-        let (batch, at) = self.place(segment, row)?;
+        let (batch, at) = self.batch_position(segment, row)?;
         Ok(rows::value_at(&self.batches[batch], attr, at))
     }
 
@@ -55,7 +71,7 @@ impl FetchedRows {
         if let Some(id) = self.ids.get(&(segment, row)) {
             return Ok(id.clone());
         }
-        let (batch, at) = self.place(segment, row)?;
+        let (batch, at) = self.batch_position(segment, row)?;
         Ok(rows::id_at(rows::id_column(&self.batches[batch]), at))
     }
 }
@@ -63,68 +79,68 @@ impl FetchedRows {
 /// Reads the ids and `attrs` of segment rows. If `attrs` is empty, the ids come from the index files.
 pub(super) async fn with_ids(
     source: &Source,
-    mut wanted: BTreeMap<usize, Vec<u32>>,
+    mut rows_by_segment: BTreeMap<usize, Vec<u32>>,
     attrs: &[AttrId],
 ) -> Result<FetchedRows> {
     let mut ids = HashMap::new();
     if attrs.is_empty() {
-        for (number, rows) in &mut wanted {
+        for (number, rows) in &mut rows_by_segment {
             rows.sort_unstable();
             rows.dedup();
             let Some(reader) = source.segments.get(*number) else {
                 continue;
             };
-            let told = source
-                .unread
-                .or_documents(reader.segment(), reader.ids_of(rows).await)?;
-            if let Some(told) = told.flatten() {
-                ids.extend(rows.drain(..).map(|row| (*number, row)).zip(told));
+            let indexed_ids = source
+                .unreadable
+                .or_fall_back(reader.segment(), reader.ids_of(rows).await)?;
+            if let Some(indexed_ids) = indexed_ids.flatten() {
+                ids.extend(rows.drain(..).map(|row| (*number, row)).zip(indexed_ids));
             }
         }
-        wanted.retain(|_, rows| !rows.is_empty());
+        rows_by_segment.retain(|_, rows| !rows.is_empty());
     }
-    let fetched = from_segments(source, wanted, attrs, true).await?;
+    let fetched = from_segments(source, rows_by_segment, attrs, true).await?;
     Ok(FetchedRows { ids, ..fetched })
 }
 
 /// Reads rows, keyed by segment number, with one column read per segment.
 pub(super) async fn from_segments(
     source: &Source,
-    wanted: BTreeMap<usize, Vec<u32>>,
+    rows_by_segment: BTreeMap<usize, Vec<u32>>,
     attrs: &[AttrId],
     with_id: bool,
 ) -> Result<FetchedRows> {
-    let reads = wanted.into_iter().map(|(number, mut rows)| {
+    let reads = rows_by_segment.into_iter().map(|(number, mut rows)| {
         rows.sort_unstable();
         rows.dedup();
         let reader = source.segments.get(number).cloned();
         async move {
             let reader =
                 reader.ok_or_else(|| Error::internal(format!("segment {number} is not there")))?;
-            let batches = read(&reader, rows, attrs, with_id).await?;
+            let batches = read_rows(&reader, rows, attrs, with_id).await?;
             Ok::<_, Error>((number, batches))
         }
     });
     let read: Vec<(usize, Vec<SegmentBatch>)> = stream::iter(reads)
-        .buffered(SEGMENTS_AT_ONCE)
+        .buffered(SEGMENT_CONCURRENCY)
         .try_collect()
         .await?;
-    let mut found = FetchedRows::default();
+    let mut fetched = FetchedRows::default();
     for (number, batches) in read {
         for SegmentBatch { rows, batch } in batches {
             for at in 0..rows.len() {
                 if let Some(row) = rows.number(at) {
-                    let place = (found.batches.len(), at);
-                    found.rows.insert((number, row), place);
+                    let position = (fetched.batches.len(), at);
+                    fetched.rows.insert((number, row), position);
                 }
             }
-            found.batches.push(batch);
+            fetched.batches.push(batch);
         }
     }
-    Ok(found)
+    Ok(fetched)
 }
 
-async fn read(
+async fn read_rows(
     reader: &SegmentReader,
     rows: Vec<u32>,
     attrs: &[AttrId],
@@ -137,62 +153,65 @@ async fn read(
         batches.try_collect().await
     };
     let read: Result<_> = read.await;
-    read.map_err(|error| of_segment(error, reader.segment()))
+    read.map_err(|error| with_segment_context(error, reader.segment()))
 }
 
 /// Builds the result rows.
 pub(super) async fn rows(
     source: &Source,
     query: &Arc<BoundQuery>,
-    found: Winners,
+    winners: Winners,
 ) -> Result<Vec<Row>> {
-    let (winners, fetched) = match found {
-        Winners::Whole(winners, fetched) => (page(query, winners), fetched),
+    let (winners, fetched) = match winners {
+        Winners::Fetched(winners, fetched) => (page(query, winners), fetched),
         Winners::Ranked(winners) => {
             let winners = page(query, winners);
-            let columns = wanted(query);
+            let columns = result_columns(query);
             let attrs = columns.attrs();
             // A computed value may read no column but still needs its rows.
             let with_id = columns.id || (attrs.is_empty() && !query.compute.is_empty());
             let mut rows: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
             for winner in &winners {
-                if let RowAddress::Segment { segment, row } = winner.place {
+                if let RowAddress::Segment { segment, row } = winner.address {
                     rows.entry(segment).or_default().push(row);
                 }
             }
-            let fetched = match attrs.is_empty() && !with_id {
-                true => FetchedRows::default(),
-                false => {
-                    let _work = Box::pin(work(source, &rows)).await?;
-                    from_segments(source, rows, &attrs, with_id).await?
-                }
+            let fetched = if attrs.is_empty() && !with_id {
+                FetchedRows::default()
+            } else {
+                let _work = Box::pin(reserve_memory(source, &rows)).await?;
+                from_segments(source, rows, &attrs, with_id).await?
             };
             (winners, fetched)
         }
     };
     let (source, query) = (source.clone(), Arc::clone(query));
     let compute = Arc::clone(&source.compute);
-    let bytes = weight(&source, &query, &winners, &fetched)?;
+    let bytes = input_bytes(&source, &query, &winners, &fetched)?;
     let work = move || build_rows(&source, &query, &winners, &fetched);
     compute.run_sized(bytes, work).await?
 }
 
 /// Reserves memory for the result documents, estimated from each segment's average row size.
-async fn work(source: &Source, rows: &BTreeMap<usize, Vec<u32>>) -> Result<Option<Permit>> {
+async fn reserve_memory(
+    source: &Source,
+    rows: &BTreeMap<usize, Vec<u32>>,
+) -> Result<Option<Permit>> {
     let bytes = rows.iter().map(|(number, rows)| {
         let segment = source.segments.get(*number).map(SegmentReader::segment);
         let bytes = segment.map_or(0, |segment| segment.logical_bytes / segment.rows.max(1));
         bytes.saturating_mul(rows.len() as u64)
     });
     let bytes = bytes.fold(0, u64::saturating_add);
-    match bytes < COUNTED_BYTES_MIN {
-        true => Ok(None),
-        false => Ok(Some(source.cache.reserve_work(bytes).await?)),
+    if bytes < RESERVED_BYTES_MIN {
+        Ok(None)
+    } else {
+        Ok(Some(source.cache.reserve_work(bytes).await?))
     }
 }
 
 /// Estimates the input bytes of the result rows; `u64::MAX` if there are too many to size individually.
-fn weight(
+fn input_bytes(
     source: &Source,
     query: &BoundQuery,
     winners: &[Winner],
@@ -202,16 +221,16 @@ fn weight(
         return Ok(size_of_val(winners) as u64);
     }
     // Computed values can be arbitrarily expensive.
-    if winners.len() > WEIGHED_MAX || !query.compute.is_empty() {
+    if winners.len() > SIZED_ROWS_MAX || !query.compute.is_empty() {
         return Ok(u64::MAX);
     }
-    let weights = winners.iter().map(|winner| match winner.place {
+    let weights = winners.iter().map(|winner| match winner.address {
         _ if query.is_bare() => Ok(0),
         RowAddress::Tail { chunk, row } => {
             Ok(rows::row_bytes(source.tail.chunks[chunk].rows(), row))
         }
         RowAddress::Segment { segment, row } => {
-            let (batch, at) = fetched.place(segment, row)?;
+            let (batch, at) = fetched.batch_position(segment, row)?;
             Ok(rows::row_bytes(&fetched.batches[batch], at))
         }
     });
@@ -219,7 +238,7 @@ fn weight(
 }
 
 /// The columns needed to build the result rows.
-pub(super) fn wanted(query: &BoundQuery) -> Columns {
+pub(super) fn result_columns(query: &BoundQuery) -> Columns {
     let mut columns = Columns::default();
     columns
         .attrs
@@ -243,25 +262,25 @@ fn build_rows(
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::with_capacity(winners.len());
     // Per source batch: the index of each winner and its offset in the batch.
-    let mut places: BTreeMap<(bool, usize), Vec<(usize, u32)>> = BTreeMap::new();
+    let mut positions: BTreeMap<(bool, usize), Vec<(usize, u32)>> = BTreeMap::new();
     for (at, winner) in winners.iter().enumerate() {
-        let attributes = match winner.place {
+        let attributes = match winner.address {
             _ if query.is_bare() => Vec::new(),
             RowAddress::Tail { chunk, row } => {
                 // A chunk's row count fits in a u32.
-                places
+                positions
                     .entry((true, chunk))
                     .or_default()
                     .push((at, row as u32));
-                included(query, source.tail.chunks[chunk].rows(), row)
+                included_attributes(query, source.tail.chunks[chunk].rows(), row)
             }
             RowAddress::Segment { segment, row } => {
-                let (number, row) = fetched.place(segment, row)?;
-                places
+                let (number, row) = fetched.batch_position(segment, row)?;
+                positions
                     .entry((false, number))
                     .or_default()
                     .push((at, row as u32));
-                included(query, &fetched.batches[number], row)
+                included_attributes(query, &fetched.batches[number], row)
             }
         };
         rows.push(Row {
@@ -269,25 +288,27 @@ fn build_rows(
             dist: winner.dist,
             attributes,
             computed: Vec::new(),
-            explained: match source.work.is_some() {
-                true => vec![explanation(source, query.offset + at + 1, winner)?],
-                false => Vec::new(),
+            explained: if source.work.is_some() {
+                vec![explanation(source, query.offset + at + 1, winner)?]
+            } else {
+                Vec::new()
             },
         });
     }
     if query.compute.is_empty() {
         return Ok(rows);
     }
-    for ((in_tail, number), places) in places {
-        let chosen: Vec<u32> = places.iter().map(|(_, row)| *row).collect();
-        let batch = match in_tail {
-            true => rows::align(source.tail.chunks[number].rows(), &source.schema)?,
-            false => fetched.batches[number].clone(),
+    for ((in_tail, number), positions) in positions {
+        let chosen: Vec<u32> = positions.iter().map(|(_, row)| *row).collect();
+        let batch = if in_tail {
+            rows::align(source.tail.chunks[number].rows(), &source.schema)?
+        } else {
+            fetched.batches[number].clone()
         };
         let mut batch = rows::take_rows(&batch, &chosen)?;
         if let Some(texts) = &source.texts {
-            let of_batch = places.iter().map(|(at, _)| winners[*at].place);
-            batch = texts.with_scores(&of_batch.collect::<Vec<_>>(), &batch)?;
+            let addresses = positions.iter().map(|(at, _)| winners[*at].address);
+            batch = texts.with_scores(&addresses.collect::<Vec<_>>(), &batch)?;
         }
         for (name, compute) in &query.compute {
             let values = match (compute, &source.texts) {
@@ -299,7 +320,7 @@ fn build_rows(
                         .collect()
                 }
             };
-            for ((at, _), value) in places.iter().zip(values) {
+            for ((at, _), value) in positions.iter().zip(values) {
                 rows[*at]
                     .computed
                     .extend(value.map(|value| (Arc::clone(name), value)));
@@ -314,7 +335,7 @@ fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanat
     let terms = source
         .texts
         .as_ref()
-        .map(|texts| texts.terms_of(winner.place));
+        .map(|texts| texts.matched_terms(winner.address));
     Ok(Explanation {
         rank,
         dist: winner.dist,
@@ -323,7 +344,11 @@ fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanat
     })
 }
 
-fn included(query: &BoundQuery, batch: &RecordBatch, row: usize) -> Vec<(Arc<str>, Value)> {
+fn included_attributes(
+    query: &BoundQuery,
+    batch: &RecordBatch,
+    row: usize,
+) -> Vec<(Arc<str>, Value)> {
     let values = query
         .include
         .iter()
@@ -361,11 +386,11 @@ pub(super) async fn documents(
         .zip(live)
         .map(|(reader, live)| {
             let (ids, attrs) = (Arc::clone(&ids), Arc::clone(&attrs));
-            documents_of(reader.clone(), Arc::clone(live), ids, attrs)
+            documents_in_segment(reader.clone(), Arc::clone(live), ids, attrs)
         })
         .collect();
     let read: Vec<Vec<SegmentBatch>> = stream::iter(reads)
-        .buffered(SEGMENTS_AT_ONCE)
+        .buffered(SEGMENT_CONCURRENCY)
         .try_collect()
         .await?;
     let mut documents = HashMap::new();
@@ -378,20 +403,23 @@ pub(super) async fn documents(
     Ok(documents)
 }
 
-async fn documents_of(
+async fn documents_in_segment(
     reader: SegmentReader,
     live: Arc<RowMask>,
     ids: Arc<[DocId]>,
     attrs: Arc<[AttrId]>,
 ) -> Result<Vec<SegmentBatch>> {
-    let found = reader.find(&ids).await;
-    let found = found.map_err(|error| of_segment(error, reader.segment()))?;
-    let found = found.into_iter().flatten();
-    let mut rows: Vec<u32> = found.filter(|row| live.contains(*row as usize)).collect();
+    let positions = reader.find(&ids).await;
+    let positions = positions.map_err(|error| with_segment_context(error, reader.segment()))?;
+    let positions = positions.into_iter().flatten();
+    let mut rows: Vec<u32> = positions
+        .filter(|row| live.contains(*row as usize))
+        .collect();
     rows.sort_unstable();
     rows.dedup();
-    match rows.is_empty() {
-        true => Ok(Vec::new()),
-        false => read(&reader, rows, &attrs, true).await,
+    if rows.is_empty() {
+        Ok(Vec::new())
+    } else {
+        read_rows(&reader, rows, &attrs, true).await
     }
 }

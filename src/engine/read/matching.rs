@@ -4,44 +4,44 @@ use std::sync::Arc;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::segment::{columns_of, kept, sparse};
+use super::scan::chunks::matching_in_chunk;
+use super::scan::filter::{filter_columns, matching_in_batch, narrow, rows_if_sparse};
+use super::scan::prune::prune_segments;
 use super::source::{Part, Source};
-use super::tail::visible;
-use super::{note_unread, scan};
 use crate::error::Result;
 use crate::filter::{BoundFilter, Verdict};
-use crate::namespace::{Namespace, ReportDue, SEGMENTS_AT_ONCE, View, of_segment};
+use crate::namespace::{Namespace, ReportDue, SEGMENT_CONCURRENCY, View, with_segment_context};
 use crate::rows;
 use crate::segment::SegmentBatch;
 use crate::types::DocId;
 use crate::types::system::Cutoffs;
 
 /// Excess ids collected before the largest are discarded.
-const SLACK: usize = 65_536;
+const EXCESS_IDS_MAX: usize = 65_536;
 
-/// The smallest ids found so far, `most` of them.
+/// The smallest ids found so far, `max_ids` of them.
 struct SmallestIds {
     ids: Vec<DocId>,
-    most: usize,
-    more: bool,
+    max_ids: usize,
+    has_more: bool,
 }
 
 impl SmallestIds {
     fn extend(&mut self, ids: impl IntoIterator<Item = DocId>) {
         self.ids.extend(ids);
-        if self.ids.len() > self.most.saturating_add(SLACK) {
-            self.cut();
+        if self.ids.len() > self.max_ids.saturating_add(EXCESS_IDS_MAX) {
+            self.sort_and_truncate();
         }
     }
 
-    fn cut(&mut self) {
+    fn sort_and_truncate(&mut self) {
         self.ids.sort_unstable();
-        self.more |= self.ids.len() > self.most;
-        self.ids.truncate(self.most);
+        self.has_more |= self.ids.len() > self.max_ids;
+        self.ids.truncate(self.max_ids);
     }
 }
 
-/// Returns the first `most` ids that match a filter in a view, ascending, and whether there are more.
+/// Returns the first `max_ids` ids that match a filter in a view, ascending, and whether there are more.
 ///
 /// Errors: from the readers. Cancel safe.
 pub(crate) async fn matching_ids(
@@ -49,28 +49,28 @@ pub(crate) async fn matching_ids(
     view: &View,
     filter: &BoundFilter,
     cutoffs: Cutoffs,
-    most: usize,
+    max_ids: usize,
     report: ReportDue,
 ) -> Result<(Vec<DocId>, bool)> {
     let visibility = namespace.visibility(view, cutoffs).await?;
     let source = Source::new(view, visibility, &namespace.shared);
-    let mut found = SmallestIds {
+    let mut smallest = SmallestIds {
         ids: Vec::new(),
-        most,
-        more: false,
+        max_ids,
+        has_more: false,
     };
-    found.extend(in_tail(&source, filter).await?);
-    let (parts, _) = scan::prune_segments(&source, Some(filter));
+    smallest.extend(in_tail(&source, filter).await?);
+    let (parts, _) = prune_segments(&source, Some(filter));
     let reads = parts
         .into_iter()
         .map(|(part, verdict)| in_segment(part, filter, verdict));
-    let mut segments = stream::iter(reads).buffered(SEGMENTS_AT_ONCE);
+    let mut segments = stream::iter(reads).buffered(SEGMENT_CONCURRENCY);
     while let Some(ids) = segments.try_next().await? {
-        found.extend(ids);
+        smallest.extend(ids);
     }
-    found.cut();
-    note_unread(namespace, &source, report);
-    Ok((found.ids, found.more))
+    smallest.sort_and_truncate();
+    source.unreadable.report_for_repair(namespace, report);
+    Ok((smallest.ids, smallest.has_more))
 }
 
 async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
@@ -78,7 +78,7 @@ async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
     let work = move || {
         let mut ids = Vec::new();
         for chunk in scanned.tail.chunks.iter() {
-            let mask = visible(chunk, &scanned, Some(&filter))?;
+            let mask = matching_in_chunk(chunk, &scanned, Some(&filter))?;
             let column = rows::id_column(chunk.rows());
             ids.extend(mask.iter().map(|row| rows::id_at(column, row)));
         }
@@ -90,49 +90,51 @@ async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
 /// The ids of a segment's live rows that match a filter.
 async fn in_segment(part: Part, filter: &BoundFilter, verdict: Verdict) -> Result<Vec<DocId>> {
     let segment = Arc::clone(part.reader.segment());
-    let found = in_part(part, filter, verdict).await;
-    found.map_err(|error| of_segment(error, &segment))
+    let ids = in_part(part, filter, verdict).await;
+    ids.map_err(|error| with_segment_context(error, &segment))
 }
 
 async fn in_part(mut part: Part, filter: &BoundFilter, verdict: Verdict) -> Result<Vec<DocId>> {
     let rest = match verdict {
         Verdict::Always => None,
-        Verdict::Maybe | Verdict::Never => part.narrow(filter, &[]).await?,
+        Verdict::Maybe | Verdict::Never => narrow(&mut part, filter, &[]).await?,
     };
-    let attrs = columns_of(rest.as_ref()).attrs();
+    let attrs = filter_columns(rest.as_ref()).attrs();
     let live = Arc::clone(&part.live);
-    let each = move |SegmentBatch { rows, batch }: SegmentBatch| {
-        let kept = kept(&rows, &batch, &live, rest.as_ref());
+    let collect_ids = move |SegmentBatch { rows, batch }: SegmentBatch| {
+        let mask = matching_in_batch(&rows, &batch, &live, rest.as_ref());
         let column = rows::id_column(&batch);
-        Ok(kept
+        Ok(mask
             .iter()
             .map(|at| rows::id_at(column, at))
             .collect::<Vec<_>>())
     };
-    let rows = sparse(&part.live);
-    let batches = part.reader.columns(&attrs, true, rows, &part.scan, each);
-    let found: Vec<Vec<DocId>> = batches.await?.try_collect().await?;
-    Ok(found.into_iter().flatten().collect())
+    let rows = rows_if_sparse(&part.live);
+    let batches = part
+        .reader
+        .columns(&attrs, true, rows, &part.scan, collect_ids);
+    let batch_ids: Vec<Vec<DocId>> = batches.await?.try_collect().await?;
+    Ok(batch_ids.into_iter().flatten().collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{SLACK, SmallestIds};
+    use super::{EXCESS_IDS_MAX, SmallestIds};
     use crate::types::DocId;
 
     #[test]
     fn smallest_ids_are_kept_up_to_the_limit_and_truncation_is_reported() {
-        for (n_ids, more) in [(2, false), (3, true), (SLACK as u64 + 3, true)] {
+        for (n_ids, has_more) in [(2, false), (3, true), (EXCESS_IDS_MAX as u64 + 3, true)] {
             let mut found = SmallestIds {
                 ids: Vec::new(),
-                most: 2,
-                more: false,
+                max_ids: 2,
+                has_more: false,
             };
             // Truncated during collection if there are too many, and again at the end.
             found.extend((0..n_ids).rev().map(DocId::Uint));
-            found.cut();
+            found.sort_and_truncate();
             assert_eq!(found.ids, [0, 1].map(DocId::Uint), "{n_ids}");
-            assert_eq!(found.more, more, "{n_ids}");
+            assert_eq!(found.has_more, has_more, "{n_ids}");
         }
     }
 }

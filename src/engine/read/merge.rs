@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fetch::{self, FetchedRows};
-use super::segment::SegmentTop;
+use super::fetch::{self, FetchedRows, Winner, Winners};
+use super::scan::top::{SegmentTop, SortedRow};
 use super::source::{RowAddress, Source};
 use crate::error::Result;
 use crate::query::bind::BoundQuery;
@@ -13,39 +13,6 @@ use crate::query::reply::Dist;
 use crate::types::{AttrId, DocId};
 use crate::vector::TopK;
 
-/// A result row: its address, id and distance.
-#[derive(Debug, Clone)]
-pub(super) struct Winner {
-    pub(super) place: RowAddress,
-    pub(super) id: DocId,
-    pub(super) dist: Option<Dist>,
-}
-
-/// A row with its sort key, comparable across parts.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SortedRow {
-    pub(super) key: SortKey,
-    pub(super) place: RowAddress,
-    pub(super) id: DocId,
-    /// The group key for per-group limits; empty if there is no such limit.
-    pub(super) alike: Box<[u8]>,
-}
-
-impl SortedRow {
-    pub(super) fn alike(&self) -> &[u8] {
-        &self.alike
-    }
-}
-
-/// The winners in order, the first `offset` included.
-#[derive(Debug)]
-pub(super) enum Winners {
-    /// Attributes are yet to be fetched.
-    Ranked(Vec<Winner>),
-    /// Attributes were fetched with the ids.
-    Whole(Vec<Winner>, FetchedRows),
-}
-
 /// Merges sorted top-k lists. If more pages follow, also returns the sort key of this page's last row.
 pub(super) fn merge_ordered(
     query: &BoundQuery,
@@ -53,25 +20,25 @@ pub(super) fn merge_ordered(
     tail: Vec<SortedRow>,
     segments: Vec<SegmentTop>,
 ) -> (Vec<Winner>, Option<Arc<[u8]>>) {
-    let mut all = tail;
+    let mut rows = tail;
     for segment in segments {
         if let SegmentTop::Ordered(more) = segment {
-            all.extend(more);
+            rows.extend(more);
         }
     }
     cut(
-        &mut all,
+        &mut rows,
         query.wanted(),
         order.per.as_ref(),
-        SortedRow::alike,
+        SortedRow::group_key,
     );
     let by_score = matches!(order.by, OrderBy::Score(_));
     let score = |key: &SortKey| key.score().filter(|_| by_score).map(Dist::Score);
-    let more_follow = query.paged && all.len() == query.wanted();
-    let last = all.iter().rev().nth(1).filter(|_| more_follow);
+    let has_next_page = query.paged && rows.len() == query.wanted();
+    let last = rows.iter().rev().nth(1).filter(|_| has_next_page);
     let next = last.map(|last| last.key.bytes().into());
-    let winners = all.into_iter().map(|ordered| Winner {
-        place: ordered.place,
+    let winners = rows.into_iter().map(|ordered| Winner {
+        address: ordered.address,
         id: ordered.id,
         dist: score(&ordered.key),
     });
@@ -97,48 +64,50 @@ pub(super) async fn merge_nearest_with_ids(
             );
         }
     }
-    if let Some(farthest) = farthest(query.wanted(), &tail, &candidates) {
+    if let Some(farthest) = kth_distance(query.wanted(), &tail, &candidates) {
         candidates.retain(|(dist, ..)| dist.total_cmp(&farthest).is_le());
     }
     // If every candidate is in the result, fetch the attributes with the ids.
-    let whole = query.offset == 0 && candidates.len() <= query.limit;
-    let attrs: Vec<AttrId> = match whole {
-        true => fetch::wanted(query).attrs(),
-        false => Vec::new(),
+    let is_all_returned = query.offset == 0 && candidates.len() <= query.limit;
+    let attrs: Vec<AttrId> = if is_all_returned {
+        fetch::result_columns(query).attrs()
+    } else {
+        Vec::new()
     };
     let resident = attrs.is_empty().then(|| resident_ids(source, &candidates));
     let (ids, fetched) = match resident.flatten() {
         Some(ids) => (ids, FetchedRows::default()),
         None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
     };
-    let (mut best, of_segments) = (tail, candidates.into_iter().zip(ids));
+    let (mut best, segment_rows) = (tail, candidates.into_iter().zip(ids));
     best.extend(
-        of_segments
+        segment_rows
             .map(|((dist, segment, row), id)| (dist, (id, RowAddress::Segment { segment, row }))),
     );
     best.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
     let winners = best.into_iter().take(query.wanted());
-    let winners = winners.map(|(dist, (id, place))| Winner {
-        place,
+    let winners = winners.map(|(dist, (id, address))| Winner {
+        address,
         id,
         dist: Some(Dist::Distance(dist)),
     });
-    Ok(match whole {
-        true => Winners::Whole(winners.collect(), fetched),
-        false => Winners::Ranked(winners.collect()),
+    Ok(if is_all_returned {
+        Winners::Fetched(winners.collect(), fetched)
+    } else {
+        Winners::Ranked(winners.collect())
     })
 }
 
 /// Returns the ids of the candidates if all are in memory.
 fn resident_ids(source: &Source, candidates: &[(f64, usize, u32)]) -> Option<Vec<DocId>> {
-    let mut found = Vec::with_capacity(candidates.len());
-    for of_segment in candidates.chunk_by(|a, b| a.1 == b.1) {
-        let ids = source.segments.get(of_segment[0].1)?.resident_ids()?;
-        for (_, _, row) in of_segment {
-            found.push(ids.get(*row)?);
+    let mut all_ids = Vec::with_capacity(candidates.len());
+    for same_segment in candidates.chunk_by(|a, b| a.1 == b.1) {
+        let ids = source.segments.get(same_segment[0].1)?.resident_ids()?;
+        for (_, _, row) in same_segment {
+            all_ids.push(ids.get(*row)?);
         }
     }
-    Some(found)
+    Some(all_ids)
 }
 
 /// Reads the ids and `attrs` of the candidates.
@@ -158,16 +127,16 @@ async fn fetch_ids(
     Ok((ids.collect::<Result<_>>()?, fetched))
 }
 
-/// The distance of the `wanted`-th nearest row; `None` if there are fewer rows.
-fn farthest(
-    wanted: usize,
+/// The distance of the `k`-th nearest row; `None` if there are fewer rows.
+fn kth_distance(
+    k: usize,
     tail: &[(f64, (DocId, RowAddress))],
     candidates: &[(f64, usize, u32)],
 ) -> Option<f64> {
-    let last = wanted.checked_sub(1)?;
+    let last = k.checked_sub(1)?;
     let tail = tail.iter().map(|(dist, _)| *dist);
-    let mut all: Vec<f64> = tail
+    let mut distances: Vec<f64> = tail
         .chain(candidates.iter().map(|(dist, ..)| *dist))
         .collect();
-    (last < all.len()).then(|| *all.select_nth_unstable_by(last, f64::total_cmp).1)
+    (last < distances.len()).then(|| *distances.select_nth_unstable_by(last, f64::total_cmp).1)
 }

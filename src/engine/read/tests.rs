@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fetch;
-use super::scan::{self, ScanStats};
+use super::output::{self, ScanStats};
 use super::source::Source;
+use super::{fetch, search};
 use crate::error::{Code, Result};
 use crate::filter::{self, RowMask, Target};
 use crate::lsm::{Segment, Tail};
@@ -30,7 +30,7 @@ use crate::types::{
     AttrId, AttributeType, DistanceMetric, DocId, IdKind, NamespaceSchema, ScalarType, Value,
     VectorElement, WalSeq,
 };
-use crate::vector::ivf::MISSED;
+use crate::vector::ivf::DEFAULT_MISS_RATE;
 
 mod reads;
 mod totals;
@@ -225,9 +225,9 @@ impl World {
             compute: Arc::new(ComputePool::new(2).expect("threads start")),
             cache: cache(Arc::clone(&bucket)),
             plan: None,
-            missed: MISSED,
-            floor: Arc::default(),
-            unread: Arc::default(),
+            miss_rate: DEFAULT_MISS_RATE,
+            recall_floor: Arc::default(),
+            unreadable: Arc::default(),
             warmup: Arc::default(),
             texts: None,
             scan_bytes: u64::MAX,
@@ -269,9 +269,9 @@ impl World {
             compute: Arc::clone(compute),
             cache,
             plan: None,
-            missed: MISSED,
-            floor: Arc::default(),
-            unread: Arc::default(),
+            miss_rate: DEFAULT_MISS_RATE,
+            recall_floor: Arc::default(),
+            unreadable: Arc::default(),
             warmup: Arc::default(),
             texts: None,
             scan_bytes: u64::MAX,
@@ -466,9 +466,11 @@ struct SubqueryOutput {
 }
 
 async fn ask(source: &Source, query: &BoundQuery) -> Result<SubqueryOutput> {
-    let scan::SubqueryOutput {
-        found: rows, stats, ..
-    } = scan::run(source, &Arc::new(query.clone())).await?;
+    let output::SubqueryOutput {
+        result: rows,
+        stats,
+        ..
+    } = search::run(source, &Arc::new(query.clone())).await?;
     Ok(SubqueryOutput { rows, stats })
 }
 

@@ -50,7 +50,7 @@ pub(crate) async fn write_manifest(catalog: &Catalog, name: &NamespaceName) -> R
 }
 
 /// Repairs a corrupt name record or log enough to delete the namespace. Errors: `error` if that is impossible.
-pub(crate) async fn for_delete(
+pub(crate) async fn repair_for_delete(
     catalog: &Catalog,
     name: &NamespaceName,
     error: Error,

@@ -1,6 +1,6 @@
 //! Repair of name records. A record is reconstructed byte for byte from its neighbours or from a live log.
 
-use crate::catalog::{Catalog, TRIES_MAX, born_as, name};
+use crate::catalog::{Catalog, TRIES_MAX, birth_name, name};
 use crate::error::{Error, Fact, Result};
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, NameRecord};
@@ -23,7 +23,7 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
         let namespace = match (k.is_multiple_of(2), before, after) {
             (true, Some(id), _) | (false, _, Some(id)) => Some(id),
             (true, None, _) => None,
-            (false, _, None) => living(catalog, &name, search).await?,
+            (false, _, None) => find_live_incarnation(catalog, &name, search).await?,
         };
         // Deleted meanwhile: retry with the new drop record.
         if namespace.is_none() && recorded_id(catalog, &name, k + 1).await? != after {
@@ -35,7 +35,7 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
             false if before == Some(namespace) => NameRecord::Restored { namespace },
             false => NameRecord::Created { namespace },
         };
-        name::put_back(&*catalog.shared.bucket, key, &record).await?;
+        name::overwrite_record(&*catalog.shared.bucket, key, &record).await?;
         tracing::warn!(namespace = %name, object_key = %key, "rewrote damaged name record");
         return Ok(());
     }
@@ -65,7 +65,7 @@ async fn recorded_id(
 }
 
 /// Finds the name's incarnation with a live log, which is the one its newest odd record binds.
-async fn living(
+async fn find_live_incarnation(
     catalog: &Catalog,
     name: &NamespaceName,
     search: bool,
@@ -73,7 +73,7 @@ async fn living(
     let bucket = &*catalog.shared.bucket;
     let (_, hint) = name::look(bucket, name).await?;
     if let Some(hint) = hint
-        && lives_as(catalog, name, hint.namespace).await?
+        && is_live_under(catalog, name, hint.namespace).await?
     {
         return Ok(Some(hint.namespace));
     }
@@ -87,15 +87,21 @@ async fn living(
             return Ok(None);
         };
         let id = path::namespace_of(&first.key);
-        if lives_as(catalog, name, id).await? {
+        if is_live_under(catalog, name, id).await? {
             return Ok(Some(id));
         }
         after = Some(path::end_of(id));
     }
 }
 
-async fn lives_as(catalog: &Catalog, name: &NamespaceName, id: NamespaceId) -> Result<bool> {
-    if born_as(&catalog.shared, id).await.ok().flatten().as_ref() != Some(name) {
+async fn is_live_under(catalog: &Catalog, name: &NamespaceName, id: NamespaceId) -> Result<bool> {
+    if birth_name(&catalog.shared, id)
+        .await
+        .ok()
+        .flatten()
+        .as_ref()
+        != Some(name)
+    {
         return Ok(false);
     }
     let namespace = catalog.open_incarnation(name, id, 0).await?;

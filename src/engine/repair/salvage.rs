@@ -22,7 +22,7 @@ use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName,
 /// Maximum slots discarded per log. Beyond this, restore from a backup.
 const SLOTS_MAX: usize = 1_000;
 /// Attribute ids that a lost slot may have assigned: the per-namespace maximum.
-const ATTRIBUTES_SPARED: u32 = 1_024;
+const RESERVED_ATTRIBUTE_IDS: u32 = 1_024;
 
 /// Replaces corrupt and missing log slots, and returns their keys.
 pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Result<Vec<String>> {
@@ -34,8 +34,8 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
     loop {
         let opened = catalog.open_incarnation(name, id, record).await;
         let (slot, error) = match opened {
-            Ok(namespace) => match hole(catalog, &namespace).await? {
-                Some(slot) => (slot, missing(id, slot)),
+            Ok(namespace) => match find_hole(catalog, &namespace).await? {
+                Some(slot) => (slot, missing_slot_error(id, slot)),
                 None => return Ok(lost),
             },
             Err(error) => match damaged_slot(id, &error) {
@@ -58,7 +58,7 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
 }
 
 /// Returns the missing slot at the apparent end of the log, if later slots exist.
-async fn hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<SlotName>> {
+async fn find_hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<SlotName>> {
     let state = Arc::clone(&namespace.view().state);
     let (id, next) = (namespace.id(), state.next_slot());
     let key = path::slot(id, next);
@@ -77,8 +77,8 @@ async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Res
     let bucket = &*catalog.shared.bucket;
     let key = path::slot(id, slot);
     let damaged = bucket.get(&key).await?.into_bytes();
-    let found = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
-    let newest = found.states.map(|(state, _)| state);
+    let loaded = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
+    let newest = loaded.states.map(|(state, _)| state);
     let first_needed = newest.as_ref().and_then(|newest| newest.blocks.first());
     if damaged.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
         // A replacement slot would be mistaken for the head of a block.
@@ -86,11 +86,11 @@ async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Res
             "object `{key}` was truncated meanwhile: try again"
         )));
     }
-    let header = header_of(catalog, id, slot, damaged.as_ref(), newest.as_ref());
+    let header = replacement_header(catalog, id, slot, damaged.as_ref(), newest.as_ref());
     let header = header.await?;
-    let known = damaged.as_ref();
-    let known = known.and_then(|bytes| codec::decode_entry(&key, bytes));
-    let entry = match (header.seq, known) {
+    let original = damaged.as_ref();
+    let original = original.and_then(|bytes| codec::decode_entry(&key, bytes));
+    let entry = match (header.seq, original) {
         // This slot is already a replacement.
         (_, Some(lost @ Entry::Lost { .. })) => lost,
         (WalSeq(1), _) => Entry::Init {
@@ -100,13 +100,13 @@ async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Res
                 .0,
             rotation: newest
                 .map(|newest| newest.rotation)
-                .filter(|of| *of != Rotation::default()),
+                .filter(|rotation| *rotation != Rotation::default()),
         },
-        (seq, known) => Entry::Lost {
+        (seq, original) => Entry::Lost {
             bytes: header.body_bytes,
-            schema: match known {
+            schema: match original {
                 Some(Entry::Write(write)) => write.schema,
-                _ => schema_around(catalog, id, seq).await?,
+                _ => replacement_schema(catalog, id, seq).await?,
             },
         },
     };
@@ -121,7 +121,7 @@ async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Res
 }
 
 /// Builds the header of a replacement slot, keeping the original's body size.
-async fn header_of(
+async fn replacement_header(
     catalog: &Catalog,
     id: NamespaceId,
     slot: SlotName,
@@ -149,7 +149,7 @@ async fn header_of(
         (None, Some(bytes)) => bytes.len().saturating_sub(codec::HEADER_BYTES) as u64,
         (None, None) => {
             let rotation = newest.map_or_else(Rotation::default, |newest| newest.rotation);
-            bytes_missing(catalog, id, slot, rotation).await?
+            infer_body_bytes(catalog, id, slot, rotation).await?
         }
     };
     Ok(SlotHeader {
@@ -166,8 +166,8 @@ async fn header_of(
 async fn seq_after_neighbour(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Result<WalSeq> {
     let bucket = &*catalog.shared.bucket;
     let key = path::slot(id, slot);
-    let listed = bucket.list(&path::wal_prefix(id), None, None).await?;
-    let before = listed.iter().rfind(|object| object.key < key);
+    let listing = bucket.list(&path::wal_prefix(id), None, None).await?;
+    let before = listing.iter().rfind(|object| object.key < key);
     let Some(before) = before else {
         return Ok(WalSeq(1));
     };
@@ -178,32 +178,33 @@ async fn seq_after_neighbour(catalog: &Catalog, id: NamespaceId, slot: SlotName)
 }
 
 /// Infers a missing slot's body size: enough to fill its block if the block rotated by size, otherwise 0.
-async fn bytes_missing(
+async fn infer_body_bytes(
     catalog: &Catalog,
     id: NamespaceId,
     slot: SlotName,
     rotation: Rotation,
 ) -> Result<u64> {
     let log = path::wal_prefix(id);
-    let (mut slots, mut bytes, mut goes_on) = (1, 0, false);
+    let (mut slots, mut bytes, mut has_later_block) = (1, 0, false);
     for object in catalog.shared.bucket.list(&log, None, None).await? {
         let other = path::parse_slot(id, &object.key)?;
-        goes_on |= other.block > slot.block;
+        has_later_block |= other.block > slot.block;
         if other.block == slot.block {
             slots += 1;
             bytes += object.size_bytes.saturating_sub(codec::HEADER_BYTES as u64);
         }
     }
-    let by_size = goes_on && slots < rotation.slots_max;
-    Ok(match by_size {
-        true => rotation.bytes_max.saturating_sub(bytes),
-        false => 0,
+    let by_size = has_later_block && slots < rotation.slots_max;
+    Ok(if by_size {
+        rotation.bytes_max.saturating_sub(bytes)
+    } else {
+        0
     })
 }
 
 /// Returns the schema before a slot, reserving the attribute ids the slot may have assigned: later documents may use
 /// them, so they must not be reused. `None` if a manifest has the schema after the slot.
-async fn schema_around(
+async fn replacement_schema(
     catalog: &Catalog,
     id: NamespaceId,
     seq: WalSeq,
@@ -213,12 +214,12 @@ async fn schema_around(
     let past = open_log_at(&catalog.shared, &wal, before).await?;
     Ok(past.map(|past| {
         let mut schema = NamespaceSchema::clone(&past.log.state.schema);
-        schema.next_attr_id = schema.next_attr_id.saturating_add(ATTRIBUTES_SPARED);
+        schema.next_attr_id = schema.next_attr_id.saturating_add(RESERVED_ATTRIBUTE_IDS);
         Arc::new(schema)
     }))
 }
 
-fn missing(id: NamespaceId, slot: SlotName) -> Error {
+fn missing_slot_error(id: NamespaceId, slot: SlotName) -> Error {
     let key = path::slot(id, slot);
     Error::corrupted(format!("object `{key}` is missing, but later slots exist"))
         .with_fact(Fact::Object(key))
@@ -226,8 +227,8 @@ fn missing(id: NamespaceId, slot: SlotName) -> Error {
 
 /// The slot that `error` reports as corrupt or missing.
 pub(super) fn damaged_slot(id: NamespaceId, error: &Error) -> Option<SlotName> {
-    let named = [error.object(), error.slot()].into_iter();
-    let mut slots = named.filter_map(|key| path::parse_slot(id, key?).ok());
+    let keys = [error.object(), error.slot()].into_iter();
+    let mut slots = keys.filter_map(|key| path::parse_slot(id, key?).ok());
     (error.kind() == ErrorKind::Corrupted)
         .then(|| slots.next())
         .flatten()

@@ -46,12 +46,12 @@ impl SegmentReader {
         if let Some(clusters) = self.cached_clusters(attr) {
             return Ok(Some(clusters));
         }
-        let opened = self.opened().await?;
-        let footer = &opened.footer;
+        let files = self.open_cached().await?;
+        let footer = &files.footer;
         let Some((index, pages)) = footer.vector_index(attr).zip(footer.vector_pages(attr)) else {
             return Ok(None);
         };
-        let bytes = self.index_source(&opened, index.clusters.clone()).await?;
+        let bytes = self.index_source(&files, index.clusters.clone()).await?;
         let (path, shape) = (
             Arc::clone(footer.key()),
             (metric, pages.dims(), pages.values()),
@@ -60,81 +60,87 @@ impl SegmentReader {
         let clusters = self
             .run(decode)
             .await?
-            .map_err(|error| self.of_index(error))?;
+            .map_err(|error| self.with_index_context(error))?;
         let clusters = Arc::new(clusters);
         let n_bytes = clusters.memory_bytes();
         self.cache()
-            .keep_decoded(&self.key_of_clusters(attr), Arc::clone(&clusters), n_bytes);
+            .keep_decoded(&self.clusters_key(attr), Arc::clone(&clusters), n_bytes);
         Ok(Some(clusters))
     }
 
     /// The clusters of a vector attribute, if cached.
     pub fn cached_clusters(&self, attr: AttrId) -> Option<Arc<VectorClusters>> {
         self.cache()
-            .decoded_by((self.shortcuts(), attr.0), || self.key_of_clusters(attr))
+            .decoded_by((self.shortcuts(), attr.0), || self.clusters_key(attr))
     }
 
-    fn key_of_clusters(&self, attr: AttrId) -> Arc<str> {
+    fn clusters_key(&self, attr: AttrId) -> Arc<str> {
         format!("{}#{}", self.path(), attr.0).into()
     }
 
-    /// Fetches the codes of the `wanted` clusters, in that order. Errors: as `footer`, and from the cache. Cancel safe.
+    /// Fetches the codes of some clusters, in the order given. Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn cluster_codes(
         &self,
         clusters: &VectorClusters,
-        wanted: &[usize],
+        cluster_numbers: &[usize],
     ) -> Result<Vec<ClusterCodes>> {
-        let scan = wanted.iter().map(|cluster| clusters.scan_codes(*cluster));
-        let rows = wanted.iter().map(|cluster| clusters.row_codes(*cluster));
+        let scan = cluster_numbers
+            .iter()
+            .map(|cluster| clusters.scan_codes(*cluster));
+        let rows = cluster_numbers
+            .iter()
+            .map(|cluster| clusters.row_codes(*cluster));
         let ranges: Vec<_> = scan.chain(rows).collect();
         let mut scan = self.codes(clusters, &ranges).await?;
-        let rows = scan.split_off(wanted.len());
+        let rows = scan.split_off(cluster_numbers.len());
         let codes = scan.into_iter().zip(rows);
         Ok(codes
             .map(|(scan, rows)| ClusterCodes { scan, rows })
             .collect())
     }
 
-    /// Fetches the row codes of the `wanted` clusters, in that order. Errors: as `footer`, and from the cache. Cancel safe.
+    /// Fetches the row codes of some clusters, in the order given. Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn row_codes(
         &self,
         clusters: &VectorClusters,
-        wanted: &[usize],
+        cluster_numbers: &[usize],
     ) -> Result<Vec<Bytes>> {
-        let ranges = wanted.iter().map(|cluster| clusters.row_codes(*cluster));
+        let ranges = cluster_numbers
+            .iter()
+            .map(|cluster| clusters.row_codes(*cluster));
         let ranges: Vec<_> = ranges.collect();
         self.codes(clusters, &ranges).await
     }
 
     /// Fetches codes in the order of `ranges`, slicing each from its cached piece.
     async fn codes(&self, clusters: &VectorClusters, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        let opened = self.opened().await?;
+        let files = self.open_cached().await?;
         let pieces = ranges.iter().map(|codes| clusters.piece_of(codes));
         let mut pieces: Vec<_> = pieces.collect();
         pieces.sort_unstable_by_key(|piece| piece.start);
         pieces.dedup();
         // Cache regardless of size: the next query will reuse some of it.
-        let found = self.index_pieces(&opened, &pieces, Admission::Keep).await?;
-        let cut = |codes: &Range<u64>| {
+        let piece_bytes = self.index_pieces(&files, &pieces, Admission::Keep).await?;
+        let slice = |codes: &Range<u64>| {
             let at = pieces.partition_point(|piece| piece.end <= codes.start);
-            let within = |at_byte: u64| (at_byte - pieces[at].start) as usize;
-            found[at].slice(within(codes.start)..within(codes.end))
+            let offset = |at_byte: u64| (at_byte - pieces[at].start) as usize;
+            piece_bytes[at].slice(offset(codes.start)..offset(codes.end))
         };
-        Ok(ranges.iter().map(cut).collect())
+        Ok(ranges.iter().map(slice).collect())
     }
 
     /// The row-to-slot map of a vector attribute. Building it reads all scan codes, so it is cached.
     /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn slots(&self, attr: AttrId, clusters: &VectorClusters) -> Result<Arc<Slots>> {
-        let opened = self.opened().await?;
-        let key: Arc<str> = format!("{}#{}/slots", opened.footer.key(), attr.0).into();
+        let files = self.open_cached().await?;
+        let key: Arc<str> = format!("{}#{}/slots", files.footer.key(), attr.0).into();
         if let Some(slots) = self.cache().decoded(&key) {
             return Ok(slots);
         }
         let mut slots = Slots::new(self.segment().rows as usize);
         for (run, range) in clusters.runs(SLOTS_READ_BYTES, VectorClusters::scan_codes) {
             let start = range.start;
-            let bytes = self.index_source(&opened, range).await?;
+            let bytes = self.index_source(&files, range).await?;
             for cluster in run {
                 let codes = clusters.scan_codes(cluster);
                 let codes = (codes.start - start) as usize..(codes.end - start) as usize;

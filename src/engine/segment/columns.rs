@@ -17,7 +17,7 @@ use crate::types::AttrId;
 /// Approximate decompressed size of a window, which one decoder holds.
 const WINDOW_BYTES: u64 = 8 << 20;
 /// Windows in flight.
-const WINDOWS_AT_ONCE: usize = 3;
+const WINDOW_CONCURRENCY: usize = 3;
 /// Rows per page. Windows consist of whole pages, so none is decoded twice.
 const PAGE_ROWS: u32 = 1_024;
 /// Maximum rows per window.
@@ -103,52 +103,54 @@ pub struct SegmentBatch {
 impl SegmentReader {
     /// Streams the ids of all rows without caching them. Errors and cancel safety: as `columns`.
     pub async fn id_columns(&self) -> Result<BoxStream<'static, Result<ArrayRef>>> {
-        let ids = |found: SegmentBatch| rows::detached(rows::id_column(&found.batch));
-        let passing_by = Purpose::Scan(ScanShare::new(0));
-        self.columns(&[], true, None, &passing_by, ids).await
+        let ids = |read: SegmentBatch| rows::detached(rows::id_column(&read.batch));
+        let uncached = Purpose::Scan(ScanShare::new(0));
+        self.columns(&[], true, None, &uncached, ids).await
     }
 
-    /// Reads attributes of the sorted `rows`, or of all rows, and calls `each` per batch on the compute pool. Results are in
+    /// Reads attributes of the sorted `rows`, or of all rows, and calls `map_batch` per batch on the compute pool. Results are in
     /// row order. `purpose` controls cache admission.
     ///
     /// A few windows of about 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and from the cache;
-    /// `Corrupted` naming the object if it does not decode; from `each`. Cancel safe: drop the stream.
+    /// `Corrupted` naming the object if it does not decode; from `map_batch`. Cancel safe: drop the stream.
     pub async fn columns<T, F>(
         &self,
         attrs: &[AttrId],
         with_id: bool,
         rows: Option<Arc<[u32]>>,
         purpose: &Purpose,
-        each: F,
+        map_batch: F,
     ) -> Result<BoxStream<'static, Result<T>>>
     where
         T: Send + 'static,
         F: Fn(SegmentBatch) -> Result<T> + Send + Sync + 'static,
     {
-        let opened = self.opened().await?;
-        let n_rows = opened.footer.rows();
+        let files = self.open_cached().await?;
+        let n_rows = files.footer.rows();
         let rows = match rows {
             None => BatchRows::Run(0..n_rows),
             Some(rows) => BatchRows::all(&rows),
         };
-        let bytes = opened.footer.column_bytes(attrs, with_id);
+        let bytes = files.footer.column_bytes(attrs, with_id);
         let row_bytes = bytes / u64::from(n_rows.max(1));
         let windows = windows(rows, row_bytes);
-        let (reader, each) = (self.clone(), Arc::new(each));
+        let (reader, map_batch) = (self.clone(), Arc::new(map_batch));
         let (attrs, purpose): (Arc<[AttrId]>, Purpose) = (attrs.into(), purpose.clone());
         let results = stream::iter(windows)
             .map(move |rows| {
-                let (reader, opened) = (reader.clone(), Arc::clone(&opened));
-                let (attrs, each) = (Arc::clone(&attrs), Arc::clone(&each));
+                let (reader, files) = (reader.clone(), Arc::clone(&files));
+                let (attrs, map_batch) = (Arc::clone(&attrs), Arc::clone(&map_batch));
                 let purpose = purpose.clone();
                 async move {
                     let columns = (&*attrs, with_id);
                     let bytes = row_bytes.saturating_mul(rows.len() as u64);
-                    let _work = reader.work(bytes, &purpose).await?;
-                    reader.window(&opened, columns, rows, &purpose, each).await
+                    let _work = reader.reserve_window(bytes, &purpose).await?;
+                    reader
+                        .read_window(&files, columns, rows, &purpose, map_batch)
+                        .await
                 }
             })
-            .buffered(WINDOWS_AT_ONCE)
+            .buffered(WINDOW_CONCURRENCY)
             .flat_map(|window| match window {
                 Ok(results) => stream::iter(results.into_iter().map(Ok).collect::<Vec<_>>()),
                 Err(error) => stream::iter(vec![Err(error)]),
@@ -158,7 +160,11 @@ impl SegmentReader {
 
     /// Reserves memory for one scan window. Callers account for result rows themselves. Merges have their own limits, as they
     /// hold one segment's windows while waiting for another's.
-    pub(super) async fn work(&self, bytes: u64, purpose: &Purpose) -> Result<Option<Permit>> {
+    pub(super) async fn reserve_window(
+        &self,
+        bytes: u64,
+        purpose: &Purpose,
+    ) -> Result<Option<Permit>> {
         match purpose {
             Purpose::Scan(_) if !self.is_in_background() => {
                 Ok(Some(self.cache().reserve_work(bytes).await?))
@@ -167,14 +173,14 @@ impl SegmentReader {
         }
     }
 
-    /// Reads one window. Decoding and `each` run on the compute pool, fetching here.
-    async fn window<T, F>(
+    /// Reads one window. Decoding and `map_batch` run on the compute pool, fetching here.
+    async fn read_window<T, F>(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         (attrs, with_id): (&[AttrId], bool),
         rows: BatchRows,
         purpose: &Purpose,
-        each: Arc<F>,
+        map_batch: Arc<F>,
     ) -> Result<Vec<T>>
     where
         T: Send + 'static,
@@ -182,16 +188,16 @@ impl SegmentReader {
     {
         let numbers = rows.to_vec();
         let mut window = Window {
-            read: ColumnRead::new(&opened.footer, attrs, with_id, Some(&numbers))?,
+            read: ColumnRead::new(&files.footer, attrs, with_id, Some(&numbers))?,
             rows,
             results: Vec::new(),
         };
         // The first step only requests ranges.
         let mut n_bytes = 0;
         loop {
-            let each = Arc::clone(&each);
+            let map_batch = Arc::clone(&map_batch);
             let decode = move || {
-                let need = window.decode(&*each)?;
+                let need = window.decode(&*map_batch)?;
                 Ok::<_, Error>((window, need))
             };
             let need;
@@ -199,7 +205,7 @@ impl SegmentReader {
             let Some(ranges) = need else {
                 return Ok(window.results);
             };
-            let bytes = self.parquet(opened, &ranges, purpose).await?;
+            let bytes = self.parquet(files, &ranges, purpose).await?;
             // Allow for expansion on decompression.
             n_bytes += 4 * bytes.iter().map(|bytes| bytes.len() as u64).sum::<u64>();
             window.read.feed(ranges, bytes)?;
@@ -219,13 +225,13 @@ impl<T> Window<T> {
     /// Decodes the fetched bytes; returns the ranges needed next, or `None` when done.
     fn decode(
         &mut self,
-        each: impl Fn(SegmentBatch) -> Result<T>,
+        map_batch: impl Fn(SegmentBatch) -> Result<T>,
     ) -> Result<Option<Vec<Range<u64>>>> {
         loop {
             match self.read.step()? {
                 ColumnStep::Batch(batch) => {
                     let rows = self.rows.split(batch.num_rows());
-                    self.results.push(each(SegmentBatch { rows, batch })?);
+                    self.results.push(map_batch(SegmentBatch { rows, batch })?);
                 }
                 ColumnStep::Need(ranges) => return Ok(Some(ranges)),
                 ColumnStep::Done => return Ok(None),
@@ -246,7 +252,9 @@ fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
                 let end = (run.start / PAGE_ROWS + pages).saturating_mul(PAGE_ROWS);
                 end.min(run.end) - run.start
             }
-            BatchRows::List(list, part) => in_pages(list.get(part.clone()).unwrap_or(&[]), pages),
+            BatchRows::List(list, part) => {
+                count_rows_in_pages(list.get(part.clone()).unwrap_or(&[]), pages)
+            }
         };
         windows.push(rows.split(count as usize));
     }
@@ -254,7 +262,7 @@ fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
 }
 
 /// Counts the rows in the first `pages` pages they touch; at least one.
-fn in_pages(rows: &[u32], pages: u32) -> u32 {
+fn count_rows_in_pages(rows: &[u32], pages: u32) -> u32 {
     let (mut touched, mut last) = (0, None);
     let mut count = 0;
     for row in rows {

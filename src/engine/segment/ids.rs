@@ -27,10 +27,10 @@ enum IdTest {
 
 /// The id leaves of a filter that can be looked up; empty if there are too many.
 pub(super) fn leaves(filter: &BoundFilter) -> Vec<BoundFilter> {
-    let mut found = Vec::new();
-    collect(filter, &mut found);
-    match found.len() {
-        0..=LEAVES_MAX => found,
+    let mut leaves = Vec::new();
+    collect(filter, &mut leaves);
+    match leaves.len() {
+        0..=LEAVES_MAX => leaves,
         _ => Vec::new(),
     }
 }
@@ -42,7 +42,7 @@ pub fn is_id_leaf(leaf: &BoundFilter) -> bool {
             target: Target::Id,
             operand,
             ..
-        } => id_of(operand).is_some(),
+        } => operand_id(operand).is_some(),
         BoundFilter::In {
             target: Target::Id,
             members: Members::Uints(_) | Members::Uuids(_) | Members::Strings(_),
@@ -64,14 +64,14 @@ fn collect(filter: &BoundFilter, into: &mut Vec<BoundFilter>) {
     }
 }
 
-fn test_of(leaf: &BoundFilter) -> Option<IdTest> {
+fn id_test(leaf: &BoundFilter) -> Option<IdTest> {
     match leaf {
         BoundFilter::Compare {
             target: Target::Id,
             comparison,
             operand,
         } => {
-            let id = id_of(operand)?;
+            let id = operand_id(operand)?;
             let before = |or_equal, negated, id| IdTest::Before {
                 id,
                 or_equal,
@@ -102,7 +102,7 @@ fn test_of(leaf: &BoundFilter) -> Option<IdTest> {
     }
 }
 
-fn id_of(operand: &Value) -> Option<DocId> {
+fn operand_id(operand: &Value) -> Option<DocId> {
     match operand {
         Value::Uint(id) => Some(DocId::Uint(*id)),
         Value::Uuid(id) => Some(DocId::Uuid(*id)),
@@ -113,14 +113,14 @@ fn id_of(operand: &Value) -> Option<DocId> {
 
 impl SegmentReader {
     /// Returns each id leaf with its matching rows. Errors: as `find`. Cancel safe.
-    pub(super) async fn rows_of_ids(
+    pub(super) async fn evaluate_id_leaves(
         &self,
         footer: &Footer,
         leaves: Vec<BoundFilter>,
     ) -> Result<Vec<(BoundFilter, RowMask)>> {
-        let mut found = Vec::with_capacity(leaves.len());
+        let mut results = Vec::with_capacity(leaves.len());
         for leaf in leaves {
-            let rows = match test_of(&leaf) {
+            let rows = match id_test(&leaf) {
                 None => continue,
                 Some(IdTest::Among(ids)) => {
                     let mut rows = RowMask::none(footer.rows() as usize);
@@ -141,9 +141,9 @@ impl SegmentReader {
                     rows
                 }
             };
-            found.push((leaf, rows));
+            results.push((leaf, rows));
         }
-        Ok(found)
+        Ok(results)
     }
 
     /// The number of rows with an id of at most `id`, which may be of any kind. Errors: as `find`. Cancel safe.

@@ -13,7 +13,7 @@ const SAMPLES: u64 = 16;
 /// A segment whose footer is in memory.
 pub struct CachedSegment<'a> {
     reader: &'a SegmentReader,
-    opened: Arc<OpenSegment>,
+    files: Arc<OpenSegment>,
 }
 
 impl SegmentReader {
@@ -21,7 +21,7 @@ impl SegmentReader {
     pub fn cached(&self) -> Option<CachedSegment<'_>> {
         Some(CachedSegment {
             reader: self,
-            opened: self.cache().decoded(self.path())?,
+            files: self.cache().decoded(self.path())?,
         })
     }
 
@@ -38,14 +38,14 @@ impl SegmentReader {
 impl CachedSegment<'_> {
     /// The footer.
     pub fn footer(&self) -> &Footer {
-        &self.opened.footer
+        &self.files.footer
     }
 
     /// Whether the cache holds a range of the file that `region` lies in.
     pub fn holds(&self, region: Region, range: &Range<u64>) -> bool {
         let file = match region {
-            Region::Column(_) => &self.opened.parquet,
-            _ => &self.opened.index,
+            Region::Column(_) => &self.files.parquet,
+            _ => &self.files.index,
         };
         self.reader.cache().holds(file, range)
     }
@@ -117,7 +117,7 @@ impl CachedSegment<'_> {
         let piece = |range: Range<u64>| {
             Some((
                 range.clone(),
-                self.reader.cache().piece(&self.opened.index, &range)?,
+                self.reader.cache().piece(&self.files.index, &range)?,
             ))
         };
         let blocks: Vec<_> = index

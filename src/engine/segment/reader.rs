@@ -18,11 +18,11 @@ use crate::store::{Bucket, StoreKind};
 use crate::types::DocId;
 
 /// Id blocks per fetch. At 64 KiB each, a large lookup holds at most 32 MiB.
-const ID_BLOCKS_AT_ONCE: usize = 256;
+const ID_BLOCKS_PER_FETCH: usize = 256;
 /// Id fetches in flight.
-const ID_FETCHES_AT_ONCE: usize = 2;
+const ID_FETCH_CONCURRENCY: usize = 2;
 /// Maximum id blocks to prefetch speculatively.
-const ID_BLOCKS_AHEAD: usize = 32;
+const PREFETCH_ID_BLOCKS_MAX: usize = 32;
 
 /// Reads one segment. The footer lives in the cache and may be evicted between uses.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ struct Inner {
     path: Arc<str>,
     shortcuts: Arc<Shortcuts>,
     /// Held while the footer is read.
-    opening: Arc<Mutex<()>>,
+    footer_lock: Arc<Mutex<()>>,
     /// Whether CPU work runs at background priority.
     in_background: bool,
 }
@@ -65,7 +65,7 @@ impl SegmentReader {
             path: segment.index.path.as_str().into(),
             segment,
             shortcuts: Arc::default(),
-            opening: Arc::default(),
+            footer_lock: Arc::default(),
             in_background: false,
         }))
     }
@@ -89,7 +89,7 @@ impl SegmentReader {
     /// Errors: `Corrupted` naming the object; `Unavailable` with code `object_missing` if it is gone; from the store.
     /// Cancel safe.
     pub async fn footer(&self) -> Result<Arc<Footer>> {
-        Ok(Arc::clone(&self.opened().await?.footer))
+        Ok(Arc::clone(&self.open_cached().await?.footer))
     }
 
     /// Looks up the row of each id, in input order; `None` for ids not in the segment.
@@ -98,36 +98,36 @@ impl SegmentReader {
     /// Errors: as `footer`, and from the cache. Cancel safe.
     pub async fn find(&self, ids: &[DocId]) -> Result<Vec<Option<u32>>> {
         let (mut rows, bounds) = (vec![None; ids.len()], self.id_bounds());
-        let (places, within): (Vec<usize>, Vec<DocId>) = ids
+        let (positions, ids_in_bounds): (Vec<usize>, Vec<DocId>) = ids
             .iter()
             .enumerate()
             .filter(|(_, id)| bounds.as_ref().is_none_or(|bounds| bounds.contains(id)))
             .map(|(at, id)| (at, id.clone()))
             .unzip();
-        if within.is_empty() {
+        if ids_in_bounds.is_empty() {
             return Ok(rows);
         }
-        let opened = self.opened().await?;
-        let footer = Arc::clone(&opened.footer);
-        let (within, reads) = self
+        let files = self.open_cached().await?;
+        let footer = Arc::clone(&files.footer);
+        let (ids_in_bounds, reads) = self
             .run(move || {
-                let reads = footer.id_reads(&within);
-                (Arc::new(within), reads)
+                let reads = footer.id_reads(&ids_in_bounds);
+                (Arc::new(ids_in_bounds), reads)
             })
             .await?;
-        let mut groups = Vec::with_capacity(reads.len().div_ceil(ID_BLOCKS_AT_ONCE));
+        let mut groups = Vec::with_capacity(reads.len().div_ceil(ID_BLOCKS_PER_FETCH));
         let mut reads = reads.into_iter().peekable();
         while reads.peek().is_some() {
-            let group: Vec<IdRead> = reads.by_ref().take(ID_BLOCKS_AT_ONCE).collect();
+            let group: Vec<IdRead> = reads.by_ref().take(ID_BLOCKS_PER_FETCH).collect();
             groups.push(group);
         }
-        let mut found = stream::iter(groups)
-            .map(|group| self.find_in(&opened, Arc::clone(&within), group))
-            .buffered(ID_FETCHES_AT_ONCE);
-        while let Some(group) = found.try_next().await? {
+        let mut lookups = stream::iter(groups)
+            .map(|group| self.find_in_blocks(&files, Arc::clone(&ids_in_bounds), group))
+            .buffered(ID_FETCH_CONCURRENCY);
+        while let Some(group) = lookups.try_next().await? {
             for (at, row) in group {
-                if let Some(slot) = places.get(at).and_then(|at| rows.get_mut(*at)) {
-                    *slot = Some(row);
+                if let Some(entry) = positions.get(at).and_then(|at| rows.get_mut(*at)) {
+                    *entry = Some(row);
                 }
             }
         }
@@ -135,26 +135,26 @@ impl SegmentReader {
     }
 
     /// Searches id blocks; returns (index into `ids`, row) pairs.
-    async fn find_in(
+    async fn find_in_blocks(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ids: Arc<Vec<DocId>>,
         reads: Vec<IdRead>,
     ) -> Result<Vec<(usize, u32)>> {
         let ranges: Vec<Range<u64>> = reads.iter().map(|read| read.range.clone()).collect();
         let cache = &self.0.cache;
-        let blocks = cache.read(&opened.index, &ranges, Admission::Keep).await?;
-        let footer = Arc::clone(&opened.footer);
-        let look = move || {
-            let mut found = Vec::new();
+        let blocks = cache.read(&files.index, &ranges, Admission::Keep).await?;
+        let footer = Arc::clone(&files.footer);
+        let search = move || {
+            let mut matches = Vec::new();
             for (read, bytes) in reads.iter().zip(&blocks) {
                 let block = footer.id_block(bytes)?;
                 let candidates = read.ids.iter().filter_map(|at| Some((*at, ids.get(*at)?)));
-                found.extend(candidates.filter_map(|(at, id)| Some((at, block.find(id)?))));
+                matches.extend(candidates.filter_map(|(at, id)| Some((at, block.find(id)?))));
             }
-            Ok(found)
+            Ok(matches)
         };
-        self.run(look).await?
+        self.run(search).await?
     }
 
     /// Returns the ids of the sorted `rows`; `None` if they must be read from the documents.
@@ -163,14 +163,14 @@ impl SegmentReader {
         if let Some(ids) = self.resident_ids() {
             return Ok(rows.iter().map(|row| ids.get(*row)).collect());
         }
-        let opened = self.opened().await?;
-        let footer = &opened.footer;
+        let files = self.open_cached().await?;
+        let footer = &files.footer;
         let Some(reads) = footer.row_id_reads(rows) else {
             return Ok(None);
         };
         let ranges: Vec<Range<u64>> = reads.iter().map(|read| read.range.clone()).collect();
         let cache = &self.0.cache;
-        let blocks = cache.read_pieces(&opened.index, &ranges, Admission::Keep);
+        let blocks = cache.read_pieces(&files.index, &ranges, Admission::Keep);
         let blocks = blocks.await?;
         let mut ids = Vec::with_capacity(rows.len());
         for (read, bytes) in reads.iter().zip(&blocks) {
@@ -187,16 +187,16 @@ impl SegmentReader {
         if self.0.bucket.kind() != StoreKind::Http || self.resident_ids().is_some() {
             return;
         }
-        let Ok(opened) = self.opened().await else {
+        let Ok(files) = self.open_cached().await else {
             return;
         };
-        let reads = opened.footer.row_id_reads(rows).unwrap_or_default();
+        let reads = files.footer.row_id_reads(rows).unwrap_or_default();
         let ranges = reads.into_iter().map(|read| read.range);
-        let ranges: Vec<Range<u64>> = ranges.take(ID_BLOCKS_AHEAD).collect();
+        let ranges: Vec<Range<u64>> = ranges.take(PREFETCH_ID_BLOCKS_MAX).collect();
         let cache = &self.0.cache;
         drop(
             cache
-                .read_pieces(&opened.index, &ranges, Admission::Keep)
+                .read_pieces(&files.index, &ranges, Admission::Keep)
                 .await,
         );
     }
@@ -213,19 +213,19 @@ impl SegmentReader {
         Some(stats.id_min.to_id()?..=stats.id_max.to_id()?)
     }
 
-    pub(super) async fn opened(&self) -> Result<Arc<OpenSegment>> {
+    pub(super) async fn open_cached(&self) -> Result<Arc<OpenSegment>> {
         let (cache, path) = (&self.0.cache, &self.0.path);
-        if let Some(opened) = cache.decoded_by((self.shortcuts(), 0), || Arc::clone(path)) {
-            return Ok(opened);
+        if let Some(files) = cache.decoded_by((self.shortcuts(), 0), || Arc::clone(path)) {
+            return Ok(files);
         }
-        let _turn = self.0.opening.lock().await;
-        if let Some(opened) = cache.decoded(path) {
-            return Ok(opened);
+        let _guard = self.0.footer_lock.lock().await;
+        if let Some(files) = cache.decoded(path) {
+            return Ok(files);
         }
-        let opened = Arc::new(self.open().await?);
-        let n_bytes = opened.footer.memory_bytes() as u64;
-        cache.keep_decoded(path, Arc::clone(&opened), n_bytes);
-        Ok(opened)
+        let files = Arc::new(self.open().await?);
+        let n_bytes = files.footer.memory_bytes() as u64;
+        cache.keep_decoded(path, Arc::clone(&files), n_bytes);
+        Ok(files)
     }
 
     /// The path of the index file.
@@ -260,9 +260,10 @@ impl SegmentReader {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        match self.0.in_background {
-            true => self.0.compute.run_background(work).await,
-            false => self.0.compute.run(work).await,
+        if self.0.in_background {
+            self.0.compute.run_background(work).await
+        } else {
+            self.0.compute.run(work).await
         }
     }
 
@@ -272,21 +273,22 @@ impl SegmentReader {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        match self.0.in_background {
-            true => self.0.compute.run_background(work).await,
-            false => self.0.compute.run_sized(bytes, work).await,
+        if self.0.in_background {
+            self.0.compute.run_background(work).await
+        } else {
+            self.0.compute.run_sized(bytes, work).await
         }
     }
 
     /// Fetches ranges of the Parquet file.
     pub(super) async fn parquet(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ranges: &[Range<u64>],
         purpose: &Purpose,
     ) -> Result<Vec<Bytes>> {
         let assembly = self
-            .parquet_deferred(opened, ranges.to_vec(), purpose)
+            .parquet_deferred(files, ranges.to_vec(), purpose)
             .await?;
         // Inline, unless the tenant is demoted.
         self.0
@@ -298,7 +300,7 @@ impl SegmentReader {
     /// Like `parquet`, for a caller that copies the ranges on the compute pool.
     pub(super) async fn parquet_deferred(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ranges: Vec<Range<u64>>,
         purpose: &Purpose,
     ) -> Result<Assembly> {
@@ -306,7 +308,7 @@ impl SegmentReader {
         let admission = purpose.admission(n_bytes);
         self.0
             .cache
-            .read_deferred(&opened.parquet, ranges, admission)
+            .read_deferred(&files.parquet, ranges, admission)
             .await
     }
 
@@ -316,59 +318,59 @@ impl SegmentReader {
         ranges: &[Range<u64>],
         purpose: &Purpose,
     ) -> Result<BTreeMap<u32, Bytes>> {
-        let opened = self.opened().await?;
+        let files = self.open_cached().await?;
         let n_bytes = ranges.iter().map(|range| range.end - range.start).sum();
         let admission = purpose.admission(n_bytes);
         let cache = &self.0.cache;
-        cache.read_blocks(&opened.index, ranges, admission).await
+        cache.read_blocks(&files.index, ranges, admission).await
     }
 
     /// Fetches ranges of the index file.
     pub(super) async fn index_ranges(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ranges: &[Range<u64>],
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
-        self.0.cache.read(&opened.index, ranges, admission).await
+        self.0.cache.read(&files.index, ranges, admission).await
     }
 
     /// Fetches a range of the index file to decode it.
     pub(super) async fn index_source(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         range: Range<u64>,
     ) -> Result<Bytes> {
-        self.0.cache.read_source(&opened.index, range).await
+        self.0.cache.read_source(&files.index, range).await
     }
 
     /// Fetches index file ranges that are always requested with the same bounds.
     pub(super) async fn index_pieces(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ranges: &[Range<u64>],
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
         let cache = &self.0.cache;
-        cache.read_pieces(&opened.index, ranges, admission).await
+        cache.read_pieces(&files.index, ranges, admission).await
     }
 
     /// Fetches Parquet file ranges that are always requested with the same bounds.
     pub(super) async fn parquet_pieces(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ranges: &[Range<u64>],
     ) -> Result<Vec<Bytes>> {
         let cache = &self.0.cache;
         cache
-            .read_pieces(&opened.parquet, ranges, Admission::Keep)
+            .read_pieces(&files.parquet, ranges, Admission::Keep)
             .await
     }
 
     /// Fetches ranges of the Parquet file that have checksums of their own.
-    pub(super) async fn parquet_summed<F>(
+    pub(super) async fn parquet_checksummed<F>(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         ranges: &[Range<u64>],
         sums: impl FnOnce(Vec<usize>) -> F,
     ) -> Result<Vec<Bytes>>
@@ -376,15 +378,15 @@ impl SegmentReader {
         F: Future<Output = Result<Vec<u32>>>,
     {
         let cache = &self.0.cache;
-        cache.read_checksummed(&opened.parquet, ranges, sums).await
+        cache.read_checksummed(&files.parquet, ranges, sums).await
     }
 
     /// Fetches a range of the index file.
     pub(super) async fn index_bytes(&self, range: Range<u64>, purpose: &Purpose) -> Result<Bytes> {
-        let opened = self.opened().await?;
+        let files = self.open_cached().await?;
         let admission = purpose.admission(range.end - range.start);
         let ranges = std::slice::from_ref(&range);
-        let bytes = self.0.cache.read(&opened.index, ranges, admission).await?;
+        let bytes = self.0.cache.read(&files.index, ranges, admission).await?;
         let only = bytes.into_iter().next();
         only.ok_or_else(|| Error::internal("a single-range read returned no data"))
     }
@@ -393,8 +395,8 @@ impl SegmentReader {
     ///
     /// Errors: as `footer`; `TooLarge` above the limit for one read. Cancel safe.
     pub async fn absent_bytes(&self, ranges: &[Range<u64>]) -> Result<u64> {
-        let opened = self.opened().await?;
-        self.0.cache.absent_bytes(&opened.index, ranges)
+        let files = self.open_cached().await?;
+        self.0.cache.absent_bytes(&files.index, ranges)
     }
 
     /// Fetches ranges of the index file into memory. Errors: as `footer` and from the cache. Cancel safe.
@@ -403,7 +405,7 @@ impl SegmentReader {
     }
 
     /// Adds the index file's path to a corruption error.
-    pub(super) fn of_index(&self, error: Error) -> Error {
+    pub(super) fn with_index_context(&self, error: Error) -> Error {
         match error.kind() {
             ErrorKind::Corrupted => {
                 let path = &self.0.segment.index.path;
@@ -416,7 +418,7 @@ impl SegmentReader {
     }
 
     async fn open(&self) -> Result<OpenSegment> {
-        let opened = match self.open_once(true).await {
+        let files = match self.open_once(true).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::warn!(
                     object = %self.0.segment.index.path,
@@ -427,7 +429,7 @@ impl SegmentReader {
             }
             outcome => outcome,
         };
-        opened.map_err(|error| match error.kind() {
+        files.map_err(|error| match error.kind() {
             ErrorKind::Corrupted => {
                 error.with_fact(Fact::Object(self.0.segment.index.path.clone()))
             }
@@ -437,42 +439,43 @@ impl SegmentReader {
 
     async fn open_once(&self, from_disk: bool) -> Result<OpenSegment> {
         let segment = &self.0.segment;
-        let (path, place) = (&segment.index.path, segment.footer);
+        let (path, location) = (&segment.index.path, segment.footer);
         let cache = &self.0.cache;
         let hash = cache.name_of(segment.index.hash);
-        let kept = match from_disk {
-            true => cache.source(hash, place.offset).await,
-            false => None,
+        let cached = if from_disk {
+            cache.source(hash, location.offset).await
+        } else {
+            None
         };
-        let (mut ahead, mut is_kept) = (Bytes::new(), true);
-        let bytes = match kept {
-            Some(kept) => kept,
+        let (mut lead_bytes, mut is_cached) = (Bytes::new(), true);
+        let bytes = match cached {
+            Some(cached) => cached,
             None => {
                 let lead = match self.0.bucket.kind() {
-                    StoreKind::Http => place.lead.min(place.offset),
+                    StoreKind::Http => location.lead.min(location.offset),
                     // An extra request is cheaper here than speculative bytes.
                     StoreKind::Local | StoreKind::Memory => 0,
                 };
-                let end = place.offset.saturating_add(place.bytes);
-                let fetched = self.0.bucket.get_range(path, place.offset - lead..end);
+                let end = location.offset.saturating_add(location.bytes);
+                let fetched = self.0.bucket.get_range(path, location.offset - lead..end);
                 let mut bytes = fetched.await?.into_bytes().ok_or_else(|| missing(path))?;
                 let rest = bytes.split_off(bytes.len().min(lead as usize));
-                (ahead, is_kept) = (bytes, false);
+                (lead_bytes, is_cached) = (bytes, false);
                 rest
             }
         };
         let (key, object) = (path.clone(), bytes.clone());
-        let decode = move || Footer::open(&key, &place, &object);
+        let decode = move || Footer::open(&key, &location, &object);
         let footer = self.run(decode).await??;
-        if !is_kept {
-            cache.keep_source(hash, place.offset, &bytes);
+        if !is_cached {
+            cache.keep_source(hash, location.offset, &bytes);
         }
         let expected = (segment.rows, segment.parquet.bytes);
-        let found = (u64::from(footer.rows()), footer.parquet_sums().bytes());
-        if expected != found {
+        let actual = (u64::from(footer.rows()), footer.parquet_sums().bytes());
+        if expected != actual {
             return Err(Error::corrupted(format!(
                 "object `{path}` does not match its segment: expected {} rows and {} bytes of documents, found {} and {}",
-                expected.0, expected.1, found.0, found.1
+                expected.0, expected.1, actual.0, actual.1
             )));
         }
         let parquet = CachedFile {
@@ -487,7 +490,11 @@ impl SegmentReader {
             hash,
             sums: Arc::clone(footer.index_sums().sums()),
         };
-        cache.take_blocks(&index, place.offset - ahead.len() as u64, &ahead);
+        cache.take_blocks(
+            &index,
+            location.offset - lead_bytes.len() as u64,
+            &lead_bytes,
+        );
         Ok(OpenSegment {
             footer: Arc::new(footer),
             parquet: Arc::new(parquet),

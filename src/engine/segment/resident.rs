@@ -22,13 +22,13 @@ use crate::vector::kernel::prefetch;
 /// Codes are joined with other segments' once searches have scanned this multiple of their size: hundreds of searches. Joining
 /// costs as much as thousands, but only once, as its clusters are stored in the bucket. Codes that keep being evicted are never
 /// joined.
-const SEARCHED_TIMES: u64 = 32;
+const JOIN_SCAN_FACTOR: u64 = 32;
 
 /// A segment's ids may take at most 1/N of the memory for codes.
-const IDS_ONE_IN: u64 = 8;
+const IDS_MEMORY_DIVISOR: u64 = 8;
 
 /// Cache charge of the placeholder for non-resident codes.
-const NONE_BYTES: u64 = 256;
+const PLACEHOLDER_BYTES: u64 = 256;
 
 /// The codes of one cluster.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +44,7 @@ pub struct Codes<'a> {
 pub struct ResidentCodes {
     whole: Option<[Section; 2]>,
     /// Bytes of codes that searches have scanned, fetched or resident.
-    searched: AtomicU64,
+    scanned_bytes: AtomicU64,
     is_loading: AtomicBool,
     is_joining: AtomicBool,
 }
@@ -57,10 +57,10 @@ struct Section {
 }
 
 impl Section {
-    fn cut(&self, range: &Range<u64>) -> &[u8] {
-        let within = |at: u64| at.saturating_sub(self.start) as usize;
-        let cut = self.bytes.get(within(range.start)..within(range.end));
-        cut.unwrap_or_default()
+    fn slice(&self, range: &Range<u64>) -> &[u8] {
+        let offset = |at: u64| at.saturating_sub(self.start) as usize;
+        let slice = self.bytes.get(offset(range.start)..offset(range.end));
+        slice.unwrap_or_default()
     }
 }
 
@@ -74,26 +74,26 @@ impl ResidentCodes {
     pub fn of(&self, clusters: &VectorClusters, cluster: usize) -> Option<Codes<'_>> {
         let [scan, rows] = self.whole.as_ref()?;
         Some(Codes {
-            scan: scan.cut(&clusters.scan_codes(cluster)),
-            rows: rows.cut(&clusters.row_codes(cluster)),
+            scan: scan.slice(&clusters.scan_codes(cluster)),
+            rows: rows.slice(&clusters.row_codes(cluster)),
         })
     }
 
     /// Records that a search scanned `n_bytes` of resident codes.
     pub fn note_searched(&self, n_bytes: u64) {
-        self.searched.fetch_add(n_bytes, Ordering::Relaxed);
+        self.scanned_bytes.fetch_add(n_bytes, Ordering::Relaxed);
     }
 
     /// Whether the codes are resident and hot enough to be worth joining.
     pub fn is_worth_joining(&self) -> bool {
         let whole = self.whole.iter().flatten();
         let n_bytes: u64 = whole.map(|section| section.bytes.len() as u64).sum();
-        self.is_whole() && self.searched.load(Ordering::Relaxed) >= SEARCHED_TIMES * n_bytes
+        self.is_whole() && self.scanned_bytes.load(Ordering::Relaxed) >= JOIN_SCAN_FACTOR * n_bytes
     }
 
     /// Records that the codes were joined before; rejoining takes a tenth of the time.
     pub fn note_joined(&self) {
-        self.searched.store(u64::MAX / 2, Ordering::Relaxed);
+        self.scanned_bytes.store(u64::MAX / 2, Ordering::Relaxed);
     }
 
     /// Marks the codes as being joined; returns `true` only on the first call.
@@ -104,8 +104,8 @@ impl ResidentCodes {
     /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
     /// they should be loaded.
     pub fn note_fetched(&self, n_bytes: u64, clusters: &VectorClusters) -> bool {
-        let searched = self.searched.fetch_add(n_bytes, Ordering::Relaxed) + n_bytes;
-        searched >= clusters.codes_bytes() && !self.is_loading.swap(true, Ordering::AcqRel)
+        let scanned_bytes = self.scanned_bytes.fetch_add(n_bytes, Ordering::Relaxed) + n_bytes;
+        scanned_bytes >= clusters.codes_bytes() && !self.is_loading.swap(true, Ordering::AcqRel)
     }
 }
 
@@ -149,7 +149,7 @@ impl SegmentReader {
         let (mut parts, mut n_bytes) = (Vec::<ArrayRef>::new(), 0);
         while let Some(part) = read.try_next().await? {
             n_bytes += part.get_array_memory_size() as u64;
-            if n_bytes > cache.codes_room_bytes() / IDS_ONE_IN {
+            if n_bytes > cache.codes_room_bytes() / IDS_MEMORY_DIVISOR {
                 return Ok(());
             }
             parts.push(part);
@@ -164,13 +164,13 @@ impl SegmentReader {
 
     /// The resident codes of a vector attribute, or a placeholder.
     pub fn resident_codes(&self, attr: AttrId) -> Arc<ResidentCodes> {
-        let (cache, key) = (self.cache(), || self.key_of_codes(attr));
+        let (cache, key) = (self.cache(), || self.codes_key(attr));
         cache
             .codes((self.shortcuts(), attr.0), key)
             .unwrap_or_else(|| {
-                let none = Arc::default();
-                cache.keep_codes(&key(), Arc::clone(&none), NONE_BYTES);
-                none
+                let placeholder = Arc::default();
+                cache.keep_codes(&key(), Arc::clone(&placeholder), PLACEHOLDER_BYTES);
+                placeholder
             })
     }
 
@@ -183,22 +183,22 @@ impl SegmentReader {
     ///
     /// Errors: as `footer`, and from the cache; the load can then be retried. Cancel safe.
     pub async fn load_codes(&self, attr: AttrId, clusters: &VectorClusters) -> Result<()> {
-        let (cache, key) = (self.cache(), self.key_of_codes(attr));
+        let (cache, key) = (self.cache(), self.codes_key(attr));
         let n_bytes = clusters.codes_bytes();
         if n_bytes > cache.codes_room_bytes() {
             return Ok(());
         }
         let read = async {
-            let opened = self.opened().await?;
+            let files = self.open_cached().await?;
             let [scan, rows] = clusters.codes();
             Ok([
-                self.section(&opened, scan).await?,
-                self.section(&opened, rows).await?,
+                self.read_section(&files, scan).await?,
+                self.read_section(&files, rows).await?,
             ])
         };
         let (whole, n_bytes, outcome) = match read.await {
             Ok(sections) => (Some(sections), n_bytes, Ok(())),
-            Err(error) => (None, NONE_BYTES, Err(error)),
+            Err(error) => (None, PLACEHOLDER_BYTES, Err(error)),
         };
         let codes = ResidentCodes {
             whole,
@@ -210,17 +210,17 @@ impl SegmentReader {
 
     /// Evicts the resident codes of a vector attribute.
     pub fn release_codes(&self, attr: AttrId) {
-        let none = Arc::<ResidentCodes>::default();
+        let placeholder = Arc::<ResidentCodes>::default();
         self.cache()
-            .keep_codes(&self.key_of_codes(attr), none, NONE_BYTES);
+            .keep_codes(&self.codes_key(attr), placeholder, PLACEHOLDER_BYTES);
     }
 
-    async fn section(&self, opened: &OpenSegment, range: Range<u64>) -> Result<Section> {
+    async fn read_section(&self, files: &OpenSegment, range: Range<u64>) -> Result<Section> {
         let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
         for start in range.clone().step_by(PART_BYTES as usize) {
             let part = start..range.end.min(start + PART_BYTES);
             let part = std::slice::from_ref(&part);
-            let read = self.index_ranges(opened, part, Admission::Bypass).await?;
+            let read = self.index_ranges(files, part, Admission::Bypass).await?;
             read.iter().for_each(|part| bytes.extend_from_slice(part));
         }
         Ok(Section {
@@ -229,7 +229,7 @@ impl SegmentReader {
         })
     }
 
-    fn key_of_codes(&self, attr: AttrId) -> Arc<str> {
+    fn codes_key(&self, attr: AttrId) -> Arc<str> {
         format!("{}#{}/codes", self.segment().index.path, attr.0).into()
     }
 }

@@ -51,16 +51,16 @@ impl ResidentVectors {
     }
 
     fn copy(&mut self, piece: &VectorPiece) {
-        let places = self
+        let targets = self
             .bytes
             .chunks_exact_mut(self.row_bytes)
             .skip(piece.rows().start as usize);
-        for (row, place) in piece.rows().zip(places) {
+        for (row, target) in piece.rows().zip(targets) {
             let vector = piece
                 .at(row)
                 .and_then(|at| piece.bytes().chunks_exact(self.row_bytes).nth(at));
             if let Some(vector) = vector {
-                place.copy_from_slice(vector);
+                target.copy_from_slice(vector);
             }
         }
     }
@@ -70,7 +70,7 @@ impl SegmentReader {
     /// The full vectors of an attribute, if resident.
     pub fn resident_vectors(&self, attr: AttrId) -> Option<Arc<ResidentVectors>> {
         self.cache()
-            .codes((self.shortcuts(), attr.0), || self.key_of_vectors(attr))
+            .codes((self.shortcuts(), attr.0), || self.vectors_key(attr))
     }
 
     /// Loads the full vectors of an attribute if the cache has memory to spare.
@@ -96,9 +96,11 @@ impl SegmentReader {
             row_bytes,
             bytes: vec![0; n_rows * row_bytes],
         };
-        let (all, uncached) = (RowMask::all(n_rows), Purpose::Scan(ScanShare::new(0)));
+        let (all_rows, uncached) = (RowMask::all(n_rows), Purpose::Scan(ScanShare::new(0)));
         let mut windows = self
-            .vectors(attr, dims, &all, &uncached, |pieces| Ok(pieces.to_vec()))
+            .vectors(attr, dims, &all_rows, &uncached, |pieces| {
+                Ok(pieces.to_vec())
+            })
             .await?;
         while let Some(pieces) = windows.try_next().await? {
             pieces.iter().for_each(|piece| vectors.copy(piece));
@@ -109,11 +111,11 @@ impl SegmentReader {
         };
         let vectors = self.compute().run_background(advise).await?;
         self.cache()
-            .keep_in_spare(&self.key_of_vectors(attr), Arc::new(vectors), n_bytes);
+            .keep_in_spare(&self.vectors_key(attr), Arc::new(vectors), n_bytes);
         Ok(())
     }
 
-    fn key_of_vectors(&self, attr: AttrId) -> Arc<str> {
+    fn vectors_key(&self, attr: AttrId) -> Arc<str> {
         format!("{}#{}/vectors", self.path(), attr.0).into()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::stream::TryStreamExt;
 
-use super::SegmentBatch;
+use super::columns::SegmentBatch;
 use super::reader::{SegmentReader, missing};
 use crate::error::Result;
 use crate::format::segment::Schedule;
@@ -17,7 +17,7 @@ impl SegmentReader {
     /// Loads the earliest rows of a system attribute with one read and no footer; `None` if none are stored.
     /// Errors: as `footer`. Cancel safe.
     pub async fn stored_schedule(&self, attr: AttrId) -> Result<Option<Arc<Schedule>>> {
-        let Some(place) = self
+        let Some(location) = self
             .segment()
             .stats
             .attribute(attr)
@@ -28,10 +28,12 @@ impl SegmentReader {
         let path = &**self.path();
         let load = async {
             let get = || {
-                self.bucket()
-                    .get_range(path, place.offset..place.offset.saturating_add(place.bytes))
+                self.bucket().get_range(
+                    path,
+                    location.offset..location.offset.saturating_add(location.bytes),
+                )
             };
-            let read = read_verified(path, get, |bytes| Schedule::decode(path, &place, &bytes));
+            let read = read_verified(path, get, |bytes| Schedule::decode(path, &location, &bytes));
             read.await?.found().ok_or_else(|| missing(path))
         };
         self.cached_schedule(path, attr, load).await.map(Some)
@@ -39,7 +41,7 @@ impl SegmentReader {
 
     /// Builds the complete schedule from the attribute's column. Errors: as `columns`. Cancel safe.
     pub async fn column_schedule(&self, attr: AttrId) -> Result<Arc<Schedule>> {
-        let each = move |read: SegmentBatch| {
+        let read_times = move |read: SegmentBatch| {
             let times = rows::times(&read.batch, attr);
             Ok(times
                 .filter_map(|(at, time)| Some((time, read.rows.number(at)?)))
@@ -47,7 +49,9 @@ impl SegmentReader {
         };
         let load = async {
             let uncached = Purpose::Scan(ScanShare::new(0));
-            let batches = self.columns(&[attr], false, None, &uncached, each).await?;
+            let batches = self
+                .columns(&[attr], false, None, &uncached, read_times)
+                .await?;
             let rows: Vec<(Timestamp, u32)> = batches.try_concat().await?;
             self.run(move || Schedule::of_column(rows)).await
         };

@@ -14,7 +14,7 @@ use crate::index::{self, Pages, Selection, Sources, Work};
 use crate::store::cache::Purpose;
 
 /// Larger filters are not cached: computing the key would be too expensive.
-const KEPT_PARTS_MAX: usize = 256;
+const CACHED_FILTER_PARTS_MAX: usize = 256;
 
 /// The result of evaluating a filter on a segment's indexes.
 #[derive(Debug)]
@@ -40,7 +40,9 @@ impl FilterResult {
     pub fn among(&self, live: &Arc<RowMask>) -> Arc<RowMask> {
         let mut among = self.among.lock();
         match &*among {
-            Some((known, rows)) if known.as_ptr() == Arc::as_ptr(live) => Arc::clone(rows),
+            Some((cached_live, rows)) if cached_live.as_ptr() == Arc::as_ptr(live) => {
+                Arc::clone(rows)
+            }
             _ => {
                 let mut rows = self.rows.clone();
                 rows.and(live);
@@ -59,9 +61,9 @@ struct CachedFilter {
 }
 
 /// Hashes formatted output.
-struct Hash(Xxh3);
+struct HashWriter(Xxh3);
 
-impl fmt::Write for Hash {
+impl fmt::Write for HashWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.update(text.as_bytes());
         Ok(())
@@ -77,39 +79,39 @@ impl SegmentReader {
         filter: &BoundFilter,
         purpose: &Purpose,
     ) -> Result<Arc<FilterResult>> {
-        let key = match filter.parts() <= KEPT_PARTS_MAX {
-            true => self.key_of(filter),
-            false => {
-                return Box::pin(self.select_uncached(filter, purpose))
-                    .await
-                    .map(Arc::new);
-            }
+        let key = if filter.parts() <= CACHED_FILTER_PARTS_MAX {
+            self.filter_key(filter)
+        } else {
+            return Box::pin(self.select_uncached(filter, purpose))
+                .await
+                .map(Arc::new);
         };
         let cache = self.cache();
-        if let Some(kept) = cache.selected::<CachedFilter>(&key)
-            && kept.filter == *filter
+        if let Some(entry) = cache.selected::<CachedFilter>(&key)
+            && entry.filter == *filter
         {
-            return Ok(Arc::clone(&kept.selected));
+            return Ok(Arc::clone(&entry.selected));
         }
         let selected = Arc::new(Box::pin(self.select_uncached(filter, purpose)).await?);
-        let kept = CachedFilter {
+        let entry = CachedFilter {
             filter: filter.clone(),
             selected: Arc::clone(&selected),
         };
         // Charge for two filters (whole and residual) and two bitmaps (all matches and live matches).
         let n_bytes = (selected.rows.len() / 4 + key.len()) as u64 + 2 * filter.weight();
-        cache.keep_selected(&key, Arc::new(kept), n_bytes);
+        cache.keep_selected(&key, Arc::new(entry), n_bytes);
         Ok(selected)
     }
 
     /// Whether the result of [`Self::select`] is cached.
     pub fn has_selected(&self, filter: &BoundFilter) -> bool {
-        filter.parts() <= KEPT_PARTS_MAX && self.cache().holds_selected(&self.key_of(filter))
+        filter.parts() <= CACHED_FILTER_PARTS_MAX
+            && self.cache().holds_selected(&self.filter_key(filter))
     }
 
     /// The cache key of a filter on this segment. Keys can collide, so entries store their filter.
-    fn key_of(&self, filter: &BoundFilter) -> String {
-        let mut hash = Hash(Xxh3::new());
+    fn filter_key(&self, filter: &BoundFilter) -> String {
+        let mut hash = HashWriter(Xxh3::new());
         // Hashing does not fail.
         let _ = write!(hash, "{filter:?}");
         format!("{}?{:032x}", self.segment().index.path, hash.0.digest128())
@@ -122,19 +124,21 @@ impl SegmentReader {
     ) -> Result<FilterResult> {
         let footer = self.footer().await?;
         let n_rows = footer.rows() as usize;
-        let mut known = self.rows_of_ids(&footer, ids::leaves(filter)).await?;
-        known.extend(self.rows_of_tokens(&footer, filter).await?);
+        let mut evaluated = self
+            .evaluate_id_leaves(&footer, ids::leaves(filter))
+            .await?;
+        evaluated.extend(self.evaluate_token_leaves(&footer, filter).await?);
         let n_bytes = filter.weight();
         let (filter, segment) = (filter.clone(), Arc::clone(self.segment()));
         let begin = move || {
             let lookup = |attr| footer.indexed(attr);
             let sources = Sources {
                 lookup: &lookup,
-                is_known: &|leaf| known.iter().any(|(known, _)| known == leaf),
+                is_known: &|leaf| evaluated.iter().any(|(evaluated, _)| evaluated == leaf),
             };
             let (by_index, rest) = index::split(&filter, sources);
             let selection = by_index
-                .map(|filter| Selection::new(&filter, n_rows, &segment.stats, &lookup, &known));
+                .map(|filter| Selection::new(&filter, n_rows, &segment.stats, &lookup, &evaluated));
             (selection, rest)
         };
         let (selection, rest) = self.compute().run_sized(n_bytes, begin).await?;
@@ -158,23 +162,24 @@ impl SegmentReader {
         let mut n_bytes = 0;
         loop {
             let round = move || {
-                let found = work.resume(&mut pages)?;
-                let wanted = pages.end_round();
-                Ok::<_, Error>((work, pages, found, wanted))
+                let output = work.resume(&mut pages)?;
+                let ranges = pages.end_round();
+                Ok::<_, Error>((work, pages, output, ranges))
             };
-            let found;
-            let wanted;
-            let ran = self.compute().run_sized(n_bytes, round).await?;
-            (work, pages, found, wanted) = ran.map_err(|error| self.of_index(error))?;
-            if let Some(found) = found {
-                return Ok(found);
+            let output;
+            let ranges;
+            let outcome = self.compute().run_sized(n_bytes, round).await?;
+            (work, pages, output, ranges) =
+                outcome.map_err(|error| self.with_index_context(error))?;
+            if let Some(output) = output {
+                return Ok(output);
             }
-            if wanted.is_empty() {
+            if ranges.is_empty() {
                 return Err(Error::internal(
                     "index work stalled without requesting any bytes",
                 ));
             }
-            let blocks = self.index_blocks(&wanted, purpose).await?;
+            let blocks = self.index_blocks(&ranges, purpose).await?;
             n_bytes += blocks.values().map(|block| block.len() as u64).sum::<u64>();
             pages.feed(blocks);
         }

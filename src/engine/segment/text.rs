@@ -20,7 +20,7 @@ use crate::types::{Analysis, AttrId};
 /// Maximum leaves looked up, as each needs a bitmap. Larger filters are evaluated row by row.
 const LEAVES_MAX: usize = 64;
 /// Leaves whose postings are loaded concurrently.
-const LEAVES_AT_ONCE: usize = 8;
+const LEAF_CONCURRENCY: usize = 8;
 
 /// The terms to look up in a text attribute.
 #[derive(Debug, Clone, Copy)]
@@ -68,10 +68,10 @@ fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
             _ => {}
         }
     }
-    let mut found = Vec::new();
-    collect(segment, filter, &mut found);
-    match found.len() {
-        0..=LEAVES_MAX => found,
+    let mut leaves = Vec::new();
+    collect(segment, filter, &mut leaves);
+    match leaves.len() {
+        0..=LEAVES_MAX => leaves,
         _ => Vec::new(),
     }
 }
@@ -91,13 +91,13 @@ impl SegmentReader {
         if !self.segment().serves_text(attr, analysis) {
             return self.postings_of_documents(query).await;
         }
-        let opened = self.opened().await?;
-        let Some(index) = opened.footer.text(attr) else {
-            return Ok(Postings::none(opened.footer.rows()));
+        let files = self.open_cached().await?;
+        let Some(index) = files.footer.text(attr) else {
+            return Ok(Postings::none(files.footer.rows()));
         };
         let mut ranges = index.blocks(tokens, prefix);
         ranges.push(index.lengths());
-        let mut read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
+        let mut read = self.index_pieces(&files, &ranges, Admission::Keep).await?;
         let lengths = read.pop().unwrap_or_default();
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
         // A few tokens are looked up inline, but a prefix may expand to thousands.
@@ -111,16 +111,16 @@ impl SegmentReader {
             let prefix = prefix.map(str::to_owned);
             move || index.find(&tokens, prefix.as_deref(), &blocks)
         };
-        let found = self.run_sized(n_bytes, find).await?;
-        let found = found.map_err(|error| self.of_index(error))?;
-        let ranges = found.lists();
-        let read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
+        let terms = self.run_sized(n_bytes, find).await?;
+        let terms = terms.map_err(|error| self.with_index_context(error))?;
+        let ranges = terms.lists();
+        let read = self.index_pieces(&files, &ranges, Admission::Keep).await?;
         let lists: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
         let n_bytes = weight(&lists);
         let index = Arc::clone(index);
-        let open = move || Postings::open(&index, found, &lists, lengths);
+        let open = move || Postings::open(&index, terms, &lists, lengths);
         let postings = self.run_sized(n_bytes, open).await?;
-        postings.map_err(|error| self.of_index(error))
+        postings.map_err(|error| self.with_index_context(error))
     }
 
     /// Like `postings`, using only the documents. Errors: as `columns`. Cancel safe.
@@ -137,17 +137,17 @@ impl SegmentReader {
         prefix: String,
         keep: impl Fn(&str) -> bool + Send + 'static,
     ) -> Result<Vec<Box<str>>> {
-        let opened = self.opened().await?;
-        let Some(index) = opened.footer.text(attr).cloned() else {
+        let files = self.open_cached().await?;
+        let Some(index) = files.footer.text(attr).cloned() else {
             return Ok(Vec::new());
         };
         let ranges = index.blocks(&[], Some(&prefix));
-        let read = self.index_pieces(&opened, &ranges, Admission::Keep).await?;
+        let read = self.index_pieces(&files, &ranges, Admission::Keep).await?;
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
         let terms = self
             .run(move || index.terms(&prefix, &blocks, keep))
             .await?;
-        terms.map_err(|error| self.of_index(error))
+        terms.map_err(|error| self.with_index_context(error))
     }
 
     /// Builds a text index from the documents, and caches it. Errors: as `columns`. Cancel safe.
@@ -159,28 +159,28 @@ impl SegmentReader {
         let documents = &self.segment().parquet.path;
         let key: Arc<str> = format!("{documents}#{}/{analysis:?}", attr.0).into();
         Ok(match self.cache().decoded::<TextInMemory>(&key) {
-            Some(made) => made,
+            Some(index) => index,
             None => {
                 let attrs = [attr];
                 let batches = self.columns(&attrs, false, None, &Purpose::Rows, Ok);
                 let batches = batches.await?.map_ok(|read| read.batch);
                 let batches: Vec<RecordBatch> = batches.try_collect().await?;
-                let make = move || {
+                let build = move || {
                     let mut analyzer = Analyzer::new(&analysis);
                     TextInMemory::of(&batches, attr, |text, each| {
                         analyzer.each_token(text, each);
                     })
                 };
-                let made = Arc::new(self.run(make).await??);
-                let n_bytes = made.memory_bytes();
-                self.cache().keep_decoded(&key, Arc::clone(&made), n_bytes);
-                made
+                let index = Arc::new(self.run(build).await??);
+                let n_bytes = index.memory_bytes();
+                self.cache().keep_decoded(&key, Arc::clone(&index), n_bytes);
+                index
             }
         })
     }
 
     /// Returns each indexed token leaf with its matching rows. Errors: as `postings`. Cancel safe.
-    pub(super) async fn rows_of_tokens(
+    pub(super) async fn evaluate_token_leaves(
         &self,
         footer: &Footer,
         filter: &BoundFilter,
@@ -200,19 +200,22 @@ impl SegmentReader {
                     prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
                 };
                 let postings = self.postings(query).await?;
-                let each = test.requires_all();
-                let matching = move || match postings.has_text() {
-                    true => postings.matching(each),
-                    false => Ok(RowMask::none(n_rows)),
+                let requires_all = test.requires_all();
+                let matching = move || {
+                    if postings.has_text() {
+                        postings.matching(requires_all)
+                    } else {
+                        Ok(RowMask::none(n_rows))
+                    }
                 };
                 let rows = self
                     .run(matching)
                     .await?
-                    .map_err(|error| self.of_index(error))?;
+                    .map_err(|error| self.with_index_context(error))?;
                 Ok((leaf, rows))
             });
         stream::iter(lookups.collect::<Vec<_>>())
-            .buffered(LEAVES_AT_ONCE)
+            .buffered(LEAF_CONCURRENCY)
             .try_collect()
             .await
     }

@@ -18,7 +18,7 @@ use crate::types::{AttrId, VectorElement};
 /// Target size of a window, exceeded by at most one page.
 pub const VECTOR_WINDOW_BYTES: u64 = 2 << 20;
 /// Windows in flight: 8 MiB in total.
-const WINDOWS_AT_ONCE: usize = 4;
+const WINDOW_CONCURRENCY: usize = 4;
 
 /// The vectors of one page.
 #[derive(Debug, Clone)]
@@ -99,32 +99,32 @@ struct VectorRanges {
     /// In the Parquet file.
     ranges: Vec<Range<u64>>,
     /// Their checksums, in the index file.
-    checks: Vec<Range<u64>>,
+    checksums: Vec<Range<u64>>,
 }
 
 impl VectorRanges {
-    fn of(footer: &Footer, attr: AttrId, rows: &[u32]) -> Self {
+    fn locate(footer: &Footer, attr: AttrId, rows: &[u32]) -> Self {
         let pages = footer.vector_pages(attr);
-        let mut found = Self {
+        let mut located = Self {
             element: pages.map_or(VectorElement::F32, VectorPages::element),
             rows: Vec::with_capacity(rows.len()),
             ranges: Vec::with_capacity(rows.len()),
-            checks: Vec::with_capacity(rows.len()),
+            checksums: Vec::with_capacity(rows.len()),
         };
         for (pages, row) in pages
             .into_iter()
             .flat_map(|pages| rows.iter().map(move |row| (pages, *row)))
         {
             if let Some((value, range)) = pages.value_of(row).zip(pages.range_of(row)) {
-                found.rows.push(row);
-                found.ranges.push(range);
-                found.checks.push(pages.check_range(value..value + 1));
+                located.rows.push(row);
+                located.ranges.push(range);
+                located.checksums.push(pages.check_range(value..value + 1));
             }
         }
-        found
+        located
     }
 
-    fn with(self, vectors: Vec<Bytes>) -> RowVectors {
+    fn into_vectors(self, vectors: Vec<Bytes>) -> RowVectors {
         RowVectors {
             element: self.element,
             rows: self.rows.into_iter().zip(vectors).collect(),
@@ -136,92 +136,95 @@ impl SegmentReader {
     /// Fetches and caches just the vectors of the sorted `rows`, omitting rows without one.
     /// Errors: as `vectors`, naming the index file if their checksums are unreadable. Cancel safe.
     pub async fn row_vectors(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
-        let opened = self.opened().await?;
-        let found = VectorRanges::of(&opened.footer, attr, rows);
+        let files = self.open_cached().await?;
+        let located = VectorRanges::locate(&files.footer, attr, rows);
         let sums = |absent: Vec<usize>| {
-            let checks = absent.into_iter().map(|at| found.checks[at].clone());
-            let (reader, opened, checks) = (self, &opened, checks.collect::<Vec<_>>());
+            let checksums = absent.into_iter().map(|at| located.checksums[at].clone());
+            let (reader, files, checksums) = (self, &files, checksums.collect::<Vec<_>>());
             async move {
-                let sums = reader.index_ranges(opened, &checks, Admission::Keep);
+                let sums = reader.index_ranges(files, &checksums, Admission::Keep);
                 let sums = sums.await?.into_iter();
                 let sum = |bytes: Bytes| bytes.first_chunk().map(|sum| u32::from_le_bytes(*sum));
                 Ok(sums.map(|bytes| sum(bytes).unwrap_or_default()).collect())
             }
         };
-        let vectors = self.parquet_summed(&opened, &found.ranges, sums).await?;
-        Ok(found.with(vectors))
+        let vectors = self
+            .parquet_checksummed(&files, &located.ranges, sums)
+            .await?;
+        Ok(located.into_vectors(vectors))
     }
 
     /// Like `row_vectors`, but reads the enclosing blocks, whose checksums are in the footer.
     pub async fn row_vectors_by_blocks(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
-        let opened = self.opened().await?;
-        let found = VectorRanges::of(&opened.footer, attr, rows);
-        let vectors = self.parquet_pieces(&opened, &found.ranges).await?;
-        Ok(found.with(vectors))
+        let files = self.open_cached().await?;
+        let located = VectorRanges::locate(&files.footer, attr, rows);
+        let vectors = self.parquet_pieces(&files, &located.ranges).await?;
+        Ok(located.into_vectors(vectors))
     }
 
-    /// Reads the vector pages that contain a `wanted` row and calls `each` per window on the compute pool. Results are in row
+    /// Reads the vector pages that contain a row of `mask` and calls `map_window` per window on the compute pool. Results are in row
     /// order, and empty if the segment lacks the attribute. `purpose` controls cache admission.
     ///
     /// About 8 MiB are in flight, whatever the segment's size. Errors: as `footer` and from the cache; `Corrupted` naming the
-    /// object if vectors do not have `dims` dimensions; from `each`. Cancel safe: drop the stream.
+    /// object if vectors do not have `dims` dimensions; from `map_window`. Cancel safe: drop the stream.
     pub async fn vectors<T, F>(
         &self,
         attr: AttrId,
         dims: usize,
-        wanted: &RowMask,
+        mask: &RowMask,
         purpose: &Purpose,
-        each: F,
+        map_window: F,
     ) -> Result<BoxStream<'static, Result<T>>>
     where
         T: Send + 'static,
         F: Fn(&[VectorPiece]) -> Result<T> + Send + Sync + 'static,
     {
-        let opened = self.opened().await?;
-        let pages = opened.footer.vector_pages(attr);
+        let files = self.open_cached().await?;
+        let pages = files.footer.vector_pages(attr);
         let element = pages.map_or(VectorElement::F32, VectorPages::element);
         let windows = match pages {
             None => Vec::new(),
-            Some(pages) if pages.dims() as usize == dims => windows(pages, wanted),
+            Some(pages) if pages.dims() as usize == dims => windows(pages, mask),
             Some(pages) => {
                 return Err(Error::corrupted(format!(
                     "object `{}` is damaged: expected vectors of {dims} dimensions, found {}",
-                    opened.footer.key(),
+                    files.footer.key(),
                     pages.dims()
                 ))
-                .with_fact(Fact::Object(opened.footer.key().to_string())));
+                .with_fact(Fact::Object(files.footer.key().to_string())));
             }
         };
-        let (reader, each, purpose) = (self.clone(), Arc::new(each), purpose.clone());
+        let (reader, map_window, purpose) = (self.clone(), Arc::new(map_window), purpose.clone());
         let results = stream::iter(windows).map(move |pages| {
-            let (reader, opened, each) = (reader.clone(), Arc::clone(&opened), Arc::clone(&each));
+            let (reader, files, map_window) =
+                (reader.clone(), Arc::clone(&files), Arc::clone(&map_window));
             let purpose = purpose.clone();
             async move {
                 let bytes = pages.iter().map(|page| page.bytes.end - page.bytes.start);
-                let _work = reader.work(bytes.sum(), &purpose).await?;
+                let _work = reader.reserve_window(bytes.sum(), &purpose).await?;
                 let column = (attr, element);
-                let window = reader.vector_window(&opened, column, pages, &purpose, each);
+                let window = reader.vector_window(&files, column, pages, &purpose, map_window);
                 window.await
             }
         });
-        Ok(results.buffered(WINDOWS_AT_ONCE).boxed())
+        Ok(results.buffered(WINDOW_CONCURRENCY).boxed())
     }
 
     async fn vector_window<T, F>(
         &self,
-        opened: &OpenSegment,
+        files: &OpenSegment,
         (attr, element): (AttrId, VectorElement),
         pages: Vec<VectorPage>,
         purpose: &Purpose,
-        each: Arc<F>,
+        map_window: Arc<F>,
     ) -> Result<T>
     where
         T: Send + 'static,
         F: Fn(&[VectorPiece]) -> Result<T> + Send + Sync + 'static,
     {
         let ranges: Vec<Range<u64>> = pages.iter().map(|page| page.bytes.clone()).collect();
-        let assembly = self.parquet_deferred(opened, ranges, purpose).await?;
-        let footer = Arc::clone(&opened.footer);
+        let assembly = self.parquet_deferred(files, ranges, purpose).await?;
+        let footer = Arc::clone(&files.footer);
         let scan = move || {
             let pieces: Vec<VectorPiece> = pages
                 .into_iter()
@@ -234,19 +237,19 @@ impl SegmentReader {
                     bytes,
                 })
                 .collect();
-            each(&pieces)
+            map_window(&pieces)
         };
         self.run(scan).await?
     }
 }
 
-/// Groups the non-empty pages that contain a wanted row into windows.
-fn windows(pages: &VectorPages, wanted: &RowMask) -> Vec<Vec<VectorPage>> {
+/// Groups the non-empty pages that contain a row of `mask` into windows.
+fn windows(pages: &VectorPages, mask: &RowMask) -> Vec<Vec<VectorPage>> {
     let mut windows: Vec<Vec<VectorPage>> = Vec::new();
     let mut n_bytes = VECTOR_WINDOW_BYTES;
     for page in pages.pages() {
-        let is_wanted = page.rows.clone().any(|row| wanted.contains(row as usize));
-        if !is_wanted || page.values.is_empty() {
+        let is_needed = page.rows.clone().any(|row| mask.contains(row as usize));
+        if !is_needed || page.values.is_empty() {
             continue;
         }
         if n_bytes >= VECTOR_WINDOW_BYTES {

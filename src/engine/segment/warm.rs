@@ -12,7 +12,7 @@ use crate::store::cache::{Admission, CachedFile};
 pub(super) const PART_BYTES: u64 = 4 << 20;
 
 /// Parts in flight; low, to leave permits for queries.
-const PARTS_AT_ONCE: usize = 4;
+const PART_CONCURRENCY: usize = 4;
 
 /// A segment file: index or documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,17 +33,17 @@ impl OpenSegment {
 }
 
 impl SegmentReader {
-    /// Reads the first `bytes` of a file into the cache, calling `each` with the size of every part loaded.
+    /// Reads the first `bytes` of a file into the cache, calling `on_loaded` with the size of every part loaded.
     ///
     /// Errors: as `footer`, and from the cache. Cancel safe: loaded parts stay cached.
     pub async fn warm(
         &self,
         file: SegmentFile,
         bytes: u64,
-        each: impl Fn(u64) + Sync,
+        on_loaded: impl Fn(u64) + Sync,
     ) -> Result<()> {
-        let opened = self.opened().await?;
-        let (file, each) = (opened.file(file), &each);
+        let files = self.open_cached().await?;
+        let (file, on_loaded) = (files.file(file), &on_loaded);
         let end = bytes.min(file.bytes);
         let starts = (0..end).step_by(PART_BYTES as usize);
         let parts = starts.map(|start| async move {
@@ -51,11 +51,11 @@ impl SegmentReader {
             let ranges = std::slice::from_ref(&part);
             let read = self.cache().read_blocks(file, ranges, Admission::Keep);
             drop(read.await?);
-            each(part.end - part.start);
+            on_loaded(part.end - part.start);
             Ok(())
         });
         stream::iter(parts)
-            .buffer_unordered(PARTS_AT_ONCE)
+            .buffer_unordered(PART_CONCURRENCY)
             .try_collect()
             .await
     }

@@ -1,12 +1,11 @@
 //! A namespace's log in the bucket: the IO driver for the state machines in `lsm`.
 //!
-//! Owns: appending a slot, reading slots, checking anchors, the freshness proof.
+//! Owns: appending a slot, reading slots, checking anchors, renewing freshness proofs.
 //! Must not know: rows' meaning, requests, names. Read `append.rs` first.
 
 mod advance;
 mod append;
 mod probe;
-mod proof;
 mod search;
 
 use std::sync::Arc;
@@ -17,10 +16,10 @@ use crate::lsm::{Anchor, Link, SlotHeader};
 use crate::store::{Bucket, StoreKind, VerifiedRead, read_verified};
 use crate::types::{Clock, Entropy, NamespaceId, SlotName, Timestamp};
 
+pub use crate::lsm::Proof;
 pub use advance::AdvanceOutcome;
 pub use append::AppendStatus;
 pub use probe::ProbeOutcome;
-pub use proof::Proof;
 pub use search::SlotReader;
 
 /// Options for writing logs.

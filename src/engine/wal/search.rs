@@ -14,9 +14,9 @@ use crate::lsm::{SlotHeader, State};
 use crate::types::{SlotName, WalSeq};
 
 /// Slots read at once.
-const SLOTS_AT_ONCE: u64 = 16;
+const READ_AHEAD_SLOTS: u64 = 16;
 /// Bytes read at once, judging by the size of the previous slot.
-const BYTES_AT_ONCE: u64 = 32 << 20;
+const READ_AHEAD_BYTES: u64 = 32 << 20;
 
 impl Wal {
     /// Finds the last retained slot up to `state` for which `is_early` holds, assuming that it holds for all before it.
@@ -103,7 +103,7 @@ impl SlotReader {
     }
 
     async fn fetch(&mut self, first: SlotName, until: WalSeq) -> Result<()> {
-        let fitting = (BYTES_AT_ONCE / self.last.body_bytes.max(1)).clamp(1, SLOTS_AT_ONCE);
+        let fitting = (READ_AHEAD_BYTES / self.last.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
         let count = fitting.min(until.0.saturating_sub(self.last.seq.0)) as u32;
         let reads =
             (first.idx..first.idx + count).map(|idx| self.wal.read_slot(SlotName { idx, ..first }));

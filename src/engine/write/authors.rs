@@ -39,7 +39,7 @@ impl Selection {
     }
 
     /// Parses a mark; `None` for any other author.
-    pub(crate) fn of_mark(author: &Author) -> Option<Self> {
+    pub(crate) fn from_mark(author: &Author) -> Option<Self> {
         let mut words = author.key.splitn(4, ' ');
         if author.rows > 0 || author.deletes > 0 || words.next() != Some(UNDO) {
             return None;
@@ -55,11 +55,11 @@ impl Selection {
 /// The API keys of a group's requests. Consecutive requests with the same key share an author.
 #[derive(Debug, Default)]
 pub(super) struct Authors {
-    all: Vec<Author>,
+    authors: Vec<Author>,
     /// The author of each request.
-    of_requests: Vec<usize>,
+    by_request: Vec<usize>,
     /// The author of each batch of rows.
-    of_batches: Vec<usize>,
+    by_batch: Vec<usize>,
     /// Whether even requests without a key are listed.
     lists_keyless: bool,
 }
@@ -68,53 +68,53 @@ impl Authors {
     /// Adds a request and its API key, if any.
     pub(super) fn add(&mut self, key: Option<&Arc<str>>) {
         let key = key.map_or_else(|| Arc::from(""), Arc::clone);
-        if self.all.last().is_none_or(|last| last.key != key) {
-            self.all.push(Author {
+        if self.authors.last().is_none_or(|last| last.key != key) {
+            self.authors.push(Author {
                 key,
                 rows: 0,
                 deletes: 0,
             });
         }
-        self.of_requests.push(self.all.len() - 1);
+        self.by_request.push(self.authors.len() - 1);
     }
 
     /// Attributes the new batches, up to `count`, to the latest request.
-    pub(super) fn note_batches(&mut self, count: usize) {
-        let newest = self.all.len().saturating_sub(1);
-        self.of_batches.resize(count, newest);
+    pub(super) fn attribute_batches(&mut self, count: usize) {
+        let newest = self.authors.len().saturating_sub(1);
+        self.by_batch.resize(count, newest);
     }
 
     /// The author of a request, by its number in the group.
-    pub(super) fn of(&self, request: usize) -> usize {
-        self.of_requests.get(request).copied().unwrap_or_default()
+    pub(super) fn request_author(&self, request: usize) -> usize {
+        self.by_request.get(request).copied().unwrap_or_default()
     }
 
     /// Whether the requests so far have more than one key.
-    pub(super) fn are_several(&self) -> bool {
-        self.all.len() > 1
+    pub(super) fn has_several_keys(&self) -> bool {
+        self.authors.len() > 1
     }
 
     /// Whether the key of the latest request wrote an earlier version.
     pub(super) fn is_of_latest_key(&self, version: NewestVersion) -> bool {
         let author = match version {
-            NewestVersion::Row { batch, .. } => self.of_batches.get(batch),
-            NewestVersion::Deleted { by } => self.of_requests.get(by),
+            NewestVersion::Row { batch, .. } => self.by_batch.get(batch),
+            NewestVersion::Deleted { by } => self.by_request.get(by),
         };
-        let author = author.and_then(|author| self.all.get(*author));
-        author.map(|author| &author.key) == self.all.last().map(|latest| &latest.key)
+        let author = author.and_then(|author| self.authors.get(*author));
+        author.map(|author| &author.key) == self.authors.last().map(|latest| &latest.key)
     }
 
     /// Counts rows of a batch.
     pub(super) fn count_rows(&mut self, batch: usize, rows: usize) {
-        let author = self.of_batches.get(batch).copied().unwrap_or_default();
-        if let Some(author) = self.all.get_mut(author) {
+        let author = self.by_batch.get(batch).copied().unwrap_or_default();
+        if let Some(author) = self.authors.get_mut(author) {
             author.rows += rows as u64;
         }
     }
 
     /// Counts a delete of an author.
     pub(super) fn count_delete(&mut self, author: usize) {
-        if let Some(author) = self.all.get_mut(author) {
+        if let Some(author) = self.authors.get_mut(author) {
             author.deletes += 1;
         }
     }
@@ -123,16 +123,16 @@ impl Authors {
     pub(super) fn sign_deletes(&mut self, schema: &NamespaceSchema, format_level: u16) {
         self.lists_keyless = format_level >= Link::LEVEL
             && schema.system_attributes().next().is_some()
-            && self.all.iter().any(|author| author.deletes > 0);
+            && self.authors.iter().any(|author| author.deletes > 0);
     }
 
     /// Lists the authors that changed something, for the log entry; empty if no request had a key, unless a reader needs them.
-    pub(super) fn of_entry(self, undo: Option<&Selection>) -> Vec<Author> {
+    pub(super) fn into_entry_authors(self, undo: Option<&Selection>) -> Vec<Author> {
         let is_needed = undo.is_some() || self.lists_keyless;
-        if !is_needed && self.all.iter().all(|author| author.key.is_empty()) {
+        if !is_needed && self.authors.iter().all(|author| author.key.is_empty()) {
             return Vec::new();
         }
-        let authors = self.all.into_iter();
+        let authors = self.authors.into_iter();
         authors
             .filter(|author| author.rows + author.deletes > 0)
             .chain(undo.map(Selection::mark))

@@ -11,15 +11,15 @@ use crate::types::filter::Filter;
 
 /// Retries a rejected request as a cast if its schema declares a numeric list to be a vector, or an integer to be a float.
 ///
-/// Errors: `refused` for any other request; `InvalidRequest` if the request also writes documents, if the cast exceeds the
+/// Errors: `rejection` for any other request; `InvalidRequest` if the request also writes documents, if the cast exceeds the
 /// patch-by-filter limit, or naming the first document whose value cannot be cast.
 pub(super) async fn write_with_casts(
     namespace: &Arc<Namespace>,
     request: WriteRequest,
-    refused: Error,
+    rejection: Error,
 ) -> Result<WriteOutcome> {
     let Some((name, kind)) = first_cast(namespace, &request.batch) else {
-        return Err(refused);
+        return Err(rejection);
     };
     let batch = &request.batch;
     if batch.is_upserting()

@@ -16,7 +16,7 @@ use crate::telemetry::metrics::AppendOutcome;
 use crate::types::{WalSeq, limits};
 
 /// Groups of at least this size are evaluated and encoded on the compute pool.
-const POOL_FROM_BYTES: usize = 64 << 10;
+const POOL_BYTES_MIN: usize = 64 << 10;
 
 /// Commits a group and returns the outcome of each request.
 pub(super) async fn commit_group(
@@ -28,8 +28,8 @@ pub(super) async fn commit_group(
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.live().await?;
         let batch = Id16(namespace.shared.entropy.next_u128());
-        let gathered = match gather(namespace, log, requests).await {
-            Ok(gathered) => gathered,
+        let inputs = match gather(namespace, log, requests).await {
+            Ok(inputs) => inputs,
             Err(error) => {
                 if !is_missing(&error) {
                     return Err(error);
@@ -41,31 +41,32 @@ pub(super) async fn commit_group(
                 }
             }
         };
-        let asked: usize = requests.iter().map(|request| request.batch.bytes).sum();
-        let matched = gathered
+        let request_bytes: usize = requests.iter().map(|request| request.batch.bytes).sum();
+        let matched = inputs
             .matched
             .as_ref()
             .map_or(0, |matched| size_of_val(&matched.deletes[..]));
-        let is_small = asked.saturating_add(gathered.bytes + matched) < POOL_FROM_BYTES;
+        let is_small = request_bytes.saturating_add(inputs.bytes + matched) < POOL_BYTES_MIN;
         let requests = Arc::clone(requests);
         let work =
-            move |log: &Log| group::evaluate(&log.state, &log.tail, gathered, &requests, batch);
-        let group = match is_small {
-            true => work(log),
-            false => guard.compute(work).await?,
+            move |log: &Log| group::evaluate(&log.state, &log.tail, inputs, &requests, batch);
+        let group = if is_small {
+            work(log)
+        } else {
+            guard.compute(work).await?
         };
         let Group {
             dispositions,
             commit,
         } = group?;
         // An outcome without a commit may be based on a state that another node has superseded.
-        let doubtful = |disposition: &Disposition| {
+        let may_be_stale = |disposition: &Disposition| {
             matches!(
                 disposition,
                 Disposition::Refused(_) | Disposition::Unchanged(_) | Disposition::Repeats(_)
             )
         };
-        if !caught_up && dispositions.iter().any(doubtful) {
+        if !caught_up && dispositions.iter().any(may_be_stale) {
             guard.catch_up().await?;
             caught_up = true;
             continue;
@@ -73,11 +74,11 @@ pub(super) async fn commit_group(
         let Some(commit) = commit else {
             return Ok(group::outcomes(dispositions, WalSeq(0)));
         };
-        let (tried, due) = guard
+        let (attempt, due) = guard
             .append(Some(batch), commit.entry, commit.effects, commit.body)
             .await?;
         maintain::after_commit(namespace, due);
-        if let AppendAttempt::Committed(seq, applied) = tried {
+        if let AppendAttempt::Committed(seq, applied) = attempt {
             ensure_effective(seq, applied)?;
             namespace
                 .commit_spans

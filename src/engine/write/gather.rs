@@ -29,7 +29,7 @@ pub(super) struct GroupInputs {
     /// Documents whose ids are not in the tail.
     pub(super) documents: Documents,
     /// Ids whose documents exceeded the memory budget.
-    pub(super) beyond: BTreeSet<DocId>,
+    pub(super) over_budget: BTreeSet<DocId>,
     /// The filter matches of the first request, the only one that can have filters.
     pub(super) matched: Option<FilterMatches>,
     /// The first request, if it has already been bound to the state's schema.
@@ -37,7 +37,7 @@ pub(super) struct GroupInputs {
     /// Logical bytes of the documents.
     pub(super) bytes: usize,
     /// The memory budget for documents, bytes.
-    pub(super) most_bytes: u64,
+    pub(super) max_bytes: u64,
     /// The time at which the group is evaluated.
     pub(super) now: Timestamp,
     /// The newest format level that this node may write.
@@ -64,7 +64,7 @@ pub(super) enum DocumentLookup {
     /// No such document.
     Missing,
     /// The document may exist, but the memory budget was exhausted.
-    Beyond,
+    OverBudget,
 }
 
 impl GroupInputs {
@@ -72,7 +72,7 @@ impl GroupInputs {
     pub(super) fn stored(&self, id: &DocId) -> DocumentLookup {
         match self.documents.get(id) {
             Some(document) => DocumentLookup::Document(document.clone()),
-            None if self.beyond.contains(id) => DocumentLookup::Beyond,
+            None if self.over_budget.contains(id) => DocumentLookup::OverBudget,
             None => DocumentLookup::Missing,
         }
     }
@@ -86,8 +86,8 @@ pub(super) async fn gather(
     log: &Log,
     requests: &[WriteRequest],
 ) -> Result<GroupInputs> {
-    let mut gathered = GroupInputs {
-        most_bytes: namespace.shared.options.write_limits.stored_bytes,
+    let mut inputs = GroupInputs {
+        max_bytes: namespace.shared.options.write_limits.stored_bytes,
         now: namespace.shared.clock.now(),
         format_level: namespace.shared.options.format_level,
         ..GroupInputs::default()
@@ -95,69 +95,72 @@ pub(super) async fn gather(
     let view = namespace.view();
     if log.state.settings().read_only {
         // Every request will be rejected or is an idempotent replay.
-        return Ok(gathered);
+        return Ok(inputs);
     }
     // Only the first request of a group has filters.
     if let Some(first) = requests.first().filter(|first| first.batch.is_by_filter()) {
-        add_matched(namespace, &mut gathered, log, &view, &first.batch).await?;
+        add_matched(namespace, &mut inputs, log, &view, &first.batch).await?;
     }
-    let named = || Ok(Vec::from_iter(wanted(log, requests, named_ids)?));
-    gathered.allowance = Allowance::read(namespace, log, named).await?;
-    if let Some(matched) = gathered
+    let named = || Ok(Vec::from_iter(ids_not_in_tail(log, requests, named_ids)?));
+    inputs.allowance = Allowance::read(namespace, log, named).await?;
+    if let Some(matched) = inputs
         .matched
         .as_ref()
-        .filter(|_| gathered.allowance.quotas.limits_size())
+        .filter(|_| inputs.allowance.quotas.limits_size())
     {
-        gathered
+        inputs
             .allowance
             .stored
             .extend(matched.deletes.iter().chain(&matched.patches).cloned());
     }
     if log.state.segments.is_empty() {
-        return Ok(gathered);
+        return Ok(inputs);
     }
-    let mut whole = wanted(log, requests, patched_ids)?;
+    let mut to_patch = ids_not_in_tail(log, requests, patched_ids)?;
     // Documents matched by filters have already been read.
-    whole.retain(|id| !gathered.documents.contains_key(id));
-    let mut asked = wanted(log, requests, condition_ids)?;
-    asked.retain(|id| !whole.contains(id) && !gathered.documents.contains_key(id));
-    let all: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
-    let asked_for = filterable(&view, requests);
-    for (ids, attrs) in [(whole, &all), (asked, &asked_for)] {
+    to_patch.retain(|id| !inputs.documents.contains_key(id));
+    let mut to_test = ids_not_in_tail(log, requests, condition_ids)?;
+    to_test.retain(|id| !to_patch.contains(id) && !inputs.documents.contains_key(id));
+    let all_attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
+    let condition_attrs = condition_attributes(&view, requests);
+    for (ids, attrs) in [(to_patch, &all_attrs), (to_test, &condition_attrs)] {
         let ids: Vec<DocId> = ids.into_iter().collect();
-        add_documents(namespace, &mut gathered, &view, &ids, attrs).await?;
+        add_documents(namespace, &mut inputs, &view, &ids, attrs).await?;
     }
-    Ok(gathered)
+    Ok(inputs)
 }
 
 /// Evaluates the first request's filters against the state before the group, and reads the segment documents they patch.
 async fn add_matched(
     namespace: &Arc<Namespace>,
-    gathered: &mut GroupInputs,
+    inputs: &mut GroupInputs,
     log: &Log,
     view: &View,
     batch: &WriteBatch,
 ) -> Result<()> {
     // A request that fails to bind is rejected during evaluation.
-    let Ok(bound) = bind::bind(&log.state.schema, batch, gathered.now) else {
+    let Ok(bound) = bind::bind(&log.state.schema, batch, inputs.now) else {
         return Ok(());
     };
-    if let Err(refused) = permit(view, &bound) {
-        gathered.matched = Some(FilterMatches {
+    if let Err(refused) = check_unindexed_scan(view, &bound) {
+        inputs.matched = Some(FilterMatches {
             refused: Some(refused),
             ..FilterMatches::default()
         });
-        gathered.bound = Some(bound);
+        inputs.bound = Some(bound);
         return Ok(());
     }
-    let cutoffs = Cutoffs::at(&view.schema, gathered.now);
+    let cutoffs = Cutoffs::at(&view.schema, inputs.now);
     let (matched, documents) = match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
-    gathered.matched = Some(matched);
+    inputs.matched = Some(matched);
     #[expect(clippy::disallowed_methods, reason = "a sum is the same in any order")]
-    let bytes: u64 = documents.values().map(|one| rows::row_bytes(one, 0)).sum();
-    gathered.bytes += bytes as usize;
-    gathered.documents = documents;
-    gathered.bound = Some(bound);
+    let bytes: u64 = documents
+        .values()
+        .map(|document| rows::row_bytes(document, 0))
+        .sum();
+    inputs.bytes += bytes as usize;
+    inputs.documents = documents;
+    inputs.bound = Some(bound);
     Ok(())
 }
 
@@ -172,70 +175,88 @@ async fn match_filters(
     let mut matched = FilterMatches::default();
     let mut documents = Documents::default();
     let limits = namespace.shared.options.write_limits;
-    let mut room = limits.stored_bytes;
+    let mut budget = limits.stored_bytes;
     if let Some(cutoff) = batch.purge.and_then(|purge| purge.cutoff(&view.schema)) {
         (matched.deletes, matched.remaining) = purge::due_ids(namespace, log, view, cutoff).await?;
     }
     if let (Some(filter), Some(delete)) = (&bound.delete_filter, &batch.delete_by_filter) {
-        let most = limits.delete_by_filter_rows;
+        let max_rows = limits.delete_by_filter_rows;
         // A soft-deleted match must not survive to be restored.
         let cutoffs = Cutoffs {
             soft_deleted: None,
             ..cutoffs
         };
-        let (mut ids, more) =
-            read::matching_ids(namespace, view, filter, cutoffs, most, maintain::on_read).await?;
-        let fit = ids.iter().take_while(|id| take(&mut room, id_bytes(id)));
+        let (mut ids, has_more) = read::matching_ids(
+            namespace,
+            view,
+            filter,
+            cutoffs,
+            max_rows,
+            maintain::on_read,
+        )
+        .await?;
+        let fit = ids
+            .iter()
+            .take_while(|id| try_spend(&mut budget, id_bytes(id)));
         let n_fit = fit.count();
-        let over = ExceededLimit::of(more, n_fit < ids.len());
+        let exceeded = ExceededLimit::detect(has_more, n_fit < ids.len());
         ids.truncate(n_fit);
-        if let Some(over) = over
+        if let Some(exceeded) = exceeded
             && !delete.allow_partial
         {
-            matched.refused = Some(over.refusal("delete_by_filter", most, limits));
+            matched.refused = Some(exceeded.refusal("delete_by_filter", max_rows, limits));
             return Ok((matched, Documents::default()));
         }
-        (matched.deletes, matched.remaining) = (ids, over.is_some());
+        (matched.deletes, matched.remaining) = (ids, exceeded.is_some());
     }
-    if let (Some((filter, patch)), Some(asked)) = (&bound.patch_filter, &batch.patch_by_filter) {
-        let most = limits.patch_by_filter_rows;
+    if let (Some((filter, patch)), Some(patch_request)) =
+        (&bound.patch_filter, &batch.patch_by_filter)
+    {
+        let max_rows = limits.patch_by_filter_rows;
         let cutoffs = if batch.is_derived {
             Cutoffs::default()
         } else {
             cutoffs
         };
         // Over-fetch: the ids just deleted no longer count and may be the smallest.
-        let wanted = most.saturating_add(matched.deletes.len());
-        let (mut ids, mut more) =
-            read::matching_ids(namespace, view, filter, cutoffs, wanted, maintain::on_read).await?;
+        let fetch_limit = max_rows.saturating_add(matched.deletes.len());
+        let (mut ids, mut has_more) = read::matching_ids(
+            namespace,
+            view,
+            filter,
+            cutoffs,
+            fetch_limit,
+            maintain::on_read,
+        )
+        .await?;
         ids.retain(|id| matched.deletes.binary_search(id).is_err());
-        more |= ids.len() > most;
-        ids.truncate(most);
-        let fitting = fitting(namespace, log, view, &ids, &patch.rows, room).await?;
+        has_more |= ids.len() > max_rows;
+        ids.truncate(max_rows);
+        let fitting = read_within_budget(namespace, log, view, &ids, &patch.rows, budget).await?;
         let n_fit = fitting.0;
         documents = fitting.1;
-        let over = ExceededLimit::of(more, n_fit < ids.len());
+        let exceeded = ExceededLimit::detect(has_more, n_fit < ids.len());
         ids.truncate(n_fit);
-        if let Some(over) = over
-            && !asked.allow_partial
+        if let Some(exceeded) = exceeded
+            && !patch_request.allow_partial
         {
-            matched.refused = Some(over.refusal("patch_by_filter", most, limits));
+            matched.refused = Some(exceeded.refusal("patch_by_filter", max_rows, limits));
             return Ok((matched, Documents::default()));
         }
         matched.patches = ids;
-        matched.remaining |= over.is_some();
+        matched.remaining |= exceeded.is_some();
     }
     Ok((matched, documents))
 }
 
-/// Returns how many of these documents fit in `room` bytes once patched, and those of them that are stored in segments.
-async fn fitting(
+/// Returns how many of these documents fit in `budget` bytes once patched, and those of them that are stored in segments.
+async fn read_within_budget(
     namespace: &Arc<Namespace>,
     log: &Log,
     view: &View,
     ids: &[DocId],
     patch: &RecordBatch,
-    mut room: u64,
+    mut budget: u64,
 ) -> Result<(usize, Documents)> {
     let patch_bytes = rows::logical_bytes(patch);
     let attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
@@ -256,9 +277,9 @@ async fn fitting(
         let mut stored = read::stored_documents(namespace, view, &unknown, &attrs).await?;
         for id in ids {
             let document = stored.remove_entry(id);
-            let found = document.as_ref().map(|(_, one)| rows::row_bytes(one, 0));
-            let bytes = bytes.get(id).copied().or(found).unwrap_or(0);
-            if !take(&mut room, bytes.saturating_add(patch_bytes)) {
+            let stored_bytes = document.as_ref().map(|(_, one)| rows::row_bytes(one, 0));
+            let bytes = bytes.get(id).copied().or(stored_bytes).unwrap_or(0);
+            if !try_spend(&mut budget, bytes.saturating_add(patch_bytes)) {
                 return Ok((n_fit, fitting));
             }
             fitting.extend(document);
@@ -271,30 +292,30 @@ async fn fitting(
 /// Reads documents until the memory budget is exhausted.
 async fn add_documents(
     namespace: &Arc<Namespace>,
-    gathered: &mut GroupInputs,
+    inputs: &mut GroupInputs,
     view: &View,
     ids: &[DocId],
     attrs: &[AttrId],
 ) -> Result<()> {
     for ids in ids.chunks(read::ids_at_once(view)) {
-        if gathered.bytes as u64 > gathered.most_bytes {
-            gathered.beyond.extend(ids.iter().cloned());
+        if inputs.bytes as u64 > inputs.max_bytes {
+            inputs.over_budget.extend(ids.iter().cloned());
             continue;
         }
-        let found = read::stored_documents(namespace, view, ids, attrs).await?;
+        let documents = read::stored_documents(namespace, view, ids, attrs).await?;
         for id in ids {
-            if let Some(document) = found.get(id) {
-                gathered.bytes += rows::row_bytes(document, 0) as usize;
+            if let Some(document) = documents.get(id) {
+                inputs.bytes += rows::row_bytes(document, 0) as usize;
             }
         }
-        gathered.documents.extend(found);
+        inputs.documents.extend(documents);
     }
     Ok(())
 }
 
 /// Checks that a request's filters may scan the segments that lack an index they need under the request's schema. Errors:
 /// `Unavailable` with code `index_building`.
-fn permit(view: &View, bound: &BoundWrite) -> Result<()> {
+fn check_unindexed_scan(view: &View, bound: &BoundWrite) -> Result<()> {
     let mut columns = Columns::default();
     let patched = bound.patch_filter.iter().map(|(filter, _)| filter);
     for filter in bound.delete_filter.iter().chain(patched) {
@@ -303,24 +324,27 @@ fn permit(view: &View, bound: &BoundWrite) -> Result<()> {
     indexing::permit(&view.state, &bound.schema, &columns.attrs, &columns.texts)
 }
 
-/// The ids selected by `ids_of` that are not in the tail.
-fn wanted<'a>(
+/// The ids selected by `select_ids` that are not in the tail.
+fn ids_not_in_tail<'a>(
     log: &Log,
     requests: &'a [WriteRequest],
-    ids_of: impl Fn(&'a WriteBatch) -> Vec<&'a RawValue>,
+    select_ids: impl Fn(&'a WriteBatch) -> Vec<&'a RawValue>,
 ) -> Result<BTreeSet<DocId>> {
     // Segments imply documents, so the id kind is fixed.
     let kind: Option<IdKind> = log.state.schema.id_kind;
-    let mut wanted = BTreeSet::new();
-    for id in requests.iter().flat_map(|request| ids_of(&request.batch)) {
+    let mut ids = BTreeSet::new();
+    for id in requests
+        .iter()
+        .flat_map(|request| select_ids(&request.batch))
+    {
         // An invalid id is rejected during evaluation.
         if let Ok(id) = raw::lenient_id(kind, id)
             && matches!(log.tail.get(&id)?, TailLookup::Unknown)
         {
-            wanted.insert(id);
+            ids.insert(id);
         }
     }
-    Ok(wanted)
+    Ok(ids)
 }
 
 /// All ids that a request names.
@@ -337,10 +361,10 @@ fn named_ids(batch: &WriteBatch) -> Vec<&RawValue> {
         .collect()
 }
 
-/// Subtracts `bytes` from `room`; `false` if they do not fit.
-fn take(room: &mut u64, bytes: u64) -> bool {
-    let rest = room.checked_sub(bytes);
-    *room = rest.unwrap_or(0);
+/// Subtracts `bytes` from `budget`; `false` if they do not fit.
+fn try_spend(budget: &mut u64, bytes: u64) -> bool {
+    let rest = budget.checked_sub(bytes);
+    *budget = rest.unwrap_or(0);
     rest.is_some()
 }
 
@@ -360,7 +384,7 @@ enum ExceededLimit {
 }
 
 impl ExceededLimit {
-    fn of(rows: bool, bytes: bool) -> Option<Self> {
+    fn detect(rows: bool, bytes: bool) -> Option<Self> {
         match (rows, bytes) {
             (_, true) => Some(Self::Bytes),
             (true, false) => Some(Self::Rows),
@@ -368,10 +392,10 @@ impl ExceededLimit {
         }
     }
 
-    /// The error for a write that may not be partial. `most` is its row limit.
-    fn refusal(self, name: &str, most: usize, limits: WriteLimits) -> Error {
+    /// The error for a write that may not be partial. `max_rows` is its row limit.
+    fn refusal(self, name: &str, max_rows: usize, limits: WriteLimits) -> Error {
         let limit = match self {
-            Self::Rows => format!("{most} rows"),
+            Self::Rows => format!("{max_rows} rows"),
             Self::Bytes => format!("{} bytes of changes", limits.stored_bytes),
         };
         Error::new(
@@ -418,7 +442,7 @@ fn condition_ids(batch: &WriteBatch) -> Vec<&RawValue> {
 
 /// Attributes that conditions may read: those enabled for filters, patterns or full-text search, or that a request in the group
 /// may enable.
-fn filterable(view: &View, requests: &[WriteRequest]) -> Vec<AttrId> {
+fn condition_attributes(view: &View, requests: &[WriteRequest]) -> Vec<AttrId> {
     let specs = requests
         .iter()
         .filter_map(|request| request.batch.schema.as_ref());

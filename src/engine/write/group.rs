@@ -55,26 +55,26 @@ pub(super) struct Commit {
     pub(super) body: Body,
 }
 
-/// Evaluates a group: request k against `state`, `tail` and `gathered` plus the effects of requests before it.
+/// Evaluates a group: request k against `state`, `tail` and `inputs` plus the effects of requests before it.
 ///
 /// Errors: `Internal` if the rows cannot be concatenated or encoded. Per-request errors are returned in `dispositions`.
 pub(super) fn evaluate(
     state: &State,
     tail: &Tail,
-    mut gathered: GroupInputs,
+    mut inputs: GroupInputs,
     requests: &[WriteRequest],
     batch: Id16,
 ) -> Result<Group> {
-    let bound = gathered.bound.take();
-    let mut draft = Draft::new(state, tail, &gathered, bound);
+    let bound = inputs.bound.take();
+    let mut draft = Draft::new(state, tail, &inputs, bound);
     let dispositions = requests
         .iter()
         .map(|request| draft.add(request))
         .collect::<Vec<_>>();
-    let any = dispositions
+    let has_changes = dispositions
         .iter()
         .any(|disposition| matches!(disposition, Disposition::Applies(_)));
-    let commit = any.then(|| draft.seal(batch)).transpose()?;
+    let commit = has_changes.then(|| draft.seal(batch)).transpose()?;
     Ok(Group {
         dispositions,
         commit,
@@ -85,7 +85,7 @@ pub(super) fn evaluate(
 pub(super) struct Draft<'a> {
     state: &'a State,
     tail: &'a Tail,
-    gathered: &'a GroupInputs,
+    inputs: &'a GroupInputs,
     /// The first request, if already bound.
     bound: Option<BoundWrite>,
     schema: Arc<NamespaceSchema>,
@@ -103,20 +103,20 @@ pub(super) struct Draft<'a> {
     /// Whether the group began with a purge. That commits alone and without an author, so that readers of the log recognize it.
     is_purge: bool,
     /// The API keys with a deferred request. Their later requests must not overtake it.
-    waiting: Vec<Option<Arc<str>>>,
+    deferred_keys: Vec<Option<Arc<str>>>,
 }
 
 impl<'a> Draft<'a> {
     fn new(
         state: &'a State,
         tail: &'a Tail,
-        gathered: &'a GroupInputs,
+        inputs: &'a GroupInputs,
         bound: Option<BoundWrite>,
     ) -> Self {
         Self {
             state,
             tail,
-            gathered,
+            inputs,
             bound,
             schema: Arc::clone(&state.schema),
             batches: Vec::new(),
@@ -125,10 +125,10 @@ impl<'a> Draft<'a> {
             n_requests: 0,
             is_cast: false,
             n_rows: 0,
-            footprint: gathered.allowance.footprint,
+            footprint: inputs.allowance.footprint,
             authors: Authors::default(),
             is_purge: false,
-            waiting: Vec::new(),
+            deferred_keys: Vec::new(),
         }
     }
 
@@ -139,10 +139,10 @@ impl<'a> Draft<'a> {
             return Disposition::Deferred;
         }
         self.authors.add(request.batch.author.as_ref());
-        if self.is_cast || self.waiting.contains(&request.batch.author) {
+        if self.is_cast || self.deferred_keys.contains(&request.batch.author) {
             return Disposition::Deferred;
         }
-        match self.repeated(request) {
+        match self.find_replay(request) {
             Ok(Some(disposition)) => return disposition,
             Ok(None) => {}
             Err(error) => return Disposition::Refused(error),
@@ -155,8 +155,8 @@ impl<'a> Draft<'a> {
             None => self.add_batch(position, &request.batch),
         };
         match &evaluated {
-            Ok(Disposition::Applies(outcome)) => self.remember(position, request, outcome),
-            Ok(Disposition::Deferred) => self.waiting.push(request.batch.author.clone()),
+            Ok(Disposition::Applies(outcome)) => self.record_receipt(position, request, outcome),
+            Ok(Disposition::Deferred) => self.deferred_keys.push(request.batch.author.clone()),
             _ => {}
         }
         self.is_purge = request.batch.purge.is_some() && !self.newest.is_empty();
@@ -166,32 +166,33 @@ impl<'a> Draft<'a> {
     fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
         let bound = match self.bound.take_if(|_| position == 0) {
             Some(bound) => bound,
-            None => bind::bind(&self.schema, batch, self.gathered.now)?,
+            None => bind::bind(&self.schema, batch, self.inputs.now)?,
         };
-        let Some(outcome) = self.take(position, batch, bound)? else {
+        let Some(outcome) = self.apply_bound(position, batch, bound)? else {
             return Ok(Disposition::Deferred);
         };
         Ok(
-            match batch.purge.is_some() && outcome.rows_deleted == Some(0) {
-                true => self.unchanged(outcome),
-                false => Disposition::Applies(outcome),
+            if batch.purge.is_some() && outcome.rows_deleted == Some(0) {
+                self.unchanged(outcome)
+            } else {
+                Disposition::Applies(outcome)
             },
         )
     }
 
     fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
-        let now = self.gathered.now;
+        let now = self.inputs.now;
         let net = operations::fold(&self.schema, batch, now, |id| self.current(id))?;
         let Some(schema) = net.schema() else {
             return Ok(self.unchanged(net.outcome));
         };
         let mut bound = bind::bind(schema, &net.batch, now)?;
         bound.schema_changed = bound.schema != *self.schema;
-        let Some(taken) = self.take(position, &net.batch, bound)? else {
+        let Some(applied) = self.apply_bound(position, &net.batch, bound)? else {
             return Ok(Disposition::Deferred);
         };
         Ok(Disposition::Applies(WriteOutcome {
-            bytes_written: taken.bytes_written,
+            bytes_written: applied.bytes_written,
             ..net.outcome
         }))
     }
@@ -204,18 +205,18 @@ impl<'a> Draft<'a> {
     }
 
     /// The first outcome of a request with the same `Idempotency-Key`, in the log or in this group.
-    fn repeated(&self, request: &WriteRequest) -> Result<Option<Disposition>> {
+    fn find_replay(&self, request: &WriteRequest) -> Result<Option<Disposition>> {
         let Some(key) = request.key else {
             return Ok(None);
         };
-        let (wanted, body) = (Id16(key.key), Id16(key.body));
-        let in_group = self.keyed.iter().find(|(_, keyed)| keyed.key == wanted);
+        let (key_hash, body) = (Id16(key.key), Id16(key.body));
+        let in_group = self.keyed.iter().find(|(_, keyed)| keyed.key == key_hash);
         if let Some((position, keyed)) = in_group {
             check_body(keyed, body)?;
             return Ok(Some(Disposition::RepeatsInGroup(*position)));
         }
         let in_log = self.state.keyed.iter().rev();
-        let Some((seq, keyed)) = in_log.into_iter().find(|(_, keyed)| keyed.key == wanted) else {
+        let Some((seq, keyed)) = in_log.into_iter().find(|(_, keyed)| keyed.key == key_hash) else {
             return Ok(None);
         };
         self.state.check_receipt(*seq, keyed)?;
@@ -231,7 +232,7 @@ impl<'a> Draft<'a> {
         })))
     }
 
-    fn remember(&mut self, position: usize, request: &WriteRequest, outcome: &WriteOutcome) {
+    fn record_receipt(&mut self, position: usize, request: &WriteRequest, outcome: &WriteOutcome) {
         if let Some(key) = request.key {
             let keyed = KeyedRequest {
                 key: Id16(key.key),
@@ -247,16 +248,16 @@ impl<'a> Draft<'a> {
     }
 
     /// Applies a bound request atomically; `None` if it needs another commit.
-    fn take(
+    fn apply_bound(
         &mut self,
         position: usize,
         batch: &WriteBatch,
         bound: BoundWrite,
     ) -> Result<Option<WriteOutcome>> {
         if bound.schema_changed {
-            check_level(&bound.schema, self.gathered.format_level)?;
+            check_level(&bound.schema, self.inputs.format_level)?;
         }
-        let matched = self.gathered.matched.as_ref().filter(|_| position == 0);
+        let matched = self.inputs.matched.as_ref().filter(|_| position == 0);
         let changes = Stage::new(self, &bound, batch).run(position, matched)?;
         if self.overwrites_another_key(&changes) {
             return Ok(None);
@@ -279,7 +280,7 @@ impl<'a> Draft<'a> {
         self.is_cast = !bound.casts.is_empty();
         self.newest.extend(newest);
         self.batches.extend(batches);
-        self.authors.note_batches(self.batches.len());
+        self.authors.attribute_batches(self.batches.len());
         if bound.schema_changed {
             self.schema = Arc::new(bound.schema);
         }
@@ -294,7 +295,8 @@ impl<'a> Draft<'a> {
     )]
     fn overwrites_another_key(&self, changes: &Changes) -> bool {
         let mut earlier = changes.newest.keys().filter_map(|id| self.newest.get(id));
-        self.authors.are_several() && earlier.any(|one| !self.authors.is_of_latest_key(*one))
+        self.authors.has_several_keys()
+            && earlier.any(|version| !self.authors.is_of_latest_key(*version))
     }
 
     /// Returns the size of the namespace after a request. Errors: `QuotaExceeded`.
@@ -308,7 +310,7 @@ impl<'a> Draft<'a> {
         bound: &BoundWrite,
         changes: &Changes,
     ) -> Result<Footprint> {
-        let allowance = &self.gathered.allowance;
+        let allowance = &self.inputs.allowance;
         if bound.schema.vectors().len() > self.schema.vectors().len() {
             allowance.quotas.check_dimensions(&bound.schema)?;
         }
@@ -317,7 +319,7 @@ impl<'a> Draft<'a> {
         let adds_data = !batch.upserts.is_empty()
             || batch.patch_by_filter.is_some()
             || patched.any(|(name, _)| !name.starts_with('$'));
-        let mut growth = Growth::of_bytes(if adds_data {
+        let mut growth = Growth::from_bytes(if adds_data {
             changes.outcome.bytes_written
         } else {
             0
@@ -342,10 +344,10 @@ impl<'a> Draft<'a> {
                 rows::take_rows(&self.batches[*batch], &[*row]).map(Some)
             }
             Some(NewestVersion::Deleted { .. }) => Ok(None),
-            None => match (self.tail.get(id)?, self.gathered.stored(id)) {
+            None => match (self.tail.get(id)?, self.inputs.stored(id)) {
                 (TailLookup::Document(document), _)
                 | (TailLookup::Unknown, DocumentLookup::Document(document)) => Ok(Some(document)),
-                (TailLookup::Unknown, DocumentLookup::Beyond) => Err(self.too_large()),
+                (TailLookup::Unknown, DocumentLookup::OverBudget) => Err(self.too_large()),
                 _ => Ok(None),
             },
         }
@@ -354,20 +356,20 @@ impl<'a> Draft<'a> {
     /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
     /// up the budget.
     fn too_large(&self) -> Error {
-        let most = self.gathered.most_bytes;
+        let max_bytes = self.inputs.max_bytes;
         match self.n_requests {
             1 => Error::new(
                 ErrorKind::TooLarge,
                 Code::TooLarge,
                 format!(
-                    "patches and conditions of one write may read at most {most} bytes of stored documents: send fewer"
+                    "patches and conditions of one write may read at most {max_bytes} bytes of stored documents: send fewer"
                 ),
             )
-            .with_fact(Fact::MostBytes(most)),
+            .with_fact(Fact::MostBytes(max_bytes)),
             _ => Error::unavailable(format!(
-                "concurrent writes exhausted the memory budget for stored documents: {most} bytes"
+                "concurrent writes exhausted the memory budget for stored documents: {max_bytes} bytes"
             ))
-            .with_fact(Fact::MostBytes(most))
+            .with_fact(Fact::MostBytes(max_bytes))
             .with_retry_after_ms(100),
         }
     }
@@ -379,7 +381,7 @@ impl<'a> Draft<'a> {
 
     /// The predicates that hide documents from this group.
     pub(super) fn cutoffs(&self) -> Cutoffs {
-        Cutoffs::at(&self.schema, self.gathered.now)
+        Cutoffs::at(&self.schema, self.inputs.now)
     }
 
     /// The number of row batches produced so far.
@@ -399,14 +401,14 @@ impl<'a> Draft<'a> {
         let effects = self.effects()?;
         if !self.is_purge {
             self.authors
-                .sign_deletes(&self.schema, self.gathered.format_level);
+                .sign_deletes(&self.schema, self.inputs.format_level);
         }
-        let grown = self.schema != self.state.schema;
+        let is_new_schema = self.schema != self.state.schema;
         let entry = Entry::Write(WriteEntry {
             batch,
             keyed: self.keyed.into_iter().map(|(_, keyed)| keyed).collect(),
-            schema: grown.then_some(self.schema),
-            authors: self.authors.of_entry(None),
+            schema: is_new_schema.then_some(self.schema),
+            authors: self.authors.into_entry_authors(None),
         });
         let body = Body::encode(&entry, &effects)?;
         Ok(Commit {
@@ -427,7 +429,9 @@ impl<'a> Draft<'a> {
         for (id, newest) in &self.newest {
             match newest {
                 NewestVersion::Row { batch, row } => chosen[*batch].push(*row),
-                NewestVersion::Deleted { by } => deleted.push((self.authors.of(*by), id.clone())),
+                NewestVersion::Deleted { by } => {
+                    deleted.push((self.authors.request_author(*by), id.clone()))
+                }
             }
         }
         let mut parts = Vec::new();
@@ -510,14 +514,14 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
                 Some(Ok(WriteOutcome { seq, ..outcome }))
             }
             Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Some(Ok(outcome)),
-            Disposition::Applies(_) => Some(settled(&applied, position)),
-            Disposition::RepeatsInGroup(first) => Some(settled(&applied, first)),
+            Disposition::Applies(_) => Some(applied_outcome(&applied, position)),
+            Disposition::RepeatsInGroup(first) => Some(applied_outcome(&applied, first)),
             Disposition::Deferred => None,
         })
         .collect()
 }
 
-fn settled(applied: &[Option<WriteOutcome>], position: usize) -> Result<WriteOutcome> {
+fn applied_outcome(applied: &[Option<WriteOutcome>], position: usize) -> Result<WriteOutcome> {
     applied
         .get(position)
         .cloned()

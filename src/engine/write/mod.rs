@@ -9,6 +9,7 @@ pub mod bind;
 mod bulk;
 mod cast;
 mod commit;
+mod creation;
 mod gather;
 mod group;
 mod operations;
@@ -40,9 +41,8 @@ use crate::types::document::WriteOutcome;
 use crate::types::settings::SettingsChange;
 
 pub(crate) use self::authors::Selection;
-pub(crate) use self::bulk::{Batch, Run, commit_run, draft_segment};
-pub(crate) use self::group::check_level;
-pub(crate) use self::operations::fold;
+pub(crate) use self::bulk::{Run, RunBuffer, commit_run, draft_segment, needs_log};
+pub(crate) use self::creation::check_first_write;
 pub(crate) use self::replace::{Replacement, replace};
 
 /// Writes one request: resolves once it is durable and visible to every strong read.
@@ -53,10 +53,10 @@ pub(crate) async fn write(
     request: WriteRequest,
 ) -> Result<WriteOutcome> {
     match submit(namespace, request.clone()).await {
-        Err(refused) if refused.kind() == ErrorKind::InvalidRequest => {
-            Box::pin(write_with_casts(namespace, request, refused)).await
+        Err(refusal) if refusal.kind() == ErrorKind::InvalidRequest => {
+            Box::pin(write_with_casts(namespace, request, refusal)).await
         }
-        written => written,
+        result => result,
     }
 }
 
@@ -67,7 +67,7 @@ async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<Wri
     Span::child("admission")
         .scope(apply_backpressure(namespace))
         .await?;
-    let (sender, answer) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let reply = WriteReply {
         sender,
         span: Span::child("write"),
@@ -77,7 +77,7 @@ async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<Wri
             .tasks
             .spawn(CpuShare::inherit(drain_queue(Arc::clone(namespace))));
     }
-    answer.await.unwrap_or_else(|_| {
+    receiver.await.unwrap_or_else(|_| {
         Err(Error::outcome_unknown(
             "the commit task ended without a result",
         ))
@@ -96,14 +96,14 @@ async fn drain_queue(namespace: Arc<Namespace>) {
             let span = Span::shared("commit", replies.iter().map(|reply| &reply.span));
             span.number("elacsym.requests", requests.len());
             let began_ms = namespace.shared.clock.monotonic_ms();
-            let committed = span
+            let result = span
                 .scope(commit_group(&namespace, &mut guard, &requests))
                 .await;
-            let n_answered = committed
+            let n_answered = result
                 .as_ref()
-                .map_or(requests.len(), |all| all.iter().flatten().count());
-            observe_commit(&namespace, committed.as_ref().err(), n_answered, began_ms);
-            committed.unwrap_or_else(|error| {
+                .map_or(requests.len(), |outcomes| outcomes.iter().flatten().count());
+            observe_commit(&namespace, result.as_ref().err(), n_answered, began_ms);
+            result.unwrap_or_else(|error| {
                 span.fail(error.code().name());
                 requests
                     .iter()

@@ -71,9 +71,9 @@ pub(crate) fn fold(
 ) -> Result<NetWrite> {
     let operations = write.operations.as_deref().unwrap_or_default();
     if operations.len() > limits::OPERATIONS_MAX {
-        let (most, found) = (limits::OPERATIONS_MAX, operations.len());
+        let (max_operations, n_operations) = (limits::OPERATIONS_MAX, operations.len());
         return Err(Error::invalid(format!(
-            "`operations`: expected at most {most}, found {found}: split the batch"
+            "`operations`: expected at most {max_operations}, found {n_operations}: split the batch"
         )));
     }
     let mut folder = Folder {

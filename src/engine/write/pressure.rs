@@ -11,7 +11,7 @@ use crate::runtime::clock::sleep_ms;
 /// Longest delay of one write, milliseconds.
 const DELAY_MS_MAX: u64 = 500;
 /// The lowest segment limit of any merge policy. Below it, the policy need not be consulted.
-const MAX_SEGMENTS_LEAST: usize = 2;
+const SEGMENT_LIMIT_MIN: usize = 2;
 
 /// The backpressure on a write, based on the tail's memory use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,21 +36,23 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
 
 /// The write delay for `n_small` small segments. Never rejects: merges may be blocked by a corrupt segment, which no flush
 /// repairs.
-fn crowding_ms(n_small: usize, max_segments: usize) -> u64 {
+fn backlog_delay_ms(n_small: usize, max_segments: usize) -> u64 {
     let slow = max_segments.max(1).saturating_mul(2);
     let over = n_small.saturating_sub(slow).min(slow) as u64;
     DELAY_MS_MAX * over / slow as u64
 }
 
 /// The write delay due to the merge backlog, milliseconds.
-fn wait_for_merges_ms(namespace: &Namespace) -> u64 {
+fn compaction_delay_ms(namespace: &Namespace) -> u64 {
     let view = namespace.view();
     let n_segments = view.state.segments.len();
-    if crowding_ms(n_segments, MAX_SEGMENTS_LEAST) == 0 || namespace.due_merge(&view).is_none() {
+    if backlog_delay_ms(n_segments, SEGMENT_LIMIT_MIN) == 0
+        || namespace.due_compaction(&view).is_none()
+    {
         return 0;
     }
-    let policy = namespace.merge_policy(&view.state);
-    crowding_ms(pick::n_small(&view.state, &policy), policy.max_segments)
+    let policy = namespace.compaction_policy(&view.state);
+    backlog_delay_ms(pick::n_small(&view.state, &policy), policy.max_segments)
 }
 
 /// Delays or rejects a write, and requests a flush. Errors: `QuotaExceeded` at the limit.
@@ -65,11 +67,11 @@ pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()>
     }
     match pressure {
         Pressure::None => {
-            sleep_ms_if_any(wait_for_merges_ms(namespace)).await;
+            sleep_ms_if_any(compaction_delay_ms(namespace)).await;
             Ok(())
         }
         Pressure::Delay { ms } => {
-            sleep_ms_if_any(ms.max(wait_for_merges_ms(namespace))).await;
+            sleep_ms_if_any(ms.max(compaction_delay_ms(namespace))).await;
             Ok(())
         }
         Pressure::Refuse => Err(Error::new(
@@ -105,7 +107,11 @@ mod tests {
             (64, 500),
             (1_000, 500),
         ] {
-            assert_eq!(crowding_ms(n_small, 16), expected, "{n_small} segments");
+            assert_eq!(
+                backlog_delay_ms(n_small, 16),
+                expected,
+                "{n_small} segments"
+            );
         }
     }
 

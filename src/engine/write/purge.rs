@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::lsm::TailLookup;
-use crate::namespace::{Log, Namespace, View, of_segment};
+use crate::namespace::{Log, Namespace, View, with_segment_context};
 use crate::rows;
 use crate::types::DocId;
 use crate::types::system::Cutoff;
@@ -34,7 +34,7 @@ pub(super) async fn due_ids(
             return Ok((ids, true));
         }
         let due = namespace.due_ids(segment, reader, cutoff).await;
-        for id in due.map_err(|error| of_segment(error, segment))? {
+        for id in due.map_err(|error| with_segment_context(error, segment))? {
             // A version in the tail supersedes the segment's. Asking the tail spares the footers that `live_rows` reads.
             if matches!(log.tail.get(&id)?, TailLookup::Unknown) {
                 ids.push(id);

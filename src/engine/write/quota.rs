@@ -48,10 +48,11 @@ impl Allowance {
         allowance.footprint = Box::pin(namespace.footprint(&view)).await?;
         if !log.state.segments.is_empty() {
             for ids in ids()?.chunks(read::ids_at_once(&view)) {
-                let found = Box::pin(read::stored_documents(namespace, &view, ids, &[])).await?;
+                let documents =
+                    Box::pin(read::stored_documents(namespace, &view, ids, &[])).await?;
                 allowance
                     .stored
-                    .extend(ids.iter().filter(|id| found.contains_key(*id)).cloned());
+                    .extend(ids.iter().filter(|id| documents.contains_key(*id)).cloned());
             }
         }
         Ok(allowance)
@@ -85,7 +86,7 @@ impl Allowance {
 }
 
 impl Growth {
-    pub(super) fn of_bytes(bytes: u64) -> Self {
+    pub(super) fn from_bytes(bytes: u64) -> Self {
         Self {
             bytes,
             ..Self::default()

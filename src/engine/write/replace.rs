@@ -32,12 +32,12 @@ pub(crate) struct Replacement {
     pub(crate) undo: Option<Selection>,
 }
 
-/// Commits a replacement that was computed from `read`. Returns `None` if it has to be computed again.
+/// Commits a replacement that was computed from `base_view`. Returns `None` if it has to be computed again.
 ///
 /// Errors: as `write`. Cancel safe when run on its own task.
 pub(crate) async fn replace(
     namespace: &Arc<Namespace>,
-    read: &View,
+    base_view: &View,
     replacement: Replacement,
 ) -> Result<Option<WriteOutcome>> {
     let shared = &namespace.shared;
@@ -49,7 +49,7 @@ pub(crate) async fn replace(
         .iter()
         .map(|(id, _)| id.clone())
         .collect();
-    let remains: Vec<bool> = replacement
+    let is_upsert: Vec<bool> = replacement
         .documents
         .iter()
         .map(|(_, fields)| fields.is_some())
@@ -57,7 +57,7 @@ pub(crate) async fn replace(
     let schema = Arc::clone(&replacement.schema);
     let (batch, is_new_schema) = (
         Id16(shared.entropy.next_u128()),
-        replacement.schema != read.schema,
+        replacement.schema != base_view.schema,
     );
     let (entry, effects, body) = shared
         .compute
@@ -68,24 +68,24 @@ pub(crate) async fn replace(
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.live().await?;
         maintain::check_writable(namespace, &log.state)?;
-        if !is_current(log, read, &ids) {
+        if !is_current(log, base_view, &ids) {
             return Ok(None);
         }
         let allowance = Allowance::read(namespace, log, || Ok(ids.clone())).await?;
-        let mut growth = Growth::of_bytes(bytes_written);
-        for (id, remains) in ids
+        let mut growth = Growth::from_bytes(bytes_written);
+        for (id, is_upsert) in ids
             .iter()
-            .zip(&remains)
+            .zip(&is_upsert)
             .filter(|_| allowance.quotas.limits_size())
         {
-            growth.count(allowance.exists(&log.tail, id)?, *remains);
+            growth.count(allowance.exists(&log.tail, id)?, *is_upsert);
         }
         allowance.admit(allowance.footprint, growth, &schema)?;
-        let (tried, due) = guard
+        let (attempt, due) = guard
             .append(Some(batch), entry.clone(), effects.clone(), body.clone())
             .await?;
         maintain::after_commit(namespace, due);
-        if let AppendAttempt::Committed(seq, applied) = tried {
+        if let AppendAttempt::Committed(seq, applied) = attempt {
             ensure_effective(seq, applied)?;
             let outcome = WriteOutcome {
                 seq,
@@ -102,21 +102,21 @@ pub(crate) async fn replace(
     Ok(None)
 }
 
-/// Whether the tail proves that no entry since `read` has changed the schema, the configuration or one of `ids`.
-fn is_current(log: &Log, read: &View, ids: &[DocId]) -> bool {
+/// Whether the tail proves that no entry since `base_view` has changed the schema, the configuration or one of `ids`.
+fn is_current(log: &Log, base_view: &View, ids: &[DocId]) -> bool {
     let flushed = log.state.flushed_seq;
     // A bulk load that was claimed at `read` is flushed up to it, and adds rows.
-    let is_in_tail = flushed < read.seq || flushed == read.state.flushed_seq;
+    let is_in_tail = flushed < base_view.seq || flushed == base_view.state.flushed_seq;
     let touched = log
         .tail
         .view(log.state.seq)
         .touched
-        .between(read.seq, log.state.seq);
+        .between(base_view.seq, log.state.seq);
     let mut touched = touched.iter().flat_map(|(_, ids)| rows::ids_of(ids));
     is_in_tail
-        && log.state.schema == read.schema
+        && log.state.schema == base_view.schema
         // A merge that replaces another stops it with a key of the configuration.
-        && log.state.config == read.state.config
+        && log.state.config == base_view.state.config
         && !touched.any(|id| ids.binary_search(&id).is_ok())
 }
 
@@ -160,7 +160,7 @@ fn encode(
         batch,
         keyed: Vec::new(),
         schema: is_new_schema.then(|| Arc::clone(schema)),
-        authors: authors.of_entry(undo.as_ref()),
+        authors: authors.into_entry_authors(undo.as_ref()),
     });
     let body = Body::encode(&entry, &effects)?;
     Ok((entry, effects, body))

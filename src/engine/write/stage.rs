@@ -40,7 +40,7 @@ type DocumentPatch<'a> = (DocId, u32, Option<&'a Document>);
 pub(super) struct Stage<'a> {
     draft: &'a Draft<'a>,
     bound: &'a BoundWrite,
-    asked: &'a WriteBatch,
+    request: &'a WriteBatch,
     /// The predicates of the documents that count as missing.
     cutoffs: Cutoffs,
     position: usize,
@@ -48,12 +48,16 @@ pub(super) struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(draft: &'a Draft<'a>, bound: &'a BoundWrite, asked: &'a WriteBatch) -> Self {
+    pub(super) fn new(
+        draft: &'a Draft<'a>,
+        bound: &'a BoundWrite,
+        request: &'a WriteBatch,
+    ) -> Self {
         Self {
             draft,
             bound,
-            asked: bound.normalized.as_deref().unwrap_or(asked),
-            cutoffs: if asked.is_derived {
+            request: bound.normalized.as_deref().unwrap_or(request),
+            cutoffs: if request.is_derived {
                 Cutoffs::default()
             } else {
                 draft.cutoffs()
@@ -72,27 +76,27 @@ impl<'a> Stage<'a> {
         matched: Option<&FilterMatches>,
     ) -> Result<Changes> {
         self.position = position;
-        let (asked, bound) = (self.asked, self.bound);
+        let (request, bound) = (self.request, self.bound);
         let outcome = &mut self.changes.outcome;
-        outcome.rows_upserted = asked.is_upserting().then_some(0);
-        outcome.rows_patched = asked.is_patching().then_some(0);
-        outcome.rows_deleted = asked.is_deleting().then_some(0);
-        self.by_filter(matched)?;
-        let patches = bound.patches.ids.iter().zip(0..).zip(&asked.patches);
+        outcome.rows_upserted = request.is_upserting().then_some(0);
+        outcome.rows_patched = request.is_patching().then_some(0);
+        outcome.rows_deleted = request.is_deleting().then_some(0);
+        self.apply_filters(matched)?;
+        let patches = bound.patches.ids.iter().zip(0..).zip(&request.patches);
         let patches = patches.map(|((id, row), new)| (id.clone(), row, Some(new)));
         let condition = bound.patch_condition.as_ref();
-        let patched = self.patched(patches, &bound.patches, condition)?;
+        let patched = self.apply_patches(patches, &bound.patches, condition)?;
         let upserted = self.applying_upserts()?;
         let deleted = self.applying_deletes()?;
         // Recorded last, so that no operation on ids sees another's change.
-        self.note_patched(patched);
-        self.note_upserted(upserted);
-        self.note_deleted(deleted);
+        self.record_patched(patched);
+        self.record_upserted(upserted);
+        self.record_deleted(deleted);
         Ok(self.changes)
     }
 
-    fn by_filter(&mut self, matched: Option<&FilterMatches>) -> Result<()> {
-        if !self.asked.is_by_filter() {
+    fn apply_filters(&mut self, matched: Option<&FilterMatches>) -> Result<()> {
+        if !self.request.is_by_filter() {
             return Ok(());
         }
         let matched = matched.ok_or_else(|| Error::internal("write filters were not evaluated"))?;
@@ -100,19 +104,19 @@ impl<'a> Stage<'a> {
             return Err(error.duplicate());
         }
         self.changes.outcome.rows_remaining = matched.remaining;
-        self.note_deleted(matched.deletes.clone());
+        self.record_deleted(matched.deletes.clone());
         let Some((_, patch)) = &self.bound.patch_filter else {
             return Ok(());
         };
         let patches = matched.patches.iter().map(|id| (id.clone(), 0, None));
-        let patched = self.patched(patches, patch, None)?;
-        self.note_patched(patched);
+        let patched = self.apply_patches(patches, patch, None)?;
+        self.record_patched(patched);
         Ok(())
     }
 
     /// The document of an id as this request sees it.
     fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
-        let known = match self.changes.newest.get(id) {
+        let document = match self.changes.newest.get(id) {
             Some(NewestVersion::Deleted { .. }) => None,
             Some(NewestVersion::Row { batch, row }) => {
                 let at = batch.checked_sub(self.draft.n_batches());
@@ -128,7 +132,7 @@ impl<'a> Stage<'a> {
                 .iter()
                 .all(|cutoff| rows::due(row, cutoff).next().is_none())
         };
-        Ok(known.filter(is_visible))
+        Ok(document.filter(is_visible))
     }
 
     fn holds(
@@ -144,13 +148,13 @@ impl<'a> Stage<'a> {
 
     /// The rows of an upsert that apply. A missing document is inserted unconditionally.
     fn applying_upserts(&self) -> Result<Vec<u32>> {
-        let all = 0..self.bound.ids.len() as u32;
+        let all_rows = 0..self.bound.ids.len() as u32;
         let Some(condition) = &self.bound.upsert_condition else {
-            return Ok(all.collect());
+            return Ok(all_rows.collect());
         };
         let mut applying = Vec::new();
-        for (row, id) in all.zip(&self.bound.ids) {
-            let new = self.asked.upserts.get(row as usize);
+        for (row, id) in all_rows.zip(&self.bound.ids) {
+            let new = self.request.upserts.get(row as usize);
             let applies = match self.current(id)? {
                 None => true,
                 Some(current) => condition.holds(&current, new, &self.bound.schema)?,
@@ -179,14 +183,14 @@ impl<'a> Stage<'a> {
     }
 
     /// Patches the existing documents whose condition holds. Returns whole rows, so that log replay needs no earlier versions.
-    fn patched<'p>(
+    fn apply_patches<'p>(
         &self,
-        wanted: impl Iterator<Item = DocumentPatch<'p>>,
+        candidates: impl Iterator<Item = DocumentPatch<'p>>,
         patches: &BoundPatches,
         condition: Option<&BoundCondition>,
     ) -> Result<Option<(Vec<DocId>, RecordBatch)>> {
         let (mut ids, mut currents, mut patch_rows) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, row, new) in wanted {
+        for (id, row, new) in candidates {
             if let Some(current) = self.current(&id)?
                 && self.holds(condition, &current, new)?
             {
@@ -218,7 +222,7 @@ impl<'a> Stage<'a> {
         Ok(Some((ids, patched)))
     }
 
-    fn note_patched(&mut self, patched: Option<(Vec<DocId>, RecordBatch)>) {
+    fn record_patched(&mut self, patched: Option<(Vec<DocId>, RecordBatch)>) {
         let Some((ids, patched)) = patched else {
             return;
         };
@@ -229,31 +233,31 @@ impl<'a> Stage<'a> {
         outcome.rows_patched = Some(outcome.rows_patched.unwrap_or(0) + ids.len() as u64);
         outcome.bytes_written += rows::logical_bytes(&patched);
         for (id, row) in ids.into_iter().zip(0..) {
-            if self.asked.return_affected_ids {
+            if self.request.return_affected_ids {
                 outcome.patched_ids.push(id.clone());
             }
             newest.insert(id, NewestVersion::Row { batch, row });
         }
     }
 
-    fn note_upserted(&mut self, applying: Vec<u32>) {
+    fn record_upserted(&mut self, applying: Vec<u32>) {
         let batch = self.push(self.bound.rows.clone());
         let Changes {
             newest, outcome, ..
         } = &mut self.changes;
-        outcome.rows_upserted = self.asked.is_upserting().then_some(applying.len() as u64);
+        outcome.rows_upserted = self.request.is_upserting().then_some(applying.len() as u64);
         newest.reserve(applying.len());
         for row in applying {
             let id = self.bound.ids[row as usize].clone();
             outcome.bytes_written += rows::row_bytes(&self.bound.rows, row as usize);
-            if self.asked.return_affected_ids {
+            if self.request.return_affected_ids {
                 outcome.upserted_ids.push(id.clone());
             }
             newest.insert(id, NewestVersion::Row { batch, row });
         }
     }
 
-    fn note_deleted(&mut self, ids: Vec<DocId>) {
+    fn record_deleted(&mut self, ids: Vec<DocId>) {
         let by = self.position;
         let Changes {
             newest, outcome, ..
@@ -263,7 +267,7 @@ impl<'a> Stage<'a> {
         }
         newest.reserve(ids.len());
         for id in ids {
-            if self.asked.return_affected_ids {
+            if self.request.return_affected_ids {
                 outcome.deleted_ids.push(id.clone());
             }
             newest.insert(id, NewestVersion::Deleted { by });

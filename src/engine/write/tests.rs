@@ -37,13 +37,13 @@ fn patch_over_the_read_budget_is_too_large_if_first_in_its_group_else_retryable(
         id_kind: Some(IdKind::Uint),
         ..NamespaceSchema::default()
     });
-    let gathered = GroupInputs {
-        beyond: [DocId::Uint(7)].into(),
-        most_bytes: 4_711,
+    let inputs = GroupInputs {
+        over_budget: [DocId::Uint(7)].into(),
+        max_bytes: 4_711,
         ..GroupInputs::default()
     };
     let requests = [patch(7), patch(8), patch(7)];
-    let group = evaluate(&state, &Tail::default(), gathered, &requests, Id16(1));
+    let group = evaluate(&state, &Tail::default(), inputs, &requests, Id16(1));
     let dispositions = group.expect("a group").dispositions;
     let [
         Disposition::Refused(first),

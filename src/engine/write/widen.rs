@@ -18,7 +18,10 @@ pub(crate) fn needed(
 ) -> SchemaSpec {
     let mut spec = SchemaSpec::default();
     for path in fractions(document) {
-        if let Some(kind) = schema.get(&path).and_then(|known| widened(known.kind)) {
+        if let Some(kind) = schema
+            .get(&path)
+            .and_then(|attribute| widened(attribute.kind))
+        {
             spec.attributes.insert(path, AttributeSpec::plain(kind));
         }
     }
@@ -63,24 +66,29 @@ pub(crate) fn inexact_integers(document: &Document) -> BTreeSet<String> {
 }
 
 fn paths_where(document: &Document, test: fn(&RawValue) -> bool) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
+    let mut paths = BTreeSet::new();
     for (name, value) in &document.attributes {
-        collect(name, value, test, &mut found);
+        collect(name, value, test, &mut paths);
     }
-    found
+    paths
 }
 
 /// The parser's limit on depth bounds the recursion.
-fn collect(path: &str, value: &RawValue, test: fn(&RawValue) -> bool, into: &mut BTreeSet<String>) {
+fn collect(
+    path: &str,
+    value: &RawValue,
+    test: fn(&RawValue) -> bool,
+    paths: &mut BTreeSet<String>,
+) {
     match value {
         RawValue::Object(entries) => {
             for (key, value) in entries {
-                collect(&format!("{path}.{key}"), value, test, into);
+                collect(&format!("{path}.{key}"), value, test, paths);
             }
         }
         RawValue::Array(items) => items
             .iter()
-            .for_each(|item| collect(path, item, test, into)),
-        leaf => into.extend(test(leaf).then(|| path.to_owned())),
+            .for_each(|item| collect(path, item, test, paths)),
+        leaf => paths.extend(test(leaf).then(|| path.to_owned())),
     }
 }

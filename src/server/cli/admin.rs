@@ -3,12 +3,8 @@
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-use super::client::{Client, TargetArgs, encoded, with_client};
-use super::namespaces::print;
+use super::client::{Call, OperatorCall, TargetArgs, with_client};
 use crate::error::{Error, Result};
-
-const KEYS: &str = "/v1/admin/keys";
-const TENANTS: &str = "/v1/admin/namespaces";
 
 #[derive(Debug, Args)]
 pub(super) struct AdminArgs {
@@ -145,20 +141,8 @@ struct QuotaArgs {
 }
 
 impl Subject {
-    /// Sends a request for this item of `collection`, and prints the response.
-    fn call(
-        &self,
-        method: &str,
-        collection: &str,
-        suffix: &str,
-        body: Option<&Value>,
-    ) -> Result<()> {
-        call(
-            &self.target,
-            method,
-            &format!("{collection}/{}{suffix}", encoded(&self.name)),
-            body,
-        )
+    fn print_response(&self, call: OperatorCall<'_>) -> Result<()> {
+        print_response(&self.target, Call::Operator(call))
     }
 }
 
@@ -193,18 +177,15 @@ pub(super) fn admin(args: &AdminArgs) -> Result<()> {
         AdminCommand::Stats {
             target,
             namespace: None,
-        } => call(target, "GET", "/v1/admin/stats", None),
+        } => print_response(target, Call::Operator(OperatorCall::Totals)),
         AdminCommand::Stats {
             target,
             namespace: Some(name),
-        } => call(
-            target,
-            "GET",
-            &format!("{TENANTS}/{}/stats", encoded(name)),
-            None,
-        ),
-        AdminCommand::Tiers(target) => call(target, "GET", "/v1/admin/tiers", None),
-        AdminCommand::Audit(target) => list(target, "/v1/admin/audit", "entries"),
+        } => print_response(target, Call::TenantUsage { name }),
+        AdminCommand::Tiers(target) => print_response(target, Call::Tiers),
+        AdminCommand::Audit(target) => print_pages(target, "entries", |cursor| {
+            OperatorCall::AuditLog { cursor }
+        }),
     }
 }
 
@@ -225,17 +206,17 @@ fn keys(command: &KeyCommand) -> Result<()> {
                     .filter(Value::is_array)
                     .unwrap_or_else(|| json!(text))
             });
-            let trimmed =
+            let trim_all =
                 |names: &[String]| -> Value { names.iter().map(|name| name.trim()).collect() };
             let mut body = json!({
-                "name": key.name, "role": role, "namespaces": trimmed(namespaces),
-                "filter": filter, "hidden_attributes": trimmed(hide), "ttl_seconds": ttl_seconds,
+                "name": key.name, "role": role, "namespaces": trim_all(namespaces),
+                "filter": filter, "hidden_attributes": trim_all(hide), "ttl_seconds": ttl_seconds,
             });
             // Older servers refuse the field, even if it is null.
             if let Some(max) = max_namespaces {
                 body["quotas"] = json!({"max_namespaces": max});
             }
-            issue(&key.target, KEYS, &body)
+            print_secret(&key.target, OperatorCall::CreateKey(&body))
         }
         KeyCommand::Quotas { key, tier, quotas } => {
             let body = QuotaArgs {
@@ -243,16 +224,26 @@ fn keys(command: &KeyCommand) -> Result<()> {
                 quotas: quotas.clone(),
             }
             .body()?;
-            let method = if body.is_some() { "PUT" } else { "GET" };
-            key.call(method, KEYS, "/quotas", body.as_ref())
+            let name = key.name.as_str();
+            key.print_response(match &body {
+                Some(body) => OperatorCall::SetKeyQuotas { name, body },
+                None => OperatorCall::KeyQuotas { name },
+            })
         }
-        KeyCommand::List(target) => list(target, KEYS, "keys"),
-        KeyCommand::Rotate { key, grace_seconds } => issue(
-            &key.target,
-            &format!("{KEYS}/{}/rotate", encoded(&key.name)),
-            &json!({"grace_seconds": grace_seconds}),
-        ),
-        KeyCommand::Revoke(key) => key.call("DELETE", KEYS, "", None),
+        KeyCommand::List(target) => {
+            print_pages(target, "keys", |cursor| OperatorCall::ListKeys { cursor })
+        }
+        KeyCommand::Rotate { key, grace_seconds } => {
+            let body = json!({"grace_seconds": grace_seconds});
+            print_secret(
+                &key.target,
+                OperatorCall::RotateKey {
+                    name: &key.name,
+                    body: &body,
+                },
+            )
+        }
+        KeyCommand::Revoke(key) => key.print_response(OperatorCall::RevokeKey { name: &key.name }),
     }
 }
 
@@ -265,53 +256,67 @@ fn tenants(command: &TenantCommand) -> Result<()> {
         } => {
             let body =
                 json!({"id": namespace.name, "name": display_name, "quotas": quotas.body()?});
-            call(&namespace.target, "POST", TENANTS, Some(&body))
+            namespace.print_response(OperatorCall::CreateTenant(&body))
         }
-        TenantCommand::List(target) => list(target, TENANTS, "namespaces"),
-        TenantCommand::Show(namespace) => namespace.call("GET", TENANTS, "", None),
+        TenantCommand::List(target) => print_pages(target, "namespaces", |cursor| {
+            OperatorCall::ListTenants { cursor }
+        }),
+        TenantCommand::Show(Subject { target, name }) => {
+            print_response(target, Call::Tenant { name })
+        }
         TenantCommand::Quotas { namespace, quotas } => {
             let body = quotas.body()?.ok_or_else(|| {
                 Error::invalid("expected --tier, or quotas such as max_vectors=50000")
             })?;
-            namespace.call("PUT", TENANTS, "/quotas", Some(&body))
+            namespace.print_response(OperatorCall::SetQuotas {
+                name: &namespace.name,
+                body: &body,
+            })
         }
         TenantCommand::Status { namespace, status } => {
-            namespace.call("PUT", TENANTS, "/status", Some(&json!({"status": status})))
+            let body = json!({"status": status});
+            namespace.print_response(OperatorCall::SetStatus {
+                name: &namespace.name,
+                body: &body,
+            })
         }
-        TenantCommand::Delete(namespace) => namespace.call("DELETE", TENANTS, "", None),
+        TenantCommand::Delete(namespace) => namespace.print_response(OperatorCall::DeleteTenant {
+            name: &namespace.name,
+        }),
     }
 }
 
-fn call(target: &TargetArgs, method: &str, path: &str, body: Option<&Value>) -> Result<()> {
-    let answer = with_client(target, async |client| client.ask(method, path, body).await)?;
-    print(&format!("{answer:#}"));
+fn print_response(target: &TargetArgs, call: Call<'_>) -> Result<()> {
+    let response = with_client(target, async |client| client.call(call).await)?;
+    println!("{response:#}");
     Ok(())
 }
 
 /// Prints only a new secret to standard output, so that a script can capture it.
-fn issue(target: &TargetArgs, path: &str, body: &Value) -> Result<()> {
+fn print_secret(target: &TargetArgs, call: OperatorCall<'_>) -> Result<()> {
     let key = with_client(target, async |client| {
-        client.ask("POST", path, Some(body)).await
+        client.call(Call::Operator(call)).await
     })?;
     eprintln!("the secret of key {} is shown only once:", key["name"]);
-    print(key["key"].as_str().unwrap_or_default());
+    println!("{}", key["key"].as_str().unwrap_or_default());
     Ok(())
 }
 
-fn list(target: &TargetArgs, path: &str, field: &str) -> Result<()> {
-    with_client(target, async |client: &Client| {
+/// Prints the items in `field` of each page of a listing.
+fn print_pages(
+    target: &TargetArgs,
+    field: &str,
+    page_call: impl Fn(&str) -> OperatorCall<'_>,
+) -> Result<()> {
+    with_client(target, async |client| {
         let mut cursor = String::new();
         loop {
-            let page = client
-                .ask("GET", &format!("{path}?cursor={cursor}"), None)
-                .await?;
-            page[field]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .for_each(|item| print(&item.to_string()));
+            let page = client.call(Call::Operator(page_call(&cursor))).await?;
+            for item in page[field].as_array().into_iter().flatten() {
+                println!("{item}");
+            }
             match page["next_cursor"].as_str() {
-                Some(next) => cursor = encoded(next),
+                Some(next) => next.clone_into(&mut cursor),
                 None => return Ok(()),
             }
         }

@@ -22,14 +22,14 @@ pub(super) fn with_positional_namespace(root: &Command, mut words: Vec<OsString>
     }
     let text = |at: usize| words.get(at).and_then(|word| word.to_str());
     let mut options = (first..words.len()).take_while(|at| text(*at) != Some("--"));
-    let found = options.find_map(|at| match text(at)? {
+    let namespace_option = options.find_map(|at| match text(at)? {
         "--namespace" | "-n" => Some((at..at + 2, text(at + 1)?)),
         word => Some((at..at + 1, word.strip_prefix("--namespace=")?)),
     });
     // A name that looks like a flag must not become one.
-    if let Some((place, name)) = found.filter(|(_, name)| !name.starts_with('-')) {
+    if let Some((range, name)) = namespace_option.filter(|(_, name)| !name.starts_with('-')) {
         let name = OsString::from(name);
-        words.drain(place);
+        words.drain(range);
         words.insert(first, name);
     }
     words

@@ -43,13 +43,13 @@ pub(super) async fn load(engine: &Engine) -> Result<()> {
 }
 
 fn schema() -> SchemaSpec {
-    let words = FullTextChange {
+    let full_text_options = FullTextChange {
         stemming: Some(true),
         remove_stopwords: Some(true),
         ..FullTextChange::default()
     };
     let title = AttributeSpec {
-        full_text: Some(Some(words)),
+        full_text: Some(Some(full_text_options)),
         ..AttributeSpec::plain(AttributeType::Scalar(ScalarType::String))
     };
     let filterable = AttributeSpec {
@@ -86,7 +86,10 @@ fn documents() -> Result<Vec<Document>> {
                 serde_json::from_str(&line).map_err(|error| damaged(&error))?;
             let title = record.get("title").and_then(Json::as_str).unwrap_or("");
             let vector = RawValue::Numbers {
-                values: hashed(title).iter().map(|x| f64::from(*x)).collect(),
+                values: hash_embedding(title)
+                    .iter()
+                    .map(|x| f64::from(*x))
+                    .collect(),
                 integers: false,
             };
             let mut document = Document {
@@ -107,7 +110,7 @@ fn documents() -> Result<Vec<Document>> {
 }
 
 /// Hashes a bag of words into a unit vector of `DIMS` signed buckets, so similar titles are close without a model.
-fn hashed(text: &str) -> [f32; DIMS] {
+fn hash_embedding(text: &str) -> [f32; DIMS] {
     let mut vector = [0.0_f32; DIMS];
     let words = text.split(|c: char| !c.is_alphanumeric());
     for word in words.filter(|word| !word.is_empty()) {
@@ -131,7 +134,7 @@ pub(super) fn queries(url: &str) -> String {
             "\n# {comment}\ncurl -s {url}/v2/namespaces/{NAMESPACE}/query -H 'Content-Type: application/json' -d '{body}'\n"
         )
     };
-    let vector = hashed("A Pink Sky above a Grey Sea")
+    let vector = hash_embedding("A Pink Sky above a Grey Sea")
         .map(|x| format!("{x}"))
         .join(",");
     let nearest = format!(

@@ -1,6 +1,6 @@
 //! `elacsym doctor`: validates the settings, runs the store's conformance checks and cleans up after crashes.
 
-use super::wire;
+use super::startup;
 use crate::config::Settings;
 use crate::db::{Parts, preflight};
 use crate::error::Result;
@@ -10,7 +10,7 @@ use crate::vector::kernel;
 
 /// Runs the checks and prints the results. Errors: the first failure.
 pub(super) fn doctor(settings: &Settings) -> Result<()> {
-    wire::runtime()?.block_on(async {
+    startup::runtime()?.block_on(async {
         Tls::load(&settings.tls).await?;
         println!("settings: sound");
         println!("{}", describe_access(settings));
@@ -20,13 +20,13 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
         preflight::check_file_system(&parts, &settings.storage)?;
         preflight::check_conformance(&parts).await?;
         println!("store laws: all kept");
-        if let Some(swept) = store::open::sweep(&settings.storage.url).await? {
+        if let Some(report) = store::open::sweep(&settings.storage.url).await? {
             println!(
                 "unfinished files of crashed writers: {} removed ({} bytes), {} younger than an hour kept",
-                swept.removed, swept.bytes, swept.young
+                report.removed, report.bytes, report.young
             );
-            if swept.failed > 0 {
-                println!("files and directories that could not be read or removed: {}", swept.failed);
+            if report.failed > 0 {
+                println!("files and directories that could not be read or removed: {}", report.failed);
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! `elacsym fsck`: checks the store and prints the findings and any repairs.
 
-use super::wire;
+use super::startup;
 use crate::config::Settings;
 use crate::db::{Node, Parts};
 use crate::engine::Engine;
@@ -26,32 +26,29 @@ pub(super) fn fsck(
     options: FsckOptions,
 ) -> Result<()> {
     let name = namespace.map(NamespaceName::parse).transpose()?;
-    wire::runtime()?.block_on(async {
-        wire::must_exist(&settings.storage.url).await?;
+    startup::runtime()?.block_on(async {
+        startup::check_store_exists(&settings.storage.url).await?;
         let parts = Parts::open_unchecked(settings).await?;
-        let done = match (options.repair, options.sum) {
-            (false, false) => {
-                let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
-                fsck::check(bucket, clock, entropy, name.as_ref(), &mut print).await?
-            }
-            _ => with_engine(settings, parts, name.as_ref(), options).await?,
+        let report = if options.repair || options.sum {
+            check_with_engine(settings, parts, name.as_ref(), options).await?
+        } else {
+            let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
+            fsck::check(bucket, clock, entropy, name.as_ref(), &mut print_finding).await?
         };
-        summarize(&done);
-        match done.is_clean() {
-            true => println!("no damage"),
-            false => {
-                return Err(Error::corrupted(format!(
-                    "{} objects are damaged, {} are missing",
-                    done.damaged, done.missing
-                )));
-            }
+        print_summary(&report);
+        if !report.is_clean() {
+            return Err(Error::corrupted(format!(
+                "{} objects are damaged, {} are missing",
+                report.damaged, report.missing
+            )));
         }
+        println!("no damage");
         Ok(())
     })
 }
 
 /// Runs the check with an engine, which repairs and checksums need.
-async fn with_engine(
+async fn check_with_engine(
     settings: &Settings,
     parts: Parts,
     name: Option<&NamespaceName>,
@@ -60,33 +57,39 @@ async fn with_engine(
     let node = Node::without_disk_cache(settings, &parts)?;
     let engine = node.engine();
     let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
-    // Disable background flushes and merges.
+    // Disable background flushes and compactions.
     engine.drain();
-    let done = match options.repair {
-        true => {
-            let accept_loss = options.accept_loss;
-            fsck::check_and_repair(engine, name, accept_loss, &mut print, &mut print_repair).await
-        }
-        false => fsck::check(bucket, clock, entropy, name, &mut print).await,
+    let outcome = if options.repair {
+        let accept_loss = options.accept_loss;
+        fsck::check_and_repair(
+            engine,
+            name,
+            accept_loss,
+            &mut print_finding,
+            &mut print_repair,
+        )
+        .await
+    } else {
+        fsck::check(bucket, clock, entropy, name, &mut print_finding).await
     };
-    if done.is_ok() && options.sum {
+    if outcome.is_ok() && options.sum {
         print_sums(engine, name).await?;
     }
     node.finish().await;
-    done
+    outcome
 }
 
 /// Namespaces per listing request.
-const NAMES_AT_ONCE: usize = 1_000;
+const LIST_PAGE_SIZE: usize = 1_000;
 
-async fn print_sums(engine: &Engine, only: Option<&NamespaceName>) -> Result<()> {
-    if let Some(name) = only {
+async fn print_sums(engine: &Engine, namespace: Option<&NamespaceName>) -> Result<()> {
+    if let Some(name) = namespace {
         print_sum(engine, name).await;
         return Ok(());
     }
     let mut after: Option<NamespaceName> = None;
     loop {
-        let page = engine.list("", after.as_ref(), NAMES_AT_ONCE).await?;
+        let page = engine.list("", after.as_ref(), LIST_PAGE_SIZE).await?;
         for name in &page.names {
             print_sum(engine, name).await;
         }
@@ -108,39 +111,39 @@ async fn print_sum(engine: &Engine, name: &NamespaceName) {
     }
 }
 
-fn summarize(done: &CheckReport) {
+fn print_summary(report: &CheckReport) {
     println!(
         "checked {} namespaces and the final log entries of {} dropped ones: {} objects read, {} bytes",
-        done.namespaces, done.dropped, done.objects, done.bytes
+        report.namespaces, report.dropped, report.objects, report.bytes
     );
-    if done.orphans > 0 {
+    if report.orphans > 0 {
         println!(
             "{} orphans take {} bytes: unreferenced and harmless",
-            done.orphans, done.orphan_bytes
+            report.orphans, report.orphan_bytes
         );
     }
-    if done.dirty_hints > 0 {
+    if report.dirty_hints > 0 {
         println!(
             "{} dirty hints: they notify servers of unflushed rows",
-            done.dirty_hints
+            report.dirty_hints
         );
     }
-    if done.advisory > 0 {
+    if report.advisory > 0 {
         println!(
             "{} damaged advisory copies or hints: harmless, readers skip them",
-            done.advisory
+            report.advisory
         );
     }
-    if done.past > 0 {
+    if report.past > 0 {
         println!(
             "{} damaged or missing objects referenced only by historical states: they expire with those states",
-            done.past
+            report.past
         );
     }
-    if done.mended > 0 {
+    if report.mended > 0 {
         println!(
             "{} of {} quarantine markers name objects that are intact again or no longer needed",
-            done.mended, done.quarantined
+            report.mended, report.quarantined
         );
     }
 }
@@ -163,7 +166,7 @@ fn print_repair(repair: &Repair) {
     }
 }
 
-fn print(finding: &Finding) {
+fn print_finding(finding: &Finding) {
     match finding {
         Finding::Damaged { object, error } => println!("damaged   {object}: {error}"),
         Finding::Missing { object, needed_by } => {

@@ -1,6 +1,6 @@
 //! `elacsym gc`: deletes unreferenced objects, or lists them in a dry run.
 
-use super::wire;
+use super::startup;
 use crate::config::Settings;
 use crate::db::{Node, Parts};
 use crate::engine::{Engine, GcReport, ReapReport};
@@ -8,13 +8,13 @@ use crate::error::{Code, Result};
 use crate::types::NamespaceName;
 
 /// Namespaces per listing request.
-const NAMES_A_PAGE: usize = 500;
+const LIST_PAGE_SIZE: usize = 500;
 
 /// Garbage-collects one namespace, or all including deleted ones. Errors: stops at the first namespace that fails.
 pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) -> Result<()> {
     let name = namespace.map(NamespaceName::parse).transpose()?;
-    wire::runtime()?.block_on(async {
-        wire::must_exist(&settings.storage.url).await?;
+    startup::runtime()?.block_on(async {
+        startup::check_store_exists(&settings.storage.url).await?;
         let parts = Parts::open_unchecked(settings).await?;
         let mut settings = settings.clone();
         // Disable background work.
@@ -22,25 +22,25 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
         settings.gc.enabled = false;
         let node = Node::without_disk_cache(&settings, &parts)?;
         let engine = node.engine();
-        let done = match name {
+        let outcome = match name {
             Some(name) => collect(engine, &name, dry_run, &mut GcReport::default()).await,
-            None => all(engine, dry_run).await,
+            None => collect_all(engine, dry_run).await,
         };
         node.finish().await;
-        done
+        outcome
     })
 }
 
-async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
+async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
     let mut total = GcReport::default();
     let mut after: Option<NamespaceName> = None;
     loop {
-        let page = engine.list("", after.as_ref(), NAMES_A_PAGE).await?;
+        let page = engine.list("", after.as_ref(), LIST_PAGE_SIZE).await?;
         for name in &page.names {
             match collect(engine, name, dry_run, &mut total).await {
                 // Deleted since the listing.
                 Err(error) if error.code() == Code::NamespaceNotFound => {}
-                collected => collected?,
+                outcome => outcome?,
             }
         }
         match page.next_after {
@@ -48,8 +48,8 @@ async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
             None => break,
         }
     }
-    let strays = engine.mark_strays(dry_run).await?;
-    let reaped = engine.reap(dry_run).await?;
+    let n_strays = engine.mark_strays(dry_run).await?;
+    let reap_report = engine.reap(dry_run).await?;
     let verb = verb(dry_run);
     let GcReport {
         objects,
@@ -65,11 +65,11 @@ async fn all(engine: &Engine, dry_run: bool) -> Result<()> {
         namespaces,
         objects,
         waiting,
-    } = reaped;
+    } = reap_report;
     println!("{verb} {objects} objects of {namespaces} deleted namespaces; {waiting} pending");
-    if strays > 0 {
+    if n_strays > 0 {
         println!(
-            "found {strays} namespaces without a name: they are deleted after the undelete period"
+            "found {n_strays} namespaces without a name: they are deleted after the undelete period"
         );
     }
     Ok(())
@@ -81,29 +81,26 @@ async fn collect(
     dry_run: bool,
     total: &mut GcReport,
 ) -> Result<()> {
-    let collected = engine.collect(name, dry_run).await?;
+    let report = engine.collect(name, dry_run).await?;
     if dry_run {
-        for key in &collected.keys {
+        for key in &report.keys {
             println!("{key}");
         }
     }
     println!(
         "{name}: {} {} objects, {} bytes; {} kept",
         verb(dry_run),
-        collected.objects,
-        collected.bytes,
-        collected.kept + collected.held
+        report.objects,
+        report.bytes,
+        report.kept + report.held
     );
-    total.objects += collected.objects;
-    total.bytes += collected.bytes;
-    total.kept += collected.kept;
-    total.held += collected.held;
+    total.objects += report.objects;
+    total.bytes += report.bytes;
+    total.kept += report.kept;
+    total.held += report.held;
     Ok(())
 }
 
 fn verb(dry_run: bool) -> &'static str {
-    match dry_run {
-        true => "would delete",
-        false => "deleted",
-    }
+    if dry_run { "would delete" } else { "deleted" }
 }

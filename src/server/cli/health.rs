@@ -7,21 +7,21 @@ use std::time::Duration;
 use crate::config::Settings;
 use crate::error::{Error, Result};
 
-const WAIT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Errors: `Unavailable` if the server is unreachable or not ready.
 pub(super) fn health(settings: &Settings) -> Result<()> {
-    let address = reachable(settings.server.listen);
+    let address = probe_address(settings.server.listen);
     let unreachable = |error| {
         Error::unavailable(format!("cannot reach a server on {address}")).with_source(error)
     };
     if settings.tls.cert.is_some() {
         // The probe has no client certificate. A server listens exactly while it is ready.
-        return TcpStream::connect_timeout(&address, WAIT)
+        return TcpStream::connect_timeout(&address, TIMEOUT)
             .map(drop)
             .map_err(unreachable);
     }
-    let status = ask(address).map_err(unreachable)?;
+    let status = request_status_line(address).map_err(unreachable)?;
     match status.split(' ').nth(1) {
         Some("200") => Ok(()),
         _ => Err(Error::unavailable(format!(
@@ -32,7 +32,7 @@ pub(super) fn health(settings: &Settings) -> Result<()> {
 }
 
 /// Maps a wildcard listen address to loopback.
-fn reachable(mut listen: SocketAddr) -> SocketAddr {
+fn probe_address(mut listen: SocketAddr) -> SocketAddr {
     if listen.ip().is_unspecified() {
         listen.set_ip(match listen.ip() {
             IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
@@ -43,15 +43,15 @@ fn reachable(mut listen: SocketAddr) -> SocketAddr {
 }
 
 /// Requests `/ready` and returns the status line.
-fn ask(address: SocketAddr) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, WAIT)?;
-    stream.set_read_timeout(Some(WAIT))?;
+fn request_status_line(address: SocketAddr) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let request = format!("GET /ready HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
+    let mut response = String::new();
     // Enough for the status line.
-    stream.take(256).read_to_string(&mut answer)?;
-    Ok(answer.lines().next().unwrap_or_default().to_owned())
+    stream.take(256).read_to_string(&mut response)?;
+    Ok(response.lines().next().unwrap_or_default().to_owned())
 }
 
 #[cfg(test)]

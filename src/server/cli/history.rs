@@ -3,16 +3,11 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::client::{Client, TargetArgs, encoded, with_client};
-use super::namespaces::print;
+use super::client::{Client, NamespaceCall, TargetArgs, with_client};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::SystemClock;
-use crate::runtime::clock::sleep_ms;
 use crate::types::id::validate_name;
 use crate::types::{Clock, NamespaceName};
-
-/// Interval between polls of a running operation, milliseconds.
-const POLL_MS: u64 = 500;
 
 #[derive(Debug, Args)]
 pub(super) struct SnapshotArgs {
@@ -25,7 +20,7 @@ enum SnapshotCommand {
     /// Name the current state of a namespace
     Create {
         #[command(flatten)]
-        of: Subject,
+        subject: Subject,
         /// Name of the snapshot [default: the time]
         name: Option<String>,
     },
@@ -34,16 +29,16 @@ enum SnapshotCommand {
     /// Delete a snapshot
     Delete {
         #[command(flatten)]
-        of: Subject,
+        subject: Subject,
         name: String,
     },
     /// Restore a snapshot
     Restore {
         #[command(flatten)]
-        of: Subject,
+        subject: Subject,
         name: String,
         #[command(flatten)]
-        place: Place,
+        destination: Destination,
     },
 }
 
@@ -58,7 +53,7 @@ enum BackupCommand {
     /// Back up a namespace, copying only the files that the previous backup lacks
     Create {
         #[command(flatten)]
-        of: Subject,
+        subject: Subject,
         /// Name of the backup [default: the time]
         name: Option<String>,
         /// Bucket URL or directory [default: backup.url, or else the namespace's own bucket]
@@ -92,27 +87,27 @@ pub(super) struct RestoreArgs {
     /// Name of the backup [default: the newest]
     name: Option<String>,
     #[command(flatten)]
-    place: Place,
+    destination: Destination,
 }
 
 #[derive(Debug, Args)]
 struct Subject {
     #[command(flatten)]
-    server: TargetArgs,
+    target: TargetArgs,
     namespace: String,
 }
 
 #[derive(Debug, Args)]
 struct Repository {
     #[command(flatten)]
-    of: Subject,
+    subject: Subject,
     /// Bucket URL or directory of the backups [default: backup.url, or else the namespace's own bucket]
     #[arg(long, value_name = "URL")]
     from: Option<String>,
 }
 
 #[derive(Debug, Args)]
-struct Place {
+struct Destination {
     /// Restore to this new namespace instead of the original name
     #[arg(long, value_name = "NAMESPACE")]
     target: Option<String>,
@@ -124,153 +119,135 @@ struct Place {
 /// Runs `snapshot`. Errors: the server's error.
 pub(super) fn snapshot(args: &SnapshotArgs) -> Result<()> {
     use SnapshotCommand::{Create, Delete, List, Restore};
-    let (Create { of, .. } | List(of) | Delete { of, .. } | Restore { of, .. }) = &args.command;
-    let all = of.path("snapshots")?;
-    let one = |name: &str| validate_name("snapshot", name).map(|()| format!("{all}/{name}"));
-    with_client(&of.server, async |client| match &args.command {
+    let (Create { subject, .. } | List(subject) | Delete { subject, .. } | Restore { subject, .. }) =
+        &args.command;
+    // An invalid name must fail before the bucket is opened.
+    NamespaceName::parse(&subject.namespace)?;
+    with_client(&subject.target, async |client| match &args.command {
         Create { name, .. } => {
-            of.run(
-                client,
-                "POST",
-                &all,
-                Some(json!({"name": name.clone().unwrap_or_else(name_of_now)})),
-            )
-            .await
+            let body = json!({"name": name.clone().unwrap_or_else(timestamp_name)});
+            subject
+                .print_response(client, NamespaceCall::CreateSnapshot(&body))
+                .await
         }
-        List(_) => print_each(&client.ask("GET", &all, None).await?["snapshots"]),
-        Delete { name, .. } => of.run(client, "DELETE", &one(name)?, None).await,
-        Restore { name, place, .. } => {
-            place.check(client, of).await?;
-            of.run(
-                client,
-                "POST",
-                &format!("{}/restore", one(name)?),
-                Some(json!({"target": place.target})),
-            )
-            .await
+        List(_) => {
+            let listing = subject.call(client, NamespaceCall::ListSnapshots).await?;
+            print_items(&listing["snapshots"]);
+            Ok(())
+        }
+        Delete { name, .. } => {
+            validate_name("snapshot", name)?;
+            subject
+                .print_response(client, NamespaceCall::DeleteSnapshot { name })
+                .await
+        }
+        Restore {
+            name, destination, ..
+        } => {
+            destination.check(client, subject).await?;
+            validate_name("snapshot", name)?;
+            let body = &json!({"target": destination.target});
+            subject
+                .print_response(client, NamespaceCall::RestoreSnapshot { name, body })
+                .await
         }
     })
 }
 
 /// Runs `backup`. Errors: the server's error.
 pub(super) fn backup(args: &BackupArgs) -> Result<()> {
-    match &args.command {
-        BackupCommand::Create { of, name, to, full } => {
-            let body = json!({"name": name.clone().unwrap_or_else(name_of_now), "destination_url": to, "full": full});
-            with_client(&of.server, async |client| {
-                of.run(client, "POST", &of.path("backups")?, Some(body))
-                    .await
-            })
+    use BackupCommand::{Create, Delete, List, Verify};
+    let subject = match &args.command {
+        Create { subject, .. } => subject,
+        List(repository) | Verify { repository, .. } | Delete { repository, .. } => {
+            &repository.subject
         }
-        BackupCommand::List(repository) => with_client(&repository.of.server, async |client| {
-            let listed = repository.list(client).await?;
-            print_each(&listed["backups"])?;
-            check_readable(&listed, "delete them, or repair their records")
-        }),
-        BackupCommand::Verify { repository, name } => {
-            with_client(&repository.of.server, async |client| {
-                let path = format!(
-                    "{}/verify{}",
-                    repository.path_of(client, name.as_deref()).await?,
-                    repository.query()
-                );
-                repository.of.run(client, "GET", &path, None).await
-            })
+    };
+    with_client(&subject.target, async |client| match &args.command {
+        Create { name, to, full, .. } => {
+            let name = name.clone().unwrap_or_else(timestamp_name);
+            let body = json!({"name": name, "destination_url": to, "full": full});
+            subject
+                .print_response(client, NamespaceCall::CreateBackup(&body))
+                .await
         }
-        BackupCommand::Delete { repository, name } => {
-            with_client(&repository.of.server, async |client| {
-                let path = repository.path_of(client, Some(name)).await? + &repository.query();
-                repository.of.run(client, "DELETE", &path, None).await
-            })
+        List(repository) => {
+            let listing = repository.list(client).await?;
+            print_items(&listing["backups"]);
+            check_readable(&listing, "delete them, or repair their records")
         }
-    }
+        Verify { repository, name } => {
+            let name = repository.resolve_name(client, name.as_deref()).await?;
+            let call = NamespaceCall::VerifyBackup {
+                name: &name,
+                url: repository.from.as_deref(),
+            };
+            subject.print_response(client, call).await
+        }
+        Delete { repository, name } => {
+            validate_name("backup", name)?;
+            let url = repository.from.as_deref();
+            subject
+                .print_response(client, NamespaceCall::DeleteBackup { name, url })
+                .await
+        }
+    })
 }
 
 /// Runs `restore`. Errors: the server's error.
-pub(super) fn restore(
-    RestoreArgs {
+pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
+    let RestoreArgs {
         repository,
         name,
-        place,
-    }: &RestoreArgs,
-) -> Result<()> {
-    with_client(&repository.of.server, async |client| {
-        let path = repository.path_of(client, name.as_deref()).await? + "/restore";
-        place.check(client, &repository.of).await?;
-        repository
-            .of
-            .run(
-                client,
-                "POST",
-                &path,
-                Some(json!({"target": place.target, "destination_url": repository.from})),
-            )
-            .await
+        destination,
+    } = args;
+    let subject = &repository.subject;
+    with_client(&subject.target, async |client| {
+        let name = repository.resolve_name(client, name.as_deref()).await?;
+        destination.check(client, subject).await?;
+        let body = json!({"target": destination.target, "destination_url": repository.from});
+        let call = NamespaceCall::RestoreBackup {
+            name: &name,
+            body: &body,
+        };
+        subject.print_response(client, call).await
     })
 }
 
 impl Subject {
-    fn path(&self, rest: &str) -> Result<String> {
-        Ok(format!(
-            "/v1/namespaces/{}/{rest}",
-            NamespaceName::parse(&self.namespace)?
-        ))
+    async fn call(&self, client: &Client, call: NamespaceCall<'_>) -> Result<Value> {
+        let name = NamespaceName::parse(&self.namespace)?;
+        client.call_namespace(&name, call).await
     }
 
-    /// Sends a request, waits for the operation that it may start, and prints the result.
-    async fn run(
-        &self,
-        client: &Client,
-        method: &str,
-        path: &str,
-        body: Option<Value>,
-    ) -> Result<()> {
-        let mut answer = client.ask(method, path, body.as_ref()).await?;
-        if let Some(token) = answer["token"].as_str() {
-            let operation = self.path(&format!("operations/{}", encoded(token)))?;
-            while answer["status"] == "running" {
-                sleep_ms(POLL_MS).await;
-                answer = client.ask("GET", &operation, None).await?;
-            }
-            if let Some(message) = answer["result"]["error"]["detail"]["error"].as_str() {
-                return Err(Error::new(
-                    ErrorKind::Unavailable,
-                    Code::ServerRefused,
-                    message,
-                ));
-            }
-            answer = answer["result"]["success"].take();
-        }
-        print(&answer.to_string());
+    async fn print_response(&self, client: &Client, call: NamespaceCall<'_>) -> Result<()> {
+        let response = self.call(client, call).await?;
+        println!("{response}");
         Ok(())
     }
 }
 
 impl Repository {
-    fn query(&self) -> String {
-        self.from.as_ref().map_or_else(String::new, |url| {
-            format!("?destination_url={}", encoded(url))
-        })
-    }
-
     async fn list(&self, client: &Client) -> Result<Value> {
-        let path = self.of.path("backups")? + &self.query();
-        client.ask("GET", &path, None).await
+        let url = self.from.as_deref();
+        self.subject
+            .call(client, NamespaceCall::ListBackups { url })
+            .await
     }
 
-    /// The path of a backup, or of the newest.
-    async fn path_of(&self, client: &Client, name: Option<&str>) -> Result<String> {
+    /// Validates the name of a backup; without one, finds that of the newest.
+    async fn resolve_name(&self, client: &Client, name: Option<&str>) -> Result<String> {
         let name = match name {
             Some(name) => name.to_owned(),
             None => {
-                let listed = self.list(client).await?;
-                check_readable(&listed, "the newest may be among them, so name a backup")?;
-                let newest = listed["backups"]
+                let listing = self.list(client).await?;
+                check_readable(&listing, "the newest may be among them, so name a backup")?;
+                let newest = listing["backups"]
                     .as_array()
-                    .and_then(|all| all.last()?["name"].as_str());
+                    .and_then(|backups| backups.last()?["name"].as_str());
                 let message = format!(
                     "namespace `{}` has no backups there: check the name and `--from`",
-                    self.of.namespace
+                    self.subject.namespace
                 );
                 newest
                     .ok_or_else(|| Error::new(ErrorKind::NotFound, Code::BackupNotFound, message))?
@@ -278,13 +255,13 @@ impl Repository {
             }
         };
         validate_name("backup", &name)?;
-        self.of.path(&format!("backups/{name}"))
+        Ok(name)
     }
 }
 
 /// Fails if a listing of backups names unreadable ones.
-fn check_readable(listed: &Value, advice: &str) -> Result<()> {
-    match listed.get("unreadable") {
+fn check_readable(listing: &Value, advice: &str) -> Result<()> {
+    match listing.get("unreadable") {
         Some(names) => Err(Error::corrupted(format!(
             "the backups {names} cannot be read: {advice}"
         ))),
@@ -292,40 +269,37 @@ fn check_readable(listed: &Value, advice: &str) -> Result<()> {
     }
 }
 
-impl Place {
+impl Destination {
     /// Refuses to replace a namespace without `--overwrite`.
-    async fn check(&self, client: &Client, of: &Subject) -> Result<()> {
-        if self.overwrite
-            || self
-                .target
-                .as_ref()
-                .is_some_and(|target| *target != of.namespace)
-        {
+    async fn check(&self, client: &Client, subject: &Subject) -> Result<()> {
+        let is_elsewhere = self
+            .target
+            .as_ref()
+            .is_some_and(|target| *target != subject.namespace);
+        if self.overwrite || is_elsewhere {
             return Ok(());
         }
-        match client.ask("GET", &of.path("schema")?, None).await {
+        match subject.call(client, NamespaceCall::Schema).await {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
             Ok(_) => Err(Error::invalid(format!(
                 "namespace `{}` exists: pass --overwrite to replace its documents, or --target NAMESPACE",
-                of.namespace
+                subject.namespace
             ))),
         }
     }
 }
 
 /// A name such as `20260301T120000.000Z`.
-fn name_of_now() -> String {
+fn timestamp_name() -> String {
     SystemClock::new()
         .now()
         .to_rfc3339()
         .replace(['-', ':'], "")
 }
 
-fn print_each(list: &Value) -> Result<()> {
-    list.as_array()
-        .into_iter()
-        .flatten()
-        .for_each(|one| print(&one.to_string()));
-    Ok(())
+fn print_items(list: &Value) {
+    for item in list.as_array().into_iter().flatten() {
+        println!("{item}");
+    }
 }

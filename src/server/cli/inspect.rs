@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::wire;
+use super::startup;
 use crate::config::Settings;
 use crate::db::Parts;
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -15,31 +15,33 @@ use crate::format::{deletions, dirty, manifest, path, wal};
 use crate::store::Bucket;
 
 /// Size of the first read from the end of an index file.
-const END_BYTES: u64 = 256 << 10;
+const FIRST_SUFFIX_BYTES: u64 = 256 << 10;
 
 /// Prints the object at `key`, or lists the keys under it.
 pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
-    wire::runtime()?.block_on(async {
+    startup::runtime()?.block_on(async {
         let url = &settings.storage.url;
-        wire::must_exist(url).await?;
+        startup::check_store_exists(url).await?;
         let parts = Parts::open_unchecked(settings).await?;
         if key.is_empty() || key.ends_with('/') {
-            for listed in parts.bucket.list(key, None, None).await? {
-                println!("{:>12}  {}", listed.size_bytes, listed.key);
+            for entry in parts.bucket.list(key, None, None).await? {
+                println!("{:>12}  {}", entry.size_bytes, entry.key);
             }
             return Ok(());
         }
-        let shown = match key.rsplit_once('.') {
-            Some((_, "idx")) => footer(&*parts.bucket, key).await?,
+        let description = match key.rsplit_once('.') {
+            Some((_, "idx")) => describe_index_file(&*parts.bucket, key).await?,
             // A Parquet file is described by the footer of its index file.
-            Some((stem, "parquet")) => footer(&*parts.bucket, &format!("{stem}.idx")).await?,
+            Some((stem, "parquet")) => {
+                describe_index_file(&*parts.bucket, &format!("{stem}.idx")).await?
+            }
             _ => {
-                let found = parts.bucket.get(key).await?.found();
-                let found = found.ok_or_else(|| not_found(&*parts.bucket, key))?;
-                describe(key, &found.bytes)?
+                let object = parts.bucket.get(key).await?.found();
+                let object = object.ok_or_else(|| not_found(&*parts.bucket, key))?;
+                describe(key, &object.bytes)?
             }
         };
-        let text = serde_json::to_string_pretty(&shown).map_err(|error| {
+        let text = serde_json::to_string_pretty(&description).map_err(|error| {
             Error::internal("cannot render the object as JSON").with_source(error)
         })?;
         println!("{text}");
@@ -53,28 +55,28 @@ fn not_found(bucket: &dyn Bucket, key: &str) -> Error {
 }
 
 /// Finds the footer of an index file by reading progressively larger suffixes.
-async fn footer(bucket: &dyn Bucket, key: &str) -> Result<Json> {
-    let listed = bucket.list(key, None, Some(1)).await?;
-    let listed = listed.into_iter().find(|listed| listed.key == key);
-    let size = listed.ok_or_else(|| not_found(bucket, key))?.size_bytes;
-    let mut piece = END_BYTES;
+async fn describe_index_file(bucket: &dyn Bucket, key: &str) -> Result<Json> {
+    let entries = bucket.list(key, None, Some(1)).await?;
+    let entry = entries.into_iter().find(|entry| entry.key == key);
+    let size = entry.ok_or_else(|| not_found(bucket, key))?.size_bytes;
+    let mut suffix_bytes = FIRST_SUFFIX_BYTES;
     loop {
-        let range = size.saturating_sub(piece)..size;
-        let found = bucket.get_range(key, range).await?.found();
-        let end = found.ok_or_else(|| not_found(bucket, key))?.bytes;
-        if let Some(footer) = Footer::find(key, &end)? {
-            return segment(key, size, &footer);
+        let range = size.saturating_sub(suffix_bytes)..size;
+        let object = bucket.get_range(key, range).await?.found();
+        let suffix = object.ok_or_else(|| not_found(bucket, key))?.bytes;
+        if let Some(footer) = Footer::find(key, &suffix)? {
+            return describe_segment(key, size, &footer);
         }
-        if piece >= size {
+        if suffix_bytes >= size {
             return Err(Error::corrupted(format!(
                 "object `{key}` is damaged: end: expected a footer, found none"
             )));
         }
-        piece = piece.saturating_mul(8);
+        suffix_bytes = suffix_bytes.saturating_mul(8);
     }
 }
 
-fn segment(key: &str, size: u64, footer: &Footer) -> Result<Json> {
+fn describe_segment(key: &str, size: u64, footer: &Footer) -> Result<Json> {
     let columns = footer.columns().iter().map(
         |column| json!({"attribute": column.attr, "type": column.kind, "nulls": column.nulls}),
     );
@@ -94,7 +96,7 @@ fn segment(key: &str, size: u64, footer: &Footer) -> Result<Json> {
     }))
 }
 
-fn bitmap(key: &str, bytes: &[u8]) -> Result<Json> {
+fn describe_deletions(key: &str, bytes: &[u8]) -> Result<Json> {
     let rows = deletions::parse(key, deletions::open(key, bytes)?)?;
     Ok(json!({
         "rows_deleted": rows.len(),
@@ -129,10 +131,10 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
         return to_json(&record::decode::<record::Pin>(key, bytes)?);
     }
     if key.ends_with(".dvs") {
-        return bitmap(key, bytes);
+        return describe_deletions(key, bytes);
     }
     if key.contains("/wal/") {
-        return slot(key, bytes);
+        return describe_slot(key, bytes);
     }
     if key.contains("/manifest/") || key.ends_with("/head") {
         return to_json(&manifest::decode(key, None, bytes)?);
@@ -160,7 +162,7 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
     )))
 }
 
-fn slot(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
+fn describe_slot(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
     let slot = wal::decode(key, bytes)?;
     Ok(json!({
         "seq": slot.header.seq,

@@ -22,8 +22,8 @@ mod namespaces;
 #[cfg(test)]
 mod reference;
 mod serve;
+mod startup;
 mod top;
-mod wire;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -143,7 +143,7 @@ struct GcArgs {
 
 impl SettingsArgs {
     /// Whether any of these flags was passed.
-    fn are_given(&self) -> bool {
+    fn is_any_set(&self) -> bool {
         self.storage_url.is_some() || self.config.is_some() || !self.set.is_empty()
     }
 
@@ -155,8 +155,8 @@ impl SettingsArgs {
             })?;
             overrides.push((key.to_owned(), value.to_owned()));
         }
-        let named = [("storage.url", &self.storage_url)];
-        for (key, value) in named.iter().chain(flags) {
+        let common_flags = [("storage.url", &self.storage_url)];
+        for (key, value) in common_flags.iter().chain(flags) {
             if let Some(value) = value {
                 overrides.push(((*key).to_owned(), value.clone()));
             }

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::client::{Client, TargetArgs, encoded, with_client};
+use super::client::{Call, Client, NamespaceCall, TargetArgs, with_client};
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -75,65 +75,62 @@ pub(super) fn ns(args: &NsArgs) -> Result<()> {
     | NsCommand::Branch { target, .. }
     | NsCommand::Delete { target, .. }
     | NsCommand::Undelete { target, .. }) = &args.command;
-    with_client(target, async |client| on(client, &args.command).await)
+    with_client(target, async |client| run(client, &args.command).await)
 }
 
-async fn on(client: &Client, command: &NsCommand) -> Result<()> {
+async fn run(client: &Client, command: &NsCommand) -> Result<()> {
     match command {
         NsCommand::List { prefix, .. } => list(client, prefix).await,
         NsCommand::Stats { namespace, .. } => {
             let name = NamespaceName::parse(namespace)?;
-            let metadata = format!("/v2/namespaces/{name}/metadata");
-            let mut answer = client.ask("GET", &metadata, None).await?;
-            let stats = format!("/v1/namespaces/{name}/stats");
-            answer["stats"] = client.ask("GET", &stats, None).await?;
-            print(&format!("{answer:#}"));
+            let mut metadata = client
+                .call_namespace(&name, NamespaceCall::Metadata)
+                .await?;
+            metadata["stats"] = client.call_namespace(&name, NamespaceCall::Stats).await?;
+            println!("{metadata:#}");
             Ok(())
         }
         NsCommand::Branch { source, branch, .. } => {
-            let path = format!("/v2/namespaces/{}", NamespaceName::parse(branch)?);
-            let answer = client
-                .ask(
-                    "POST",
-                    &path,
-                    Some(&json!({"branch_from_namespace": source})),
-                )
+            let name = NamespaceName::parse(branch)?;
+            let body = json!({"branch_from_namespace": source});
+            let response = client
+                .call_namespace(&name, NamespaceCall::Branch(&body))
                 .await?;
-            print(&format!(
+            println!(
                 "branched `{branch}` from `{source}`: {} rows",
-                answer["rows_affected"]
-            ));
+                response["rows_affected"]
+            );
             Ok(())
         }
         NsCommand::Delete { namespace, .. } => {
             let name = NamespaceName::parse(namespace)?;
-            let path = format!("/v2/namespaces/{name}");
-            client.ask("DELETE", &path, None).await?;
-            print(&format!(
+            client.call_namespace(&name, NamespaceCall::Delete).await?;
+            println!(
                 "deleted `{name}`; `elacsym ns undelete {name}` restores it during the undelete period (a day by default)"
-            ));
+            );
             Ok(())
         }
         NsCommand::Undelete { namespace, .. } => {
             let name = NamespaceName::parse(namespace)?;
-            let path = format!("/v1/namespaces/{name}/undelete");
-            client.ask("POST", &path, None).await?;
-            print(&format!("restored `{name}`"));
+            client
+                .call_namespace(&name, NamespaceCall::Undelete)
+                .await?;
+            println!("restored `{name}`");
             Ok(())
         }
     }
 }
 
 async fn list(client: &Client, prefix: &str) -> Result<()> {
-    let mut cursor = String::new();
+    let mut next_cursor: Option<String> = None;
     loop {
-        let path = format!("/v1/namespaces?prefix={}{cursor}", encoded(prefix));
-        let page = client.ask("GET", &path, None).await?;
+        let cursor = next_cursor.as_deref();
+        let page = client.call(Call::ListNamespaces { prefix, cursor }).await?;
         for namespace in page["namespaces"].as_array().into_iter().flatten() {
-            print(namespace["id"].as_str().unwrap_or_default());
+            println!("{}", namespace["id"].as_str().unwrap_or_default());
         }
         match page["next_cursor"].as_str() {
-            Some(next) => cursor = format!("&cursor={}", encoded(next)),
+            Some(next) => next_cursor = Some(next.to_owned()),
             None => return Ok(()),
         }
     }
@@ -142,26 +139,25 @@ async fn list(client: &Client, prefix: &str) -> Result<()> {
 /// Runs `query`: prints each row as a line of JSON. Errors: the server's error.
 pub(super) fn query(args: &QueryArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
-    let found = with_client(&args.target, async |client| {
+    let response = with_client(&args.target, async |client| {
         search(client, &name, args).await
     })?;
-    for row in found["rows"].as_array().into_iter().flatten() {
-        print(&row.to_string());
+    for row in response["rows"].as_array().into_iter().flatten() {
+        println!("{row}");
     }
     Ok(())
 }
 
 async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Result<Value> {
-    let schema = format!("/v1/namespaces/{name}/schema");
-    let schema = client.ask("GET", &schema, None).await?;
+    let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
     let attributes = schema.as_object().into_iter().flatten();
-    let (mut texts, mut shown) = (Vec::new(), Vec::new());
+    let (mut full_text_attributes, mut included_attributes) = (Vec::new(), Vec::new());
     for (attribute, options) in attributes {
         if !options["full_text_search"].is_null() {
-            texts.push(attribute);
+            full_text_attributes.push(attribute);
         }
         if options["ann"].is_null() && attribute != "id" {
-            shown.push(attribute);
+            included_attributes.push(attribute);
         }
     }
     let rank_by = match (&args.rank_by, &args.text) {
@@ -169,7 +165,7 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
             .map_err(|error| Error::invalid("--rank-by is not JSON").with_source(error))?,
         (None, None) => json!(["id", "asc"]),
         (None, Some(text)) => {
-            let ranks: Vec<Value> = texts
+            let ranks: Vec<Value> = full_text_attributes
                 .iter()
                 .map(|name| json!([name, "BM25", text]))
                 .collect();
@@ -179,20 +175,17 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
                         "no attribute of `{name}` has full-text search: enable it with `full_text_search`"
                     )));
                 }
-                [one] => one.clone(),
-                many => json!(["Sum", many]),
+                [rank] => rank.clone(),
+                ranks => json!(["Sum", ranks]),
             }
         }
     };
-    let mut body = json!({"rank_by": rank_by, "limit": args.limit, "include_attributes": shown});
+    let mut body =
+        json!({"rank_by": rank_by, "limit": args.limit, "include_attributes": included_attributes});
     if let Some(filter) = &args.filter {
         body["filters"] = json!(filter);
     }
-    let path = format!("/v2/namespaces/{name}/query");
-    client.ask("POST", &path, Some(&body)).await
-}
-
-/// Prints a line, ignoring a closed pipe.
-pub(super) fn print(line: &str) {
-    println!("{line}");
+    client
+        .call_namespace(name, NamespaceCall::Query(&body))
+        .await
 }

@@ -11,13 +11,13 @@ use crate::error::{Error, Result};
 /// Replaces the standard macro, which panics on a closed pipe, in all commands.
 macro_rules! println {
     () => { println!("") };
-    ($($argument:tt)*) => { $crate::cli::output::line(format_args!($($argument)*)) };
+    ($($argument:tt)*) => { $crate::cli::output::write_stdout_line(format_args!($($argument)*)) };
 }
 
 /// Like `println`, for standard error.
 macro_rules! eprintln {
     () => { eprintln!("") };
-    ($($argument:tt)*) => { $crate::cli::output::remark(format_args!($($argument)*)) };
+    ($($argument:tt)*) => { $crate::cli::output::write_stderr_line(format_args!($($argument)*)) };
 }
 
 /// The first failure of a write to standard output.
@@ -28,25 +28,25 @@ pub(super) struct Stdout;
 
 impl Write for Stdout {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        io::stdout().write(bytes).inspect_err(remember)
+        io::stdout().write(bytes).inspect_err(record_failure)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stdout().flush().inspect_err(remember)
+        io::stdout().flush().inspect_err(record_failure)
     }
 }
 
-fn remember(error: &io::Error) {
+fn record_failure(error: &io::Error) {
     if error.kind() != ErrorKind::Interrupted {
         FAILURE.get_or_init(|| error.kind());
     }
 }
 
-pub(super) fn line(text: fmt::Arguments<'_>) {
-    let _ = writeln!(io::stdout().lock(), "{text}").inspect_err(remember);
+pub(super) fn write_stdout_line(text: fmt::Arguments<'_>) {
+    let _ = writeln!(io::stdout().lock(), "{text}").inspect_err(record_failure);
 }
 
-pub(super) fn remark(text: fmt::Arguments<'_>) {
+pub(super) fn write_stderr_line(text: fmt::Arguments<'_>) {
     // There is no other place to report a failure.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

@@ -22,16 +22,16 @@ fn arguments(command: &Command) -> Vec<Arg> {
     command.get_arguments().filter(is_listed).cloned().collect()
 }
 
-fn options_of<A: Args>() -> Vec<Arg> {
+fn built_options<A: Args>() -> Vec<Arg> {
     let mut command = A::augment_args(Command::new(""));
     command.build();
     arguments(&command)
 }
 
 /// Whether a list has an option of this name and meaning.
-fn has(list: &[Arg], option: &Arg) -> bool {
+fn has_option(list: &[Arg], option: &Arg) -> bool {
     list.iter()
-        .any(|known| known.get_id() == option.get_id() && known.get_help() == option.get_help())
+        .any(|other| other.get_id() == option.get_id() && other.get_help() == option.get_help())
 }
 
 fn row(argument: &Arg) -> String {
@@ -85,10 +85,10 @@ fn section(command: &Command, path: &str, shared: &[SharedOptions]) -> String {
     if command.has_subcommands() {
         return format!("{text}\n{}", sections(command, &format!("{path} "), shared));
     }
-    let (mut own, mut links) = (arguments(command), Vec::new());
+    let (mut specific, mut links) = (arguments(command), Vec::new());
     for SharedOptions { heading, options } in shared {
-        if options.iter().all(|option| has(&own, option)) {
-            own.retain(|argument| !has(options, argument));
+        if options.iter().all(|option| has_option(&specific, option)) {
+            specific.retain(|argument| !has_option(options, argument));
             let name = heading.to_lowercase();
             links.push(format!("[{name}](#{})", name.replace(' ', "-")));
         }
@@ -100,7 +100,7 @@ fn section(command: &Command, path: &str, shared: &[SharedOptions]) -> String {
     format!(
         "{text}\n\n`{}`\n{}",
         usage.trim_start_matches("Usage: "),
-        table(&own)
+        table(&specific)
     )
 }
 
@@ -114,8 +114,11 @@ fn sections(parent: &Command, prefix: &str, shared: &[SharedOptions]) -> String 
 }
 
 fn reference() -> String {
-    let (settings, mut server) = (options_of::<SettingsArgs>(), options_of::<TargetArgs>());
-    server.retain(|option| !has(&settings, option));
+    let (settings, mut server) = (
+        built_options::<SettingsArgs>(),
+        built_options::<TargetArgs>(),
+    );
+    server.retain(|option| !has_option(&settings, option));
     let shared = [("Settings options", settings), ("Server options", server)]
         .map(|(heading, options)| SharedOptions { heading, options });
     let tables = shared

@@ -3,9 +3,10 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use elacsym_api::ServiceParts;
 use tokio::net::TcpListener;
 
-use super::{demo, wire};
+use super::{demo, startup};
 use crate::config::{ConsoleMode, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
@@ -21,11 +22,11 @@ use crate::store;
 pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
     failpoint::arm()?;
     log::init(&settings.log)?;
-    let runtime = wire::runtime()?;
-    let ended = runtime.block_on(run(settings, with_demo));
+    let runtime = startup::runtime()?;
+    let outcome = runtime.block_on(run(settings, with_demo));
     // Dropping the runtime would wait for blocked threads, so a hung disk could block shutdown.
     runtime.shutdown_background();
-    ended
+    outcome
 }
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
@@ -34,7 +35,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     store::cloud::provide_tls();
     let _traces = otlp::Export::start(&settings.environment, &parts.metrics.trace);
     let mut node = Node::open(&settings, &parts).await?;
-    let app = wire::app(&node, &settings).await?;
+    let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);
     tenancy.join().await;
     if with_demo {
@@ -81,9 +82,9 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     );
     let mut server = std::pin::pin!(server);
     // Requests that drain still need current keys, so this task outlasts them.
-    let (upkeep, following) = (Tasks::default(), Arc::clone(&tenancy));
-    upkeep.spawn(async move { following.run().await });
-    let served = tokio::select! {
+    let (upkeep, upkeep_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
+    upkeep.spawn(async move { upkeep_tenancy.run().await });
+    let has_stopped = tokio::select! {
         () = &mut server => true,
         () = signals => false,
     };
@@ -91,7 +92,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let grace_ms = settings.server.shutdown_grace_ms;
     // One deadline covers in-flight requests, the work they started, dirty hints, disk cache writes and usage.
     let finish = async {
-        if !served {
+        if !has_stopped {
             server.await;
         }
         node.finish().await;

@@ -6,17 +6,15 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use elacsym_api::Caller;
 use futures::StreamExt;
 
-use super::caller::Caller;
 use super::error::Problem;
 use super::extract::CallerName;
-use super::permission::{Action, Permission, check_operator};
+use super::permission::Permission;
 use super::routes::routes_of;
 use super::{AppState, browser};
-use crate::engine::with_creation_guard;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
-use crate::runtime::CpuShare;
 use crate::runtime::clock::within_ms;
 use crate::tenancy::RateStatus;
 use crate::types::NamespaceName;
@@ -65,20 +63,17 @@ pub(super) async fn authorize(
         return next.run(request).await;
     }
     let (mut parts, body) = request.into_parts();
-    let caller = match Caller::authenticate(&state, bearer(&parts.headers), permission).await {
+    let caller = match state.authenticate(bearer(&parts.headers)).await {
         Ok(caller) => caller,
         Err(error) => return refuse(error, &parts.headers, body, ANONYMOUS_BYTES_MAX).await,
     };
     if let Some(name) = parts.extensions.get::<CallerName>() {
-        name.tell(caller.principal().label());
+        name.set(caller.name());
     }
     parts.extensions.insert(caller.clone());
-    let mut response = match check(&caller, permission, &mut parts).await {
-        Ok(share) => {
-            let handler = CpuShare::scope(share, next.run(Request::from_parts(parts, body)));
-            with_creation_guard(Some(caller.creation_guard()), handler).await
-        }
-        Err(error) => refuse(error, &parts.headers, body, state.settings.max_body_bytes).await,
+    let mut response = match admit(&caller, permission, &mut parts).await {
+        Ok(()) => next.run(Request::from_parts(parts, body)).await,
+        Err(error) => refuse(error, &parts.headers, body, state.settings().max_body_bytes).await,
     };
     if let Some(rate) = caller.rate() {
         describe_rate(response.headers_mut(), &rate);
@@ -111,31 +106,30 @@ async fn refuse(error: Error, headers: &HeaderMap, body: Body, bytes_max: u64) -
     (close, Problem::from(error)).into_response()
 }
 
-/// Checks a permission, and admits the request if its path names the namespace.
-async fn check(
-    caller: &Caller,
-    permission: Permission,
-    parts: &mut Parts,
-) -> Result<Option<CpuShare>> {
-    let principal = caller.principal();
+/// Checks a permission, and leaves its proof for the handler.
+async fn admit(caller: &Caller, permission: Permission, parts: &mut Parts) -> Result<()> {
     match permission {
         Permission::Public | Permission::Key => {}
-        Permission::InPath(_) => {
-            let tenant = caller.admit(namespace_of(parts).await?)?;
-            let share = tenant.cpu_share();
+        Permission::InPath(action) => {
+            let tenant = caller.admit(path_namespace(parts).await?, action)?;
             parts.extensions.insert(tenant);
-            return Ok(Some(share));
         }
-        Permission::InBody(action) => action.check(principal, None)?,
+        Permission::InBody(action) => {
+            caller.check_any_namespace(action)?;
+            parts.extensions.insert(action);
+        }
         Permission::Owner => {
-            Action::Maintain.check(principal, Some(&namespace_of(parts).await?))?
+            let owner = caller.owner(path_namespace(parts).await?)?;
+            parts.extensions.insert(owner);
         }
-        Permission::Operator => check_operator(principal, "this route")?,
+        Permission::Operator => {
+            parts.extensions.insert(caller.operator()?);
+        }
     }
-    Ok(None)
+    Ok(())
 }
 
-async fn namespace_of(parts: &mut Parts) -> Result<NamespaceName> {
+async fn path_namespace(parts: &mut Parts) -> Result<NamespaceName> {
     let parameters = RawPathParams::from_request_parts(parts, &()).await;
     let parameters = parameters.map_err(|_| {
         Error::invalid("invalid namespace name: expected percent-encoded UTF-8 in the path")

@@ -34,7 +34,7 @@ fn text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
 
 /// Refuses a request that a foreign page may have sent. Errors: `PermissionDenied`, naming the setting.
 pub(super) fn check(state: &AppState, request: &Request, permission: Permission) -> Result<()> {
-    let (headers, is_open) = (request.headers(), state.tenancy.auth.is_open());
+    let (headers, is_open) = (request.headers(), state.is_open());
     // Browsers keep pages from reading other responses, and from sending `Authorization` unasked, but not from WebSockets.
     if !is_open && !is_preflight(request) && subprotocol_bearer(headers).is_none() {
         return Ok(());
@@ -45,7 +45,7 @@ pub(super) fn check(state: &AppState, request: &Request, permission: Permission)
         .authority()
         .map(|authority| authority.as_str());
     let host = authority.or(text(headers, header::HOST));
-    if let Some(host) = host.filter(|host| is_open && !is_allowed_host(&state.settings, host)) {
+    if let Some(host) = host.filter(|host| is_open && !is_allowed_host(state.settings(), host)) {
         return Err(refusal(format!(
             "a server without API keys answers only at `localhost` and IP addresses, found the host `{host:.200}`: add its name to \
              `server.allowed_hosts`, or require keys"
@@ -70,7 +70,7 @@ pub(super) fn check(state: &AppState, request: &Request, permission: Permission)
             .split_once("://")
             .zip(host)
             .is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host));
-    if is_own || is_allowed_origin(&state.settings, origin) {
+    if is_own || is_allowed_origin(state.settings(), origin) {
         return Ok(());
     }
     Err(refusal(format!(
@@ -148,7 +148,7 @@ pub(super) async fn share_response(
     let is_allowed = |origin: &&HeaderValue| {
         origin
             .to_str()
-            .is_ok_and(|origin| is_allowed_origin(&state.settings, origin))
+            .is_ok_and(|origin| is_allowed_origin(state.settings(), origin))
     };
     let origin = request
         .headers()

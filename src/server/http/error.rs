@@ -6,12 +6,15 @@ use axum::Json;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use super::dto::status::ErrorReply;
 use crate::error::{Code, Error, ErrorKind};
+use elacsym_api::wire::status::ErrorReply;
 
 /// Clients of the API retry by status unless this header says otherwise.
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 const RETRY_AFTER_MS: HeaderName = HeaderName::from_static("retry-after-ms");
+
+/// The result of a handler.
+pub(super) type Reply<T = Response> = Result<T, Problem>;
 
 /// An error and its HTTP status.
 ///
@@ -70,11 +73,7 @@ impl Problem {
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
-        let status = match error.code() {
-            Code::NotSupported => StatusCode::NOT_IMPLEMENTED,
-            _ => status(error.kind()),
-        };
-        Self::new(status, error)
+        Self::new(error_status(&error), error)
     }
 }
 
@@ -83,6 +82,20 @@ impl IntoResponse for Problem {
         let mut response = self.status.into_response();
         response.extensions_mut().insert(self);
         response
+    }
+}
+
+/// The status of the response to an error, as a number.
+pub(crate) fn status_code(error: &Error) -> u16 {
+    error_status(error).as_u16()
+}
+
+fn error_status(error: &Error) -> StatusCode {
+    match error.code() {
+        Code::NotSupported => StatusCode::NOT_IMPLEMENTED,
+        Code::BodyStalled => StatusCode::REQUEST_TIMEOUT,
+        Code::UnsupportedEncoding | Code::UnsupportedFormat => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        _ => status(error.kind()),
     }
 }
 

@@ -1,29 +1,52 @@
-//! Request extractors: namespace, start time, idempotency key.
+//! Request extractors: the caller and its permission, names in the path, parameters, the start time, the idempotency key.
 
+use std::any::type_name;
+use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::{FromRequestParts, Path};
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use sha2::{Digest, Sha256};
+use elacsym_api::wire::idempotency::check_key;
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_api::{Action, Caller, Operator, Owner, Service, Tenant};
 
 use super::AppState;
 use super::error::Problem;
-use crate::engine::IdempotencyKey;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Longest `Idempotency-Key`, bytes.
-const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+/// Makes extractors of what the middleware in `authorize.rs` leaves in a request.
+macro_rules! authorized {
+    ($($proof:ty),*) => {$(
+        impl FromRequestParts<AppState> for $proof {
+            type Rejection = Problem;
+
+            async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Problem> {
+                let missing = || Error::internal(format!("the route has no `{}`", type_name::<Self>()));
+                Ok(parts.extensions.get::<Self>().cloned().ok_or_else(missing)?)
+            }
+        }
+    )*};
+}
+authorized!(Caller, Tenant, Owner, Operator, Action);
+
+impl FromRequestParts<AppState> for Parameters {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Infallible> {
+        Ok(Self::from_query(parts.uri.query().unwrap_or_default()))
+    }
+}
 
 /// The caller's name, shared with the outer layer so that it is logged even if the handler is cancelled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CallerName(Arc<OnceLock<String>>);
 
 impl CallerName {
-    pub(super) fn tell(&self, name: &str) {
+    pub(super) fn set(&self, name: &str) {
         // A request is authenticated once; a second call would be ignored.
         let _ = self.0.set(name.to_owned());
     }
@@ -40,20 +63,17 @@ pub(super) struct StartTime(pub(super) u64);
 
 impl StartTime {
     /// Milliseconds since arrival.
-    pub(super) fn elapsed_ms(self, state: &AppState) -> u64 {
-        state.clock.monotonic_ms().saturating_sub(self.0)
+    pub(super) fn elapsed_ms(self, service: &Service) -> u64 {
+        service.clock().monotonic_ms().saturating_sub(self.0)
     }
 }
 
 impl FromRequestParts<AppState> for StartTime {
     type Rejection = Problem;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        state: &AppState,
-    ) -> std::result::Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let started = parts.extensions.get::<Self>().copied();
-        Ok(started.unwrap_or_else(|| Self(state.clock.monotonic_ms())))
+        Ok(started.unwrap_or_else(|| Self(state.clock().monotonic_ms())))
     }
 }
 
@@ -64,10 +84,7 @@ pub(super) struct Namespace(pub(super) NamespaceName);
 impl FromRequestParts<AppState> for Namespace {
     type Rejection = Problem;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        state: &AppState,
-    ) -> std::result::Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let path = Path::<String>::from_request_parts(parts, state).await;
         let Path(name) = path.map_err(|_| {
             Error::invalid("invalid namespace name: expected percent-encoded UTF-8 in the path")
@@ -76,69 +93,23 @@ impl FromRequestParts<AppState> for Namespace {
     }
 }
 
-/// The namespace of the path, and the name of something in it.
-#[derive(Debug, Clone)]
-pub(super) struct NamedPath(pub(super) NamespaceName, pub(super) String);
-
-impl FromRequestParts<AppState> for NamedPath {
-    type Rejection = Problem;
-
-    async fn from_request_parts(
-        parts: &mut Parts,
-        state: &AppState,
-    ) -> std::result::Result<Self, Problem> {
-        let path = Path::<(String, String)>::from_request_parts(parts, state).await;
-        let Path((namespace, name)) =
-            path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?;
-        Ok(Self(NamespaceName::parse(&namespace)?, name))
-    }
-}
-
-/// The only parameter of a path, percent-decoded.
+/// The last parameter of a path, percent-decoded: the name of a key, a document, a snapshot, a backup or an operation.
 pub(super) struct PathName(pub(super) String);
 
 impl FromRequestParts<AppState> for PathName {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        let path = Path::<String>::from_request_parts(parts, state).await;
-        Ok(Self(
-            path.map_err(|_| Error::invalid("invalid path: expected percent-encoded UTF-8"))?
-                .0,
-        ))
+        let path = Path::<Vec<String>>::from_request_parts(parts, state).await;
+        let name = path.ok().and_then(|Path(mut names)| names.pop());
+        let invalid = || Error::invalid("invalid path: expected percent-encoded UTF-8");
+        Ok(Self(name.ok_or_else(invalid)?))
     }
 }
 
 /// The text of `Idempotency-Key`, if sent. Errors: `InvalidRequest` if empty or too long.
 pub(super) fn idempotency_text(headers: &HeaderMap) -> Result<Option<Vec<u8>>> {
-    let Some(value) = headers.get(IDEMPOTENCY_KEY) else {
-        return Ok(None);
-    };
-    let text = value.as_bytes();
-    if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&text.len()) {
-        return Ok(Some(text.to_vec()));
-    }
-    Err(Error::invalid(format!(
-        "invalid `Idempotency-Key`: expected 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes, found {}",
-        text.len()
-    )))
-}
-
-/// Hashes a key and the decoded body it came with.
-pub(super) fn idempotency_key(text: &[u8], body: &[u8]) -> IdempotencyKey {
-    IdempotencyKey {
-        key: half_digest(text),
-        body: half_digest(body),
-    }
-}
-
-pub(super) fn half_digest(bytes: &[u8]) -> u128 {
-    half_of(Sha256::digest(bytes).into())
-}
-
-/// First half of a digest.
-pub(super) fn half_of(digest: [u8; 32]) -> u128 {
-    let mut half = [0; 16];
-    half.copy_from_slice(&digest[..16]);
-    u128::from_be_bytes(half)
+    let text = headers.get(IDEMPOTENCY_KEY).map(|value| value.as_bytes());
+    text.map(|text| check_key(text).map(|()| text.to_vec()))
+        .transpose()
 }

@@ -1,111 +1,63 @@
 //! The admin API for stored keys.
 
 use axum::Json;
-use axum::extract::State;
+use elacsym_api::wire::admin::keys::{
+    KeyQuotasView, KeyView, Keys, parse_key, parse_key_quotas, parse_rotation,
+};
+use elacsym_api::wire::admin::page::Page;
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_api::wire::status::Status;
+use elacsym_api::{Operator, Payload};
 
-use super::AppState;
-use super::admin::{Answer, page_of};
-use super::body::Payload;
-use super::caller::Caller;
-use super::dto::keys::{KeyQuotasView, KeyView, Keys, parse_key, parse_key_quotas, parse_rotation};
-use super::dto::status::Status;
-use super::extension::Parameters;
+use super::error::Reply;
 use super::extract::PathName;
 
 /// `POST /v1/admin/keys`.
-pub(super) async fn create(
-    State(state): State<AppState>,
-    caller: Caller,
-    sent: Payload,
-) -> Answer<KeyView> {
-    let ((spec, limit), _reservation) = sent.parse(&state, parse_key).await?;
-    Ok(Json(
-        state
-            .tenancy
-            .create_key(caller.principal().label(), spec, limit)
-            .await?
-            .into(),
-    ))
+pub(super) async fn create(operator: Operator, payload: Payload) -> Reply<Json<KeyView>> {
+    let ((spec, limit), _reservation) = payload.parse(parse_key).await?;
+    Ok(Json(operator.create_key(spec, limit).await?))
 }
 
 /// `GET /v1/admin/keys`.
-pub(super) async fn list(State(state): State<AppState>, parameters: Parameters) -> Answer<Keys> {
-    let (log, (cursor, size)) = (&state.tenancy.log, page_of(parameters)?);
-    log.refresh().await?;
-    let mut keys: Vec<_> = log.read(|directory| {
-        directory
-            .keys(cursor.as_deref())
-            .take(size + 1)
-            .cloned()
-            .collect()
-    });
-    let next_cursor = (keys.len() > size).then(|| keys[size - 1].name.clone());
-    keys.truncate(size);
-    Ok(Json(Keys {
-        keys: keys.into_iter().map(Into::into).collect(),
-        next_cursor,
-    }))
+pub(super) async fn list(operator: Operator, parameters: Parameters) -> Reply<Json<Keys>> {
+    Ok(Json(operator.keys(Page::parse(&parameters)?).await?))
 }
 
 /// `GET /v1/admin/keys/{name}`.
-pub(super) async fn get(
-    State(state): State<AppState>,
-    PathName(name): PathName,
-) -> Answer<KeyView> {
-    Ok(Json(state.tenancy.auth.key(&name).await?.into()))
+pub(super) async fn get(operator: Operator, PathName(name): PathName) -> Reply<Json<KeyView>> {
+    Ok(Json(operator.key(&name).await?))
 }
 
 /// `GET /v1/admin/keys/{name}/quotas`.
 pub(super) async fn quotas(
-    State(state): State<AppState>,
+    operator: Operator,
     PathName(name): PathName,
-) -> Answer<KeyQuotasView> {
-    Ok(Json(state.tenancy.key_quotas(&name).await?.into()))
+) -> Reply<Json<KeyQuotasView>> {
+    Ok(Json(operator.key_quotas(&name).await?))
 }
 
 /// `PUT /v1/admin/keys/{name}/quotas`.
 pub(super) async fn set_quotas(
-    State(state): State<AppState>,
-    caller: Caller,
+    operator: Operator,
     PathName(name): PathName,
-    sent: Payload,
-) -> Answer<KeyQuotasView> {
-    let (limit, _reservation) = sent.parse(&state, parse_key_quotas).await?;
-    state
-        .tenancy
-        .set_key_limit(caller.principal().label(), &name, limit)
-        .await?;
-    quotas(State(state), PathName(name)).await
+    payload: Payload,
+) -> Reply<Json<KeyQuotasView>> {
+    let (limit, _reservation) = payload.parse(parse_key_quotas).await?;
+    Ok(Json(operator.set_key_quotas(&name, limit).await?))
 }
 
 /// `POST /v1/admin/keys/{name}/rotate`.
 pub(super) async fn rotate(
-    State(state): State<AppState>,
-    caller: Caller,
+    operator: Operator,
     PathName(name): PathName,
-    sent: Payload,
-) -> Answer<KeyView> {
-    let (grace_seconds, _reservation) = sent.parse(&state, parse_rotation).await?;
-    Ok(Json(
-        state
-            .tenancy
-            .auth
-            .rotate_key(caller.principal().label(), &name, grace_seconds)
-            .await?
-            .into(),
-    ))
+    payload: Payload,
+) -> Reply<Json<KeyView>> {
+    let (grace_seconds, _reservation) = payload.parse(parse_rotation).await?;
+    Ok(Json(operator.rotate_key(&name, grace_seconds).await?))
 }
 
 /// `DELETE /v1/admin/keys/{name}`.
-pub(super) async fn revoke(
-    State(state): State<AppState>,
-    caller: Caller,
-    PathName(name): PathName,
-) -> Answer<Status> {
-    state
-        .tenancy
-        .auth
-        .revoke_key(caller.principal().label(), &name)
-        .await?;
+pub(super) async fn revoke(operator: Operator, PathName(name): PathName) -> Reply<Json<Status>> {
+    operator.revoke_key(&name).await?;
     Ok(Json(Status::OK))
 }

@@ -1,4 +1,4 @@
-//! Requests to a router in the same process, for commands that open a bucket themselves.
+//! Requests to a router in the same process, for programs that embed the server.
 
 use std::io;
 

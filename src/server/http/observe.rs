@@ -11,7 +11,10 @@ use futures::FutureExt;
 use super::authorize::permission_of;
 use super::error::Problem;
 use super::extract::{CallerName, StartTime};
-use super::paths::*;
+use super::paths::{
+    BATCH, BULK, COMPACT, FLUSH, NAMESPACE, QUERY, VS_BATCH, VS_BATCH_UPSERT, VS_COMPACT,
+    VS_EXPLAIN, VS_HYBRID, VS_QUERY, VS_QUERY_SHORT,
+};
 use super::permission::Permission;
 use super::routes::routes_of;
 use super::{AppState, unserved};
@@ -35,25 +38,25 @@ pub(super) async fn observe(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let began_us = state.clock.monotonic_us();
+    let began_us = state.clock().monotonic_us();
     let started = StartTime(began_us / 1_000);
-    let facts = RequestInfo::new(&request, state.entropy.as_ref());
+    let info = RequestInfo::new(&request, state.entropy());
     request.extensions_mut().insert(started);
-    request.extensions_mut().insert(facts.caller.clone());
-    let _inflight = InflightGuard::new(&state.metrics);
-    let limit_ms = match facts.route {
+    request.extensions_mut().insert(info.caller.clone());
+    let _inflight = InflightGuard::new(state.metrics());
+    let limit_ms = match info.route {
         // A bulk load lasts as long as its body, which has its own idle timeout.
         BULK => u64::MAX,
-        _ => state.settings.request_timeout_ms,
+        _ => state.settings().request_timeout_ms,
     };
-    let answer = AssertUnwindSafe(facts.span.scope(next.run(request))).catch_unwind();
-    let response = match within_ms(limit_ms, answer).await {
+    let handler = AssertUnwindSafe(info.span.scope(next.run(request))).catch_unwind();
+    let response = match within_ms(limit_ms, handler).await {
         Some(Ok(response)) => response,
         Some(Err(panic)) => Problem::from(panicked(&*panic)).into_response(),
-        None => Problem::from(facts.timed_out(limit_ms)).into_response(),
+        None => Problem::from(info.timed_out(limit_ms)).into_response(),
     };
-    let response = facts.finish(&state.metrics, response);
-    facts.record(&state, &response, state.clock.seconds_since(began_us));
+    let response = info.finish(state.metrics(), response);
+    info.record(&state, &response, state.clock().seconds_since(began_us));
     response
 }
 
@@ -77,7 +80,7 @@ impl RequestInfo {
             request_id: request_id(request.headers(), entropy),
             method: request.method().clone(),
             route,
-            namespace: namespace_of(route, request.uri().path()),
+            namespace: namespace_label(route, request.uri().path()),
             caller: CallerName::default(),
             // Probes and scrapes would drown the traces of requests.
             span: if permission == Permission::Public {
@@ -89,7 +92,7 @@ impl RequestInfo {
     }
 
     /// Whether a cancelled request may have taken effect.
-    fn changes(&self) -> bool {
+    fn may_change_data(&self) -> bool {
         // Flushes and compactions change no result, and can be repeated at will.
         !self.method.is_safe()
             && self.permission.exceeds_reading()
@@ -97,7 +100,7 @@ impl RequestInfo {
     }
 
     fn timed_out(&self, limit_ms: u64) -> Error {
-        if self.changes() {
+        if self.may_change_data() {
             return Error::outcome_unknown(format!(
                 "the write was not confirmed within {limit_ms} ms: it may have happened"
             ));
@@ -157,7 +160,7 @@ impl RequestInfo {
         if self.permission.is_administrative() && !key.is_empty() {
             tracing::info!(target: "elacsym::audit", request_id, method, route, status, namespace, key, "administrative call");
         }
-        if elapsed_ms > state.settings.slow_request_ms {
+        if elapsed_ms > state.settings().slow_request_ms {
             tracing::info!(
                 request_id,
                 trace_id,
@@ -174,13 +177,13 @@ impl RequestInfo {
                 request_id, trace_id, method, route, status, elapsed_ms, namespace, key, "request"
             );
         }
-        state.metrics.http.observe(route, method, status, seconds);
+        state.metrics().http.observe(route, method, status, seconds);
         match (method, route, status) {
             ("POST", NAMESPACE | BULK | BATCH | VS_BATCH_UPSERT | VS_BATCH, _) => {
-                state.metrics.write.count_batch(status)
+                state.metrics().write.count_batch(status)
             }
             ("POST", QUERY | VS_QUERY | VS_QUERY_SHORT | VS_EXPLAIN | VS_HYBRID, 400 | 422) => {
-                state.metrics.query.validation_errors_total.inc()
+                state.metrics().query.validation_errors_total.inc()
             }
             _ => {}
         }
@@ -223,7 +226,7 @@ fn route_label(matched: Option<&MatchedPath>) -> &'static str {
 }
 
 /// The raw namespace segment of the path, for logs; empty if the route has none.
-fn namespace_of(route: &str, path: &str) -> String {
+fn namespace_label(route: &str, path: &str) -> String {
     let mut segments = route.split('/').zip(path.split('/'));
     let name = segments
         .find(|(pattern, _)| *pattern == "{ns}")
@@ -258,6 +261,7 @@ fn panicked(panic: &(dyn std::any::Any + Send)) -> Error {
 mod tests {
     use super::*;
     use crate::error::ErrorKind::{OutcomeUnknown, Unavailable};
+    use crate::http::paths::*;
 
     #[test]
     fn timeout_of_a_mutation_has_an_unknown_outcome() {

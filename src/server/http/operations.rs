@@ -1,38 +1,37 @@
 //! Responses to work that may outlast its request: the result if it ends in time, otherwise 202 and an operation to poll.
 
+use std::convert::Infallible;
+
 use axum::Json;
-use axum::extract::{FromRequestParts, State};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use futures::FutureExt;
-
-use super::AppState;
-use super::dto::operation::{
+use axum::response::IntoResponse;
+use elacsym_api::Tenant;
+use elacsym_api::wire::operation::{
     OperationError, OperationHandle, OperationResult, OperationState, OperationStatus, ReportView,
 };
-use super::dto::status::ErrorReply;
-use super::error::Problem;
-use super::extract::NamedPath;
-use crate::engine::{Engine, Operation, OperationOutcome, Report};
-use crate::error::Result;
+use elacsym_api::wire::status::ErrorReply;
+
+use super::AppState;
+use super::error::{Reply, status_code};
+use super::extract::PathName;
+use crate::engine::{Operation, OperationOutcome};
 use crate::runtime::clock::within_ms;
-use crate::types::NamespaceName;
 
 /// Longest wait for an operation, milliseconds. The clients of the API time out after a minute.
 pub(super) const WAIT_MS_MAX: u64 = 30_000;
 const RESPOND_ASYNC: &str = "respond-async";
 
-/// An extractor that runs an operation and waits as long as the request's `Prefer` header allows.
-pub(super) struct Runner {
-    pub(super) state: AppState,
+/// The wait for an operation that a request's `Prefer` header allows.
+pub(super) struct Preferences {
     /// Whether the client knows to poll after a 202.
     pub(super) may_poll: bool,
     pub(super) wait_ms: u64,
 }
 
-impl FromRequestParts<AppState> for Runner {
-    type Rejection = std::convert::Infallible;
+impl FromRequestParts<AppState> for Preferences {
+    type Rejection = Infallible;
 
     async fn from_request_parts(
         parts: &mut Parts,
@@ -42,7 +41,7 @@ impl FromRequestParts<AppState> for Runner {
     }
 }
 
-impl Runner {
+impl Preferences {
     /// Reads `Prefer: respond-async, wait=SECONDS` (RFC 7240).
     pub(super) fn new(state: &AppState, headers: &HeaderMap) -> Self {
         let values = headers
@@ -51,48 +50,31 @@ impl Runner {
             .filter_map(|value| value.to_str().ok());
         let preferences: Vec<String> = values
             .flat_map(|value| value.split(','))
-            .map(|one| one.trim().to_ascii_lowercase())
+            .map(|preference| preference.trim().to_ascii_lowercase())
             .collect();
         let seconds = preferences
             .iter()
-            .find_map(|one| one.strip_prefix("wait=")?.parse::<u64>().ok());
-        let longest = WAIT_MS_MAX.min(state.settings.request_timeout_ms / 2);
+            .find_map(|preference| preference.strip_prefix("wait=")?.parse::<u64>().ok());
+        let max_wait_ms = WAIT_MS_MAX.min(state.settings().request_timeout_ms / 2);
         Self {
-            state: AppState::clone(state),
-            may_poll: preferences.iter().any(|one| one == RESPOND_ASYNC),
-            wait_ms: seconds.map_or(longest, |seconds| {
-                seconds.saturating_mul(1_000).min(longest)
+            may_poll: preferences
+                .iter()
+                .any(|preference| preference == RESPOND_ASYNC),
+            wait_ms: seconds.map_or(max_wait_ms, |seconds| {
+                seconds.saturating_mul(1_000).min(max_wait_ms)
             }),
         }
-    }
-
-    /// Starts `work` and responds. Errors: those of the work, if it ends in time.
-    pub(super) async fn run<F>(
-        &self,
-        name: &NamespaceName,
-        work: impl FnOnce(Engine, NamespaceName) -> F + Send,
-    ) -> Result<Response, Problem>
-    where
-        F: Future<Output = Result<Report>> + Send + 'static,
-    {
-        let engine = &self.state.engine;
-        let operation = engine.begin(name, work(engine.clone(), name.clone()).boxed())?;
-        respond(name, &operation, self.wait_ms).await
     }
 }
 
 /// Waits up to `wait_ms` for an operation. With 0, responds with 202 even if it has ended.
-pub(super) async fn respond(
-    name: &NamespaceName,
-    operation: &Operation,
-    wait_ms: u64,
-) -> Result<Response, Problem> {
+pub(super) async fn respond(tenant: &Tenant, operation: &Operation, wait_ms: u64) -> Reply {
     let ended = match wait_ms {
         0 => None,
         wait_ms => within_ms(wait_ms, operation.ended()).await,
     };
     if let Some(ended) = ended {
-        return Ok(Json(report_of(operation, &ended)?).into_response());
+        return Ok(Json(ReportView::from_outcome(operation, &ended)?).into_response());
     }
     let handle = Json(OperationHandle {
         status: OperationState::Running,
@@ -104,7 +86,11 @@ pub(super) async fn respond(
     }
     let location = [(
         header::LOCATION,
-        format!("/v1/namespaces/{name}/operations/{}", operation.token()),
+        format!(
+            "/v1/namespaces/{}/operations/{}",
+            tenant.name(),
+            operation.token()
+        ),
     )];
     Ok((
         StatusCode::ACCEPTED,
@@ -116,28 +102,25 @@ pub(super) async fn respond(
 }
 
 /// `GET /v1/namespaces/{ns}/operations/{token}`: the status of an operation that returned 202.
-pub(super) async fn status(
-    State(state): State<AppState>,
-    NamedPath(name, token): NamedPath,
-) -> Result<Response, Problem> {
-    let operation = state.engine.operation(&name, &token)?;
+pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
+    let operation = tenant.operation(&token)?;
     let ended = operation.has_ended();
     let result = match ended.as_deref() {
         None => None,
-        Some(ended) if operation.is_compaction => {
-            Some(OperationResult::Compaction(report_of(&operation, ended)?))
-        }
+        Some(ended) if operation.is_compaction => Some(OperationResult::Compaction(
+            ReportView::from_outcome(&operation, ended)?,
+        )),
         Some(OperationOutcome {
             outcome: Err(error),
             ..
         }) => Some(OperationResult::Failure {
             error: OperationError {
-                status_code: Problem::from(error.duplicate()).status().as_u16(),
+                status_code: status_code(error),
                 detail: ErrorReply::new(error, &token),
             },
         }),
         Some(ended) => Some(OperationResult::Success {
-            success: report_of(&operation, ended)?,
+            success: ReportView::from_outcome(&operation, ended)?,
         }),
     };
     let reply = OperationStatus {
@@ -151,12 +134,4 @@ pub(super) async fn status(
         result,
     };
     Ok(Json(reply).into_response())
-}
-
-fn report_of<'a>(operation: &Operation, ended: &'a OperationOutcome) -> Result<ReportView<'a>> {
-    let duration_ms = u64::try_from(ended.at.0.saturating_sub(operation.began_at.0)).unwrap_or(0);
-    match &ended.outcome {
-        Ok(report) => Ok(ReportView::new(report, duration_ms)),
-        Err(error) => Err(error.duplicate()),
-    }
 }

@@ -4,15 +4,14 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use elacsym_api::NodeHealth;
+use elacsym_api::wire::status::Status;
 use serde::Serialize;
 
 use super::AppState;
 use super::authorize::bearer;
-use super::dto::status::Status;
-use super::error::Problem;
-use super::permission::Action;
+use super::error::{Problem, Reply};
 use crate::error::Error;
-use crate::telemetry::metrics::usage;
 
 /// 200 as long as the process responds.
 pub(super) async fn live() -> Response {
@@ -21,7 +20,7 @@ pub(super) async fn live() -> Response {
 
 /// 200 once requests can be served, else 503.
 pub(super) async fn ready(State(state): State<AppState>) -> Response {
-    if state.engine.ready() {
+    if state.is_ready() {
         return Json(Status::OK).into_response();
     }
     Problem::from(Error::unavailable("the node is not ready to serve")).into_response()
@@ -91,27 +90,17 @@ struct UnreadableNamespace<'a> {
 
 /// Diagnostics; 503 if the store is failing or rejects writes. Also reports `degraded` if a namespace is unreadable.
 pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) -> Response {
-    let health = state.engine.health().await;
-    let (status, word) = match (health.store_ok, &health.store_write_error) {
+    let NodeHealth {
+        details: health,
+        has_unreadable_namespaces,
+    } = state.health(bearer(&headers)).await;
+    let (status, summary) = match (health.store_ok, &health.store_write_error) {
         // Other namespaces are still served, and a restart would not help.
-        (true, None) if !health.unreadable_namespaces.is_empty() => (StatusCode::OK, "degraded"),
+        (true, None) if has_unreadable_namespaces => (StatusCode::OK, "degraded"),
         (true, None) => (StatusCode::OK, "OK"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "degraded"),
     };
-    // The route needs no key, so it names only the namespaces that the caller's key may inspect.
-    let principal = match health.unreadable_namespaces.is_empty() {
-        true => None,
-        false => state.tenancy.auth.authenticate(bearer(&headers)).await.ok(),
-    };
-    let may_inspect = |name| {
-        principal
-            .as_ref()
-            .is_some_and(|principal| Action::Inspect.check(principal, Some(name)).is_ok())
-    };
-    let unreadable = health
-        .unreadable_namespaces
-        .iter()
-        .filter(|(name, _)| may_inspect(name));
+    let unreadable = health.unreadable_namespaces.iter();
     let unreadable = unreadable.map(|(name, object)| UnreadableNamespace {
         namespace: name.as_str(),
         object,
@@ -121,8 +110,8 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
         divergence_alarms: health.divergence_alarms,
         namespaces_open: health.namespaces_open,
         quarantined_objects: health.quarantined_objects,
-        ready: state.engine.ready(),
-        status: word,
+        ready: state.is_ready(),
+        status: summary,
         store: StoreHealth {
             error: health.store_error.as_deref(),
             ok: health.store_ok,
@@ -142,11 +131,10 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
 }
 
 /// All metrics in the Prometheus text format.
-pub(super) async fn metrics(State(state): State<AppState>) -> Result<Response, Problem> {
-    let kind = (
+pub(super) async fn metrics(State(state): State<AppState>) -> Reply {
+    let content_type = (
         header::CONTENT_TYPE,
         "text/plain; version=0.0.4; charset=utf-8",
     );
-    let page = state.metrics.render() + &usage::render(&state.engine.usage())?;
-    Ok(([kind], page).into_response())
+    Ok(([content_type], state.render_metrics()?).into_response())
 }

@@ -6,13 +6,13 @@ use axum::Router;
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::routing::{MethodFilter, any, on};
+use elacsym_api::Action::{Inspect, Maintain, Manage, Read, Write};
 
 use super::paths::*;
-use super::permission::Action::{Inspect, Maintain, Manage, Read, Write};
 use super::permission::Permission::{self, InBody, InPath, Key, Operator, Owner, Public};
 use super::{
-    AppState, admin, bulk, console, data_plane, documents, export, extension, history, keys,
-    openapi, operations, process, stream, unserved, vecstore,
+    AppState, admin, bulk, console, data_plane, documents, history, keys, maintenance, openapi,
+    operations, process, stream, unserved, vecstore,
 };
 
 /// A method on a path, and the permission that it needs.
@@ -46,13 +46,13 @@ pub(super) fn router() -> Router<AppState> {
     let reserved = unserved::PATHS
         .into_iter()
         .fold(table().router, |router, path| {
-            router.route(path, any(unserved::answer))
+            router.route(path, any(unserved::not_implemented))
         });
     // Other methods on these paths are not implemented yet.
     let router = [EXPORT, EXPORT_PAGES]
         .into_iter()
         .fold(reserved, |router, path| {
-            router.route(path, any(unserved::answer))
+            router.route(path, any(unserved::not_implemented))
         });
     router
         .fallback(unserved::no_such_route)
@@ -115,16 +115,16 @@ fn table() -> Table {
     table.add(GET, WARM_CACHE, InPath(Inspect), data_plane::warm);
     table.add(GET, PURGE_CACHE, InPath(Inspect), data_plane::purge_cache);
     table.add(POST, ESTIMATE, InPath(Inspect), data_plane::estimate);
-    table.add(GET, EXPORT, InPath(Read), export::export);
-    table.add(GET, EXPORT_PAGES, InPath(Read), export::export);
+    table.add(GET, EXPORT, InPath(Read), data_plane::export);
+    table.add(GET, EXPORT_PAGES, InPath(Read), data_plane::export);
     table.add(GET, STREAM, InPath(Read), stream::socket);
-    table.add(POST, FLUSH, InPath(Write), extension::flush);
-    table.add(POST, COMPACT, InPath(Write), extension::compact);
+    table.add(POST, FLUSH, InPath(Write), maintenance::flush);
+    table.add(POST, COMPACT, InPath(Write), maintenance::compact);
     table.add(GET, OPERATION, InPath(Inspect), operations::status);
-    table.add(POST, UNDELETE, InPath(Manage), extension::undelete);
-    table.add(GET, COMPACTION, InPath(Inspect), extension::compaction);
-    table.add(PUT, COMPACTION, InPath(Manage), extension::update_compaction);
-    table.add(GET, STATS, InPath(Inspect), extension::stats);
+    table.add(POST, UNDELETE, InPath(Manage), maintenance::undelete);
+    table.add(GET, COMPACTION, InPath(Inspect), maintenance::compaction);
+    table.add(PUT, COMPACTION, InPath(Manage), maintenance::update_compaction);
+    table.add(GET, STATS, InPath(Inspect), maintenance::stats);
     table.add(POST, BULK, InPath(Write), bulk::load);
     table.add(GET, DOCUMENT, InPath(Read), documents::get);
     table.add(PUT, DOCUMENT, InPath(Write), documents::put);

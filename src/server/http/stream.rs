@@ -6,19 +6,17 @@ use axum::extract::ws::{CloseFrame, Message, Utf8Bytes, WebSocket, WebSocketUpgr
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use elacsym_api::wire::byte_stream::IDLE_MS;
+use elacsym_api::wire::query::body::{QueryBody, parse_query};
+use elacsym_api::wire::query::stream::{Delimiters, Messages, encode_stream};
+use elacsym_api::wire::status::ErrorReply;
+use elacsym_api::{Action, Caller, Payload, Service, Tenant};
 use futures::SinkExt;
 
 use super::AppState;
-use super::body::{IDLE_MS, Payload, charge_response};
 use super::browser::SUBPROTOCOL;
-use super::caller::Caller;
-use super::dto::query::{QueryBody, parse_query};
-use super::dto::status::ErrorReply;
-use super::dto::stream::{Delimiters, Messages, encode_stream};
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
-use super::permission::Action;
-use super::tenant::Tenant;
 use crate::error::{Error, ErrorKind, Result};
 use crate::query::reply::QueryResponse;
 use crate::runtime::clock::within_ms;
@@ -71,38 +69,33 @@ fn wants_events(headers: &HeaderMap) -> bool {
         .is_some_and(|first| first.eq_ignore_ascii_case(EVENT_STREAM))
 }
 
-/// Runs a parsed query. Errors and cancel safety: as `Tenant::query`.
+/// Runs a parsed query. Errors and cancel safety: as `Tenant::run_query`.
 pub(super) async fn run_query(tenant: &Tenant, body: &mut QueryBody) -> Result<QueryResponse> {
     if body.follows {
         return Err(Error::invalid(format!(
             "`follow` needs `Accept: {EVENT_STREAM}`; otherwise repeat the query with `next_since`"
         )));
     }
-    if body.disable_cache {
-        let allowed = tenant.caller().allow(Action::Inspect, tenant.name());
-        allowed.map_err(|error| error.within("`disable_cache`"))?;
-        Box::pin(tenant.state().engine.evict(tenant.name())).await?;
-    }
-    tenant.query(&mut body.asked).await
+    tenant.run_query(body).await
 }
 
 /// Builds the response for messages framed as events.
 pub(super) fn events(caller: &Caller, messages: Messages) -> Result<Response> {
-    Ok((EVENT_HEADERS, charge_response(caller, messages.bytes)?).into_response())
+    Ok((EVENT_HEADERS, caller.charge_response(messages.bytes)?).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/query/stream`.
 pub(super) async fn socket(Namespace(name): Namespace, upgrade: Upgrade) -> Response {
-    upgrade.serve(move |caller, started, sent| {
+    upgrade.serve(move |caller, started, payload| {
         let name = name.clone();
         async move {
-            let (state, tenant) = (caller.state(), caller.admit(name)?);
-            let (mut body, _reservation) = sent.parse(state, parse_query).await?;
-            let answers = run_query(&tenant, &mut body).await?;
+            let tenant = caller.admit(name, Action::Read)?;
+            let (mut body, _reservation) = payload.parse(parse_query).await?;
+            let response = run_query(&tenant, &mut body).await?;
             encode_stream(
-                &answers,
-                body.form,
-                started.elapsed_ms(state),
+                &response,
+                body.format,
+                started.elapsed_ms(caller.service()),
                 Delimiters::NONE,
             )
         }
@@ -137,16 +130,16 @@ impl FromRequestParts<AppState> for Upgrade {
 }
 
 impl Upgrade {
-    /// Accepts the WebSocket, and replies to each message with those of `answer`, or with an error. Each message is
+    /// Accepts the WebSocket, and replies to each message with those of `handler`, or with an error. Each message is
     /// authenticated anew.
-    pub(super) fn serve<A, F>(self, answer: A) -> Response
+    pub(super) fn serve<A, F>(self, handler: A) -> Response
     where
         A: Fn(Caller, StartTime, Payload) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Messages>> + Send,
     {
         let Self(upgrade, caller) = self;
         upgrade.on_upgrade(move |mut socket| async move {
-            let (code, reason) = converse(&mut socket, &caller, &answer).await;
+            let (code, reason) = serve_messages(&mut socket, &caller, &handler).await;
             let close = Message::Close(Some(CloseFrame {
                 code,
                 reason: reason.into(),
@@ -161,20 +154,20 @@ impl Upgrade {
 }
 
 /// Answers messages until the connection is to be closed; returns the code and reason.
-async fn converse<F>(
+async fn serve_messages<F>(
     socket: &mut WebSocket,
     caller: &Caller,
-    answer: &(impl Fn(Caller, StartTime, Payload) -> F + Sync),
+    handler: &(impl Fn(Caller, StartTime, Payload) -> F + Sync),
 ) -> (u16, &'static str)
 where
     F: Future<Output = Result<Messages>> + Send,
 {
-    let state = caller.state();
+    let service = caller.service();
     let mut idle_ms = 0;
     loop {
         let received = tokio::select! {
             biased;
-            () = state.engine.draining() => return (close_code::AWAY, "the server is shutting down"),
+            () = service.draining() => return (close_code::AWAY, "the server is shutting down"),
             received = within_ms(PING_MS, socket.recv()) => received,
         };
         idle_ms = match &received {
@@ -201,17 +194,13 @@ where
             Some(Some(Ok(message))) => message.into_data(),
         };
         let (started, limit_ms) = (
-            StartTime(state.clock.monotonic_ms()),
-            state.settings.request_timeout_ms,
+            StartTime(service.clock().monotonic_ms()),
+            service.settings().request_timeout_ms,
         );
         let reply = async {
-            let messages = answer(
-                caller.renew().await?,
-                started,
-                Payload::of(caller, bytes).await?,
-            )
-            .await?;
-            Ok((charge_response(caller, messages.bytes)?, messages.ranges))
+            let messages =
+                handler(caller.renew().await?, started, caller.payload(bytes).await?).await?;
+            Ok((caller.charge_response(messages.bytes)?, messages.ranges))
         };
         let timed_out = || {
             Err(
@@ -228,7 +217,7 @@ where
                 .into_iter()
                 .filter_map(|range| bytes.slice(range).try_into().ok())
                 .collect(),
-            Err(error) => vec![error_message(state, "websocket", &error)],
+            Err(error) => vec![error_message(service, "websocket", &error)],
         };
         let send = async {
             for text in texts {
@@ -245,9 +234,12 @@ where
     }
 }
 
-pub(super) fn error_message(state: &AppState, route: &'static str, error: &Error) -> Utf8Bytes {
-    let request_id = format!("{:032x}", state.entropy.next_u128());
-    state.metrics.http.count_error(route, error.code().name());
+pub(super) fn error_message(service: &Service, route: &'static str, error: &Error) -> Utf8Bytes {
+    let request_id = format!("{:032x}", service.entropy().next_u128());
+    service
+        .metrics()
+        .http
+        .count_error(route, error.code().name());
     if super::error::status(error.kind()).is_server_error() {
         tracing::warn!(request_id, error = error.chain(), "streamed query failed");
     }

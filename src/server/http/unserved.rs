@@ -15,7 +15,7 @@ pub(super) const PATHS: [&str; 4] = [
 ];
 
 /// 501, naming the feature by its path.
-pub(super) async fn answer(path: MatchedPath, request: Request) -> Problem {
+pub(super) async fn not_implemented(path: MatchedPath, request: Request) -> Problem {
     let feature = format!("{} {}", request.method(), path.as_str());
     Error::not_supported(&feature).into()
 }

@@ -1,62 +1,64 @@
-//! VecStore's addresses: its field names and sentences over the same engine calls. A missing namespace reads as an empty one.
+//! VecStore's addresses: its field names and sentences over the same operations. A missing namespace reads as an empty one.
 
 use axum::Json;
-use axum::extract::{FromRequestParts, Query, State};
+use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::response::Response;
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_api::wire::query::estimate::EstimateReply;
+use elacsym_api::wire::query::reply::encode;
+use elacsym_api::wire::vecstore::{self as wire, VECTOR, VecStoreCompaction, VecStoreResults};
+use elacsym_api::wire::write::documents::{BatchReply, failure_to_error, labels, operations_write};
+use elacsym_api::{Action, Caller, Payload, Tenant};
 use serde_json::{Value, json};
 
 use super::AppState;
-use super::body::{Payload, charge_response};
-use super::caller::Caller;
-use super::data_plane::json_bytes;
-use super::dto::documents::{BatchReply, labels, record_error, write_of};
-use super::dto::estimate::EstimateReply;
-use super::dto::reply::encode;
-use super::dto::vecstore::{self as dto, VECTOR, VecStoreResults};
-use super::error::Problem;
+use super::body::charged_json;
+use super::error::{Problem, Reply};
 use super::extract::{PathName, StartTime};
 use super::stream::Upgrade;
-use super::tenant::Tenant;
 use super::writer::Writer;
 use crate::error::{Code, Error, Result};
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
-use crate::tenancy::{check_batch, existing};
+use crate::tenancy::existing;
 use crate::types::NamespaceName;
-use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
+use crate::types::document::{Document, RawValue, WriteOutcome};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
 
 const DEFAULT_NAMESPACE: &str = "default";
 
-type Answer<T = Json<Value>> = Result<T, Problem>;
-
-/// The caller, and the namespace of a request whose body names none.
+/// The caller and the action of a request that may name its namespace in the body.
 #[derive(Clone)]
-pub(super) struct Target(Caller, NamespaceName);
+pub(super) struct Target {
+    caller: Caller,
+    action: Action,
+    /// The namespace if the body names none.
+    default_name: NamespaceName,
+}
 
 impl Target {
     /// Admits the request to the namespace of its body, if there is one.
     fn admit(self, name: Option<NamespaceName>) -> Result<Tenant> {
-        self.0.admit(name.unwrap_or(self.1))
+        self.caller
+            .admit(name.unwrap_or(self.default_name), self.action)
     }
 }
 
 impl FromRequestParts<AppState> for Target {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Answer<Self> {
-        let query = Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
-        let Query(parameters) =
-            query.map_err(|error| Error::invalid("invalid query string").with_source(error))?;
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Reply<Self> {
+        let Ok(parameters) = Parameters::from_request_parts(parts, state).await;
         let name = parameters
-            .iter()
-            .find(|(name, _)| name == "namespace")
-            .map_or(DEFAULT_NAMESPACE, |(_, value)| value);
-        Ok(Self(
-            Caller::from_request_parts(parts, state).await?,
-            NamespaceName::parse(name)?,
-        ))
+            .values("namespace")
+            .next()
+            .unwrap_or(DEFAULT_NAMESPACE);
+        Ok(Self {
+            default_name: NamespaceName::parse(name)?,
+            caller: Caller::from_request_parts(parts, state).await?,
+            action: Action::from_request_parts(parts, state).await?,
+        })
     }
 }
 
@@ -70,22 +72,15 @@ fn all_missing(n_operations: usize) -> WriteOutcome {
     }
 }
 
-/// Commits records. VecStore has one type of number, so a fraction widens an `int` attribute.
-async fn commit(writer: &Writer, tenant: &Tenant, mut batch: WriteBatch) -> Result<WriteOutcome> {
-    // A batch that is refused must not change the schema.
-    check_batch(
-        tenant.quotas(),
-        batch.operations.iter().flatten().count() as u64,
-    )?;
-    batch.author = tenant.author();
-    Box::pin(writer.state.engine.widen_for(tenant.name(), &batch)).await?;
-    writer.commit(tenant, batch).await
-}
-
 /// `POST /v1/upsert`.
-pub(super) async fn upsert(mut writer: Writer, target: Target, sent: Payload) -> Answer {
-    let (batch, name) = writer.parse(sent, dto::parse_upsert).await?;
-    match commit(&writer, &target.admit(name)?, batch)
+pub(super) async fn upsert(
+    mut writer: Writer,
+    target: Target,
+    payload: Payload,
+) -> Reply<Json<Value>> {
+    let (batch, name) = writer.parse(payload, wire::parse_upsert).await?;
+    match writer
+        .commit_records(&target.admit(name)?, batch)
         .await?
         .failures
         .pop()
@@ -96,10 +91,15 @@ pub(super) async fn upsert(mut writer: Writer, target: Target, sent: Payload) ->
 }
 
 /// `POST /v1/batch-upsert`. As in VecStore, `inserted` includes replaced records.
-pub(super) async fn batch_upsert(mut writer: Writer, target: Target, sent: Payload) -> Answer {
-    let (batch, name) = writer.parse(sent, dto::parse_records).await?;
+pub(super) async fn batch_upsert(
+    mut writer: Writer,
+    target: Target,
+    payload: Payload,
+) -> Reply<Json<Value>> {
+    let (batch, name) = writer.parse(payload, wire::parse_records).await?;
     let labels = labels(&batch);
-    let outcome = existing(commit(&writer, &target.admit(name)?, batch).await)?.unwrap_or_default();
+    let outcome =
+        existing(writer.commit_records(&target.admit(name)?, batch).await)?.unwrap_or_default();
     let errors = outcome.failures.into_iter().filter_map(|(index, failure)| {
         let (kind, id) = labels.get(index)?;
         Some(format!("{id}: {}", failure.into_error(*kind, id).message()))
@@ -111,25 +111,38 @@ pub(super) async fn batch_upsert(mut writer: Writer, target: Target, sent: Paylo
 
 /// `POST /v1/batch-execute`.
 pub(super) async fn batch_execute(
+    State(state): State<AppState>,
     mut writer: Writer,
     started: StartTime,
     target: Target,
-    sent: Payload,
-) -> Answer<Json<BatchReply>> {
-    let (batch, name) = writer.parse(sent, dto::parse_operations).await?;
+    payload: Payload,
+) -> Reply<Json<BatchReply>> {
+    let (batch, name) = writer.parse(payload, wire::parse_operations).await?;
     let labels = labels(&batch);
-    let outcome = existing(commit(&writer, &target.admit(name)?, batch).await)?
+    let outcome = existing(writer.commit_records(&target.admit(name)?, batch).await)?
         .unwrap_or_else(|| all_missing(labels.len()));
     Ok(Json(BatchReply::new(
         &labels,
         outcome,
-        started.elapsed_ms(&writer.state),
+        started.elapsed_ms(&state),
     )))
 }
 
 /// `DELETE /v1/delete/{id}` and `DELETE /v1/vectors/{id}`.
-pub(super) async fn delete(writer: Writer, target: Target, id: PathName, sent: Payload) -> Answer {
-    apply((OperationKind::Delete, "deleted"), writer, target, id, sent).await
+pub(super) async fn delete(
+    writer: Writer,
+    target: Target,
+    id: PathName,
+    payload: Payload,
+) -> Reply<Json<Value>> {
+    apply(
+        (OperationKind::Delete, "deleted"),
+        writer,
+        target,
+        id,
+        payload,
+    )
+    .await
 }
 
 /// `POST /v1/soft-delete/{id}`.
@@ -137,26 +150,31 @@ pub(super) async fn soft_delete(
     writer: Writer,
     target: Target,
     id: PathName,
-    sent: Payload,
-) -> Answer {
+    payload: Payload,
+) -> Reply<Json<Value>> {
     apply(
         (OperationKind::SoftDelete, "marked_deleted"),
         writer,
         target,
         id,
-        sent,
+        payload,
     )
     .await
 }
 
 /// `POST /v1/restore/{id}`.
-pub(super) async fn restore(writer: Writer, target: Target, id: PathName, sent: Payload) -> Answer {
+pub(super) async fn restore(
+    writer: Writer,
+    target: Target,
+    id: PathName,
+    payload: Payload,
+) -> Reply<Json<Value>> {
     apply(
         (OperationKind::Restore, "restored"),
         writer,
         target,
         id,
-        sent,
+        payload,
     )
     .await
 }
@@ -167,9 +185,9 @@ async fn apply(
     mut writer: Writer,
     target: Target,
     PathName(id): PathName,
-    sent: Payload,
-) -> Answer {
-    let tenant = target.admit(writer.parse(sent, dto::parse_namespace).await?)?;
+    payload: Payload,
+) -> Reply<Json<Value>> {
+    let tenant = target.admit(writer.parse(payload, wire::parse_namespace).await?)?;
     let document = Document {
         id: RawValue::id_of_text(&id),
         attributes: Vec::new(),
@@ -178,39 +196,25 @@ async fn apply(
         writer
             .commit(
                 &tenant,
-                write_of(vec![DocumentOperation { kind, document }]),
+                operations_write(vec![DocumentOperation { kind, document }]),
             )
             .await,
     )?;
     match outcome.unwrap_or_else(|| all_missing(1)).failures.pop() {
-        Some((_, failure)) => Err(record_error(failure, kind, &id).into()),
+        Some((_, failure)) => Err(failure_to_error(failure, kind, &id).into()),
         None => Ok(Json(json!({"found": true, field: true}))),
     }
 }
 
 /// `POST /v1/compact`.
-pub(super) async fn compact(
-    State(state): State<AppState>,
-    target: Target,
-    sent: Payload,
-) -> Answer {
-    let tenant = target.admit(sent.parse(&state, dto::parse_namespace).await?.0)?;
-    let name = tenant.name();
-    let before = stored_bytes(&state, name).await?;
-    let report = existing(state.engine.compact(name, false).await)?;
-    let freed_bytes = before.saturating_sub(stored_bytes(&state, name).await?);
-    Ok(Json(
-        json!({"removed_count": report.map_or(0, |report| report.purged_rows), "freed_bytes": freed_bytes}),
-    ))
-}
-
-async fn stored_bytes(state: &AppState, name: &NamespaceName) -> Result<u64> {
-    Ok(existing(state.engine.stats(name).await)?.map_or(0, |stats| stats.stored_bytes()))
+pub(super) async fn compact(target: Target, payload: Payload) -> Reply<Json<VecStoreCompaction>> {
+    let tenant = target.admit(payload.parse(wire::parse_namespace).await?.0)?;
+    Ok(Json(tenant.compact().await?))
 }
 
 /// `GET /v1/stats`.
-pub(super) async fn stats(State(state): State<AppState>, target: Target) -> Answer {
-    let stats = existing(state.engine.stats(target.admit(None)?.name()).await)?;
+pub(super) async fn stats(target: Target) -> Reply<Json<Value>> {
+    let stats = existing(target.admit(None)?.stats().await)?;
     let (active, deleted) = stats
         .as_ref()
         .map_or((0, 0), |stats| (stats.rows, stats.soft_deleted_rows));
@@ -232,11 +236,9 @@ enum Mode {
     Hybrid,
 }
 
-async fn run(state: &AppState, target: Target, sent: Payload, mode: Mode) -> Result<QueryResponse> {
-    let ((request, name), _reservation) = sent
-        .parse(state, move |body, meter| {
-            dto::parse_query(body, meter, mode == Mode::Hybrid)
-        })
+async fn run(target: Target, payload: Payload, mode: Mode) -> Result<QueryResponse> {
+    let ((request, name), _reservation) = payload
+        .parse(move |body, meter| wire::parse_query(body, meter, mode == Mode::Hybrid))
         .await?;
     let mut request = QueryRequest {
         explain_rows: mode == Mode::Explanations,
@@ -277,13 +279,13 @@ async fn respond(
     state: AppState,
     started: StartTime,
     target: Target,
-    sent: Payload,
+    payload: Payload,
     mode: Mode,
-) -> Answer<Response> {
-    let caller = target.0.clone();
-    let response = run(&state, target, sent, mode).await?;
+) -> Reply {
+    let caller = target.caller.clone();
+    let response = run(target, payload, mode).await?;
     let bytes = encode(&VecStoreResults::new(&response, started.elapsed_ms(&state)))?;
-    Ok(json_bytes(charge_response(&caller, bytes)?))
+    charged_json(&caller, bytes)
 }
 
 /// `POST /v1/query` and `POST /query`.
@@ -291,9 +293,9 @@ pub(super) async fn query(
     State(state): State<AppState>,
     started: StartTime,
     target: Target,
-    sent: Payload,
-) -> Answer<Response> {
-    respond(state, started, target, sent, Mode::Plain).await
+    payload: Payload,
+) -> Reply {
+    respond(state, started, target, payload, Mode::Plain).await
 }
 
 /// `POST /v1/query-explain`.
@@ -301,9 +303,9 @@ pub(super) async fn explain(
     State(state): State<AppState>,
     started: StartTime,
     target: Target,
-    sent: Payload,
-) -> Answer<Response> {
-    respond(state, started, target, sent, Mode::Explanations).await
+    payload: Payload,
+) -> Reply {
+    respond(state, started, target, payload, Mode::Explanations).await
 }
 
 /// `POST /v1/hybrid-query`.
@@ -311,42 +313,33 @@ pub(super) async fn hybrid(
     State(state): State<AppState>,
     started: StartTime,
     target: Target,
-    sent: Payload,
-) -> Answer<Response> {
-    respond(state, started, target, sent, Mode::Hybrid).await
+    payload: Payload,
+) -> Reply {
+    respond(state, started, target, payload, Mode::Hybrid).await
 }
 
 /// `POST /v1/query-estimate`.
-pub(super) async fn estimate(
-    State(state): State<AppState>,
-    target: Target,
-    sent: Payload,
-) -> Answer<Json<EstimateReply>> {
+pub(super) async fn estimate(target: Target, payload: Payload) -> Reply<Json<EstimateReply>> {
     let estimate = async {
-        let ((request, name), _reservation) = sent
-            .parse(&state, |body, meter| dto::parse_query(body, meter, false))
+        let ((request, name), _reservation) = payload
+            .parse(|body, meter| wire::parse_query(body, meter, false))
             .await?;
-        Ok(existing(
-            state
-                .engine
-                .estimate(target.admit(name)?.name(), &request)
-                .await,
-        )?
-        .unwrap_or_default())
+        Ok(existing(target.admit(name)?.estimate(&request).await)?.unwrap_or_default())
     };
-    Ok(Json(EstimateReply::of(estimate.await)?))
+    Ok(Json(EstimateReply::new(estimate.await)?))
 }
 
 /// `GET /ws/query-stream`.
-pub(super) async fn socket(Target(_, name): Target, upgrade: Upgrade) -> Response {
-    upgrade.serve(move |caller, started, sent| {
-        let (state, target) = (
-            AppState::clone(caller.state()),
-            Target(caller, name.clone()),
-        );
+pub(super) async fn socket(target: Target, upgrade: Upgrade) -> Response {
+    upgrade.serve(move |caller, started, payload| {
+        let service = caller.service().clone();
+        let target = Target {
+            caller,
+            ..target.clone()
+        };
         async move {
-            let response = run(&state, target, sent, Mode::Plain).await?;
-            VecStoreResults::new(&response, started.elapsed_ms(&state)).into_messages()
+            let response = run(target, payload, Mode::Plain).await?;
+            VecStoreResults::new(&response, started.elapsed_ms(&service)).into_messages()
         }
     })
 }

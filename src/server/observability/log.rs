@@ -67,30 +67,34 @@ where
 /// Rate-limits foyer's warnings and errors to the 1st, 2nd, 4th, 8th and so on. foyer logs a multi-line message for
 /// every failed read or write, which floods the log on a full disk.
 fn foyer_rate_limit<S: Subscriber>() -> impl Layer<S> {
-    let is_complaint =
+    let is_foyer_warning =
         |line: &Metadata<'_>| line.target().starts_with("foyer") && *line.level() <= Level::WARN;
-    let n_complaints = AtomicU64::new(0);
-    let is_told = move |line: &Metadata<'_>, _: &Context<'_, S>| {
-        !is_complaint(line) || (n_complaints.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
+    let n_warnings = AtomicU64::new(0);
+    let is_logged = move |line: &Metadata<'_>, _: &Context<'_, S>| {
+        !is_foyer_warning(line)
+            || (n_warnings.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
     };
-    dynamic_filter_fn(is_told).with_callsite_filter(move |line| match is_complaint(line) {
-        true => Interest::sometimes(),
-        false => Interest::always(),
+    dynamic_filter_fn(is_logged).with_callsite_filter(move |line| {
+        if is_foyer_warning(line) {
+            Interest::sometimes()
+        } else {
+            Interest::always()
+        }
     })
 }
 
 /// Parses `RUST_LOG` conventionally: a bare word may be a target, such as `elacsym`. Errors: the reason. A misspelled
 /// level is an error, since `debg` would turn logging off.
 fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
-    let typing_error = |word: &str| {
-        let near = |level: &&str| strsim::damerau_levenshtein(word, level) == 1;
-        LEVELS.into_iter().find(near)
+    let misspelled_level = |word: &str| {
+        let is_one_edit_away = |level: &&str| strsim::damerau_levenshtein(word, level) == 1;
+        LEVELS.into_iter().find(is_one_edit_away)
     };
     let mut words = filter
         .split(',')
         .map(|word| word.trim().to_ascii_lowercase());
-    let nearly = words.find_map(|word| Some((typing_error(&word)?, word)));
-    if let Some((level, word)) = nearly.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
+    let misspelling = words.find_map(|word| Some((misspelled_level(&word)?, word)));
+    if let Some((level, word)) = misspelling.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
         return Err(format!("`{word}`: expected `{level}`?"));
     }
     let parsed = EnvFilter::builder().parse(silence_foyer(&targets::expand(filter)));
@@ -99,7 +103,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
 
 /// Parses `log.level`. A bare word must be a level; otherwise `inf` would be accepted as a target.
 fn parse_filter(level: &str) -> Result<EnvFilter> {
-    let refuse = || {
+    let invalid_filter = || {
         let message = format!(
             "`log.level` is not a valid filter: expected error, warn, info, debug, trace, off or a list of \
              target=level, found `{level}`"
@@ -109,23 +113,24 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
     let mut directives = level.split(',').map(str::trim);
     let is_level = |word: &str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
     if !directives.all(|directive| directive.contains('=') || is_level(directive)) {
-        return Err(refuse());
+        return Err(invalid_filter());
     }
     EnvFilter::builder()
         .parse(silence_foyer(&targets::expand(level)))
-        .map_err(|error| refuse().with_source(error))
+        .map_err(|error| invalid_filter().with_source(error))
 }
 
 /// Silences foyer's open and close messages, unless the filter names foyer explicitly.
 fn silence_foyer(filter: &str) -> String {
-    let is_told = |word: &str| {
+    let is_verbose = |word: &str| {
         ["info", "debug"]
             .iter()
-            .any(|told| told.eq_ignore_ascii_case(word))
+            .any(|level| level.eq_ignore_ascii_case(word))
     };
-    match filter.split(',').map(str::trim).any(is_told) {
-        true => format!("foyer=warn,{filter}"),
-        false => filter.to_owned(),
+    if filter.split(',').map(str::trim).any(is_verbose) {
+        format!("foyer=warn,{filter}")
+    } else {
+        filter.to_owned()
     }
 }
 
@@ -272,6 +277,71 @@ mod tests {
                 "elacsym_engine::write=off,elacsym::namespace=debug",
                 "flush",
             ),
+        ] {
+            let rust_log = LogSettings {
+                rust_log: Some(filter.to_owned()),
+                ..LogSettings::default()
+            };
+            for text in [
+                logged_of(filter, LogFormat::Text, log),
+                logged_by(&rust_log, log),
+            ] {
+                let messages: Vec<_> = text
+                    .lines()
+                    .filter_map(|line| line.rsplit(' ').next())
+                    .collect();
+                assert_eq!(messages.join(" "), expected, "{filter}");
+            }
+        }
+    }
+
+    #[test]
+    fn targets_select_modules_across_crates() {
+        let log = || {
+            tracing::debug!(target: "elacsym_store::store::cache::disk", "cache");
+            tracing::debug!(target: "elacsym_store::config", "config");
+            tracing::debug!(target: "elacsym_store::runtime::memory", "memory");
+            tracing::debug!(target: "elacsym_store::telemetry::metrics", "metrics");
+            tracing::debug!(target: "elacsym_engine::wal", "wal");
+            tracing::debug!(target: "elacsym_engine::node", "node");
+            tracing::debug!(target: "elacsym_engine::node::preflight", "preflight");
+            tracing::debug!(target: "elacsym_api::access::jwks", "jwks");
+            tracing::debug!(target: "elacsym_api::tenancy::usage", "usage");
+            tracing::debug!(target: "elacsym_api::files", "files");
+            tracing::debug!(target: "elacsym_api::service::feed", "feed");
+            tracing::debug!(target: "elacsym_api::import", "import");
+            tracing::debug!(target: "elacsym::http::observe", "http");
+        };
+        for (filter, expected) in [
+            ("elacsym::store=debug", "cache"),
+            ("elacsym_engine::store::cache=debug", "cache"),
+            (
+                "elacsym::config=debug,elacsym_engine::runtime=debug",
+                "config memory",
+            ),
+            ("elacsym::telemetry=debug", "metrics"),
+            (
+                "elacsym_engine=debug",
+                "cache config memory metrics wal node preflight",
+            ),
+            (
+                "elacsym::store=off,elacsym::cli=off,elacsym_engine=debug",
+                "config memory metrics wal",
+            ),
+            (
+                "elacsym=debug,elacsym_engine=off",
+                "jwks usage files feed import http",
+            ),
+            ("elacsym_engine::store=off,elacsym::store=debug", ""),
+            ("elacsym_store::store=off,elacsym_engine::store=debug", ""),
+            ("elacsym::cli=debug", "node preflight"),
+            ("elacsym_engine::db=debug", "node preflight"),
+            ("elacsym_engine::db::preflight=debug", "preflight"),
+            ("elacsym::access::jwks=debug", "jwks"),
+            ("elacsym::tenancy=debug,elacsym::files=debug", "usage files"),
+            ("elacsym::http=debug", "feed import http"),
+            ("elacsym::http::observe=debug", "http"),
+            ("elacsym::http::bulk=off,elacsym::http=debug", "feed http"),
         ] {
             let rust_log = LogSettings {
                 rust_log: Some(filter.to_owned()),

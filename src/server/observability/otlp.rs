@@ -21,11 +21,11 @@ use crate::telemetry::install_tracer;
 use crate::telemetry::metrics::TraceMetrics;
 
 /// Timeout for flushing spans at shutdown.
-const SHUTDOWN: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The default of `OTEL_BSP_MAX_QUEUE_SIZE`.
-const QUEUE_SPANS: u32 = 2_048;
+const DEFAULT_QUEUE_SPANS: u32 = 2_048;
 /// Maximum time that a span is staged.
-const STAGING_MS: u64 = 2_000;
+const STAGING_MS_MAX: u64 = 2_000;
 
 /// A running exporter. Flushes remaining spans on drop.
 #[derive(Debug)]
@@ -36,13 +36,13 @@ impl Export {
     ///
     /// Needs a multi-threaded runtime, and a TLS provider.
     pub fn start(environment: &Environment, metrics: &TraceMetrics) -> Option<Self> {
-        let is_wanted = match environment.get("OTEL_TRACES_EXPORTER") {
+        let is_enabled = match environment.get("OTEL_TRACES_EXPORTER") {
             Some(names) => names
                 .split(',')
                 .any(|name| name.trim().eq_ignore_ascii_case("otlp")),
             None => option(environment, "ENDPOINT").is_some(),
         };
-        if !is_wanted || environment.is_true("OTEL_SDK_DISABLED") {
+        if !is_enabled || environment.is_true("OTEL_SDK_DISABLED") {
             return None;
         }
         let otlp = exporter(environment)
@@ -57,9 +57,9 @@ impl Export {
         let number = |name| environment.get(name)?.parse::<u32>().ok();
         let staging = StagingProcessor::start(
             BatchSpanProcessor::builder(exporter).build(),
-            number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(QUEUE_SPANS) as usize,
+            number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(DEFAULT_QUEUE_SPANS) as usize,
             number("OTEL_BSP_SCHEDULE_DELAY")
-                .map_or(STAGING_MS, |ms| u64::from(ms).clamp(1, STAGING_MS)),
+                .map_or(STAGING_MS_MAX, |ms| u64::from(ms).clamp(1, STAGING_MS_MAX)),
         );
         let builder = SdkTracerProvider::builder()
             .with_resource(resource(environment))
@@ -70,7 +70,7 @@ impl Export {
 
 impl Drop for Export {
     fn drop(&mut self) {
-        if let Err(error) = self.0.shutdown_with_timeout(SHUTDOWN) {
+        if let Err(error) = self.0.shutdown_with_timeout(SHUTDOWN_TIMEOUT) {
             tracing::warn!(%error, "last spans were not exported");
         }
     }
@@ -85,7 +85,7 @@ fn option<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
 
 fn exporter(environment: &Environment) -> Result<opentelemetry_otlp::SpanExporter, String> {
     let builder = opentelemetry_otlp::SpanExporter::builder();
-    let built = match &*option(environment, "PROTOCOL")
+    let outcome = match &*option(environment, "PROTOCOL")
         .unwrap_or("http/protobuf")
         .to_ascii_lowercase()
     {
@@ -95,14 +95,14 @@ fn exporter(environment: &Environment) -> Result<opentelemetry_otlp::SpanExporte
             .build(),
         "grpc" => {
             let builder = builder.with_tonic().with_protocol(Protocol::Grpc);
-            match option(environment, "ENDPOINT")
-                .is_none_or(|endpoint| endpoint.starts_with("http://"))
-            {
-                true => builder.build(),
+            let endpoint = option(environment, "ENDPOINT");
+            if endpoint.is_none_or(|endpoint| endpoint.starts_with("http://")) {
+                builder.build()
+            } else {
                 // The exporter's default trusts no certificate.
-                false => builder
+                builder
                     .with_tls_config(ClientTlsConfig::new().with_enabled_roots())
-                    .build(),
+                    .build()
             }
         }
         other => {
@@ -111,7 +111,7 @@ fn exporter(environment: &Environment) -> Result<opentelemetry_otlp::SpanExporte
             ));
         }
     };
-    built.map_err(|error| error.to_string())
+    outcome.map_err(|error| error.to_string())
 }
 
 fn resource(environment: &Environment) -> Resource {
@@ -144,13 +144,13 @@ impl SpanExporter for Exporter {
         // The SDK's thread has no runtime. A task is cancelled at shutdown, whereas a timer under `block_on` would panic.
         let otlp = Arc::clone(&self.otlp);
         let task = self.runtime.spawn(async move { otlp.export(batch).await });
-        let exported = match task.await {
-            Ok(exported) => exported,
+        let outcome = match task.await {
+            Ok(outcome) => outcome,
             Err(error) if error.is_cancelled() => return Ok(()),
             Err(error) => Err(OTelSdkError::InternalFailure(error.to_string())),
         };
-        let was_failing = self.is_failing.swap(exported.is_err(), Ordering::Relaxed);
-        match exported {
+        let was_failing = self.is_failing.swap(outcome.is_err(), Ordering::Relaxed);
+        match outcome {
             Ok(()) => self.metrics.exported.inc_by(n_spans),
             Err(error) => {
                 self.metrics.failed.inc_by(n_spans);

@@ -44,11 +44,11 @@ impl<P: SpanProcessor + 'static> StagingProcessor<P> {
             draining: Mutex::new((SpanBuffer::default(), next)),
             is_due: Notify::new(),
         });
-        let (mut task, own) = (JoinSet::new(), Arc::clone(&buffers));
+        let (mut task, task_buffers) = (JoinSet::new(), Arc::clone(&buffers));
         task.spawn(async move {
             loop {
-                within_ms(delay_ms, own.is_due.notified()).await;
-                own.hand_over(|_| ());
+                within_ms(delay_ms, task_buffers.is_due.notified()).await;
+                task_buffers.forward_spans(|_| ());
             }
         });
         Self {
@@ -60,7 +60,7 @@ impl<P: SpanProcessor + 'static> StagingProcessor<P> {
 }
 
 impl<P: SpanProcessor> Buffers<P> {
-    fn hand_over<T>(&self, then: impl FnOnce(&P) -> T) -> T {
+    fn forward_spans<T>(&self, then: impl FnOnce(&P) -> T) -> T {
         let (buffer, next) = &mut *self.draining.lock();
         swap(buffer, &mut self.filling.lock());
         buffer.drain(|span| next.on_end(span));
@@ -82,12 +82,12 @@ impl<P: SpanProcessor> SpanProcessor for StagingProcessor<P> {
     }
 
     fn force_flush(&self) -> OTelSdkResult {
-        self.buffers.hand_over(P::force_flush)
+        self.buffers.forward_spans(P::force_flush)
     }
 
     fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
         self.buffers
-            .hand_over(|next| next.shutdown_with_timeout(timeout))
+            .forward_spans(|next| next.shutdown_with_timeout(timeout))
     }
 
     fn set_resource(&mut self, resource: &Resource) {
@@ -128,7 +128,7 @@ impl SpanBuffer {
         self.text.len() - text.len()..self.text.len()
     }
 
-    fn drain(&mut self, mut each: impl FnMut(SpanData)) {
+    fn drain(&mut self, mut on_span: impl FnMut(SpanData)) {
         let mut attributes = self.attributes.drain(..).map(|(key, value)| match value {
             PackedValue::Text(range) => KeyValue::new(key, self.text[range].to_owned()),
             PackedValue::Other(value) => KeyValue::new(key, value),
@@ -136,7 +136,7 @@ impl SpanBuffer {
         for (mut span, name, n_attributes) in self.spans.drain(..) {
             span.name = self.text[name].to_owned().into();
             span.attributes = attributes.by_ref().take(n_attributes).collect();
-            each(span);
+            on_span(span);
         }
         drop(attributes);
         self.text.clear();

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use elacsym::lsm::{DeletionUpdate, Segment, SegmentId};
-use elacsym::types::WalSeq;
+use elacsym_core::lsm::{DeletionUpdate, Segment, SegmentId};
+use elacsym_core::types::WalSeq;
 
 use super::files::{DeletionMask, Key, Row};
 use super::world::HashedState;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use elacsym::error::Result;
-use elacsym::lsm::entry::{ClaimKind, Id16};
-use elacsym::lsm::state::PinState;
-use elacsym::lsm::{ApplyOutcome, Entry, MergeInput, Segment, SegmentId, SlotHeader, State};
-use elacsym::types::WalSeq;
+use elacsym_core::error::Result;
+use elacsym_core::lsm::entry::{ClaimKind, Id16};
+use elacsym_core::lsm::state::PinState;
+use elacsym_core::lsm::{ApplyOutcome, Entry, MergeInput, Segment, SegmentId, SlotHeader, State};
+use elacsym_core::types::WalSeq;
 
 use super::scenario::Mutation;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use elacsym::lsm::{Entry, State, truncate};
-use elacsym::types::WalSeq;
+use elacsym_core::lsm::{Entry, State, truncate};
+use elacsym_core::types::WalSeq;
 
 use super::actor::{Actor, Work};
 use super::files::Key;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::lsm::{BitmapLocation, Deletions, Segment, SegmentId};
-use elacsym::types::{Bound, FooterRef, ObjectRef, Stats, WalSeq};
+use elacsym_core::lsm::{BitmapLocation, Deletions, Segment, SegmentId};
+use elacsym_core::types::{Bound, FooterRef, ObjectRef, Stats, WalSeq};
 
 /// A document's id, and the sequence that wrote it.
 pub type Row = (u8, u8);

@@ -1,6 +1,6 @@
 //! Initial worlds of the third configuration, and its mutations.
 
-use elacsym::lsm::{Entry, Rotation, State};
+use elacsym_core::lsm::{Entry, Rotation, State};
 
 use super::actor::{Actor, Op};
 use super::system::{System, write};

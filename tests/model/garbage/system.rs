@@ -1,8 +1,8 @@
 //! Actions of the model, and their effect on the world.
 
-use elacsym::lsm::entry::Id16;
-use elacsym::lsm::{ApplyOutcome, Entry};
-use elacsym::types::WalSeq;
+use elacsym_core::lsm::entry::Id16;
+use elacsym_core::lsm::{ApplyOutcome, Entry};
+use elacsym_core::types::WalSeq;
 use stateright::{Model, Property};
 
 use super::actor::{Actor, Op, Work};
@@ -264,7 +264,7 @@ impl System {
 
 /// Appends a write.
 pub fn write(world: &mut World, puts: u8, deletes: u8) {
-    let entry = Entry::Write(elacsym::lsm::entry::WriteEntry {
+    let entry = Entry::Write(elacsym_core::lsm::entry::WriteEntry {
         batch: Id16(u128::from(world.newest.seq.0)),
         keyed: Vec::new(),
         schema: None,

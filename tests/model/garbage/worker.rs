@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use elacsym::lsm::entry::ClaimKind;
-use elacsym::lsm::{
+use elacsym_core::lsm::entry::ClaimKind;
+use elacsym_core::lsm::{
     ApplyOutcome, BitmapLocation, DeletionUpdate, Deletions, Entry, IndexUpdate, MergeInput,
     Policy, Segment, SegmentId, State, pick,
 };
-use elacsym::types::WalSeq;
+use elacsym_core::types::WalSeq;
 
 use super::actor::{Actor, Input, Work};
 use super::files::{
@@ -45,7 +45,7 @@ impl System {
                 segments,
                 attempt,
             } => {
-                let placed = self.place_deletions(world, actor, (claim, base, up_to), attempt);
+                let placed = self.store_deletions(world, actor, (claim, base, up_to), attempt);
                 let Some(deletions) = placed else {
                     // The known objects are gone: another actor committed first or aborted the claim.
                     return self.restart(world, actor, claim);
@@ -152,7 +152,7 @@ impl System {
     }
 
     /// Uploads the deletions that a flush makes in the segments it knows; `None` where these cannot be read.
-    fn place_deletions(
+    fn store_deletions(
         &self,
         world: &mut World,
         actor: &Actor,

@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-use elacsym::lsm::{ApplyOutcome, Entry, SlotHeader, State};
-use elacsym::types::{Nonce, Timestamp, WalSeq};
+use elacsym_core::lsm::{ApplyOutcome, Entry, SlotHeader, State};
+use elacsym_core::types::{Nonce, Timestamp, WalSeq};
 
 use super::actor::Actor;
 use super::broken;

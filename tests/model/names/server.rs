@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use elacsym::lsm::entry::{Id16, WriteEntry};
-use elacsym::lsm::naming::{self, Step};
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{Entry, State};
+use elacsym_core::lsm::entry::{Id16, WriteEntry};
+use elacsym_core::lsm::naming::{self, Step};
+use elacsym_core::lsm::state::Lifecycle;
+use elacsym_core::lsm::{Entry, State};
 
 use super::scenario::Mutation;
 use super::world::{GRACE, PURGED_MAX, RecordKind, World};

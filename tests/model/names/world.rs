@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use elacsym::lsm::entry::SlotHeader;
-use elacsym::lsm::state::Lifecycle;
-use elacsym::lsm::{ApplyOutcome, Entry, Rotation, State};
-use elacsym::types::{Nonce, Timestamp};
+use elacsym_core::lsm::entry::SlotHeader;
+use elacsym_core::lsm::state::Lifecycle;
+use elacsym_core::lsm::{ApplyOutcome, Entry, Rotation, State};
+use elacsym_core::types::{Nonce, Timestamp};
 
 use super::server::Server;
 

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use elacsym::engine::Engine;
-use elacsym::error::{Code, Result};
-use elacsym::format::{manifest, path};
-use elacsym::lsm::state::Lifecycle;
-use elacsym::query::request::{Include, Point, Query, QueryRequest, RankBy};
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::{DocId, NamespaceId, NamespaceName, Value};
+use elacsym_engine::engine::Engine;
+use elacsym_engine::error::{Code, Result};
+use elacsym_engine::format::{manifest, path};
+use elacsym_engine::lsm::state::Lifecycle;
+use elacsym_engine::query::request::{Include, Point, Query, QueryRequest, RankBy};
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::{DocId, NamespaceId, NamespaceName, Value};
 
 use super::{Contents, Documents, HOUR_MS, SETTLE_MS, Simulation, Verdict, must};
 

@@ -11,17 +11,17 @@ mod steps;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::background::BackgroundOptions;
-use elacsym::engine::{Compaction, GarbageCollection};
-use elacsym::store::StoreKind;
-use elacsym::types::NamespaceName;
+use elacsym_engine::background::BackgroundOptions;
+use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::store::StoreKind;
+use elacsym_engine::types::NamespaceName;
+use harness::link::Faults;
+use harness::node::{FlushOptions, Node, NodeOptions};
+use harness::seeds::{Outcome, in_virtual_time};
+use harness::store::{Store, StoreDefect};
+use harness::world::World;
 
 pub(crate) use self::steps::STEPS;
-use crate::link::Faults;
-use crate::node::{FlushOptions, Node, NodeOptions};
-use crate::run::Outcome;
-use crate::store::{Store, StoreDefect};
-use crate::world::World;
 
 const HOUR_MS: u64 = 3_600_000;
 /// Time for all delayed requests to arrive, milliseconds.
@@ -95,7 +95,7 @@ fn options(world: &World) -> NodeOptions {
 
 /// Runs one seed in virtual time.
 pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
-    crate::run::in_virtual_time(async move {
+    in_virtual_time(async move {
         let world = Arc::new(World::new(seed, keep_trace));
         let kind =
             world.choose(|random| [StoreKind::Http, StoreKind::Local][random.below(2) as usize]);
@@ -128,7 +128,7 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
 /// A violation, or the failure of a request on a calm network.
 type Verdict<T = ()> = Result<T, String>;
 
-fn must<T>(what: &str, result: elacsym::error::Result<T>) -> Verdict<T> {
+fn must<T>(what: &str, result: elacsym_engine::error::Result<T>) -> Verdict<T> {
     result.map_err(|error| format!("{what}: {}", error.chain()))
 }
 

@@ -1,14 +1,14 @@
 //! A round: calm preparation, an operation in a storm with a trap set, and the check of its outcome.
 
-use elacsym::engine::{Engine, Location, Merge, OnConflict};
-use elacsym::error::{ErrorKind, Result};
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::NamespaceName;
-use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::engine::{Engine, Location, Merge, OnConflict};
+use elacsym_engine::error::{ErrorKind, Result};
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use harness::trap::Trap;
 
 use super::steps::{Operation, Step};
 use super::{Contents, SETTLE_MS, Simulation, Verdict, must};
-use crate::trap::Trap;
 
 /// Namespaces that live at once.
 const NAMESPACES_MAX: usize = 4;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::Engine;
-use elacsym::error::{Code, Error, ErrorKind, Result};
-use elacsym::runtime::clock::sleep_ms;
+use elacsym_engine::engine::Engine;
+use elacsym_engine::error::{Code, Error, ErrorKind, Result};
+use elacsym_engine::runtime::clock::sleep_ms;
+use harness::node::Node;
 
 use super::Client;
-use crate::node::Node;
 
 /// Error codes that describe a namespace or name rather than a failure.
 const EXPECTED_CODES: [Code; 5] = [

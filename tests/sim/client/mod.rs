@@ -6,18 +6,18 @@ mod read;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::engine::{Engine, FlushOutcome, IdempotencyKey};
-use elacsym::query::request::Consistency;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::WalSeq;
-use elacsym::types::document::WriteOutcome;
+use elacsym_engine::engine::{Engine, FlushOutcome, IdempotencyKey};
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::WalSeq;
+use elacsym_engine::types::document::WriteOutcome;
+use harness::node::Node;
+use harness::world::World;
 use parking_lot::Mutex;
 
 use crate::fleet::Fleet;
 use crate::history::{Ack, Change, History, Observation, Operation, WrittenValue};
-use crate::node::Node;
 use crate::shape::{batch_of, name_of};
-use crate::world::World;
 
 pub(crate) use self::call::{CallError, CallResult, NOT_RETAINED};
 

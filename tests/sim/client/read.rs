@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::engine::Engine;
-use elacsym::query::reply::Reply;
-use elacsym::query::request::Consistency;
-use elacsym::types::WalSeq;
-use elacsym::types::document::RawValue;
-use elacsym::types::filter::{CompareOp, Filter};
+use elacsym_engine::engine::Engine;
+use elacsym_engine::query::reply::Reply;
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::types::WalSeq;
+use elacsym_engine::types::document::RawValue;
+use elacsym_engine::types::filter::{CompareOp, Filter};
 
 use super::{CallError, Client, DOCUMENTS, KEPT, NAMESPACES};
 use crate::history::{NamespaceRead, Observation, WrittenValue};

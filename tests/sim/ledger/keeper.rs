@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use elacsym::engine::{Engine, IdempotencyKey};
-use elacsym::error::Code;
-use elacsym::query::request::Consistency;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::WalSeq;
-use elacsym::types::filter::CompareOp;
-use elacsym::types::settings::SettingsChange;
+use elacsym_engine::engine::{Engine, IdempotencyKey};
+use elacsym_engine::error::Code;
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::WalSeq;
+use elacsym_engine::types::filter::CompareOp;
+use elacsym_engine::types::settings::SettingsChange;
+use harness::random::Random;
 
 use super::model::{
     self, COUNTER, Content, DOCUMENTS, Operand, Patch, RefusalReason, Request, RequestOutcome, Test,
@@ -17,7 +18,6 @@ use super::replay::{Event, Observation, Refusal};
 use super::shape::{batch_of, content_of, done_of};
 use super::{Ledger, UNKNOWN_MAX, name};
 use crate::client::{CallError, Client};
-use crate::random::Random;
 use crate::shape;
 
 /// Retry limit for a keyed write of unknown outcome.
@@ -122,7 +122,7 @@ impl Keeper {
     /// Sends a write and records its outcome.
     pub(super) async fn write(&mut self, request: Request) {
         let key = self.choose(|random| {
-            let key = u128::from(random.next()) << 64 | u128::from(random.next());
+            let key = u128::from(random.next_u64()) << 64 | u128::from(random.next_u64());
             (random.below(8) != 0).then_some(IdempotencyKey { key, body: 1 })
         });
         let client = &self.client;

@@ -11,13 +11,12 @@ mod shape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::engine::WriteLimits;
-use elacsym::types::NamespaceName;
+use elacsym_engine::types::NamespaceName;
+use harness::world::World;
 use parking_lot::Mutex;
 
 use crate::client::{Client, Records};
 use crate::fleet::Fleet;
-use crate::world::World;
 use keeper::Keeper;
 use model::{Content, Request};
 use replay::{Event, Observation, Refusal};
@@ -26,15 +25,6 @@ pub(crate) const NAME: &str = "ledger";
 
 /// Maximum writes of unknown outcome per simulation; each doubles the replay's search space.
 const UNKNOWN_MAX: usize = 8;
-
-/// Limits that a few documents reach.
-pub(crate) fn write_limits() -> WriteLimits {
-    WriteLimits {
-        delete_by_filter_rows: model::DELETED_MAX,
-        patch_by_filter_rows: model::PATCHED_MAX,
-        ..WriteLimits::default()
-    }
-}
 
 pub(crate) fn name() -> NamespaceName {
     NamespaceName::parse(NAME).expect("a legal name")

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use elacsym::types::filter::CompareOp;
+use elacsym_engine::types::filter::CompareOp;
+use harness::node::{DELETED_MAX, PATCHED_MAX};
 
 pub(crate) type Document = BTreeMap<&'static str, i64>;
 pub(crate) type Content = BTreeMap<u64, Document>;
@@ -13,9 +14,6 @@ pub(crate) const DOCUMENTS: u64 = 8;
 /// The counter document, which is only incremented, and its group, which no filter matches.
 pub(crate) const COUNTER: u64 = 100;
 const COUNTERS: i64 = 1_000;
-/// Rows that writes by filter may change.
-pub(crate) const DELETED_MAX: usize = 3;
-pub(crate) const PATCHED_MAX: usize = 2;
 
 /// The right-hand side of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

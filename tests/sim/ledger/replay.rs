@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use elacsym::types::WalSeq;
+use elacsym_engine::types::WalSeq;
+use harness::world::World;
 
 use super::model::{Content, RefusalReason, Request, RequestOutcome, State};
-use crate::world::World;
 
 /// Search states visited before giving up.
 const PLACES_MAX: usize = 400_000;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use elacsym::error::Result;
-use elacsym::types::condition::{Condition, Template};
-use elacsym::types::document::{
+use elacsym_engine::error::Result;
+use elacsym_engine::types::condition::{Condition, Template};
+use elacsym_engine::types::document::{
     DeleteByFilter, Document as Row, PatchByFilter, RawValue, WriteBatch, WriteOutcome,
 };
-use elacsym::types::filter::Filter;
-use elacsym::types::{DocId, Value};
+use elacsym_engine::types::filter::Filter;
+use elacsym_engine::types::{DocId, Value};
 
 use super::model::{self, Content, Operand, Request, RequestOutcome, Test};
 

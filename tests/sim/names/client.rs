@@ -1,11 +1,11 @@
 //! Clients that write to one name, and delete and restore its namespace.
 
-use elacsym::engine::Engine;
-use elacsym::error::Code;
-use elacsym::query::request::Consistency;
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::NamespaceName;
-use elacsym::types::document::WriteOutcome;
+use elacsym_engine::engine::Engine;
+use elacsym_engine::error::Code;
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::types::NamespaceName;
+use elacsym_engine::types::document::WriteOutcome;
 use parking_lot::Mutex;
 
 use super::law::{Observation, Operation, Request};
@@ -110,7 +110,7 @@ async fn ask_and_record<T>(
     client: &Client,
     history: &History,
     request: Request,
-    ask: impl AsyncFnOnce(Engine) -> elacsym::error::Result<T>,
+    ask: impl AsyncFnOnce(Engine) -> elacsym_engine::error::Result<T>,
     done: impl FnOnce(T) -> Observation,
 ) {
     let world = &client.world;

@@ -9,21 +9,21 @@ mod law;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use elacsym::background::BackgroundOptions;
-use elacsym::engine::{Compaction, GarbageCollection};
-use elacsym::runtime::clock::sleep_ms;
-use elacsym::runtime::tasks::Tasks;
-use elacsym::store::StoreKind;
+use elacsym_engine::background::BackgroundOptions;
+use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::runtime::tasks::Tasks;
+use elacsym_engine::store::StoreKind;
+use harness::link::Faults;
+use harness::node::{FlushOptions, NodeOptions};
+use harness::seeds::{Outcome, in_virtual_time};
+use harness::store::{Store, StoreDefect};
+use harness::world::World;
 use tokio::task::JoinSet;
 
 use crate::client::{Client, Records};
 use crate::fleet::{Fleet, NodeFaults};
 use crate::linear::{self, Verdict};
-use crate::link::Faults;
-use crate::node::{FlushOptions, NodeOptions};
-use crate::run::Outcome;
-use crate::store::{Store, StoreDefect};
-use crate::world::World;
 use client::{History, must, name};
 use law::NameState;
 
@@ -97,7 +97,7 @@ impl Plan {
 
 /// Runs one seed in virtual time.
 pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
-    crate::run::in_virtual_time(simulate_in(seed, keep_trace))
+    in_virtual_time(simulate_in(seed, keep_trace))
 }
 
 async fn simulate_in(seed: u64, keep_trace: bool) -> Outcome {

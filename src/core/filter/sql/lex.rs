@@ -11,7 +11,7 @@ const KEYWORDS: [&str; 14] = [
 ];
 
 /// Operators and punctuation, longest first.
-const SIGNS: [&str; 11] = ["==", "!=", "<>", "<=", ">=", "=", "<", ">", "(", ")", ","];
+const SYMBOLS: [&str; 11] = ["==", "!=", "<>", "<=", ">=", "=", "<", ">", "(", ")", ","];
 
 /// Whether a word is reserved.
 pub(super) fn is_keyword(word: &str) -> bool {
@@ -29,7 +29,7 @@ pub(super) enum Token<'a> {
     /// Text in single quotes.
     Text(String),
     Number(Number),
-    Sign(&'static str),
+    Symbol(&'static str),
     End,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Lexer<'a> {
     pub(super) fn advance(&mut self) -> Result<()> {
         let rest = self.text[self.end..].trim_start();
         self.start = self.text.len() - rest.len();
-        let (token, len) = self.cut(rest)?;
+        let (token, len) = self.scan_token(rest)?;
         self.next = token;
         self.end = self.start + len;
         Ok(())
@@ -78,28 +78,28 @@ impl<'a> Lexer<'a> {
 
     /// Consumes a keyword if it comes next.
     pub(super) fn take_word(&mut self, keyword: &str) -> Result<bool> {
-        let found = matches!(&self.next, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
-        if found {
+        let is_next = matches!(&self.next, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
+        if is_next {
             self.advance()?;
         }
-        Ok(found)
+        Ok(is_next)
     }
 
     /// Consumes a symbol if it comes next.
-    pub(super) fn take_sign(&mut self, sign: &str) -> Result<bool> {
-        let found = matches!(&self.next, Token::Sign(next) if *next == sign);
-        if found {
+    pub(super) fn take_symbol(&mut self, symbol: &str) -> Result<bool> {
+        let is_next = matches!(&self.next, Token::Symbol(next) if *next == symbol);
+        if is_next {
             self.advance()?;
         }
-        Ok(found)
+        Ok(is_next)
     }
 
     /// Consumes a required symbol. Errors: `Malformed` if another token comes next.
-    pub(super) fn expect_sign(&mut self, sign: &str) -> Result<()> {
-        if self.take_sign(sign)? {
+    pub(super) fn expect_symbol(&mut self, symbol: &str) -> Result<()> {
+        if self.take_symbol(symbol)? {
             return Ok(());
         }
-        Err(self.expected(&format!("`{sign}`")))
+        Err(self.expected(&format!("`{symbol}`")))
     }
 
     /// Builds the error for an unexpected token.
@@ -118,7 +118,7 @@ impl<'a> Lexer<'a> {
             .with_fact(Fact::Path(root.into()))
     }
 
-    fn cut(&self, rest: &'a str) -> Result<(Token<'a>, usize)> {
+    fn scan_token(&self, rest: &'a str) -> Result<(Token<'a>, usize)> {
         let Some(first) = rest.chars().next() else {
             return Ok((Token::End, 0));
         };
@@ -132,27 +132,29 @@ impl<'a> Lexer<'a> {
                 Ok((Token::Name(name), len))
             }
             '0'..='9' | '-' => {
-                let after = |at: usize| rest[..at].ends_with(['e', 'E']);
-                let part = |at: usize, found: char| {
-                    found.is_ascii_alphanumeric()
-                        || found == '.'
-                        || (matches!(found, '+' | '-') && (at == 0 || after(at)))
+                let follows_exponent = |at: usize| rest[..at].ends_with(['e', 'E']);
+                let is_part = |at: usize, character: char| {
+                    character.is_ascii_alphanumeric()
+                        || character == '.'
+                        || (matches!(character, '+' | '-') && (at == 0 || follows_exponent(at)))
                 };
-                let len = length(rest, part);
+                let len = prefix_len(rest, is_part);
                 let number = rest[..len].parse();
                 let number = number.map_err(|_| self.malformed("expected a number"))?;
                 Ok((Token::Number(number), len))
             }
             letter if letter.is_alphabetic() || letter == '_' => {
-                let part = |_, found: char| found.is_alphanumeric() || matches!(found, '_' | '.');
-                let len = length(rest, part);
+                let is_part = |_, character: char| {
+                    character.is_alphanumeric() || matches!(character, '_' | '.')
+                };
+                let len = prefix_len(rest, is_part);
                 Ok((Token::Word(&rest[..len]), len))
             }
             other => {
-                let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign));
-                let sign =
-                    sign.ok_or_else(|| self.malformed(&format!("unexpected character `{other}`")))?;
-                Ok((Token::Sign(sign), sign.len()))
+                let symbol = SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol));
+                let symbol = symbol
+                    .ok_or_else(|| self.malformed(&format!("unexpected character `{other}`")))?;
+                Ok((Token::Symbol(symbol), symbol.len()))
             }
         }
     }
@@ -161,19 +163,22 @@ impl<'a> Lexer<'a> {
     fn quoted(&self, rest: &str, quote: char) -> Result<(String, usize)> {
         let mut inner = String::new();
         let mut chars = rest.char_indices().skip(1).peekable();
-        while let Some((at, found)) = chars.next() {
-            let doubled = found == quote && chars.next_if(|(_, next)| *next == quote).is_some();
-            if found == quote && !doubled {
+        while let Some((at, character)) = chars.next() {
+            let is_doubled =
+                character == quote && chars.next_if(|(_, next)| *next == quote).is_some();
+            if character == quote && !is_doubled {
                 return Ok((inner, at + 1));
             }
-            inner.push(found);
+            inner.push(character);
         }
         Err(self.malformed(&format!("an opening {quote} without a closing one")))
     }
 }
 
-/// Byte length of the longest prefix whose characters satisfy `part`.
-fn length(rest: &str, part: impl Fn(usize, char) -> bool) -> usize {
-    let end = rest.char_indices().find(|(at, found)| !part(*at, *found));
+/// Byte length of the longest prefix whose characters satisfy `is_part`.
+fn prefix_len(rest: &str, is_part: impl Fn(usize, char) -> bool) -> usize {
+    let end = rest
+        .char_indices()
+        .find(|(at, character)| !is_part(*at, *character));
     end.map_or(rest.len(), |(at, _)| at)
 }

@@ -11,22 +11,22 @@ pub(super) fn where_true(filter: Filter) -> Filter {
     lower(filter, true)
 }
 
-/// Builds a filter for the rows where `filter` evaluates to `wanted`. Recursion is bounded by the filter's depth.
-fn lower(filter: Filter, wanted: bool) -> Filter {
-    let all = |children: Vec<Filter>| {
+/// Builds a filter for the rows where `filter` evaluates to `truth_value`. Recursion is bounded by the filter's depth.
+fn lower(filter: Filter, truth_value: bool) -> Filter {
+    let lower_all = |children: Vec<Filter>| {
         let children = children.into_iter();
-        children.map(|child| lower(child, wanted)).collect()
+        children.map(|child| lower(child, truth_value)).collect()
     };
     match filter {
-        Filter::Not(child) => lower(*child, !wanted),
-        Filter::And(children) if wanted => Filter::And(all(children)),
-        Filter::Or(children) if !wanted => Filter::And(all(children)),
-        Filter::And(children) | Filter::Or(children) => Filter::Or(all(children)),
-        test => lower_test(test, wanted),
+        Filter::Not(child) => lower(*child, !truth_value),
+        Filter::And(children) if truth_value => Filter::And(lower_all(children)),
+        Filter::Or(children) if !truth_value => Filter::And(lower_all(children)),
+        Filter::And(children) | Filter::Or(children) => Filter::Or(lower_all(children)),
+        test => lower_test(test, truth_value),
     }
 }
 
-fn lower_test(test: Filter, wanted: bool) -> Filter {
+fn lower_test(test: Filter, truth_value: bool) -> Filter {
     let attribute = match &test {
         // `IS NULL` and `IS NOT NULL` are never unknown.
         Filter::Compare {
@@ -62,19 +62,20 @@ fn lower_test(test: Filter, wanted: bool) -> Filter {
         | Filter::Id(_)
         | Filter::Present { .. } => None,
     };
-    let takes_missing = matches!(
+    let matches_missing = matches!(
         &test,
         Filter::Compare {
             op: CompareOp::NotEq | CompareOp::Lt | CompareOp::Lte,
             ..
         }
     );
-    let test = match wanted {
-        true => test,
-        false => Filter::Not(Box::new(test)),
+    let test = if truth_value {
+        test
+    } else {
+        Filter::Not(Box::new(test))
     };
     match attribute {
-        Some(attribute) if takes_missing == wanted => {
+        Some(attribute) if matches_missing == truth_value => {
             Filter::And(vec![test, Filter::Present { attribute }])
         }
         _ => test,

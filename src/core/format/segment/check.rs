@@ -61,9 +61,9 @@ impl<'a> FileCheck<'a> {
         Ok(())
     }
 
-    /// Completes the check; `beyond` holds any bytes read past the expected end. Errors: `Corrupted`.
-    pub fn finish(self, beyond: &[u8]) -> Result<()> {
-        if !beyond.is_empty() {
+    /// Completes the check; `trailing` holds any bytes read past the expected end. Errors: `Corrupted`.
+    pub fn finish(self, trailing: &[u8]) -> Result<()> {
+        if !trailing.is_empty() {
             let expected = self.file.bytes;
             return Err(corrupt(&self.file.path, "length", expected, "more"));
         }

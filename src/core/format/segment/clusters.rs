@@ -23,7 +23,7 @@ const INDEXED_BYTES_MIN: u64 = 512 << 10;
 /// Seed of the rotation, the samples and the initial centroids. Fixed, so that all segments share a space and a query is
 /// prepared only once.
 const SEED: u64 = 1;
-const ROW_BYTES: u64 = 4;
+const ROW_NUMBER_BYTES: u64 = 4;
 
 /// Clusters of other segments, by attribute. A new index reuses suitable centroids, so that a search ranks them only once.
 pub type SharedClusters = BTreeMap<AttrId, Arc<VectorClusters>>;
@@ -37,7 +37,7 @@ pub fn is_indexed(n_vectors: u64, vector_bytes: usize) -> bool {
 }
 
 /// Builds an index for each vector attribute with enough vectors.
-pub(super) fn build_all(
+pub(super) fn build_vector_indexes(
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
     shared: &SharedClusters,
@@ -57,7 +57,7 @@ fn build(
     metric: DistanceMetric,
     shared: &SharedClusters,
 ) -> Option<Sections> {
-    let vectors = Vectors::of(chunks, attr);
+    let vectors = Vectors::from_chunks(chunks, attr);
     if !is_indexed(vectors.rows.len() as u64, vectors.row_bytes) {
         return None;
     }
@@ -65,7 +65,7 @@ fn build(
     let read = |at: u32, out: &mut [f32]| vectors.read(at, out);
     let shared = shared.get(&attr).filter(|shared| {
         let shape = (shared.space.metric(), shared.space.dims());
-        shape == (metric, vectors.dims) && shared.suits(n_vectors)
+        shape == (metric, vectors.dims) && shared.is_reusable(n_vectors)
     });
     let space = match shared {
         Some(shared) => shared.space.clone(),
@@ -73,7 +73,15 @@ fn build(
     };
     let bits = RowCodeBits::Four;
     let shared = shared.map(|shared| &*shared.clusters);
-    let index = build::build(&space, bits, n_vectors, SEED, shared, &Halves, read);
+    let index = build::build(
+        &space,
+        bits,
+        n_vectors,
+        SEED,
+        shared,
+        &TwoThreadExecutor,
+        read,
+    );
     let head = encode_head(&space, bits, &index);
     let clusters = Clusters::new(&space, bits, index.centroids, index.clusters, index.reach);
     let mut scan = Vec::with_capacity(index.scan.len() + 4 * index.rows.len());
@@ -97,9 +105,9 @@ fn build(
 }
 
 /// Processes the two halves of a range in parallel at low priority, because ingestion waits for the result.
-struct Halves;
+struct TwoThreadExecutor;
 
-impl build::RangeExecutor for Halves {
+impl build::RangeExecutor for TwoThreadExecutor {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
         let half = end / 2;
         let (last, first) = in_parallel(&|| work(half..end), || work(0..half));
@@ -109,18 +117,18 @@ impl build::RangeExecutor for Halves {
 
 /// Runs two closures in parallel, the first on a new thread; serially if no thread can be spawned.
 pub(super) fn in_parallel<A: Send, B>(
-    beside: &(impl Fn() -> A + Sync),
-    here: impl FnOnce() -> B,
+    spawned: &(impl Fn() -> A + Sync),
+    inline: impl FnOnce() -> B,
 ) -> (A, B) {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("codes".to_owned());
-        let thread = thread.spawn_scoped(scope, beside);
-        let here = here();
-        let beside = match thread {
+        let thread = thread.spawn_scoped(scope, spawned);
+        let inline = inline();
+        let spawned = match thread {
             Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => beside(),
+            Err(_) => spawned(),
         };
-        (beside, here)
+        (spawned, inline)
     })
 }
 
@@ -135,8 +143,8 @@ struct Vectors<'a> {
 }
 
 impl<'a> Vectors<'a> {
-    fn of(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
-        let mut found = Self {
+    fn from_chunks(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
+        let mut collected = Self {
             dims: 0,
             row_bytes: 0,
             chunks: Vec::with_capacity(chunks.len()),
@@ -147,19 +155,19 @@ impl<'a> Vectors<'a> {
             let vectors = rows::vectors(chunk, attr);
             let nulls = rows::vector_nulls(chunk, attr);
             if let Some(vectors) = &vectors {
-                found.dims = vectors.dims();
-                found.row_bytes = vectors.dims() * vectors.element().bytes();
-                let has = |row: &usize| nulls.is_none_or(|nulls| nulls.is_valid(*row));
-                let present = (0..vectors.len()).filter(has);
+                collected.dims = vectors.dims();
+                collected.row_bytes = vectors.dims() * vectors.element().bytes();
+                let has_vector = |row: &usize| nulls.is_none_or(|nulls| nulls.is_valid(*row));
+                let present = (0..vectors.len()).filter(has_vector);
                 // A segment's row count fits in a u32.
-                found
+                collected
                     .rows
                     .extend(present.map(|row| (number, start + row as u32)));
             }
-            found.chunks.push((start, vectors));
+            collected.chunks.push((start, vectors));
             start += chunk.num_rows() as u32;
         }
-        found
+        collected
     }
 
     fn row(&self, at: u32) -> Option<u32> {
@@ -226,7 +234,7 @@ pub struct VectorClusters {
     pub space: Space,
     /// Centroids and code offsets.
     pub clusters: Arc<Clusters>,
-    place: VectorIndex,
+    ranges: VectorIndex,
     /// Code ranges that are read as a unit, in ascending order.
     pieces: Vec<Range<u64>>,
 }
@@ -241,15 +249,18 @@ impl VectorClusters {
     /// Errors: `Corrupted` naming `key` if they are inconsistent with the segment, each other or `metric`.
     pub fn decode(
         key: &str,
-        place: &VectorIndex,
+        ranges: &VectorIndex,
         (metric, dims, n_vectors): (DistanceMetric, u32, u32),
         bytes: &[u8],
     ) -> Result<Self> {
         let mut cursor = Cursor::new(key, bytes);
         let seed = cursor.u64()?;
-        let expect = |what: &str, expected: u32, found: u32| match expected == found {
-            true => Ok(()),
-            false => Err(corrupt(key, what, expected, found)),
+        let expect = |what: &str, expected: u32, found: u32| {
+            if expected == found {
+                Ok(())
+            } else {
+                Err(corrupt(key, what, expected, found))
+            }
         };
         expect("metric of vectors", metric_code(metric), cursor.u32()?)?;
         let bits = match cursor.u32()? {
@@ -278,42 +289,45 @@ impl VectorClusters {
             n_rows += u64::from(cluster.rows);
             clusters.push(cluster);
         }
-        let is_whole = clusters.iter().all(|cluster| cluster.rows > 0);
-        if !is_whole || n_rows != u64::from(n_vectors) {
+        let all_have_rows = clusters.iter().all(|cluster| cluster.rows > 0);
+        if !all_have_rows || n_rows != u64::from(n_vectors) {
             return Err(corrupt(key, "rows of clusters", n_vectors, n_rows));
         }
-        let mean = floats(&mut cursor, dims as usize)?;
+        let mean = read_floats(&mut cursor, dims as usize)?;
         let space = Space::new(metric, dims as usize, seed, &mean);
         let n_components = (n_clusters as usize).saturating_mul(space.padded_dims());
-        let centroids = floats(&mut cursor, n_components)?;
+        let centroids = read_floats(&mut cursor, n_components)?;
         let clusters = Clusters::new(&space, bits, centroids, clusters, reach);
-        let mut opened = Self {
+        let mut decoded = Self {
             space,
             clusters: Arc::new(clusters),
-            place: place.clone(),
+            ranges: ranges.clone(),
             pieces: Vec::new(),
         };
-        let last = opened.clusters.len() - 1;
-        let ends = (opened.scan_codes(last).end, opened.row_codes(last).end);
-        let expected = (place.scan_codes.end, place.row_codes.end);
-        let in_order = place.scan_codes.end <= place.row_codes.start;
-        if ends != expected || !in_order || !cursor.is_empty() {
+        let last = decoded.clusters.len() - 1;
+        let ends = (decoded.scan_codes(last).end, decoded.row_codes(last).end);
+        let expected = (ranges.scan_codes.end, ranges.row_codes.end);
+        let is_in_order = ranges.scan_codes.end <= ranges.row_codes.start;
+        if ends != expected || !is_in_order || !cursor.is_empty() {
             let (expected, found) = (format!("{expected:?}"), format!("{ends:?}"));
             return Err(corrupt(key, "ends of codes", expected, found));
         }
-        let scan = opened.runs(PIECE_BYTES, Self::scan_codes);
-        let rows = opened.runs(PIECE_BYTES, Self::row_codes);
-        opened.pieces = scan
+        let scan = decoded.runs(PIECE_BYTES, Self::scan_codes);
+        let rows = decoded.runs(PIECE_BYTES, Self::row_codes);
+        decoded.pieces = scan
             .into_iter()
             .chain(rows)
             .map(|(_, codes)| codes)
             .collect();
-        Ok(opened)
+        Ok(decoded)
     }
 
     /// Ranges of the index file that hold the scan codes and the row codes of all clusters.
     pub fn codes(&self) -> [Range<u64>; 2] {
-        [self.place.scan_codes.clone(), self.place.row_codes.clone()]
+        [
+            self.ranges.scan_codes.clone(),
+            self.ranges.row_codes.clone(),
+        ]
     }
 
     /// Bytes of the codes of all clusters.
@@ -329,25 +343,25 @@ impl VectorClusters {
             self.clusters.slots(cluster),
         );
         let at = |codes: usize, slot: usize| {
-            self.place.scan_codes.start + codes as u64 + slot as u64 * ROW_BYTES
+            self.ranges.scan_codes.start + codes as u64 + slot as u64 * ROW_NUMBER_BYTES
         };
         at(codes.start, slots.start)..at(codes.end, slots.end)
     }
 
-    /// Groups clusters into runs of at most `most` bytes, but at least one cluster, and returns them with their byte ranges.
+    /// Groups clusters into runs of at most `max_bytes`, but at least one cluster, and returns them with their byte ranges.
     /// `codes` is [`Self::scan_codes`] or [`Self::row_codes`].
     pub fn runs(
         &self,
-        most: u64,
+        max_bytes: u64,
         codes: impl Fn(&Self, usize) -> Range<u64>,
     ) -> Vec<(Range<usize>, Range<u64>)> {
         let mut runs: Vec<(Range<usize>, Range<u64>)> = Vec::new();
         for cluster in 0..self.clusters.len() {
             let codes = codes(self, cluster);
             match runs.last_mut() {
-                Some((clusters, all)) if codes.end - all.start <= most => {
+                Some((clusters, run_bytes)) if codes.end - run_bytes.start <= max_bytes => {
                     clusters.end = cluster + 1;
-                    all.end = codes.end;
+                    run_bytes.end = codes.end;
                 }
                 _ => runs.push((cluster..cluster + 1, codes)),
             }
@@ -366,7 +380,7 @@ impl VectorClusters {
     /// The index file range of a cluster's row codes.
     pub fn row_codes(&self, cluster: usize) -> Range<u64> {
         let codes = self.clusters.codes_range(cluster);
-        let start = self.place.row_codes.start;
+        let start = self.ranges.row_codes.start;
         start + codes.start as u64..start + codes.end as u64
     }
 
@@ -377,8 +391,14 @@ impl VectorClusters {
     }
 
     /// Whether an index of `n_vectors` vectors should reuse these centroids.
-    pub fn suits(&self, n_vectors: u32) -> bool {
+    pub fn is_reusable(&self, n_vectors: u32) -> bool {
         build::is_shared(n_vectors, &self.clusters)
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `is_reusable`"]
+    pub fn suits(&self, n_vectors: u32) -> bool {
+        self.is_reusable(n_vectors)
     }
 
     /// Approximate memory usage in bytes.
@@ -387,15 +407,16 @@ impl VectorClusters {
     }
 }
 
-fn floats(cursor: &mut Cursor<'_>, count: usize) -> Result<Vec<f32>> {
+fn read_floats(cursor: &mut Cursor<'_>, count: usize) -> Result<Vec<f32>> {
     let bytes = cursor.bytes(count.saturating_mul(4))?;
     let (values, _) = bytes.as_chunks::<4>();
     let values: Vec<f32> = values
         .iter()
         .map(|value| f32::from_le_bytes(*value))
         .collect();
-    match values.iter().all(|value| value.is_finite()) {
-        true => Ok(values),
-        false => Err(cursor.corrupt("centroids", "finite numbers", "others")),
+    if values.iter().all(|value| value.is_finite()) {
+        Ok(values)
+    } else {
+        Err(cursor.corrupt("centroids", "finite numbers", "others"))
     }
 }

@@ -68,9 +68,9 @@ impl ColumnRead {
         let rows = match rows {
             None => Rows::All(0..n_rows),
             Some(rows) => {
-                let in_order = rows.iter().zip(rows.iter().skip(1)).all(|(a, b)| a < b);
+                let is_ascending = rows.iter().zip(rows.iter().skip(1)).all(|(a, b)| a < b);
                 let last = rows.last().copied();
-                if !in_order || last.is_some_and(|last| last >= n_rows) {
+                if !is_ascending || last.is_some_and(|last| last >= n_rows) {
                     return Err(Error::internal(format!(
                         "rows of segment `{}`: expected ascending numbers below {n_rows}, found others up to {last:?}",
                         footer.key()
@@ -82,7 +82,7 @@ impl ColumnRead {
                 }
             }
         };
-        let wanted: BTreeSet<AttrId> = attrs.iter().copied().collect();
+        let requested: BTreeSet<AttrId> = attrs.iter().copied().collect();
         let mut roots = Vec::new();
         let mut fields: Vec<FieldRef> = Vec::new();
         if with_id {
@@ -94,7 +94,7 @@ impl ColumnRead {
         for column in footer
             .columns()
             .iter()
-            .filter(|column| wanted.contains(&column.attr))
+            .filter(|column| requested.contains(&column.attr))
         {
             roots.push(column.root);
             fields.push(Arc::clone(&column.field));
@@ -131,10 +131,10 @@ impl ColumnRead {
                 let rows = self.rows.take(batch.num_rows());
                 self.batch(batch.columns(), rows).map(ColumnStep::Batch)
             }
-            DecodeResult::Finished => match self.rows.left() {
+            DecodeResult::Finished => match self.rows.remaining() {
                 0 => Ok(ColumnStep::Done),
-                left => Err(Error::corrupted(format!(
-                    "object `{}` is damaged: it ends {left} rows early",
+                remaining => Err(Error::corrupted(format!(
+                    "object `{}` is damaged: it ends {remaining} rows early",
                     self.key
                 ))),
             },
@@ -143,11 +143,11 @@ impl ColumnRead {
 
     /// Supplies the bytes of the ranges that `step` requested. Errors: `Internal` on a length mismatch.
     pub fn feed(&mut self, ranges: Vec<Range<u64>>, bytes: Vec<Bytes>) -> Result<()> {
-        let fits = ranges.len() == bytes.len()
+        let lengths_match = ranges.len() == bytes.len()
             && ranges.iter().zip(&bytes).all(|(range, bytes)| {
                 range.end.checked_sub(range.start) == Some(bytes.len() as u64)
             });
-        if !fits {
+        if !lengths_match {
             return Err(Error::internal(format!(
                 "bytes of `{}` do not match the requested ranges",
                 self.key
@@ -183,7 +183,7 @@ impl ColumnRead {
 }
 
 impl Rows {
-    fn left(&self) -> usize {
+    fn remaining(&self) -> usize {
         match self {
             Self::All(range) => range.len(),
             Self::Some { rows, next } => rows.len().saturating_sub(*next),
@@ -267,12 +267,12 @@ pub fn read_all(read: &mut ColumnRead, file: &Bytes) -> Result<Vec<RecordBatch>>
 pub(super) fn read_each(
     read: &mut ColumnRead,
     file: &Bytes,
-    mut each: impl FnMut(RecordBatch) -> Result<()>,
+    mut on_batch: impl FnMut(RecordBatch) -> Result<()>,
 ) -> Result<()> {
     loop {
         match read.step()? {
             ColumnStep::Done => return Ok(()),
-            ColumnStep::Batch(batch) => each(batch)?,
+            ColumnStep::Batch(batch) => on_batch(batch)?,
             ColumnStep::Need(ranges) => {
                 let bytes = ranges.iter().map(|range| {
                     let (start, end) = (usize::try_from(range.start), usize::try_from(range.end));

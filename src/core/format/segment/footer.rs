@@ -125,13 +125,13 @@ impl FooterDraft {
         payload.extend_from_slice(&head);
         payload.extend_from_slice(&self.parts);
         let footer = frame::seal(ObjectKind::Footer, &payload);
-        let place = FooterRef {
+        let footer_ref = FooterRef {
             offset,
             bytes: footer.len() as u64,
             hash: xxh3_128(&footer),
             lead: 0,
         };
-        Ok((footer, place))
+        Ok((footer, footer_ref))
     }
 }
 
@@ -158,33 +158,33 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// Verifies the hash of the footer at `place` in the index file `key`, then decodes it.
+    /// Verifies the hash of the footer at `footer_ref` in the index file `key`, then decodes it.
     ///
     /// Errors: `Corrupted` if length or hash differ, and like `decode`.
-    pub fn open(key: &str, place: &FooterRef, bytes: &[u8]) -> Result<Self> {
-        if bytes.len() as u64 != place.bytes {
+    pub fn open(key: &str, footer_ref: &FooterRef, bytes: &[u8]) -> Result<Self> {
+        if bytes.len() as u64 != footer_ref.bytes {
             return Err(corrupt(
                 key,
                 "length of the footer",
-                place.bytes,
+                footer_ref.bytes,
                 bytes.len(),
             ));
         }
         let found = xxh3_128(bytes);
-        if found != place.hash {
+        if found != footer_ref.hash {
             return Err(corrupt(
                 key,
                 "hash of the footer",
-                format_args!("{:032x}", place.hash),
+                format_args!("{:032x}", footer_ref.hash),
                 format_args!("{found:032x}"),
             ));
         }
         let footer = Self::decode(key, bytes)?;
-        if footer.index_sums.bytes() != place.offset {
+        if footer.index_sums.bytes() != footer_ref.offset {
             return Err(corrupt(
                 key,
                 "offset of the footer",
-                place.offset,
+                footer_ref.offset,
                 footer.index_sums.bytes(),
             ));
         }
@@ -282,7 +282,7 @@ impl Footer {
         let mut starts = end.windows(frame::MAGIC.len()).enumerate().rev();
         let footer = starts.find_map(|(at, magic)| {
             let footer = end.get(at..).filter(|_| magic == frame::MAGIC)?;
-            frame::is_whole(ObjectKind::Footer, footer).then_some(footer)
+            frame::is_complete(ObjectKind::Footer, footer).then_some(footer)
         });
         footer.map(|footer| Self::decode(key, footer)).transpose()
     }
@@ -409,7 +409,7 @@ impl Footer {
     /// Lists the id blocks that hold the ids of the sorted `rows`; `None` if they must be read from the Parquet file.
     pub fn row_id_reads(&self, rows: &[u32]) -> Option<Vec<RowIdRead>> {
         let RowOrder::Ids = self.row_order;
-        self.ids.of_rows(rows)
+        self.ids.row_reads(rows)
     }
 
     /// The last id block that starts at or before `id`, if any. Assumes rows are sorted by id.
@@ -478,9 +478,10 @@ fn vectors(key: &str, rows: u32, head: &Head, parts: &Parts<'_>) -> Result<Vec<V
         .map(|(attr, shape)| {
             let pages = parts.get(&format!("{}{}", names::PAGES, attr.0))?;
             let present = format!("{}{}", names::PRESENT, attr.0);
-            let present = match head.parts.contains_key(&present) {
-                true => Some(parts.get(&present)?),
-                false => None,
+            let present = if head.parts.contains_key(&present) {
+                Some(parts.get(&present)?)
+            } else {
+                None
             };
             let checks = section(key, &head.sections, &format!("{}{}", names::CHECKS, attr.0))?;
             let shape = (attr, shape, rows);
@@ -495,19 +496,19 @@ fn attributes(
     head: &Head,
     parts: &Parts<'_>,
 ) -> Result<BTreeMap<AttrId, Arc<AttributeIndex>>> {
-    let mut found = BTreeMap::new();
+    let mut indexes = BTreeMap::new();
     for (attr, column) in &head.columns {
         let name = format!("{}{}", names::ATTRIBUTE, attr.0);
         if column.kind == AttributeType::Sparse || !head.parts.contains_key(&name) {
             continue;
         }
-        let place = |part: Section| section(key, &head.sections, &section_name(*attr, part));
+        let locate = |part: Section| section(key, &head.sections, &section_name(*attr, part));
         let counts = (rows, column.nulls);
-        let index = AttributeIndex::decode(column.kind, counts, place, parts.get(&name)?);
+        let index = AttributeIndex::decode(column.kind, counts, locate, parts.get(&name)?);
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
-        found.insert(*attr, Arc::new(index));
+        indexes.insert(*attr, Arc::new(index));
     }
-    Ok(found)
+    Ok(indexes)
 }
 
 fn sparse(
@@ -516,18 +517,18 @@ fn sparse(
     head: &Head,
     parts: &Parts<'_>,
 ) -> Result<BTreeMap<AttrId, Arc<SparseIndex>>> {
-    let mut found = BTreeMap::new();
+    let mut indexes = BTreeMap::new();
     for (attr, column) in &head.columns {
         let name = format!("{}{}", names::ATTRIBUTE, attr.0);
         if column.kind != AttributeType::Sparse || !head.parts.contains_key(&name) {
             continue;
         }
-        let place = |part: Section| section(key, &head.sections, &section_name(*attr, part));
-        let index = SparseIndex::decode(rows, place, parts.get(&name)?);
+        let locate = |part: Section| section(key, &head.sections, &section_name(*attr, part));
+        let index = SparseIndex::decode(rows, locate, parts.get(&name)?);
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
-        found.insert(*attr, Arc::new(index));
+        indexes.insert(*attr, Arc::new(index));
     }
-    Ok(found)
+    Ok(indexes)
 }
 
 fn texts(
@@ -536,18 +537,18 @@ fn texts(
     head: &Head,
     parts: &Parts<'_>,
 ) -> Result<BTreeMap<AttrId, Arc<TextIndex>>> {
-    let mut found = BTreeMap::new();
+    let mut indexes = BTreeMap::new();
     for attr in head.columns.keys() {
         let name = format!("{}{}", names::TEXT, attr.0);
         if !head.parts.contains_key(&name) {
             continue;
         }
-        let place = |part| section(key, &head.sections, &text_section_name(*attr, part));
-        let index = TextIndex::decode(rows, place, parts.get(&name)?);
+        let locate = |part| section(key, &head.sections, &text_section_name(*attr, part));
+        let index = TextIndex::decode(rows, locate, parts.get(&name)?);
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
-        found.insert(*attr, Arc::new(index));
+        indexes.insert(*attr, Arc::new(index));
     }
-    Ok(found)
+    Ok(indexes)
 }
 
 /// The name of a section of an attribute's text index.

@@ -33,11 +33,11 @@ const SALTS: [u32; 8] = [
 ];
 
 /// Passes an id's hashed and stored form to a closure. Numbers are big-endian, so that all ids sort bytewise.
-fn with_bytes<T>(id: &DocId, use_them: impl FnOnce(&[u8]) -> T) -> T {
+fn with_bytes<T>(id: &DocId, consume: impl FnOnce(&[u8]) -> T) -> T {
     match id {
-        DocId::Uint(id) => use_them(&id.to_be_bytes()),
-        DocId::Uuid(id) => use_them(id.as_bytes()),
-        DocId::String(id) => use_them(id.as_bytes()),
+        DocId::Uint(id) => consume(&id.to_be_bytes()),
+        DocId::Uuid(id) => consume(id.as_bytes()),
+        DocId::String(id) => consume(id.as_bytes()),
     }
 }
 
@@ -88,8 +88,8 @@ impl IdFilter {
     }
 
     pub(super) fn decode(key: &str, part: &[u8]) -> Result<Self> {
-        let legal = !part.is_empty() && part.len().is_multiple_of(FILTER_BLOCK_BYTES);
-        if !legal {
+        let is_valid = !part.is_empty() && part.len().is_multiple_of(FILTER_BLOCK_BYTES);
+        if !is_valid {
             return Err(corrupt(key, "id filter", "blocks of 32 bytes", part.len()));
         }
         let mut cursor = Cursor::new(key, part);
@@ -140,7 +140,7 @@ pub struct RowIdRead {
 pub(super) struct IdDirectory {
     pub(super) kind: IdKind,
     pub(super) filter: IdFilter,
-    places: Vec<BlockMeta>,
+    blocks: Vec<BlockMeta>,
 }
 
 impl IdDirectory {
@@ -149,7 +149,7 @@ impl IdDirectory {
         Self {
             kind,
             filter: IdFilter::new(0),
-            places: Vec::new(),
+            blocks: Vec::new(),
         }
     }
 
@@ -160,7 +160,7 @@ impl IdDirectory {
     pub(super) fn reads(&self, ids: &[DocId]) -> Vec<IdRead> {
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (at, id) in ids.iter().enumerate() {
-            let after = self.places.partition_point(|place| place.first <= *id);
+            let after = self.blocks.partition_point(|meta| meta.first <= *id);
             if after > 0 && self.may_contain(id) {
                 reads.entry(after - 1).or_default().push(at);
             }
@@ -168,7 +168,7 @@ impl IdDirectory {
         reads
             .into_iter()
             .filter_map(|(block, ids)| {
-                let range = self.places.get(block)?.range.clone();
+                let range = self.blocks.get(block)?.range.clone();
                 Some(IdRead { range, ids })
             })
             .collect()
@@ -176,7 +176,7 @@ impl IdDirectory {
 
     /// Lists the blocks that hold the ids of the sorted `rows`, assuming id order. `None` for variable-width ids, whose count
     /// per block is not in the directory.
-    pub(super) fn of_rows(&self, rows: &[u32]) -> Option<Vec<RowIdRead>> {
+    pub(super) fn row_reads(&self, rows: &[u32]) -> Option<Vec<RowIdRead>> {
         let width = match self.kind {
             IdKind::Uint => 8,
             IdKind::Uuid => 16,
@@ -184,15 +184,15 @@ impl IdDirectory {
         };
         let mut reads = Vec::new();
         let (mut first_row, mut rest) = (0, rows);
-        for place in &self.places {
+        for meta in &self.blocks {
             // A count, then for each id its bytes and its row.
-            let ids = (place.range.end - place.range.start).saturating_sub(4) / (width + 4);
+            let ids = (meta.range.end - meta.range.start).saturating_sub(4) / (width + 4);
             let end = first_row + u32::try_from(ids).ok()?;
             let within;
             (within, rest) = rest.split_at(rest.partition_point(|row| *row < end));
             if !within.is_empty() {
                 reads.push(RowIdRead {
-                    range: place.range.clone(),
+                    range: meta.range.clone(),
                     first_row,
                     rows: within.to_vec(),
                 });
@@ -207,16 +207,16 @@ impl IdDirectory {
 
     /// The last block that starts at or before `id`, if any.
     pub(super) fn block_before(&self, id: &DocId) -> Option<Range<u64>> {
-        let after = self.places.partition_point(|place| place.first <= *id);
-        Some(self.places.get(after.checked_sub(1)?)?.range.clone())
+        let after = self.blocks.partition_point(|meta| meta.first <= *id);
+        Some(self.blocks.get(after.checked_sub(1)?)?.range.clone())
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for place in &self.places {
-            let bytes = (place.range.end - place.range.start) as u32;
+        for meta in &self.blocks {
+            let bytes = (meta.range.end - meta.range.start) as u32;
             out.extend_from_slice(&bytes.to_le_bytes());
-            with_bytes(&place.first, |id| {
+            with_bytes(&meta.first, |id| {
                 out.extend_from_slice(&(id.len() as u16).to_le_bytes());
                 out.extend_from_slice(id);
             });
@@ -232,41 +232,41 @@ impl IdDirectory {
         filter: &[u8],
     ) -> Result<Self> {
         let mut cursor = Cursor::new(key, directory);
-        let mut places: Vec<BlockMeta> = Vec::new();
+        let mut blocks: Vec<BlockMeta> = Vec::new();
         let mut start = section.start;
         while !cursor.is_empty() {
             let bytes = u64::from(cursor.u32()?);
             let length = cursor.u16()?;
-            let first = id_of(key, kind, cursor.bytes(usize::from(length))?)?;
-            if places.last().is_some_and(|last| last.first >= first) {
+            let first = decode_id(key, kind, cursor.bytes(usize::from(length))?)?;
+            if blocks.last().is_some_and(|last| last.first >= first) {
                 return Err(corrupt(key, "first ids of blocks", "ascending", first));
             }
             let range = start..start.saturating_add(bytes);
             start = range.end;
-            places.push(BlockMeta { first, range });
+            blocks.push(BlockMeta { first, range });
         }
-        if places.is_empty() || start != section.end {
+        if blocks.is_empty() || start != section.end {
             return Err(corrupt(key, "end of the last id block", section.end, start));
         }
         Ok(Self {
             kind,
             filter: IdFilter::decode(key, filter)?,
-            places,
+            blocks,
         })
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let text = |place: &BlockMeta| match &place.first {
+        let text = |meta: &BlockMeta| match &meta.first {
             DocId::String(id) => id.len(),
             _ => 0,
         };
         self.filter.words.len() * FILTER_BLOCK_BYTES
-            + self.places.len() * size_of::<BlockMeta>()
-            + self.places.iter().map(text).sum::<usize>()
+            + self.blocks.len() * size_of::<BlockMeta>()
+            + self.blocks.iter().map(text).sum::<usize>()
     }
 }
 
-fn id_of(key: &str, kind: IdKind, bytes: &[u8]) -> Result<DocId> {
+fn decode_id(key: &str, kind: IdKind, bytes: &[u8]) -> Result<DocId> {
     let id = match kind {
         IdKind::Uint => bytes
             .try_into()
@@ -286,8 +286,8 @@ pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], at: u64) -> (Vec<u8>, 
     let rows = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
     let mut filter = IdFilter::new(rows);
     let mut section = Vec::new();
-    let mut places = Vec::new();
-    let mut open = OpenBlock::default();
+    let mut blocks = Vec::new();
+    let mut open_block = OpenBlock::default();
     let mut row = 0_u32;
     for chunk in chunks {
         let ids = rows::id_column(chunk);
@@ -295,20 +295,20 @@ pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], at: u64) -> (Vec<u8>, 
             let id = rows::id_at(ids, at_row);
             with_bytes(&id, |bytes| {
                 filter.insert(bytes);
-                if open.bytes() + bytes.len() + 8 > ID_BLOCK_BYTES_MAX {
-                    open.close(kind, at, &mut section, &mut places);
+                if open_block.bytes() + bytes.len() + 8 > ID_BLOCK_BYTES_MAX {
+                    open_block.close(kind, at, &mut section, &mut blocks);
                 }
-                open.push(bytes, row);
+                open_block.push(bytes, row);
             });
-            open.first.get_or_insert(id);
+            open_block.first.get_or_insert(id);
             row += 1;
         }
     }
-    open.close(kind, at, &mut section, &mut places);
+    open_block.close(kind, at, &mut section, &mut blocks);
     let directory = IdDirectory {
         kind,
         filter,
-        places,
+        blocks,
     };
     (section, directory)
 }
@@ -334,7 +334,7 @@ impl OpenBlock {
         self.rows.push(row);
     }
 
-    fn close(&mut self, kind: IdKind, at: u64, section: &mut Vec<u8>, places: &mut Vec<BlockMeta>) {
+    fn close(&mut self, kind: IdKind, at: u64, section: &mut Vec<u8>, blocks: &mut Vec<BlockMeta>) {
         let Some(first) = self.first.take() else {
             return;
         };
@@ -347,7 +347,7 @@ impl OpenBlock {
         section.extend_from_slice(&block.ids);
         section.extend(block.rows.iter().flat_map(|row| row.to_le_bytes()));
         let range = start..at + section.len() as u64;
-        places.push(BlockMeta { first, range });
+        blocks.push(BlockMeta { first, range });
     }
 }
 
@@ -367,10 +367,12 @@ impl<'a> IdBlock<'a> {
     /// Errors: `Corrupted` if a length is wrong, an id out of order or a row out of range.
     pub fn decode(key: &'a str, kind: IdKind, rows: u64, bytes: &'a [u8]) -> Result<Self> {
         let block = Self::open(key, kind, bytes)?;
-        let in_order = (0..block.count).all(|at| block.id(at).is_some())
+        let is_ascending = (0..block.count).all(|at| block.id(at).is_some())
             && (1..block.count).all(|at| block.id(at - 1) < block.id(at));
-        let mut all = 0..block.count;
-        if !in_order || !all.all(|at| block.row(at).is_some_and(|row| u64::from(row) < rows)) {
+        let mut positions = 0..block.count;
+        if !is_ascending
+            || !positions.all(|at| block.row(at).is_some_and(|row| u64::from(row) < rows))
+        {
             return Err(corrupt(
                 key,
                 "id block",
@@ -385,7 +387,7 @@ impl<'a> IdBlock<'a> {
     pub fn open(key: &'a str, kind: IdKind, bytes: &'a [u8]) -> Result<Self> {
         let mut cursor = Cursor::new(key, bytes);
         let count = cursor.u32()? as usize;
-        let width = |each: usize| count.saturating_mul(each);
+        let width = |item_bytes: usize| count.saturating_mul(item_bytes);
         let (ends, ids) = match kind {
             IdKind::Uint => (&[][..], cursor.bytes(width(8))?),
             IdKind::Uuid => (&[][..], cursor.bytes(width(16))?),
@@ -404,9 +406,10 @@ impl<'a> IdBlock<'a> {
             ids,
             rows: cursor.bytes(width(4))?,
         };
-        match cursor.is_empty() {
-            true => Ok(block),
-            false => Err(cursor.corrupt("length of an id block", bytes.len(), "less")),
+        if cursor.is_empty() {
+            Ok(block)
+        } else {
+            Err(cursor.corrupt("length of an id block", bytes.len(), "less"))
         }
     }
 
@@ -414,7 +417,7 @@ impl<'a> IdBlock<'a> {
     pub fn id_of_row(&self, key: &str, first_row: u32, row: u32) -> Result<DocId> {
         let at = row.wrapping_sub(first_row) as usize;
         match (self.row(at) == Some(row), self.id(at)) {
-            (true, Some(id)) => id_of(key, self.kind, id),
+            (true, Some(id)) => decode_id(key, self.kind, id),
             _ => Err(corrupt(
                 key,
                 "id block",
@@ -426,13 +429,13 @@ impl<'a> IdBlock<'a> {
 
     /// Returns the row of an id; `None` if it is not in this block.
     pub fn find(&self, id: &DocId) -> Option<u32> {
-        let at = self.place(id)?.ok()?;
+        let at = self.binary_search(id)?.ok()?;
         self.row(at)
     }
 
     /// Returns the last row of this block whose id is less than `id`, or equal to it with `or_equal`; `None` if there is none.
     pub fn last_before(&self, id: &DocId, or_equal: bool) -> Option<u32> {
-        let below = match self.place(id)? {
+        let below = match self.binary_search(id)? {
             Ok(at) => at + usize::from(or_equal),
             Err(at) => at,
         };
@@ -440,15 +443,15 @@ impl<'a> IdBlock<'a> {
     }
 
     /// Binary-searches the block for an id; `None` for an id of another kind.
-    fn place(&self, id: &DocId) -> Option<std::result::Result<usize, usize>> {
+    fn binary_search(&self, id: &DocId) -> Option<std::result::Result<usize, usize>> {
         if id.kind() != self.kind {
             return None;
         }
-        with_bytes(id, |wanted| {
+        with_bytes(id, |target| {
             let (mut low, mut high) = (0, self.count);
             while low < high {
                 let middle = low.midpoint(high);
-                match self.id(middle)?.cmp(wanted) {
+                match self.id(middle)?.cmp(target) {
                     std::cmp::Ordering::Less => low = middle + 1,
                     std::cmp::Ordering::Equal => return Some(Ok(middle)),
                     std::cmp::Ordering::Greater => high = middle,

@@ -75,7 +75,7 @@ impl Layout {
             .map(|(attr, root)| (Region::Column(attr), metadata::chunks(parquet, root)));
         let mut regions: BTreeMap<Region, Vec<Range<u64>>> = columns.collect();
         for (name, (start, end)) in footer.sections() {
-            let Some(region) = region_of(name) else {
+            let Some(region) = parse_region(name) else {
                 continue;
             };
             // The parts of an attribute's index are adjacent.
@@ -142,13 +142,13 @@ impl Layout {
         columns.sort_by_key(|(region, _)| *region);
         sections.sort_by_key(|(region, _)| file_order(*region));
         let mut regions = BTreeMap::new();
-        place(
+        lay_out(
             &mut regions,
             &columns,
             segment.parquet.bytes,
             segment.rows.div_ceil(GROUP_ROWS),
         );
-        place(&mut regions, &sections, segment.footer.offset, 1);
+        lay_out(&mut regions, &sections, segment.footer.offset, 1);
         Self(regions)
     }
 }
@@ -231,7 +231,7 @@ fn file_order(region: Region) -> (u8, Option<AttrId>) {
 }
 
 /// Lays regions out in order so that they fill a file of `n_groups` equal parts.
-fn place(
+fn lay_out(
     regions: &mut BTreeMap<Region, Vec<Range<u64>>>,
     sizes: &[(Region, Size)],
     file_bytes: u64,
@@ -258,12 +258,12 @@ fn place(
     }
 }
 
-fn region_of(section: &str) -> Option<Region> {
+fn parse_region(section: &str) -> Option<Region> {
     let number = |prefix: &str| {
         let rest = section.strip_prefix(prefix)?;
         Some(AttrId(rest.split('.').next()?.parse().ok()?))
     };
-    let in_text = |attr| match section.rsplit('.').next() {
+    let text_region = |attr| match section.rsplit('.').next() {
         Some("dictionary") => Region::Terms(attr),
         Some("lengths") => Region::Lengths(attr),
         _ => Region::Postings(attr),
@@ -274,7 +274,7 @@ fn region_of(section: &str) -> Option<Region> {
         (names::ROW_CODES, &Region::RowCodes),
         (names::CLUSTERS, &Region::Centroids),
         (names::ATTRIBUTE, &Region::Index),
-        (names::TEXT, &in_text),
+        (names::TEXT, &text_region),
     ];
     let numbered = kinds
         .into_iter()

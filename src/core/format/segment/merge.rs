@@ -60,13 +60,13 @@ impl MergePart {
     }
 
     /// Maps the inputs' deleted rows to this output's row numbers.
-    pub fn gone(&self, of_inputs: &[RoaringBitmap]) -> RoaringBitmap {
+    pub fn gone(&self, input_deletions: &[RoaringBitmap]) -> RoaringBitmap {
         let rows = self.origins.iter().zip(0_u32..);
-        let gone = rows.filter(|(origin, _)| {
-            let of_input = of_inputs.get(usize::from(origin.input));
-            of_input.is_some_and(|gone| gone.contains(origin.row))
+        let deleted = rows.filter(|(origin, _)| {
+            let deletions = input_deletions.get(usize::from(origin.input));
+            deletions.is_some_and(|deleted| deleted.contains(origin.row))
         });
-        gone.map(|(_, row)| row).collect()
+        deleted.map(|(_, row)| row).collect()
     }
 }
 
@@ -113,7 +113,7 @@ impl Cursor<'_> {
 pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>> {
     let mut cursors: Vec<Cursor<'_>> = sources.iter().map(cursor).collect();
     // Ordered by id, then input, so that duplicate ids are adjacent.
-    let mut next: BinaryHeap<Reverse<(DocId, u16, u32)>> = BinaryHeap::new();
+    let mut heap: BinaryHeap<Reverse<(DocId, u16, u32)>> = BinaryHeap::new();
     for (input, cursor) in cursors.iter_mut().enumerate() {
         let input = u16::try_from(input).map_err(|_| {
             Error::internal(format!(
@@ -122,7 +122,7 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
             ))
         })?;
         if let Some((id, row)) = cursor.next()? {
-            next.push(Reverse((id, input, row)));
+            heap.push(Reverse((id, input, row)));
         }
     }
     let weights: Vec<u128> = sources.iter().map(row_weight).collect();
@@ -130,26 +130,30 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
     let total: u128 = live
         .map(|(source, row)| row * u128::from(live_rows(source)))
         .sum();
-    let mut planned: Vec<MergePart> = Vec::new();
-    let (mut weight, mut of_part) = (0_u128, None);
+    let mut outputs: Vec<MergePart> = Vec::new();
+    let (mut weight, mut current_part) = (0_u128, None);
     let mut last: Option<(DocId, u16)> = None;
-    while let Some(Reverse((id, input, row))) = next.pop() {
-        if let Some((before, other)) = &last
-            && *before == id
+    while let Some(Reverse((id, input, row))) = heap.pop() {
+        if let Some((previous_id, previous_input)) = &last
+            && *previous_id == id
         {
-            let name = |input: u16| sources.get(usize::from(input)).map_or("", |one| &one.name);
+            let name = |input: u16| {
+                sources
+                    .get(usize::from(input))
+                    .map_or("", |source| &source.name)
+            };
             return Err(Error::corrupted(format!(
                 "segments {} and {}: expected unique live ids, found `{id}` in both",
-                name(*other),
+                name(*previous_input),
                 name(input)
             )));
         }
         let part = weight * u128::from(parts.max(1)) / total.max(1);
-        if of_part != Some(part) {
-            of_part = Some(part);
-            planned.push(MergePart::default());
+        if current_part != Some(part) {
+            current_part = Some(part);
+            outputs.push(MergePart::default());
         }
-        if let Some(part) = planned.last_mut() {
+        if let Some(part) = outputs.last_mut() {
             part.origins.push(Origin { input, row });
         }
         weight += weights.get(usize::from(input)).copied().unwrap_or(0);
@@ -158,10 +162,10 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
             .get_mut(usize::from(input))
             .map_or(Ok(None), Cursor::next)?
         {
-            next.push(Reverse((id, input, row)));
+            heap.push(Reverse((id, input, row)));
         }
     }
-    Ok(planned)
+    Ok(outputs)
 }
 
 fn cursor(source: &MergeSource) -> Cursor<'_> {
@@ -174,16 +178,17 @@ fn cursor(source: &MergeSource) -> Cursor<'_> {
     }
 }
 
-fn rows_of(source: &MergeSource) -> u64 {
+fn total_rows(source: &MergeSource) -> u64 {
     source.ids.iter().map(|ids| ids.len() as u64).sum()
 }
 
 fn live_rows(source: &MergeSource) -> u64 {
-    rows_of(source).saturating_sub(source.gone.len())
+    total_rows(source).saturating_sub(source.gone.len())
 }
 
 fn row_weight(source: &MergeSource) -> u128 {
-    let weight = (u128::from(source.weight) << WEIGHT_SHIFT) / u128::from(rows_of(source).max(1));
+    let weight =
+        (u128::from(source.weight) << WEIGHT_SHIFT) / u128::from(total_rows(source).max(1));
     weight.max(1)
 }
 

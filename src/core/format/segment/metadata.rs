@@ -15,7 +15,7 @@ use parquet::file::metadata::{
 use parquet::file::page_index::offset_index::PageLocation;
 
 use super::footer::{Column, Head};
-use super::parquet::outside_type;
+use super::parquet::file_type;
 use crate::error::Result;
 use crate::format::frame::corrupt;
 use crate::rows::layout;
@@ -68,9 +68,9 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
                 let pages = metadata.page_index_for_row_group(at);
                 let mut columns = group.columns().iter().enumerate();
                 columns.all(|(leaf, column)| {
-                    let places = pages.page_locations(leaf);
-                    places.is_some_and(|places| {
-                        in_order(file_bytes, group.num_rows(), column, places)
+                    let locations = pages.page_locations(leaf);
+                    locations.is_some_and(|locations| {
+                        pages_are_in_order(file_bytes, group.num_rows(), column, locations)
                     })
                 })
             }) {
@@ -91,30 +91,30 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
 
 /// Whether the pages lie within their column chunk and cover all rows, and the chunk lies within the file. The page reader
 /// relies on this.
-fn in_order(
+fn pages_are_in_order(
     file_bytes: u64,
     rows: i64,
     column: &ColumnChunkMetaData,
-    places: &[PageLocation],
+    locations: &[PageLocation],
 ) -> bool {
     let data = column.data_page_offset();
     let start = column.dictionary_page_offset().unwrap_or(data);
     let end = start.saturating_add(column.compressed_size());
-    let fits = u64::try_from(end).is_ok_and(|end| end <= file_bytes);
+    let fits_file = u64::try_from(end).is_ok_and(|end| end <= file_bytes);
     let (mut at, mut row) = (data, -1);
-    let first_is_zero = places
+    let starts_at_zero = locations
         .first()
         .is_some_and(|first| first.first_row_index == 0);
-    let mut in_order = places.iter().map(|place| {
-        let after = place.first_row_index > row && place.offset >= at;
-        row = place.first_row_index;
-        at = place
+    let mut page_checks = locations.iter().map(|location| {
+        let follows_previous = location.first_row_index > row && location.offset >= at;
+        row = location.first_row_index;
+        at = location
             .offset
-            .saturating_add(i64::from(place.compressed_page_size));
-        after && place.compressed_page_size > 0 && at <= end
+            .saturating_add(i64::from(location.compressed_page_size));
+        follows_previous && location.compressed_page_size > 0 && at <= end
     });
-    let in_order = in_order.all(|in_order| in_order);
-    fits && 0 <= start && start <= data && first_is_zero && in_order && row < rows
+    let is_ordered = page_checks.all(|is_ordered| is_ordered);
+    fits_file && 0 <= start && start <= data && starts_at_zero && is_ordered && row < rows
 }
 
 /// Matches the file's columns to the head's by field id, which never changes.
@@ -132,17 +132,17 @@ pub(super) fn columns(
     let id = fields.first().filter(|field| {
         field_id(field) == Some(0) && *field.data_type() == id_type && !field.is_nullable()
     });
-    let strange = |what: &str| corrupt(key, "columns of the Parquet file", what, "others");
-    let id_field = id.ok_or_else(|| strange("ids first"))?;
+    let invalid = |what: &str| corrupt(key, "columns of the Parquet file", what, "others");
+    let id_field = id.ok_or_else(|| invalid("ids first"))?;
     if fields.len() != head.columns.len() + 1 {
-        return Err(strange("one for each attribute"));
+        return Err(invalid("one for each attribute"));
     }
     let mut columns = Vec::with_capacity(head.columns.len());
     let mut seen = BTreeSet::new();
     for ((attr, column), (root, field)) in
         head.columns.iter().zip(fields.iter().enumerate().skip(1))
     {
-        let inside = layout::attribute_field(&AttributeSchema {
+        let memory_field = layout::attribute_field(&AttributeSchema {
             id: *attr,
             kind: column.kind,
             filterable: false,
@@ -151,11 +151,11 @@ pub(super) fn columns(
             fuzzy: false,
             full_text: None,
         });
-        let fits = field_id(field) == Some(u64::from(attr.0) + 1)
-            && *field.data_type() == outside_type(inside.data_type())
+        let matches_head = field_id(field) == Some(u64::from(attr.0) + 1)
+            && *field.data_type() == file_type(memory_field.data_type())
             && seen.insert(*attr);
-        if !fits {
-            return Err(strange(&format!(
+        if !matches_head {
+            return Err(invalid(&format!(
                 "attribute {} of type {}",
                 attr.0, column.kind
             )));
@@ -165,7 +165,7 @@ pub(super) fn columns(
             kind: column.kind,
             nulls: column.nulls,
             root,
-            field: Arc::new(inside),
+            field: Arc::new(memory_field),
         });
     }
     let id_field = id_field.as_ref().clone().with_name(layout::ID_COLUMN);
@@ -192,8 +192,8 @@ pub(super) fn uncompressed_bytes(metadata: &ParquetMetaData, roots: &[usize]) ->
 /// The byte ranges of a root column, one for each row group.
 pub(super) fn chunks(metadata: &ParquetMetaData, root: usize) -> Vec<Range<u64>> {
     let schema = metadata.file_metadata().schema_descr();
-    let is_own = |leaf: &usize| schema.get_column_root_idx(*leaf) == root;
-    let leaves: Vec<usize> = (0..schema.num_columns()).filter(is_own).collect();
+    let is_in_root = |leaf: &usize| schema.get_column_root_idx(*leaf) == root;
+    let leaves: Vec<usize> = (0..schema.num_columns()).filter(is_in_root).collect();
     let ranges = metadata.row_groups().iter().filter_map(|group| {
         let columns = leaves.iter().filter_map(|leaf| group.columns().get(*leaf));
         let ranges = columns.filter_map(|column| {
@@ -219,7 +219,7 @@ pub(super) fn pages(
     attr: AttrId,
     root: usize,
 ) -> Result<Vec<PageExtent>> {
-    let strange = || {
+    let invalid = || {
         corrupt(
             key,
             &format!("pages of attribute {}", attr.0),
@@ -230,26 +230,26 @@ pub(super) fn pages(
     let schema = metadata.file_metadata().schema_descr();
     let leaf = (0..schema.num_columns())
         .find(|leaf| schema.get_column_root_idx(*leaf) == root)
-        .ok_or_else(strange)?;
+        .ok_or_else(invalid)?;
     let mut pages = Vec::new();
-    let mut before = 0_u32;
+    let mut group_start = 0_u32;
     for (at, group) in metadata.row_groups().iter().enumerate() {
         let index = metadata.page_index_for_row_group(at);
-        let places = index.page_locations(leaf).ok_or_else(strange)?;
-        let rows = u32::try_from(group.num_rows()).map_err(|_| strange())?;
-        for (at, place) in places.iter().enumerate() {
-            let next = places.get(at + 1).map(|next| next.first_row_index);
-            let first = u32::try_from(place.first_row_index).map_err(|_| strange())?;
+        let locations = index.page_locations(leaf).ok_or_else(invalid)?;
+        let rows = u32::try_from(group.num_rows()).map_err(|_| invalid())?;
+        for (at, location) in locations.iter().enumerate() {
+            let next = locations.get(at + 1).map(|next| next.first_row_index);
+            let first = u32::try_from(location.first_row_index).map_err(|_| invalid())?;
             let last = next
                 .map_or(Ok(rows), u32::try_from)
-                .map_err(|_| strange())?;
-            let end = place.offset + i64::from(place.compressed_page_size);
+                .map_err(|_| invalid())?;
+            let end = location.offset + i64::from(location.compressed_page_size);
             pages.push(PageExtent {
-                rows: before + first..before + last,
-                end: u64::try_from(end).map_err(|_| strange())?,
+                rows: group_start + first..group_start + last,
+                end: u64::try_from(end).map_err(|_| invalid())?,
             });
         }
-        before = before.checked_add(rows).ok_or_else(strange)?;
+        group_start = group_start.checked_add(rows).ok_or_else(invalid)?;
     }
     Ok(pages)
 }

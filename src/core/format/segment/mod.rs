@@ -52,8 +52,9 @@ const BATCH_ROWS_LARGE: usize = 128;
 const SMALL_BYTES: u64 = 1 << 30;
 
 fn batch_rows(logical_bytes: u64) -> usize {
-    match logical_bytes < SMALL_BYTES {
-        true => BATCH_ROWS,
-        false => BATCH_ROWS_LARGE,
+    if logical_bytes < SMALL_BYTES {
+        BATCH_ROWS
+    } else {
+        BATCH_ROWS_LARGE
     }
 }

@@ -42,18 +42,18 @@ const MAP_NAMES: sparse::MapNames = ["key_value", "key", "value"];
 
 /// Writes chunks of aligned rows as one Parquet file.
 pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<Vec<u8>> {
-    let outside = outside_schema(schema)?;
+    let stored_schema = file_schema(schema)?;
     let properties = properties(schema)?;
     // The file is at most about as large as the rows. Unused capacity is never faulted in, whereas growth reallocates
     // repeatedly.
-    let room = chunks.iter().map(rows::memory_bytes).sum();
-    let file = Vec::with_capacity(room);
-    let writer =
-        ArrowWriter::try_new(file, Arc::clone(&outside), Some(properties)).map_err(write_error)?;
+    let capacity = chunks.iter().map(rows::memory_bytes).sum();
+    let file = Vec::with_capacity(capacity);
+    let writer = ArrowWriter::try_new(file, Arc::clone(&stored_schema), Some(properties))
+        .map_err(write_error)?;
     let batches = chunks.iter().map(|chunk| {
-        let columns = chunk.columns().iter().zip(outside.fields());
+        let columns = chunk.columns().iter().zip(stored_schema.fields());
         let columns = columns.map(|(column, field)| with_field(column, field));
-        RecordBatch::try_new(Arc::clone(&outside), columns.collect::<Result<_>>()?)
+        RecordBatch::try_new(Arc::clone(&stored_schema), columns.collect::<Result<_>>()?)
             .map_err(|error| Error::internal("cannot lay out a segment").with_source(error))
     });
     let batches: Vec<RecordBatch> = batches.collect::<Result<_>>()?;
@@ -65,17 +65,17 @@ fn write_error(error: ParquetError) -> Error {
 }
 
 /// The file's schema: attributes by name, the id as `id`, and the same field ids as in memory.
-fn outside_schema(schema: &NamespaceSchema) -> Result<SchemaRef> {
-    let inside = layout::arrow_schema(schema);
+fn file_schema(schema: &NamespaceSchema) -> Result<SchemaRef> {
+    let in_memory = layout::arrow_schema(schema);
     let names = layout::attributes_in_order(schema);
     let names = std::iter::once(layout::ID_COLUMN).chain(names.iter().map(|(name, _)| *name));
-    let fields: Vec<FieldRef> = inside
+    let fields: Vec<FieldRef> = in_memory
         .fields()
         .iter()
         .zip(names)
         .map(|(field, name)| {
             Arc::new(
-                Field::new(name, outside_type(field.data_type()), field.is_nullable())
+                Field::new(name, file_type(field.data_type()), field.is_nullable())
                     .with_metadata(field.metadata().clone()),
             )
         })
@@ -89,9 +89,9 @@ fn outside_schema(schema: &NamespaceSchema) -> Result<SchemaRef> {
     Ok(Arc::new(Schema::new(fields)))
 }
 
-pub(super) fn outside_type(inside: &DataType) -> DataType {
+pub(super) fn file_type(in_memory: &DataType) -> DataType {
     let element = |item: &FieldRef| Arc::new(item.as_ref().clone().with_name(ELEMENT_FIELD));
-    match inside {
+    match in_memory {
         DataType::List(item) => DataType::List(element(item)),
         // Parquet would store each 8-bit integer in four bytes.
         DataType::FixedSizeList(item, dims) if *item.data_type() == DataType::Int8 => {
@@ -140,7 +140,7 @@ fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
 ///
 /// The child array of a vector column has no nulls, however the reader padded it. Errors: `Corrupted` on a type mismatch.
 pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
-    let strange = || {
+    let type_mismatch = || {
         Error::corrupted(format!(
             "column `{}`: expected {}, found {}",
             field.name(),
@@ -150,34 +150,34 @@ pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     };
     match field.data_type() {
         DataType::List(item) => {
-            let list = column.as_list_opt::<i32>().ok_or_else(strange)?;
+            let list = column.as_list_opt::<i32>().ok_or_else(type_mismatch)?;
             let (offsets, values) = (list.offsets().clone(), Arc::clone(list.values()));
             ListArray::try_new(Arc::clone(item), offsets, values, list.nulls().cloned())
                 .map(|list| Arc::new(list) as ArrayRef)
-                .map_err(|error| strange().with_source(error))
+                .map_err(|error| type_mismatch().with_source(error))
         }
-        DataType::Map(entries, _) => sparse::renamed(column, entries).ok_or_else(strange),
+        DataType::Map(entries, _) => sparse::renamed(column, entries).ok_or_else(type_mismatch),
         DataType::FixedSizeBinary(dims) if column.as_fixed_size_list_opt().is_some() => {
             let list = column.as_fixed_size_list();
             let values = list.values().as_primitive_opt::<Int8Type>();
-            let bytes = values.ok_or_else(strange)?.values().inner().clone();
+            let bytes = values.ok_or_else(type_mismatch)?.values().inner().clone();
             FixedSizeBinaryArray::try_new(*dims, bytes, list.nulls().cloned())
                 .map(|list| Arc::new(list) as ArrayRef)
-                .map_err(|error| strange().with_source(error))
+                .map_err(|error| type_mismatch().with_source(error))
         }
         DataType::FixedSizeList(item, dims) => {
-            let (values, nulls) = numbers(column, item).ok_or_else(strange)?;
+            let (values, nulls) = split_components(column, item).ok_or_else(type_mismatch)?;
             FixedSizeListArray::try_new(Arc::clone(item), *dims, values, nulls)
                 .map(|list| Arc::new(list) as ArrayRef)
-                .map_err(|error| strange().with_source(error))
+                .map_err(|error| type_mismatch().with_source(error))
         }
         other if other == column.data_type() => Ok(Arc::clone(column)),
-        _ => Err(strange()),
+        _ => Err(type_mismatch()),
     }
 }
 
 /// Copies fixed-width rows, zeroing the null ones.
-fn zeroed(bytes: &[u8], nulls: &NullBuffer) -> Buffer {
+fn zero_null_rows(bytes: &[u8], nulls: &NullBuffer) -> Buffer {
     let mut bytes = bytes.to_vec();
     let row_bytes = bytes.len() / nulls.len().max(1);
     let rows = bytes.chunks_exact_mut(row_bytes.max(1)).zip(nulls);
@@ -188,7 +188,7 @@ fn zeroed(bytes: &[u8], nulls: &NullBuffer) -> Buffer {
 }
 
 /// Splits a vector column into its non-null components and its row validity.
-fn numbers(column: &ArrayRef, item: &FieldRef) -> Option<(ArrayRef, Option<NullBuffer>)> {
+fn split_components(column: &ArrayRef, item: &FieldRef) -> Option<(ArrayRef, Option<NullBuffer>)> {
     if *item.data_type() == DataType::Int8
         && let Some(binary) = column.as_fixed_size_binary_opt()
     {
@@ -196,7 +196,7 @@ fn numbers(column: &ArrayRef, item: &FieldRef) -> Option<(ArrayRef, Option<NullB
         let bytes = match nulls {
             None => binary.values().clone(),
             // The reader leaves stale bytes in null rows.
-            Some(nulls) => zeroed(binary.values(), nulls),
+            Some(nulls) => zero_null_rows(binary.values(), nulls),
         };
         let values = ScalarBuffer::<i8>::from(bytes);
         return Some((Arc::new(Int8Array::new(values, None)), nulls.cloned()));

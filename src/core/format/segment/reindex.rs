@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::clusters::{self, SharedClusters};
 use super::columns::{self, ColumnRead};
 use super::footer::{ColumnHead, Footer, Head, RowOrder};
-use super::seal::{derive, head_of};
+use super::seal::{build_head, derive};
 use super::{kinds, metadata};
 use crate::error::Result;
 use crate::format::frame::corrupt;
@@ -49,7 +49,7 @@ pub fn reindex(
     verify_object(&segment.parquet, file)?;
     let key = &segment.parquet.path;
     let parquet = metadata::decode(key, file.len() as u64, file.clone())?;
-    let (id_kind, kinds) = kinds::of_columns(key, &parquet, schema)?;
+    let (id_kind, kinds) = kinds::infer_column_types(key, &parquet, schema)?;
     let columns = kinds.iter().map(|(attr, kind)| {
         let (kind, nulls) = (*kind, 0);
         (*attr, ColumnHead { kind, nulls })
@@ -69,9 +69,9 @@ pub fn reindex(
     let attrs: Vec<AttrId> = kinds.keys().copied().collect();
     let mut read = ColumnRead::new(&documents, &attrs, true, None)?;
     let chunks = columns::read_all(&mut read, file)?;
-    let schema = schema_of(id_kind, &kinds, schema);
-    let codes = clusters::build_all(&chunks, &schema, shared);
-    let head = head_of(file, &chunks, &schema)?;
+    let schema = segment_schema(id_kind, &kinds, schema);
+    let codes = clusters::build_vector_indexes(&chunks, &schema, shared);
+    let head = build_head(file, &chunks, &schema)?;
     let derived = derive(file, head, &chunks, &schema, codes)?;
     let expected = (segment.rows, segment.logical_bytes);
     let found = (derived.rows, derived.logical_bytes);
@@ -103,22 +103,24 @@ pub fn verify_object(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
 }
 
 /// The schema of a segment's columns, with the current index settings. Dropped attributes are not filterable.
-fn schema_of(
+fn segment_schema(
     id_kind: IdKind,
     kinds: &BTreeMap<AttrId, AttributeType>,
-    now: &NamespaceSchema,
+    current: &NamespaceSchema,
 ) -> NamespaceSchema {
     let attributes = kinds.iter().map(|(attr, kind)| {
-        let name = now.name_of(*attr).filter(|name| system::is_attribute(name));
-        let now = now.by_id(*attr);
+        let name = current
+            .name_of(*attr)
+            .filter(|name| system::is_attribute(name));
+        let current = current.by_id(*attr);
         let attribute = AttributeSchema {
             id: *attr,
             kind: *kind,
-            filterable: now.is_some_and(|now| now.filterable),
+            filterable: current.is_some_and(|current| current.filterable),
             regex: false,
             glob: false,
             fuzzy: false,
-            full_text: now.and_then(|now| now.full_text),
+            full_text: current.and_then(|current| current.full_text),
         };
         (
             name.map_or_else(|| layout::column_name(*attr), str::to_owned),
@@ -127,9 +129,9 @@ fn schema_of(
     });
     NamespaceSchema {
         id_kind: Some(id_kind),
-        metric: now.metric,
+        metric: current.metric,
         attributes: attributes.collect(),
-        next_attr_id: now.next_attr_id,
-        nesting: now.nesting.clone(),
+        next_attr_id: current.next_attr_id,
+        nesting: current.nesting.clone(),
     }
 }

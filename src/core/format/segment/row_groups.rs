@@ -13,7 +13,7 @@ use parquet::errors::{ParquetError, Result};
 use parquet::file::writer::SerializedColumnWriter;
 
 /// Vectors per call to the column writer.
-const ROWS_AT_ONCE: usize = 256;
+const WRITE_BATCH_ROWS: usize = 256;
 
 /// Writes batches of the writer's schema in row groups of `group_rows` rows, and returns the file.
 pub(super) fn write(
@@ -60,18 +60,18 @@ pub(super) fn write(
     file.into_inner()
 }
 
-/// Slices batches into groups of `most` rows, without copying.
-fn groups(batches: &[RecordBatch], most: usize) -> Vec<Vec<RecordBatch>> {
-    let (mut groups, mut group, mut room) = (Vec::new(), Vec::new(), most);
+/// Slices batches into groups of `max_rows` rows, without copying.
+fn groups(batches: &[RecordBatch], max_rows: usize) -> Vec<Vec<RecordBatch>> {
+    let (mut groups, mut group, mut free_rows) = (Vec::new(), Vec::new(), max_rows);
     for batch in batches {
         let mut start = 0;
         while start < batch.num_rows() {
-            let count = room.min(batch.num_rows() - start);
+            let count = free_rows.min(batch.num_rows() - start);
             group.push(batch.slice(start, count));
-            (start, room) = (start + count, room - count);
-            if room == 0 {
+            (start, free_rows) = (start + count, free_rows - count);
+            if free_rows == 0 {
                 groups.push(std::mem::take(&mut group));
-                room = most;
+                free_rows = max_rows;
             }
         }
     }
@@ -91,18 +91,18 @@ fn dense_vectors(column: &ArrayRef) -> Option<(&[f32], usize)> {
 fn write_vectors(mut column: SerializedColumnWriter<'_>, parts: &[(&[f32], usize)]) -> Result<()> {
     let writer = column.typed::<FloatType>();
     let dims = parts.first().map_or(1, |(_, dims)| *dims);
-    let defined = vec![writer.get_descriptor().max_def_level(); ROWS_AT_ONCE * dims];
+    let definition_levels = vec![writer.get_descriptor().max_def_level(); WRITE_BATCH_ROWS * dims];
     // Repetition level 0 starts a row.
-    let repeated: Vec<i16> = (0..dims).map(|at| i16::from(at > 0)).collect();
-    let repeated = repeated.repeat(ROWS_AT_ONCE);
+    let repetition_levels: Vec<i16> = (0..dims).map(|at| i16::from(at > 0)).collect();
+    let repetition_levels = repetition_levels.repeat(WRITE_BATCH_ROWS);
     for components in parts
         .iter()
-        .flat_map(|(part, _)| part.chunks(ROWS_AT_ONCE * dims))
+        .flat_map(|(part, _)| part.chunks(WRITE_BATCH_ROWS * dims))
     {
         writer.write_batch(
             components,
-            defined.get(..components.len()),
-            repeated.get(..components.len()),
+            definition_levels.get(..components.len()),
+            repetition_levels.get(..components.len()),
         )?;
     }
     column.close()

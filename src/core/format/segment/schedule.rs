@@ -38,10 +38,10 @@ impl Schedule {
     }
 
     /// Verifies and decodes a stored schedule. Errors: `Corrupted` naming the index file `key`.
-    pub fn decode(key: &str, place: &FooterRef, bytes: &[u8]) -> Result<Self> {
+    pub fn decode(key: &str, schedule_ref: &FooterRef, bytes: &[u8]) -> Result<Self> {
         let hash = xxh3_128(bytes);
-        if hash != place.hash {
-            return Err(corrupt(key, "hash of a schedule", place.hash, hash));
+        if hash != schedule_ref.hash {
+            return Err(corrupt(key, "hash of a schedule", schedule_ref.hash, hash));
         }
         let text = zstd::bulk::decompress(bytes, JSON_BYTES_MAX)
             .map_err(|error| corrupt(key, "schedule", "zstd", error))?;
@@ -88,18 +88,18 @@ pub(super) fn append(
     chunks: &[RecordBatch],
     attr: AttrId,
 ) -> Result<()> {
-    let (mut all, mut first_row) = (Vec::new(), 0);
+    let (mut entries, mut first_row) = (Vec::new(), 0);
     for chunk in chunks {
-        all.extend(
+        entries.extend(
             rows::times(chunk, attr).map(|(at, time)| (time, (first_row + at) as u32, chunk, at)),
         );
         first_row += chunk.num_rows();
     }
-    if all.is_empty() {
+    if entries.is_empty() {
         return Ok(());
     }
-    all.sort_unstable_by_key(|(time, row, ..)| (*time, *row));
-    let earliest = all.into_iter().take(STORED_ROWS);
+    entries.sort_unstable_by_key(|(time, row, ..)| (*time, *row));
+    let earliest = entries.into_iter().take(STORED_ROWS);
     let stored: Vec<StoredRow> = earliest
         .map(|(time, row, chunk, at)| {
             (

@@ -13,7 +13,7 @@ use super::footer::{
 };
 use super::sums::{BlockSums, SUM_BLOCK_BYTES};
 use super::vectors::{Page, VectorPages};
-use super::verify::{TextSums, UNNAMED, mismatch, part_of, verify, verify_documents};
+use super::verify::{PLACEHOLDER_KEY, TextSums, mismatch, slice_file, verify, verify_documents};
 use super::{ids, metadata, parquet, schedule, sort, stats};
 use crate::error::{Error, Result};
 use crate::index::{self, TextSection};
@@ -81,10 +81,11 @@ pub fn seal_with_clusters(
     shared: &SharedClusters,
 ) -> Result<SealedSegment> {
     let chunks = sort::sorted(batches, schema)?;
-    let build = || clusters::build_all(&chunks, schema, shared);
-    let (codes, documents) = match schema.vectors().is_empty() {
-        true => (build(), write_documents(&chunks, schema)),
-        false => clusters::in_parallel(&build, || write_documents(&chunks, schema)),
+    let build = || clusters::build_vector_indexes(&chunks, schema, shared);
+    let (codes, documents) = if schema.vectors().is_empty() {
+        (build(), write_documents(&chunks, schema))
+    } else {
+        clusters::in_parallel(&build, || write_documents(&chunks, schema))
     };
     finish(documents?, &chunks, schema, codes)
 }
@@ -104,7 +105,7 @@ impl SegmentDraft {
         shared: &SharedClusters,
     ) -> Result<Self> {
         let chunks = sort::sorted(batches, schema)?;
-        let codes = clusters::build_all(&chunks, schema, shared);
+        let codes = clusters::build_vector_indexes(&chunks, schema, shared);
         Ok(Self { chunks, codes })
     }
 
@@ -150,7 +151,7 @@ fn finish(
 /// Writes the documents of a segment and reads them back.
 fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(Bytes, Head)> {
     let file = Bytes::from(parquet::write(chunks, schema)?);
-    let head = head_of(&file, chunks, schema)?;
+    let head = build_head(&file, chunks, schema)?;
     verify_documents(&file, head.clone(), chunks, schema)?;
     Ok((file, head))
 }
@@ -181,10 +182,10 @@ pub(super) fn derive(
         head,
         parts: Vec::new(),
     };
-    let tail = metadata::tail_start(UNNAMED, file)?;
+    let tail = metadata::tail_start(PLACEHOLDER_KEY, file)?;
     draft.part(
         names::PARQUET.to_owned(),
-        part_of(file, tail..file.len() as u64)?,
+        slice_file(file, tail..file.len() as u64)?,
     );
     draft.part(
         names::PARQUET_SUMS.to_owned(),
@@ -211,16 +212,16 @@ pub(super) fn derive(
         }
     }
     // The start of the sections that searches read first: terms, attribute indexes and vector clusters.
-    let mut words = index.len();
-    let mut cut = BTreeMap::new();
+    let mut terms_start = index.len();
+    let mut text_sums = BTreeMap::new();
     for (attr, text) in schema.texts() {
         if has_values(&draft.head, attr) {
             let sums;
-            (words, sums) = add_text(&mut draft, &mut index, chunks, (attr, &text.analysis))?;
-            cut.insert(attr, sums);
+            (terms_start, sums) = add_text(&mut draft, &mut index, chunks, (attr, &text.analysis))?;
+            text_sums.insert(attr, sums);
         }
     }
-    let attributes = index.len();
+    let attributes_start = index.len();
     let mut unindexed = Vec::new();
     for (_, attribute) in layout::attributes_in_order(schema) {
         if !has_values(&draft.head, attribute.id) {
@@ -233,19 +234,24 @@ pub(super) fn derive(
             unindexed.push(attribute.id);
         }
     }
-    let lead = add_lead(&mut draft, &mut index, [words, attributes], clusters);
+    let lead = add_lead(
+        &mut draft,
+        &mut index,
+        [terms_start, attributes_start],
+        clusters,
+    );
     draft.part(
         names::INDEX_SUMS.to_owned(),
         &BlockSums::of(&index).encode(),
     );
-    let (footer, mut place) = draft.seal(index.len() as u64)?;
-    place.lead = lead as u64;
+    let (footer, mut footer_ref) = draft.seal(index.len() as u64)?;
+    footer_ref.lead = lead as u64;
     index.extend_from_slice(&footer);
     let index = Bytes::from(index);
-    verify(&index, chunks, &place, (schema, &cut))?;
+    verify(&index, chunks, &footer_ref, (schema, &text_sums))?;
     Ok(IndexFile {
         index,
-        footer: place,
+        footer: footer_ref,
         rows,
         logical_bytes,
         stats,
@@ -255,7 +261,7 @@ pub(super) fn derive(
 }
 
 /// Builds the footer head for a Parquet file, without any index sections.
-pub(super) fn head_of(
+pub(super) fn build_head(
     file: &Bytes,
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
@@ -321,17 +327,17 @@ fn add_vectors(
     chunks: &[RecordBatch],
     (attr, shape): (AttrId, (u32, VectorElement)),
 ) -> Result<()> {
-    let decoded = metadata::decode(UNNAMED, file.len() as u64, file.clone())?;
+    let decoded = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
     let root = draft.head.columns.range(..attr).count() + 1;
-    let places = metadata::pages(UNNAMED, decoded.metadata(), attr, root)?;
-    let mut vectors = chunks.iter().flat_map(|chunk| vectors_of(chunk, attr));
+    let extents = metadata::pages(PLACEHOLDER_KEY, decoded.metadata(), attr, root)?;
+    let mut vectors = chunks.iter().flat_map(|chunk| vector_bytes(chunk, attr));
     let mut present = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
     let (mut pages, mut value, mut checks) = (Vec::new(), 0_u32, Vec::new());
     let mut expected: Vec<u8> = Vec::new();
-    for place in places {
+    for extent in extents {
         expected.clear();
         let first_value = value;
-        for row in place.rows.clone() {
+        for row in extent.rows.clone() {
             let vector = vectors.next().ok_or_else(|| mismatch("pages of vectors"))?;
             let Some(vector) = vector else {
                 continue;
@@ -345,14 +351,14 @@ fn add_vectors(
             }
             value += 1;
         }
-        let values_at = place.end.saturating_sub(expected.len() as u64);
-        if part_of(file, values_at..place.end)? != expected {
+        let values_offset = extent.end.saturating_sub(expected.len() as u64);
+        if slice_file(file, values_offset..extent.end)? != expected {
             return Err(mismatch("bytes of vectors"));
         }
         pages.push(Page {
-            first_row: place.rows.start,
+            first_row: extent.rows.start,
             first_value,
-            values_at,
+            values_offset,
         });
     }
     if vectors.next().is_some() {
@@ -418,17 +424,17 @@ fn add_attribute(
 ) -> Result<()> {
     let attr = attribute.id;
     let start = index.len() as u64;
-    let made = match attribute.kind {
+    let built = match attribute.kind {
         AttributeType::Sparse => {
-            let made = index::build_sparse(chunks, attr, start)?;
-            made.map(|made| (made.sections, made.index.encode()))
+            let built = index::build_sparse(chunks, attr, start)?;
+            built.map(|built| (built.sections, built.index.encode()))
         }
         kind => {
-            let made = index::build(chunks, attr, kind, start)?;
-            made.map(|made| (made.sections, made.index.encode()))
+            let built = index::build(chunks, attr, kind, start)?;
+            built.map(|built| (built.sections, built.index.encode()))
         }
     };
-    let Some((sections, directory)) = made else {
+    let Some((sections, directory)) = built else {
         return Ok(());
     };
     for (section, bytes) in sections {
@@ -447,28 +453,28 @@ fn add_text(
     (attr, analysis): (AttrId, &Analysis),
 ) -> Result<(usize, TextSums)> {
     let mut analyzer = Analyzer::new(analysis);
-    let made = index::build_text(chunks, attr, index.len() as u64, |text, each| {
-        analyzer.each_token(text, each);
+    let built = index::build_text(chunks, attr, index.len() as u64, |text, on_token| {
+        analyzer.each_token(text, on_token);
     })?;
-    let mut first = index.len();
-    for (section, bytes) in made.sections {
+    let mut lists_end = index.len();
+    for (section, bytes) in built.sections {
         draft.section(text_section_name(attr, section), index, &bytes);
         if section == TextSection::Lists {
-            first = index.len();
+            lists_end = index.len();
         }
     }
-    draft.part(format!("{}{}", names::TEXT, attr.0), &made.index.encode());
-    Ok((first, made.sums))
+    draft.part(format!("{}{}", names::TEXT, attr.0), &built.index.encode());
+    Ok((lists_end, built.sums))
 }
 
 /// The bytes of the vectors of a chunk, row by row; `None` for a row without one.
-fn vectors_of(chunk: &RecordBatch, attr: AttrId) -> impl Iterator<Item = Option<Cow<'_, [u8]>>> {
+fn vector_bytes(chunk: &RecordBatch, attr: AttrId) -> impl Iterator<Item = Option<Cow<'_, [u8]>>> {
     let nulls = rows::vector_nulls(chunk, attr);
     let vectors = rows::vectors(chunk, attr).into_iter();
     vectors.flat_map(move |vectors| {
         (0..vectors.len()).map(move |row| {
-            let has = nulls.is_none_or(|nulls| nulls.is_valid(row));
-            has.then(|| vectors.bytes(row..row + 1))
+            let has_vector = nulls.is_none_or(|nulls| nulls.is_valid(row));
+            has_vector.then(|| vectors.bytes(row..row + 1))
         })
     })
 }

@@ -9,7 +9,7 @@ use crate::types::{DocId, NamespaceSchema};
 
 /// Minimum average batch size for passing sorted input through, as is common in bulk loads. Smaller batches cost more to
 /// process than to copy.
-const ROWS_WHOLE: usize = 1_024;
+const PASS_THROUGH_ROWS_MIN: usize = 1_024;
 
 /// Aligns batches to the schema and sorts their rows by id. Large, already sorted batches are not copied.
 ///
@@ -28,11 +28,11 @@ pub(super) fn sorted(
         order.extend(ids.into_iter().enumerate().map(|(row, id)| (id, at, row)));
     }
     order.sort_unstable();
-    let twice = order
+    let duplicate = order
         .iter()
         .zip(order.iter().skip(1))
         .find(|(a, b)| a.0 == b.0);
-    if let Some((id, _)) = twice {
+    if let Some((id, _)) = duplicate {
         return Err(Error::internal(format!(
             "rows of a segment: id `{}` occurs twice",
             id.0
@@ -40,26 +40,26 @@ pub(super) fn sorted(
     }
     let order: Vec<(usize, usize)> = order.into_iter().map(|(_, at, row)| (at, row)).collect();
     let logical = aligned.iter().map(rows::logical_bytes).sum();
-    let most = super::batch_rows(logical);
-    if order.is_sorted() && order.len() >= ROWS_WHOLE * aligned.len() {
+    let max_rows = super::batch_rows(logical);
+    if order.is_sorted() && order.len() >= PASS_THROUGH_ROWS_MIN * aligned.len() {
         return Ok(aligned
             .iter()
-            .flat_map(|batch| parts(batch, most))
+            .flat_map(|batch| split_batch(batch, max_rows))
             .collect());
     }
     let sources: Vec<&RecordBatch> = aligned.iter().collect();
     order
-        .chunks(most)
-        .map(|places| {
-            interleave::interleave_record_batch(&sources, places).map_err(|error| {
+        .chunks(max_rows)
+        .map(|indices| {
+            interleave::interleave_record_batch(&sources, indices).map_err(|error| {
                 Error::internal("cannot sort the rows of a segment").with_source(error)
             })
         })
         .collect()
 }
 
-/// Slices a batch into parts of `most` rows, without copying.
-fn parts(batch: &RecordBatch, most: usize) -> impl Iterator<Item = RecordBatch> {
-    let starts = (0..batch.num_rows()).step_by(most);
-    starts.map(move |start| batch.slice(start, most.min(batch.num_rows() - start)))
+/// Slices a batch into parts of `max_rows` rows, without copying.
+fn split_batch(batch: &RecordBatch, max_rows: usize) -> impl Iterator<Item = RecordBatch> {
+    let starts = (0..batch.num_rows()).step_by(max_rows);
+    starts.map(move |start| batch.slice(start, max_rows.min(batch.num_rows() - start)))
 }

@@ -28,10 +28,10 @@ pub(super) fn of(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Sta
             let columns = chunks
                 .iter()
                 .filter_map(|chunk| rows::layout::column(chunk, attribute.id));
-            of_attribute(attribute.id, columns.map(AsRef::as_ref))
+            attribute_stats(attribute.id, columns.map(AsRef::as_ref))
         })
         .collect();
-    forget_excess(&mut attributes);
+    drop_excess_values(&mut attributes);
     Some(Stats {
         id_min: Bound::of_id(&rows::id_at(rows::id_column(first), 0)),
         id_max: Bound::of_id(&rows::id_at(rows::id_column(last), last_row)),
@@ -40,7 +40,7 @@ pub(super) fn of(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Sta
 }
 
 /// Drops the value lists that exceed the segment's budget, favouring earlier attributes.
-fn forget_excess(attributes: &mut [AttributeStats]) {
+fn drop_excess_values(attributes: &mut [AttributeStats]) {
     let mut n_values = 0;
     for attribute in attributes {
         let fits = |values: &mut Vec<Bound>| n_values + values.len() <= limits::SEGMENT_VALUES_MAX;
@@ -49,18 +49,21 @@ fn forget_excess(attributes: &mut [AttributeStats]) {
     }
 }
 
-fn of_attribute<'a>(attr: AttrId, columns: impl Iterator<Item = &'a dyn Array>) -> AttributeStats {
-    let (mut nulls, mut seen) = (0, None);
+fn attribute_stats<'a>(
+    attr: AttrId,
+    columns: impl Iterator<Item = &'a dyn Array>,
+) -> AttributeStats {
+    let (mut nulls, mut summary) = (0, None);
     for column in columns {
         nulls += column.null_count() as u64;
-        let more = ScalarColumn::of(column).and_then(seen_in);
-        seen = match (seen, more) {
-            (Some(all), Some(more)) => Some(ValueSummary::join(all, more)),
-            (all, more) => all.or(more),
+        let next = ScalarColumn::of(column).and_then(summarize_column);
+        summary = match (summary, next) {
+            (Some(total), Some(next)) => Some(ValueSummary::join(total, next)),
+            (total, next) => total.or(next),
         };
     }
-    let (ends, values) = match seen {
-        Some(seen) => (Some((seen.min, seen.max)), seen.values),
+    let (ends, values) = match summary {
+        Some(summary) => (Some((summary.min, summary.max)), summary.values),
         None => (None, Some(Vec::new())),
     };
     let (min, max) = ends.unzip();
@@ -84,27 +87,27 @@ struct ValueSummary {
 }
 
 impl ValueSummary {
-    fn join(self, more: Self) -> Self {
-        let union = |mut all: Vec<Bound>, more: Vec<Bound>| {
-            all.extend(more);
-            all.sort_by(order);
-            all.dedup();
-            (all.len() <= limits::STATS_VALUES_MAX).then_some(all)
+    fn join(self, other: Self) -> Self {
+        let union = |mut values: Vec<Bound>, other: Vec<Bound>| {
+            values.extend(other);
+            values.sort_by(compare_bounds);
+            values.dedup();
+            (values.len() <= limits::STATS_VALUES_MAX).then_some(values)
         };
-        let least = order(&more.min, &self.min).is_lt();
-        let most = order(&self.max, &more.max).is_lt();
+        let has_lower_min = compare_bounds(&other.min, &self.min).is_lt();
+        let has_higher_max = compare_bounds(&self.max, &other.max).is_lt();
         Self {
-            min: if least { more.min } else { self.min },
-            max: if most { more.max } else { self.max },
+            min: if has_lower_min { other.min } else { self.min },
+            max: if has_higher_max { other.max } else { self.max },
             values: self
                 .values
-                .zip(more.values)
-                .and_then(|(all, more)| union(all, more)),
+                .zip(other.values)
+                .and_then(|(values, other)| union(values, other)),
         }
     }
 }
 
-fn order(a: &Bound, b: &Bound) -> Ordering {
+fn compare_bounds(a: &Bound, b: &Bound) -> Ordering {
     a.to_value().total_cmp(&b.to_value())
 }
 
@@ -116,47 +119,49 @@ fn is_short(value: &Bound) -> bool {
 }
 
 /// Summarises a column; `None` if it has no value.
-fn seen_in(column: ScalarColumn<'_>) -> Option<ValueSummary> {
+fn summarize_column(column: ScalarColumn<'_>) -> Option<ValueSummary> {
     match column {
-        ScalarColumn::String(array) => seen(array.iter().flatten(), |text| {
+        ScalarColumn::String(array) => summarize(array.iter().flatten(), |text| {
             Bound::String((*text).to_owned())
         }),
-        ScalarColumn::Int(array) => seen(array.iter().flatten(), |value| Bound::Int(*value)),
-        ScalarColumn::Uint(array) => seen(array.iter().flatten(), |value| Bound::Uint(*value)),
-        ScalarColumn::Datetime(array) => seen(array.iter().flatten(), |ms| Bound::Datetime(*ms)),
-        ScalarColumn::Bool(array) => seen(array.iter().flatten(), |value| Bound::Bool(*value)),
-        ScalarColumn::Uuid(array) => seen(array.iter().flatten(), |bytes| {
+        ScalarColumn::Int(array) => summarize(array.iter().flatten(), |value| Bound::Int(*value)),
+        ScalarColumn::Uint(array) => summarize(array.iter().flatten(), |value| Bound::Uint(*value)),
+        ScalarColumn::Datetime(array) => {
+            summarize(array.iter().flatten(), |ms| Bound::Datetime(*ms))
+        }
+        ScalarColumn::Bool(array) => summarize(array.iter().flatten(), |value| Bound::Bool(*value)),
+        ScalarColumn::Uuid(array) => summarize(array.iter().flatten(), |bytes| {
             Bound::Uuid(rows::ids::uuid_of(bytes))
         }),
         ScalarColumn::Float(array) => {
             let bits = array.iter().flatten().map(order_bits::of_float);
-            seen(bits, |bits| {
+            summarize(bits, |bits| {
                 Bound::Float(order_bits::to_float(*bits).to_bits())
             })
         }
     }
 }
 
-fn seen<T: Ord + Copy>(
+fn summarize<T: Ord + Copy>(
     mut values: impl Iterator<Item = T>,
     bound: impl Fn(&T) -> Bound,
 ) -> Option<ValueSummary> {
     let first = values.next()?;
     let (mut low, mut high) = (first, first);
-    let mut few = Some(vec![first]);
+    let mut distinct = Some(vec![first]);
     for value in values {
         (low, high) = (low.min(value), high.max(value));
-        if let Some(known) = &mut few
-            && let Err(at) = known.binary_search(&value)
+        if let Some(sorted) = &mut distinct
+            && let Err(at) = sorted.binary_search(&value)
         {
-            known.insert(at, value);
+            sorted.insert(at, value);
         }
-        few.take_if(|known| known.len() > limits::STATS_VALUES_MAX);
+        distinct.take_if(|sorted| sorted.len() > limits::STATS_VALUES_MAX);
     }
     Some(ValueSummary {
         min: bound(&low),
         max: bound(&high),
-        values: few.map(|few| few.iter().map(bound).collect()),
+        values: distinct.map(|distinct| distinct.iter().map(bound).collect()),
     })
 }
 
@@ -182,18 +187,18 @@ fn truncate_max(bound: Bound) -> Option<Bound> {
     }
     // The incremented character may be up to three bytes longer.
     let end = text.floor_char_boundary(limits::STATS_TEXT_BYTES_MAX - 3);
-    let mut kept = text.get(..end)?.to_owned();
-    while let Some(last) = kept.pop() {
-        if let Some(raised) = raise(last) {
-            kept.push(raised);
-            return Some(Bound::String(kept));
+    let mut prefix = text.get(..end)?.to_owned();
+    while let Some(last) = prefix.pop() {
+        if let Some(next) = next_char(last) {
+            prefix.push(next);
+            return Some(Bound::String(prefix));
         }
     }
     None
 }
 
 /// The next character. UTF-8 byte order matches code point order.
-fn raise(character: char) -> Option<char> {
+fn next_char(character: char) -> Option<char> {
     match character {
         '\u{d7ff}' => Some('\u{e000}'),
         other => char::from_u32(u32::from(other) + 1),
@@ -246,7 +251,7 @@ mod tests {
     }
 
     fn values_of(columns: &[ArrayRef]) -> Option<Vec<Bound>> {
-        of_attribute(AttrId(0), columns.iter().map(AsRef::as_ref)).values
+        attribute_stats(AttrId(0), columns.iter().map(AsRef::as_ref)).values
     }
 
     #[test]
@@ -293,7 +298,7 @@ mod tests {
         };
         let sizes = [16, 16, 16, 16, 16, 16, 16, 15, 2, 1, 1, 0];
         let mut attributes: Vec<_> = (0..).zip(sizes).map(|(at, n)| listing(at, n)).collect();
-        forget_excess(&mut attributes);
+        drop_excess_values(&mut attributes);
         let kept: Vec<Option<usize>> = attributes
             .iter()
             .map(|one| one.values.as_ref().map(Vec::len))

@@ -18,7 +18,7 @@ pub(super) struct Page {
     /// Vectors before this page.
     pub(super) first_value: u32,
     /// Offset in the Parquet file of the first value.
-    pub(super) values_at: u64,
+    pub(super) values_offset: u64,
 }
 
 /// A page of vectors.
@@ -56,7 +56,9 @@ impl VectorPages {
         present: Option<Vec<u64>>,
         checks: Range<u64>,
     ) -> Self {
-        let values = present.as_ref().map_or(rows, |words| ones(words, 0, rows));
+        let values = present
+            .as_ref()
+            .map_or(rows, |words| count_ones(words, 0, rows));
         Self {
             attr,
             dims,
@@ -96,20 +98,20 @@ impl VectorPages {
 
     /// Returns the number of a row's vector; `None` if the row has none, or there is no such row.
     pub fn value_of(&self, row: u32) -> Option<u32> {
-        let (page, _) = self.page_of(row)?;
+        let (page, _) = self.find_page(row)?;
         let Some(words) = &self.present else {
             return Some(row);
         };
-        let present = ones(words, row, row + 1) == 1;
-        present.then(|| page.first_value + ones(words, page.first_row, row))
+        let present = count_ones(words, row, row + 1) == 1;
+        present.then(|| page.first_value + count_ones(words, page.first_row, row))
     }
 
     /// Returns the byte range of a row's vector in the Parquet file; `None` as for `value_of`.
     pub fn range_of(&self, row: u32) -> Option<Range<u64>> {
         let value = self.value_of(row)?;
-        let (page, _) = self.page_of(row)?;
+        let (page, _) = self.find_page(row)?;
         let before = u64::from(value - page.first_value);
-        let start = page.values_at + before * self.vector_bytes();
+        let start = page.values_offset + before * self.vector_bytes();
         Some(start..start + self.vector_bytes())
     }
 
@@ -161,11 +163,11 @@ impl VectorPages {
         Some(VectorPage {
             rows: page.first_row..end_row,
             values: page.first_value..end_value,
-            bytes: page.values_at..page.values_at + bytes,
+            bytes: page.values_offset..page.values_offset + bytes,
         })
     }
 
-    fn page_of(&self, row: u32) -> Option<(Page, usize)> {
+    fn find_page(&self, row: u32) -> Option<(Page, usize)> {
         if row >= self.rows {
             return None;
         }
@@ -190,7 +192,7 @@ impl VectorPages {
         for page in &self.pages {
             out.extend_from_slice(&page.first_row.to_le_bytes());
             out.extend_from_slice(&page.first_value.to_le_bytes());
-            out.extend_from_slice(&page.values_at.to_le_bytes());
+            out.extend_from_slice(&page.values_offset.to_le_bytes());
         }
         out
     }
@@ -218,16 +220,16 @@ impl VectorPages {
             decoded.push(Page {
                 first_row: cursor.u32()?,
                 first_value: cursor.u32()?,
-                values_at: cursor.u64()?,
+                values_offset: cursor.u64()?,
             });
         }
-        let found = Self::new(attr, shape, rows, decoded, present, checks);
-        found.check(key, parquet_bytes)?;
-        Ok(found)
+        let directory = Self::new(attr, shape, rows, decoded, present, checks);
+        directory.check(key, parquet_bytes)?;
+        Ok(directory)
     }
 
     fn check(&self, key: &str, parquet_bytes: u64) -> Result<()> {
-        let broken =
+        let invalid =
             |what: &str, expected: &dyn std::fmt::Display, found: &dyn std::fmt::Display| {
                 corrupt(
                     key,
@@ -238,7 +240,7 @@ impl VectorPages {
             };
         let dims_max = limits::VECTOR_DIMS_MAX as u32;
         if !(1..=dims_max).contains(&self.dims) {
-            return Err(broken(
+            return Err(invalid(
                 "dimensions",
                 &format!("1 to {dims_max}"),
                 &self.dims,
@@ -247,30 +249,30 @@ impl VectorPages {
         let check_bytes = self.checks.end.saturating_sub(self.checks.start);
         let expected = u64::from(self.values) * CHECK_BYTES;
         if check_bytes != expected {
-            return Err(broken("bytes of checksums", &expected, &check_bytes));
+            return Err(invalid("bytes of checksums", &expected, &check_bytes));
         }
         let (mut row, mut value, mut end) = (0, 0, 0);
         for (at, page) in self.pages.iter().enumerate() {
             let next = self.pages.get(at + 1);
             let next_row = next.map_or(self.rows, |next| next.first_row);
-            let in_order = page.first_row == row && next_row > row && next_row <= self.rows;
-            if !in_order || page.first_value != value || page.values_at < end {
-                return Err(broken(
+            let is_in_order = page.first_row == row && next_row > row && next_row <= self.rows;
+            if !is_in_order || page.first_value != value || page.values_offset < end {
+                return Err(invalid(
                     "pages",
                     &"rows, vectors and offsets in order",
                     &format!("page {at}"),
                 ));
             }
             value += match &self.present {
-                Some(words) => ones(words, row, next_row),
+                Some(words) => count_ones(words, row, next_row),
                 None => next_row - row,
             };
             row = next_row;
             let bytes = u64::from(value - page.first_value) * self.vector_bytes();
-            end = page.values_at.saturating_add(bytes);
+            end = page.values_offset.saturating_add(bytes);
         }
         if row != self.rows || end > parquet_bytes {
-            return Err(broken("end of the pages", &parquet_bytes, &end));
+            return Err(invalid("end of the pages", &parquet_bytes, &end));
         }
         Ok(())
     }
@@ -286,13 +288,13 @@ fn decode_present(key: &str, rows: u32, part: &[u8]) -> Result<Vec<u64>> {
     let words = (0..words)
         .map(|_| cursor.u64())
         .collect::<Result<Vec<_>>>()?;
-    let beyond = words.last().map_or(0, |last| *last & !mask_below(rows));
-    if beyond != 0 {
+    let excess_bits = words.last().map_or(0, |last| *last & !mask_below(rows));
+    if excess_bits != 0 {
         return Err(corrupt(
             key,
             "bitmap of vectors",
             "no bit past the last row",
-            beyond,
+            excess_bits,
         ));
     }
     Ok(words)
@@ -307,7 +309,7 @@ fn mask_below(end: u32) -> u64 {
 }
 
 /// Counts the set bits in `from..to`.
-fn ones(words: &[u64], from: u32, to: u32) -> u32 {
+fn count_ones(words: &[u64], from: u32, to: u32) -> u32 {
     if from >= to {
         return 0;
     }

@@ -14,7 +14,7 @@ use crate::index::{self, IndexCoverage, Pages};
 use crate::types::{AttrId, DistanceMetric, FooterRef, NamespaceSchema};
 
 /// Placeholder key in errors about files that are still being sealed.
-pub(super) const UNNAMED: &str = "segment being sealed";
+pub(super) const PLACEHOLDER_KEY: &str = "segment being sealed";
 
 /// Expected per-row checksums of a text index.
 pub(super) type TextSums = Vec<u64>;
@@ -27,65 +27,69 @@ pub(super) fn verify_documents(
     chunks: &[RecordBatch],
     schema: &NamespaceSchema,
 ) -> Result<()> {
-    const VECTORS_READ: u32 = 1_024;
-    let documents = Footer::bare(UNNAMED, file, head)?;
+    const DECODED_VECTORS_MAX: u32 = 1_024;
+    let documents = Footer::bare(PLACEHOLDER_KEY, file, head)?;
     let columns = documents.columns().iter();
-    let (vectors, others): (Vec<AttrId>, Vec<AttrId>) = columns
-        .map(|column| column.attr)
-        .partition(|attr| schema.vectors().iter().any(|(_, one)| one.id == *attr));
+    let (vectors, others): (Vec<AttrId>, Vec<AttrId>) =
+        columns.map(|column| column.attr).partition(|attr| {
+            schema
+                .vectors()
+                .iter()
+                .any(|(_, attribute)| attribute.id == *attr)
+        });
     verify_columns(&documents, file, chunks, &others, None)?;
     if vectors.is_empty() {
         return Ok(());
     }
-    let first: Vec<u32> = (0..documents.rows().min(VECTORS_READ)).collect();
-    verify_columns(&documents, file, chunks, &vectors, Some(&first))
+    let first_rows: Vec<u32> = (0..documents.rows().min(DECODED_VECTORS_MAX)).collect();
+    verify_columns(&documents, file, chunks, &vectors, Some(&first_rows))
 }
 
-/// Reads columns back, for the `first` rows or all, and compares them with the input.
+/// Reads columns back, for `first_rows` or all rows, and compares them with the input.
 fn verify_columns(
     documents: &Footer,
     file: &Bytes,
     chunks: &[RecordBatch],
     attrs: &[AttrId],
-    first: Option<&[u32]>,
+    first_rows: Option<&[u32]>,
 ) -> Result<()> {
-    let mut read = ColumnRead::new(documents, attrs, true, first)?;
+    let mut read = ColumnRead::new(documents, attrs, true, first_rows)?;
     let mut expected = chunks.iter();
     let mut rest: Option<RecordBatch> = None;
-    let mut left = first.map_or(documents.rows() as usize, <[u32]>::len);
-    columns::read_each(&mut read, file, |mut found| {
-        left = left.saturating_sub(found.num_rows());
-        while found.num_rows() > 0 {
+    let mut remaining = first_rows.map_or(documents.rows() as usize, <[u32]>::len);
+    columns::read_each(&mut read, file, |mut decoded| {
+        remaining = remaining.saturating_sub(decoded.num_rows());
+        while decoded.num_rows() > 0 {
             let chunk = match rest.take() {
                 Some(rest) => rest,
-                None => columns_of(expected.next(), &found)?,
+                None => project_columns(expected.next(), &decoded)?,
             };
-            let count = found.num_rows().min(chunk.num_rows());
-            if found.slice(0, count) != chunk.slice(0, count) {
+            let count = decoded.num_rows().min(chunk.num_rows());
+            if decoded.slice(0, count) != chunk.slice(0, count) {
                 return Err(mismatch("rows"));
             }
-            found = found.slice(count, found.num_rows() - count);
+            decoded = decoded.slice(count, decoded.num_rows() - count);
             rest = (count < chunk.num_rows()).then(|| chunk.slice(count, chunk.num_rows() - count));
         }
         Ok(())
     })?;
-    match left {
+    match remaining {
         0 => Ok(()),
         _ => Err(mismatch("rows")),
     }
 }
 
 /// Projects a chunk onto the columns that were read back.
-fn columns_of(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordBatch> {
+fn project_columns(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordBatch> {
     let chunk = chunk.ok_or_else(|| mismatch("rows"))?;
     let (schema, read) = (chunk.schema(), read.schema());
-    let places = read
+    let indices = read
         .fields()
         .iter()
         .map(|field| schema.index_of(field.name()));
-    let columns = places
+    let columns = indices
         .collect::<std::result::Result<Vec<usize>, _>>()
-        .and_then(|places| chunk.project(&places));
+        .and_then(|indices| chunk.project(&indices));
     columns.map_err(|error| mismatch("columns").with_source(error))
 }
 
@@ -93,24 +97,24 @@ fn columns_of(chunk: Option<&RecordBatch>, read: &RecordBatch) -> Result<RecordB
 pub(super) fn verify(
     index: &Bytes,
     chunks: &[RecordBatch],
-    place: &FooterRef,
-    (schema, cut): (&NamespaceSchema, &BTreeMap<AttrId, TextSums>),
+    footer_ref: &FooterRef,
+    (schema, text_sums): (&NamespaceSchema, &BTreeMap<AttrId, TextSums>),
 ) -> Result<()> {
-    let footer = part_of(index, place.offset..index.len() as u64)?;
-    let footer = Footer::open(UNNAMED, place, footer)?;
+    let footer = slice_file(index, footer_ref.offset..index.len() as u64)?;
+    let footer = Footer::open(PLACEHOLDER_KEY, footer_ref, footer)?;
     let pages = Pages::whole(index);
     for column in footer.columns() {
-        if let IndexCoverage::By(made) = footer.indexed(column.attr) {
-            index::verify(&made, chunks, column.attr, &pages)?;
+        if let IndexCoverage::By(built) = footer.indexed(column.attr) {
+            index::verify(&built, chunks, column.attr, &pages)?;
         }
-        if let Some(made) = footer.sparse(column.attr) {
-            index::verify_sparse(made, chunks, column.attr, &pages)?;
+        if let Some(built) = footer.sparse(column.attr) {
+            index::verify_sparse(built, chunks, column.attr, &pages)?;
         }
         verify_clusters(&footer, index, column.attr, schema.metric)?;
     }
-    for (attr, sums) in cut {
-        let made = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;
-        index::verify_text(made, sums, index)?;
+    for (attr, sums) in text_sums {
+        let built = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;
+        index::verify_text(built, sums, index)?;
     }
     Ok(())
 }
@@ -122,35 +126,36 @@ fn verify_clusters(
     attr: AttrId,
     metric: Option<DistanceMetric>,
 ) -> Result<()> {
-    let places = footer.vector_index(attr).zip(footer.vector_pages(attr));
-    let Some(((place, pages), metric)) = places.zip(metric) else {
+    let vector_parts = footer.vector_index(attr).zip(footer.vector_pages(attr));
+    let Some(((ranges, pages), metric)) = vector_parts.zip(metric) else {
         return Ok(());
     };
-    let head = part_of(index, place.clusters.clone())?;
+    let head = slice_file(index, ranges.clusters.clone())?;
     let shape = (metric, pages.dims(), pages.values());
-    let opened = VectorClusters::decode(UNNAMED, &place, shape, head)?;
-    let mut slots = Vec::with_capacity(pages.values() as usize);
-    for cluster in 0..opened.clusters.len() {
-        let codes = part_of(index, opened.scan_codes(cluster))?;
-        let (_, rows) = opened.split(cluster, codes);
-        slots.extend(
+    let decoded = VectorClusters::decode(PLACEHOLDER_KEY, &ranges, shape, head)?;
+    let mut clustered_rows = Vec::with_capacity(pages.values() as usize);
+    for cluster in 0..decoded.clusters.len() {
+        let codes = slice_file(index, decoded.scan_codes(cluster))?;
+        let (_, rows) = decoded.split(cluster, codes);
+        clustered_rows.extend(
             rows.as_chunks()
                 .0
                 .iter()
                 .map(|row| u32::from_le_bytes(*row)),
         );
     }
-    slots.sort_unstable();
+    clustered_rows.sort_unstable();
     // There are as many slots as vectors, so without duplicates none is missing.
     let has_vector = |row: &u32| pages.value_of(*row).is_some();
-    let are_once = slots.is_sorted_by(|a, b| a < b);
-    match are_once && slots.iter().all(has_vector) {
-        true => Ok(()),
-        false => Err(mismatch("rows of clusters")),
+    let are_distinct = clustered_rows.is_sorted_by(|a, b| a < b);
+    if are_distinct && clustered_rows.iter().all(has_vector) {
+        Ok(())
+    } else {
+        Err(mismatch("rows of clusters"))
     }
 }
 
-pub(super) fn part_of(file: &Bytes, range: Range<u64>) -> Result<&[u8]> {
+pub(super) fn slice_file(file: &Bytes, range: Range<u64>) -> Result<&[u8]> {
     let start = usize::try_from(range.start).ok();
     let end = usize::try_from(range.end).ok();
     start

@@ -9,7 +9,7 @@ use arrow_ipc::reader::StreamReader;
 use arrow_ipc::writer::StreamWriter;
 use arrow_schema::{DataType, Field, FieldRef, Schema};
 
-use super::{FRAME_DELETES, FRAME_ROWS, frame_of, push_frame};
+use super::{FRAME_DELETES, FRAME_ROWS, push_frame, vector_frame_type};
 use crate::error::{Error, Result};
 use crate::format::frame::corrupt;
 use crate::rows::vectors::VectorBuilder;
@@ -30,7 +30,7 @@ pub(super) fn push_rows(out: &mut Vec<u8>, rows: &RecordBatch) -> Result<()> {
         .filter(|(_, column)| !is_raw(column))
         .map(|(position, _)| position)
         .collect();
-    let rest = rows.project(&rest).map_err(not_encodable)?;
+    let rest = rows.project(&rest).map_err(encode_error)?;
     push_frame(out, FRAME_ROWS, 0, &ipc_bytes(&rest)?)?;
     for (field, column) in schema.fields().iter().zip(rows.columns()) {
         if is_raw(column) {
@@ -40,7 +40,7 @@ pub(super) fn push_rows(out: &mut Vec<u8>, rows: &RecordBatch) -> Result<()> {
             let vectors = VectorColumn::of(column.as_ref())
                 .ok_or_else(|| Error::internal("vector column does not hold vectors"))?;
             let bytes = vectors.bytes(0..vectors.len());
-            push_frame(out, frame_of(vectors.element()), attr, &bytes)?;
+            push_frame(out, vector_frame_type(vectors.element()), attr, &bytes)?;
         }
     }
     Ok(())
@@ -54,8 +54,8 @@ pub(super) fn add_vectors(
 ) -> Result<RecordBatch> {
     let (n, width) = (rows.num_rows(), element.bytes());
     let dims = bytes.len() / width / n.max(1);
-    let fits = n > 0 && dims > 0 && dims * width * n == bytes.len();
-    if !fits || dims > limits::VECTOR_DIMS_MAX {
+    let is_valid_length = n > 0 && dims > 0 && dims * width * n == bytes.len();
+    if !is_valid_length || dims > limits::VECTOR_DIMS_MAX {
         return Err(corrupt(
             key,
             "vector frame length",
@@ -90,9 +90,9 @@ fn attr_of(column: &str) -> Option<u32> {
 }
 
 fn ipc_bytes(batch: &RecordBatch) -> Result<Vec<u8>> {
-    let mut writer = StreamWriter::try_new(Vec::new(), &batch.schema()).map_err(not_encodable)?;
-    writer.write(batch).map_err(not_encodable)?;
-    writer.into_inner().map_err(not_encodable)
+    let mut writer = StreamWriter::try_new(Vec::new(), &batch.schema()).map_err(encode_error)?;
+    writer.write(batch).map_err(encode_error)?;
+    writer.into_inner().map_err(encode_error)
 }
 
 /// Decodes an Arrow stream, catching the reader's panics on malformed input. The body hash rules out accidental corruption, but
@@ -109,22 +109,22 @@ pub(super) fn read_ipc(key: &str, bytes: &[u8]) -> Result<RecordBatch> {
 }
 
 fn read_ipc_stream(key: &str, bytes: &[u8]) -> Result<RecordBatch> {
-    let broken = |error: &dyn std::fmt::Display| corrupt(key, "rows", "one Arrow batch", error);
+    let malformed = |error: &dyn std::fmt::Display| corrupt(key, "rows", "one Arrow batch", error);
     let mut reader =
-        StreamReader::try_new(IoCursor::new(bytes), None).map_err(|error| broken(&error))?;
+        StreamReader::try_new(IoCursor::new(bytes), None).map_err(|error| malformed(&error))?;
     let batch = match reader.next() {
-        Some(batch) => batch.map_err(|error| broken(&error))?,
-        None => return Err(broken(&"an empty stream")),
+        Some(batch) => batch.map_err(|error| malformed(&error))?,
+        None => return Err(malformed(&"an empty stream")),
     };
     if reader.next().is_some() {
-        return Err(broken(&"another batch after it"));
+        return Err(malformed(&"another batch after it"));
     }
     let n_read = reader.get_ref().position();
     if n_read != bytes.len() as u64 {
         return Err(corrupt(key, "end of the Arrow stream", bytes.len(), n_read));
     }
     if !batch.schema_ref().metadata().is_empty() {
-        return Err(broken(&"metadata of its schema"));
+        return Err(malformed(&"metadata of its schema"));
     }
     if batch.num_rows() == 0 {
         return Err(corrupt(key, "rows", "1 or more", 0));
@@ -136,7 +136,7 @@ fn read_ipc_stream(key: &str, bytes: &[u8]) -> Result<RecordBatch> {
 pub(super) fn push_deletes(out: &mut Vec<u8>, ids: &ArrayRef) -> Result<()> {
     let field = delete_field(ids.data_type());
     let batch = RecordBatch::try_new(Arc::new(Schema::new(vec![field])), vec![ids.clone()])
-        .map_err(not_encodable)?;
+        .map_err(encode_error)?;
     push_frame(out, FRAME_DELETES, 0, &ipc_bytes(&batch)?)
 }
 
@@ -165,6 +165,6 @@ fn delete_field(ids: &DataType) -> Field {
     Field::new(layout::ID_COLUMN, ids.clone(), false)
 }
 
-pub(super) fn not_encodable(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+pub(super) fn encode_error(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::internal("cannot encode rows").with_source(error)
 }

@@ -31,52 +31,52 @@ pub fn build_sparse(
 ) -> Result<Option<SparseDraft>> {
     let n_rows: usize = chunks.iter().map(RecordBatch::num_rows).sum();
     let n_rows = u32::try_from(n_rows).map_err(|_| too_many())?;
-    let mut found: RowMap<&str, u32> = RowMap::default();
-    let mut numbers: Vec<u32> = Vec::new();
+    let mut ids_by_dim: RowMap<&str, u32> = RowMap::default();
+    let mut dim_ids: Vec<u32> = Vec::new();
     let mut counts: Vec<usize> = Vec::new();
     let mut all_finite = true;
     each_row(chunks, attr, |_, entries| {
         for (dim, weight) in entries {
             all_finite &= weight.is_finite();
             let next = counts.len() as u32;
-            let number = *found.entry(dim).or_insert(next);
-            match counts.get_mut(number as usize) {
+            let dim_id = *ids_by_dim.entry(dim).or_insert(next);
+            match counts.get_mut(dim_id as usize) {
                 Some(count) => *count += 1,
                 None => counts.push(1),
             }
-            numbers.push(number);
+            dim_ids.push(dim_id);
         }
     });
     if !all_finite {
         return Ok(None);
     }
-    u32::try_from(numbers.len()).map_err(|_| too_many())?;
+    u32::try_from(dim_ids.len()).map_err(|_| too_many())?;
     // The write position of each dimension.
-    let mut places = Vec::with_capacity(counts.len());
+    let mut positions = Vec::with_capacity(counts.len());
     let mut end = 0;
     for count in &counts {
-        places.push(end);
+        positions.push(end);
         end += count;
     }
     let (mut rows, mut weights) = (vec![0_u32; end], vec![0_u16; end]);
-    let mut number = numbers.into_iter();
+    let mut dim_ids = dim_ids.into_iter();
     each_row(chunks, attr, |row, entries| {
-        for ((_, weight), number) in entries.zip(&mut number) {
-            let Some(place) = places.get_mut(number as usize) else {
+        for ((_, weight), dim_id) in entries.zip(&mut dim_ids) {
+            let Some(position) = positions.get_mut(dim_id as usize) else {
                 continue;
             };
-            if let Some((to, bits)) = rows.get_mut(*place).zip(weights.get_mut(*place)) {
+            if let Some((to, bits)) = rows.get_mut(*position).zip(weights.get_mut(*position)) {
                 (*to, *bits) = (row, half::f16::from_f32(weight).to_bits());
             }
-            *place += 1;
+            *position += 1;
         }
     });
-    let mut dims: Vec<(&str, u32)> = found.into_iter().collect();
+    let mut dims: Vec<(&str, u32)> = ids_by_dim.into_iter().collect();
     dims.sort_unstable();
     let mut writer = DictionaryWriter::default();
-    for (dim, number) in dims {
-        let end = places.get(number as usize).copied().unwrap_or(0);
-        let count = counts.get(number as usize).copied().unwrap_or(0);
+    for (dim, dim_id) in dims {
+        let end = positions.get(dim_id as usize).copied().unwrap_or(0);
+        let count = counts.get(dim_id as usize).copied().unwrap_or(0);
         let range = end - count..end;
         let list = rows.get(range.clone()).zip(weights.get(range));
         let (rows, weights) = list.unwrap_or_default();
@@ -84,9 +84,10 @@ pub fn build_sparse(
             return Ok(None);
         }
         writer.push_list(dim.as_bytes(), count, |out, is_inline| {
-            match is_inline {
-                true => put_block(out, None, rows, weights),
-                false => put_list(out, rows, weights),
+            if is_inline {
+                put_block(out, None, rows, weights)
+            } else {
+                put_list(out, rows, weights)
             }
             Ok(ListForm::Varints)
         })?;
@@ -101,11 +102,11 @@ pub fn build_sparse(
     }))
 }
 
-/// Calls `each` with every row's entries, in order; a row without a vector has none.
+/// Calls `visit` with every row's entries, in order; a row without a vector has none.
 pub(super) fn each_row<'a>(
     chunks: &'a [RecordBatch],
     attr: AttrId,
-    mut each: impl FnMut(u32, &mut dyn Iterator<Item = (&'a str, f32)>),
+    mut visit: impl FnMut(u32, &mut dyn Iterator<Item = (&'a str, f32)>),
 ) {
     let mut row = 0_u32;
     for chunk in chunks {
@@ -113,7 +114,7 @@ pub(super) fn each_row<'a>(
         let column = column.and_then(|column| SparseColumn::of(column.as_ref()));
         for at in 0..chunk.num_rows() {
             let column = column.filter(|column| !column.is_null(at));
-            each(
+            visit(
                 row,
                 &mut column.into_iter().flat_map(|column| column.entries(at)),
             );

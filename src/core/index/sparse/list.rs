@@ -13,9 +13,9 @@ pub(super) const CHUNK_BLOCKS: usize = 64;
 /// Entries per chunk.
 pub(super) const CHUNK_ENTRIES: usize = BLOCK_ENTRIES * CHUNK_BLOCKS;
 /// Size of a block header: last row, minimum and maximum weight, length.
-const HEAD_BYTES: usize = 10;
+const BLOCK_HEADER_BYTES: usize = 10;
 /// Size of a chunk header: last row, minimum and maximum weight, length.
-const PLACE_BYTES: usize = 12;
+const CHUNK_HEADER_BYTES: usize = 12;
 /// Bytes of the rows of a block, at 32 bits each.
 const ROWS_BYTES_MAX: usize = BLOCK_ENTRIES * 4;
 const WHAT: &str = "list of a dimension";
@@ -25,12 +25,12 @@ const WHAT: &str = "list of a dimension";
 pub(super) struct BlockBounds {
     pub(super) last: u32,
     /// Weights as the bits of 16-bit floats.
-    pub(super) least: u16,
-    pub(super) most: u16,
+    pub(super) min_weight: u16,
+    pub(super) max_weight: u16,
 }
 
 /// A sort key for finite weights; -0 sorts below 0.
-fn rank(weight: u16) -> u16 {
+fn weight_sort_key(weight: u16) -> u16 {
     match weight >> 15 {
         0 => weight | 0x8000,
         _ => !weight,
@@ -39,7 +39,7 @@ fn rank(weight: u16) -> u16 {
 
 /// Converts the bits of a finite weight to `f64`, exactly.
 #[inline]
-pub(super) fn widen(weight: u16) -> f64 {
+pub(super) fn weight_to_f64(weight: u16) -> f64 {
     // 2^112: the difference between the exponent biases.
     const SCALE: f32 = f32::from_bits(0x7780_0000);
     let bits = u32::from(weight & 0x7fff) << 13 | u32::from(weight >> 15) << 31;
@@ -48,54 +48,59 @@ pub(super) fn widen(weight: u16) -> f64 {
 
 impl BlockBounds {
     /// Computes the bounds; `None` if there are no entries.
-    pub(super) fn of(rows: &[u32], weights: &[u16]) -> Option<Self> {
+    pub(super) fn from_entries(rows: &[u32], weights: &[u16]) -> Option<Self> {
         Some(Self {
             last: *rows.last()?,
-            least: *weights.iter().min_by_key(|weight| rank(**weight))?,
-            most: *weights.iter().max_by_key(|weight| rank(**weight))?,
+            min_weight: *weights
+                .iter()
+                .min_by_key(|weight| weight_sort_key(**weight))?,
+            max_weight: *weights
+                .iter()
+                .max_by_key(|weight| weight_sort_key(**weight))?,
         })
     }
 
     /// Merges in the bounds of later entries.
-    fn and(self, later: Self) -> Self {
-        let least = [self.least, later.least];
-        let most = [self.most, later.most];
+    fn merge(self, later: Self) -> Self {
+        let min_weight = [self.min_weight, later.min_weight];
+        let max_weight = [self.max_weight, later.max_weight];
         Self {
             last: later.last,
-            least: *least
+            min_weight: *min_weight
                 .iter()
-                .min_by_key(|weight| rank(**weight))
-                .unwrap_or(&self.least),
-            most: *most
+                .min_by_key(|weight| weight_sort_key(**weight))
+                .unwrap_or(&self.min_weight),
+            max_weight: *max_weight
                 .iter()
-                .max_by_key(|weight| rank(**weight))
-                .unwrap_or(&self.most),
+                .max_by_key(|weight| weight_sort_key(**weight))
+                .unwrap_or(&self.max_weight),
         }
     }
 
     /// An upper bound, at least 0, on an entry's contribution for a query weight. Products are exact: 11 + 24 bits fit in 53.
     #[inline]
-    pub(super) fn best(&self, weight: f64) -> f64 {
-        let product = match weight > 0.0 {
-            true => weight * widen(self.most),
-            false => weight * widen(self.least),
+    pub(super) fn max_score(&self, weight: f64) -> f64 {
+        let product = if weight > 0.0 {
+            weight * weight_to_f64(self.max_weight)
+        } else {
+            weight * weight_to_f64(self.min_weight)
         };
         product.max(0.0)
     }
 
     fn put(&self, out: &mut Vec<u8>) {
         out.extend(self.last.to_le_bytes());
-        out.extend(self.least.to_le_bytes());
-        out.extend(self.most.to_le_bytes());
+        out.extend(self.min_weight.to_le_bytes());
+        out.extend(self.max_weight.to_le_bytes());
     }
 
     /// Errors: `Corrupted` unless the last row is above `after` and below `n_rows` and the weight bounds are ordered.
     fn read(reader: &mut Reader<'_>, after: Option<u32>, n_rows: u32) -> Result<Self> {
         let (last, weights) = (reader.u32()?, reader.u32()?);
-        let ends = Self {
+        let bounds = Self {
             last,
-            least: weights as u16,
-            most: (weights >> 16) as u16,
+            min_weight: weights as u16,
+            max_weight: (weights >> 16) as u16,
         };
         if last >= n_rows || after.is_some_and(|after| last <= after) {
             return Err(corrupt(
@@ -104,10 +109,14 @@ impl BlockBounds {
                 last,
             ));
         }
-        if rank(ends.least) > rank(ends.most) {
-            return Err(corrupt("ends of weights", ends.least, ends.most));
+        if weight_sort_key(bounds.min_weight) > weight_sort_key(bounds.max_weight) {
+            return Err(corrupt(
+                "ends of weights",
+                bounds.min_weight,
+                bounds.max_weight,
+            ));
         }
-        Ok(ends)
+        Ok(bounds)
     }
 }
 
@@ -116,7 +125,7 @@ impl BlockBounds {
 pub(super) struct Chunk {
     /// File offset.
     start: u64,
-    pub(super) ends: BlockBounds,
+    pub(super) bounds: BlockBounds,
 }
 
 /// The directory of a list.
@@ -134,7 +143,7 @@ pub(super) struct List {
 pub(super) struct Block {
     /// The last row of the previous block.
     pub(super) after: Option<u32>,
-    pub(super) ends: BlockBounds,
+    pub(super) bounds: BlockBounds,
     /// Byte range within the chunk.
     pub(super) bytes: Range<usize>,
     /// The entry count.
@@ -169,13 +178,14 @@ impl List {
     /// The file range that [`List::open`] reads. Errors: `Corrupted` if the list is too short.
     pub(super) fn directory(&self) -> Result<Range<u64>> {
         let length = match self.n_chunks() {
-            1 => self.count.div_ceil(BLOCK_ENTRIES) * HEAD_BYTES,
-            n_chunks => n_chunks * PLACE_BYTES,
+            1 => self.count.div_ceil(BLOCK_ENTRIES) * BLOCK_HEADER_BYTES,
+            n_chunks => n_chunks * CHUNK_HEADER_BYTES,
         };
         let end = self.range.start.saturating_add(length as u64);
-        match end <= self.range.end {
-            true => Ok(self.range.start..end),
-            false => Err(corrupt(WHAT, format_args!("{length} bytes"), "fewer")),
+        if end <= self.range.end {
+            Ok(self.range.start..end)
+        } else {
+            Err(corrupt(WHAT, format_args!("{length} bytes"), "fewer"))
         }
     }
 
@@ -185,20 +195,21 @@ impl List {
         let mut chunks: Vec<Chunk> = Vec::with_capacity(self.n_chunks());
         let mut start = self.range.start;
         if self.n_chunks() == 1 {
-            let mut all: Option<BlockBounds> = None;
+            let mut merged: Option<BlockBounds> = None;
             for _ in 0..self.count.div_ceil(BLOCK_ENTRIES) {
-                let ends = BlockBounds::read(&mut reader, all.map(|all| all.last), n_rows)?;
+                let bounds =
+                    BlockBounds::read(&mut reader, merged.map(|merged| merged.last), n_rows)?;
                 reader.bytes(2)?;
-                all = Some(all.map_or(ends, |all| all.and(ends)));
+                merged = Some(merged.map_or(bounds, |merged| merged.merge(bounds)));
             }
-            chunks.extend(all.map(|ends| Chunk { start, ends }));
+            chunks.extend(merged.map(|bounds| Chunk { start, bounds }));
             start = self.range.end;
         } else {
             start = start.saturating_add(bytes.len() as u64);
             for _ in 0..self.n_chunks() {
-                let after = chunks.last().map(|chunk| chunk.ends.last);
-                let ends = BlockBounds::read(&mut reader, after, n_rows)?;
-                chunks.push(Chunk { start, ends });
+                let after = chunks.last().map(|chunk| chunk.bounds.last);
+                let bounds = BlockBounds::read(&mut reader, after, n_rows)?;
+                chunks.push(Chunk { start, bounds });
                 start = start.saturating_add(u64::from(reader.u32()?));
             }
         }
@@ -215,14 +226,14 @@ impl List {
     }
 
     /// The chunks that may contain any of `rows`.
-    pub(super) fn chunks_of(&self, rows: &Range<u32>) -> Range<usize> {
+    pub(super) fn chunks_overlapping(&self, rows: &Range<u32>) -> Range<usize> {
         let from = self
             .chunks
-            .partition_point(|chunk| chunk.ends.last < rows.start);
+            .partition_point(|chunk| chunk.bounds.last < rows.start);
         // The first chunk that reaches the end of `rows` is the last one needed.
         let last = self
             .chunks
-            .partition_point(|chunk| chunk.ends.last < rows.end.saturating_sub(1));
+            .partition_point(|chunk| chunk.bounds.last < rows.end.saturating_sub(1));
         from..self.chunks.len().min(last + 1).max(from)
     }
 
@@ -240,30 +251,34 @@ impl List {
         let chunk = self.chunks.get(at);
         let chunk = chunk.ok_or_else(|| corrupt(WHAT, "a chunk", at))?;
         let before = at.checked_sub(1).and_then(|at| self.chunks.get(at));
-        let mut after = before.map(|chunk| chunk.ends.last);
-        let mut left = self.count.saturating_sub(at * CHUNK_ENTRIES);
-        left = left.min(CHUNK_ENTRIES);
-        let n_blocks = left.div_ceil(BLOCK_ENTRIES);
+        let mut after = before.map(|chunk| chunk.bounds.last);
+        let mut remaining = self.count.saturating_sub(at * CHUNK_ENTRIES);
+        remaining = remaining.min(CHUNK_ENTRIES);
+        let n_blocks = remaining.div_ceil(BLOCK_ENTRIES);
         let mut reader = Reader::new(WHAT, bytes);
-        let mut heads = Reader::new(WHAT, reader.bytes(n_blocks * HEAD_BYTES)?);
+        let mut block_headers = Reader::new(WHAT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
         let mut blocks = Vec::with_capacity(n_blocks);
-        let mut start = n_blocks * HEAD_BYTES;
+        let mut start = n_blocks * BLOCK_HEADER_BYTES;
         for _ in 0..n_blocks {
             // The chunk's last row is already known to be within the segment.
-            let ends = BlockBounds::read(&mut heads, after, chunk.ends.last.saturating_add(1))?;
-            let length = heads.bytes(2)?.first_chunk::<2>();
+            let bounds = BlockBounds::read(
+                &mut block_headers,
+                after,
+                chunk.bounds.last.saturating_add(1),
+            )?;
+            let length = block_headers.bytes(2)?.first_chunk::<2>();
             let end = start + length.map_or(0, |length| usize::from(u16::from_le_bytes(*length)));
             blocks.push(Block {
                 after,
-                ends,
+                bounds,
                 bytes: start..end,
-                count: left.min(BLOCK_ENTRIES),
+                count: remaining.min(BLOCK_ENTRIES),
             });
-            after = Some(ends.last);
-            left = left.saturating_sub(BLOCK_ENTRIES);
+            after = Some(bounds.last);
+            remaining = remaining.saturating_sub(BLOCK_ENTRIES);
             start = end;
         }
-        if start != bytes.len() || after != Some(chunk.ends.last) {
+        if start != bytes.len() || after != Some(chunk.bounds.last) {
             return Err(corrupt("end of a chunk", bytes.len(), start));
         }
         Ok(blocks)
@@ -273,20 +288,20 @@ impl List {
 /// Appends a block. `rows` must be sorted and greater than `after`.
 pub(super) fn put_block(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], weights: &[u16]) {
     let mut next = after.map_or(0, |after| u64::from(after) + 1);
-    let steps: Vec<u64> = rows
+    let gaps: Vec<u64> = rows
         .iter()
         .map(|row| {
-            let step = u64::from(*row).saturating_sub(next);
+            let gap = u64::from(*row).saturating_sub(next);
             next = u64::from(*row) + 1;
-            step
+            gap
         })
         .collect();
-    let width = steps.iter().map(|step| 64 - step.leading_zeros()).max();
+    let width = gaps.iter().map(|gap| 64 - gap.leading_zeros()).max();
     let width = width.unwrap_or(0);
     out.push(width as u8);
     let (mut word, mut bits) = (0_u64, 0);
-    for step in steps {
-        word |= step << bits;
+    for gap in gaps {
+        word |= gap << bits;
         bits += width;
         while bits >= 8 {
             out.push(word as u8);
@@ -307,34 +322,34 @@ pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
     let parts = rows
         .chunks(CHUNK_ENTRIES)
         .zip(weights.chunks(CHUNK_ENTRIES));
-    let several = rows.len() > CHUNK_ENTRIES;
-    let (mut places, mut body) = (Vec::new(), Vec::new());
+    let has_several_chunks = rows.len() > CHUNK_ENTRIES;
+    let (mut chunk_headers, mut body) = (Vec::new(), Vec::new());
     let mut after = None;
     for (rows, weights) in parts {
-        let (mut heads, mut blocks) = (Vec::new(), Vec::new());
-        let ends = BlockBounds::of(rows, weights);
+        let (mut block_headers, mut blocks) = (Vec::new(), Vec::new());
+        let bounds = BlockBounds::from_entries(rows, weights);
         let parts = rows
             .chunks(BLOCK_ENTRIES)
             .zip(weights.chunks(BLOCK_ENTRIES));
         for (rows, weights) in parts {
             let start = blocks.len();
             put_block(&mut blocks, after, rows, weights);
-            if let Some(ends) = BlockBounds::of(rows, weights) {
-                ends.put(&mut heads);
+            if let Some(bounds) = BlockBounds::from_entries(rows, weights) {
+                bounds.put(&mut block_headers);
             }
             // At most 1 + 128 x (4 + 2).
-            heads.extend(((blocks.len() - start) as u16).to_le_bytes());
+            block_headers.extend(((blocks.len() - start) as u16).to_le_bytes());
             after = rows.last().copied();
         }
-        if let Some(ends) = ends {
-            ends.put(&mut places);
+        if let Some(bounds) = bounds {
+            bounds.put(&mut chunk_headers);
         }
-        places.extend(((heads.len() + blocks.len()) as u32).to_le_bytes());
-        body.append(&mut heads);
+        chunk_headers.extend(((block_headers.len() + blocks.len()) as u32).to_le_bytes());
+        body.append(&mut block_headers);
         body.append(&mut blocks);
     }
-    if several {
-        out.append(&mut places);
+    if has_several_chunks {
+        out.append(&mut chunk_headers);
     }
     out.append(&mut body);
 }
@@ -369,16 +384,16 @@ impl Entries {
     /// The entries within `rows`.
     #[inline]
     pub(super) fn within(&self, rows: &Range<u32>) -> impl Iterator<Item = (u32, u16)> {
-        let all = self.rows();
-        let from = match all.first() {
+        let block_rows = self.rows();
+        let from = match block_rows.first() {
             Some(first) if *first >= rows.start => 0,
-            _ => all.partition_point(|row| *row < rows.start),
+            _ => block_rows.partition_point(|row| *row < rows.start),
         };
-        let until = match all.last() {
-            Some(last) if *last < rows.end => all.len(),
-            _ => all.partition_point(|row| *row < rows.end),
+        let until = match block_rows.last() {
+            Some(last) if *last < rows.end => block_rows.len(),
+            _ => block_rows.partition_point(|row| *row < rows.end),
         };
-        let (rows, weights) = (all.get(from..until), self.weights().get(from..until));
+        let (rows, weights) = (block_rows.get(from..until), self.weights().get(from..until));
         let (rows, weights) = (rows.unwrap_or_default(), weights.unwrap_or_default());
         rows.iter().copied().zip(weights.iter().copied())
     }
@@ -405,7 +420,7 @@ impl Entries {
         if let Some(padded) = padded.get_mut(..packed.len()) {
             padded.copy_from_slice(packed);
         }
-        let spare = packed.last().map_or(0, |last| match n_bits % 8 {
+        let padding_bits = packed.last().map_or(0, |last| match n_bits % 8 {
             0 => 0,
             used => last >> used,
         });
@@ -419,7 +434,7 @@ impl Entries {
             *row = next as u32;
             next += 1;
         }
-        if next > u64::from(n_rows) || spare != 0 {
+        if next > u64::from(n_rows) || padding_bits != 0 {
             return Err(corrupt(
                 "row of a dimension",
                 format_args!("below {n_rows}"),
@@ -438,11 +453,12 @@ impl Entries {
     pub(super) fn read_block(&mut self, block: &Block, chunk: &[u8]) -> Result<()> {
         let bytes = chunk.get(block.bytes.clone());
         let bytes = bytes.ok_or_else(|| corrupt(WHAT, "a block", chunk.len()))?;
-        let legal = (block.after, block.ends.last.saturating_add(1));
-        self.read(bytes, block.count, legal)?;
-        match self.rows().last() == Some(&block.ends.last) {
-            true => Ok(()),
-            false => Err(corrupt("last row of a block", block.ends.last, "another")),
+        let row_limits = (block.after, block.bounds.last.saturating_add(1));
+        self.read(bytes, block.count, row_limits)?;
+        if self.rows().last() == Some(&block.bounds.last) {
+            Ok(())
+        } else {
+            Err(corrupt("last row of a block", block.bounds.last, "another"))
         }
     }
 }

@@ -49,14 +49,17 @@ impl SparseIndex {
         out
     }
 
-    /// Decodes the directory for a segment of `n_rows` rows. `place` locates the sections. Errors: `Corrupted`.
+    /// Decodes the directory for a segment of `n_rows` rows. `locate_section` locates the sections. Errors: `Corrupted`.
     pub fn decode(
         n_rows: u32,
-        place: impl Fn(Section) -> Result<Range<u64>>,
+        locate_section: impl Fn(Section) -> Result<Range<u64>>,
         bytes: &[u8],
     ) -> Result<Self> {
         let mut reader = Reader::new("directory of an attribute", bytes);
-        let (entries, lists) = (place(Section::Dictionary)?, place(Section::Lists)?);
+        let (entries, lists) = (
+            locate_section(Section::Dictionary)?,
+            locate_section(Section::Lists)?,
+        );
         let dictionary = Dictionary::decode(&mut reader, entries, lists)?;
         reader.end()?;
         Ok(Self { n_rows, dictionary })

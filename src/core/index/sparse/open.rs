@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::list::{Block, BlockBounds, Entries, List, widen};
+use super::list::{Block, BlockBounds, Entries, List, weight_to_f64};
 use crate::error::Result;
 use crate::index::cursor::corrupt;
 use crate::index::pages::Pages;
@@ -13,29 +13,29 @@ pub(super) const WINDOW_ROWS: u32 = 2_048;
 /// Bitmap words per window.
 pub(super) const WINDOW_WORDS: usize = WINDOW_ROWS as usize / 64;
 /// A block that spans more rows is decoded to bound a window, as its header bounds would be too loose.
-const LONG_ROWS: u32 = 2 * WINDOW_ROWS;
+const HEADER_BOUND_ROWS_MAX: u32 = 2 * WINDOW_ROWS;
 
 /// A row range and the candidates in it.
 #[derive(Debug, Clone)]
 pub(super) struct Window {
     pub(super) rows: Range<u32>,
-    pub(super) wanted: [u64; WINDOW_WORDS],
+    pub(super) candidates: [u64; WINDOW_WORDS],
 }
 
 impl Window {
     pub(super) fn is_empty(&self) -> bool {
-        self.wanted.iter().all(|word| *word == 0)
+        self.candidates.iter().all(|word| *word == 0)
     }
 
     /// Whether `first..=last` contains a candidate.
-    fn wants(&self, first: u32, last: u32) -> bool {
+    fn has_candidate_in(&self, first: u32, last: u32) -> bool {
         let from = first.max(self.rows.start) - self.rows.start;
         let to = last.min(self.rows.end.saturating_sub(1));
         let Some(to) = to.checked_sub(self.rows.start).filter(|to| from <= *to) else {
             return false;
         };
         let (from, to) = (from as usize, to as usize);
-        let words = self.wanted.get(from / 64..=to / 64).unwrap_or_default();
+        let words = self.candidates.get(from / 64..=to / 64).unwrap_or_default();
         words.iter().enumerate().any(|(at, word)| {
             let mut bits = u64::MAX;
             if at == 0 {
@@ -54,75 +54,80 @@ impl Window {
 pub(super) struct Term {
     /// The query weight.
     pub(super) weight: f64,
-    pub(super) source: Source,
+    pub(super) source: EntrySource,
     /// The block that was decoded last.
     entries: Box<Entries>,
     /// The index of that block in the list.
-    number: Option<usize>,
+    block_index: Option<usize>,
 }
 
 /// The location of a dimension's entries.
 #[derive(Debug)]
-pub(super) enum Source {
+pub(super) enum EntrySource {
     /// In memory.
-    Few(BlockBounds),
+    Inline(BlockBounds),
     /// In the file.
-    Many(List),
+    Stored(List),
 }
 
 impl Term {
-    pub(super) fn many(weight: f64, list: List) -> Self {
+    pub(super) fn stored(weight: f64, list: List) -> Self {
         Self {
             weight,
-            source: Source::Many(list),
+            source: EntrySource::Stored(list),
             entries: Box::default(),
-            number: None,
+            block_index: None,
         }
     }
 
     /// Creates a term from an inline list. Errors: `Corrupted`.
-    pub(super) fn few(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
+    pub(super) fn inline(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
         let mut entries: Box<Entries> = Box::default();
         entries.read(bytes, count, (None, n_rows))?;
-        let ends = BlockBounds::of(entries.rows(), entries.weights());
-        let ends = ends.ok_or_else(|| corrupt("rows of a dimension", "some", "none"))?;
+        let bounds = BlockBounds::from_entries(entries.rows(), entries.weights());
+        let bounds = bounds.ok_or_else(|| corrupt("rows of a dimension", "some", "none"))?;
         Ok(Self {
             weight,
-            source: Source::Few(ends),
+            source: EntrySource::Inline(bounds),
             entries,
-            number: Some(0),
+            block_index: Some(0),
         })
     }
 
     pub(super) fn list(&self) -> Option<&List> {
         match &self.source {
-            Source::Few(_) => None,
-            Source::Many(list) => Some(list),
+            EntrySource::Inline(_) => None,
+            EntrySource::Stored(list) => Some(list),
         }
     }
 
     pub(super) fn list_mut(&mut self) -> Option<&mut List> {
         match &mut self.source {
-            Source::Few(_) => None,
-            Source::Many(list) => Some(list),
+            EntrySource::Inline(_) => None,
+            EntrySource::Stored(list) => Some(list),
         }
     }
 
     /// An upper bound on the term's contribution within `rows`, from its directory.
-    pub(super) fn best(&self, rows: &Range<u32>) -> f64 {
+    pub(super) fn max_score(&self, rows: &Range<u32>) -> f64 {
         match &self.source {
-            Source::Few(_) => self.best_of_entries(rows),
-            Source::Many(list) => {
-                let chunks = list.chunks().get(list.chunks_of(rows)).unwrap_or_default();
-                let best = chunks.iter().map(|chunk| chunk.ends.best(self.weight));
-                best.fold(0.0, f64::max)
+            EntrySource::Inline(_) => self.max_entry_score(rows),
+            EntrySource::Stored(list) => {
+                let chunks = list
+                    .chunks()
+                    .get(list.chunks_overlapping(rows))
+                    .unwrap_or_default();
+                let max_scores = chunks
+                    .iter()
+                    .map(|chunk| chunk.bounds.max_score(self.weight));
+                max_scores.fold(0.0, f64::max)
             }
         }
     }
 
-    fn best_of_entries(&self, rows: &Range<u32>) -> f64 {
+    fn max_entry_score(&self, rows: &Range<u32>) -> f64 {
         let products = self.entries.within(rows);
-        let products = products.map(|(_, weight)| self.weight * widen(weight));
+        let products = products.map(|(_, weight)| self.weight * weight_to_f64(weight));
         products.fold(0.0, f64::max)
     }
 
@@ -134,23 +139,23 @@ impl Term {
     ) -> Result<Cursor<'a>> {
         let (mut blocks, mut bytes) = (Vec::new(), Vec::new());
         match &self.source {
-            Source::Few(ends) => blocks.push(LoadedBlock {
-                number: 0,
+            EntrySource::Inline(bounds) => blocks.push(LoadedBlock {
+                block_index: 0,
                 chunk: 0,
                 block: Block {
                     after: None,
-                    ends: *ends,
+                    bounds: *bounds,
                     bytes: 0..0,
                     count: self.entries.rows().len(),
                 },
             }),
-            Source::Many(list) => {
+            EntrySource::Stored(list) => {
                 for at in chunks.iter().cloned().flatten() {
                     let chunk = pages.get(list.chunk_range(at))?;
                     let first = at * super::list::CHUNK_BLOCKS;
-                    let of_chunk = list.blocks(at, &chunk)?.into_iter().enumerate();
-                    blocks.extend(of_chunk.map(|(at, block)| LoadedBlock {
-                        number: first + at,
+                    let chunk_blocks = list.blocks(at, &chunk)?.into_iter().enumerate();
+                    blocks.extend(chunk_blocks.map(|(at, block)| LoadedBlock {
+                        block_index: first + at,
                         chunk: bytes.len(),
                         block,
                     }));
@@ -171,7 +176,7 @@ impl Term {
 #[derive(Debug)]
 struct LoadedBlock {
     /// Index within the list.
-    number: usize,
+    block_index: usize,
     chunk: usize,
     block: Block,
 }
@@ -180,7 +185,7 @@ struct LoadedBlock {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct WindowStats {
     /// An upper bound on the contribution to any row.
-    pub(super) best: f64,
+    pub(super) max_score: f64,
     /// The estimated entry count.
     pub(super) entries: usize,
 }
@@ -203,45 +208,49 @@ impl Cursor<'_> {
     /// Seeks forward to a window and returns the term's statistics there. Errors: `Corrupted`.
     pub(super) fn seek(&mut self, window: &Window) -> Result<WindowStats> {
         let rows = &window.rows;
-        let passed = self.blocks.iter().skip(self.next);
-        let passed = passed.take_while(|opened| opened.block.ends.last < rows.start);
-        self.next += passed.count();
-        let mut share = WindowStats::default();
+        let skipped = self.blocks.iter().skip(self.next);
+        let skipped = skipped.take_while(|loaded| loaded.block.bounds.last < rows.start);
+        self.next += skipped.count();
+        let mut stats = WindowStats::default();
         let mut at = self.next;
-        while let Some(opened) = self.blocks.get(at) {
-            let (first, ends) = (opened.block.first(), opened.block.ends);
+        while let Some(loaded) = self.blocks.get(at) {
+            let (first, bounds) = (loaded.block.first(), loaded.block.bounds);
             if first >= rows.end {
                 break;
             }
-            let (best, entries) = if ends.last - first < LONG_ROWS {
-                let part = ends.last.min(rows.end - 1) - first.max(rows.start) + 1;
-                let all = u64::from(ends.last - first) + 1;
-                let entries = opened.block.count as u64 * u64::from(part) / all;
-                (ends.best(self.term.weight), entries as usize)
+            let (max_score, entries) = if bounds.last - first < HEADER_BOUND_ROWS_MAX {
+                let overlap = bounds.last.min(rows.end - 1) - first.max(rows.start) + 1;
+                let block_span = u64::from(bounds.last - first) + 1;
+                let entries = loaded.block.count as u64 * u64::from(overlap) / block_span;
+                (bounds.max_score(self.term.weight), entries as usize)
             } else {
                 self.decode(at)?;
                 let entries = self.term.entries.within(rows).count();
-                (self.term.best_of_entries(rows), entries)
+                (self.term.max_entry_score(rows), entries)
             };
-            share.best = share.best.max(best);
-            share.entries += entries;
+            stats.max_score = stats.max_score.max(max_score);
+            stats.entries += entries;
             at += 1;
         }
-        Ok(share)
+        Ok(stats)
     }
 
-    /// Calls `each` for the entries in the window, skipping blocks without candidates. Errors: `Corrupted`.
-    pub(super) fn each(&mut self, window: &Window, mut each: impl FnMut(u32, u16)) -> Result<()> {
+    /// Calls `visit` for the entries in the window, skipping blocks without candidates. Errors: `Corrupted`.
+    pub(super) fn each_entry(
+        &mut self,
+        window: &Window,
+        mut visit: impl FnMut(u32, u16),
+    ) -> Result<()> {
         let mut at = self.next;
-        while let Some(opened) = self.blocks.get(at) {
-            let (first, last) = (opened.block.first(), opened.block.ends.last);
+        while let Some(loaded) = self.blocks.get(at) {
+            let (first, last) = (loaded.block.first(), loaded.block.bounds.last);
             if first >= window.rows.end {
                 break;
             }
-            if window.wants(first, last) {
+            if window.has_candidate_in(first, last) {
                 self.decode(at)?;
                 let entries = self.term.entries.within(&window.rows);
-                entries.for_each(|(row, weight)| each(row, weight));
+                entries.for_each(|(row, weight)| visit(row, weight));
             }
             at += 1;
         }
@@ -249,18 +258,18 @@ impl Cursor<'_> {
     }
 
     fn decode(&mut self, at: usize) -> Result<()> {
-        let Some(opened) = self.blocks.get(at) else {
+        let Some(loaded) = self.blocks.get(at) else {
             return Ok(());
         };
-        if self.term.number == Some(opened.number) {
+        if self.term.block_index == Some(loaded.block_index) {
             return Ok(());
         }
         // Invalidate first, in case decoding fails partway.
-        self.term.number = None;
-        let chunk = self.bytes.get(opened.chunk).map(AsRef::as_ref);
+        self.term.block_index = None;
+        let chunk = self.bytes.get(loaded.chunk).map(AsRef::as_ref);
         let entries = &mut self.term.entries;
-        entries.read_block(&opened.block, chunk.unwrap_or_default())?;
-        self.term.number = Some(opened.number);
+        entries.read_block(&loaded.block, chunk.unwrap_or_default())?;
+        self.term.block_index = Some(loaded.block_index);
         Ok(())
     }
 }

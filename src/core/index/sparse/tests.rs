@@ -8,7 +8,7 @@ use bytes::Bytes;
 use half::f16;
 
 use super::list::{
-    BLOCK_ENTRIES, BlockBounds, CHUNK_ENTRIES, Entries, List, put_block, put_list, widen,
+    BLOCK_ENTRIES, BlockBounds, CHUNK_ENTRIES, Entries, List, put_block, put_list, weight_to_f64,
 };
 use super::*;
 use crate::filter::RowMask;
@@ -29,9 +29,10 @@ impl TestRng {
             return [1.0, -1.0, 0.5, 2.0, 0.0, -0.0][self.below(6) as usize];
         }
         let weight = f16::from_bits(self.next() as u16);
-        match weight.is_finite() {
-            true => weight.to_f32(),
-            false => f16::MAX.to_f32(),
+        if weight.is_finite() {
+            weight.to_f32()
+        } else {
+            f16::MAX.to_f32()
         }
     }
 }
@@ -384,7 +385,7 @@ fn row_range_maps_to_every_chunk_that_may_overlap_it() {
         (end..3 * end, 1..3),
         (3 * end - 1..3 * end, 3..3),
     ] {
-        assert_eq!(list.chunks_of(&wanted), expected, "{wanted:?}");
+        assert_eq!(list.chunks_overlapping(&wanted), expected, "{wanted:?}");
     }
 }
 
@@ -393,16 +394,26 @@ fn f16_weights_widen_exactly_and_block_bounds_cap_the_score() {
     for bits in 0..=u16::MAX {
         let weight = f16::from_bits(bits);
         if weight.is_finite() {
-            assert_eq!(widen(bits).to_bits(), weight.to_f64().to_bits(), "{bits}");
+            assert_eq!(
+                weight_to_f64(bits).to_bits(),
+                weight.to_f64().to_bits(),
+                "{bits}"
+            );
         }
     }
     let bits = |weight| f16::from_f32(weight).to_bits();
     let weights = [0.0, -0.0, 3.0, -2.0, 2.5, -1.0].map(bits);
-    let ends = BlockBounds::of(&[0, 1, 2, 3, 4, 5], &weights).unwrap();
-    assert_eq!((ends.least, ends.most), (bits(-2.0), bits(3.0)));
-    assert_eq!((ends.best(2.0), ends.best(-2.0)), (6.0, 4.0));
-    let positive = BlockBounds::of(&[0], &[bits(3.0)]).unwrap();
-    assert_eq!((positive.best(2.0), positive.best(-2.0)), (6.0, 0.0));
+    let bounds = BlockBounds::from_entries(&[0, 1, 2, 3, 4, 5], &weights).unwrap();
+    assert_eq!(
+        (bounds.min_weight, bounds.max_weight),
+        (bits(-2.0), bits(3.0))
+    );
+    assert_eq!((bounds.max_score(2.0), bounds.max_score(-2.0)), (6.0, 4.0));
+    let positive = BlockBounds::from_entries(&[0], &[bits(3.0)]).unwrap();
+    assert_eq!(
+        (positive.max_score(2.0), positive.max_score(-2.0)),
+        (6.0, 0.0)
+    );
 }
 
 #[test]

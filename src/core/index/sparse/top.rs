@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::SparseIndex;
-use super::list::{List, widen};
+use super::list::{List, weight_to_f64};
 use super::open::{Cursor, Term, WINDOW_ROWS, WINDOW_WORDS, Window};
 use crate::error::Result;
 use crate::filter::RowMask;
@@ -29,11 +29,11 @@ use crate::rows::sparse::Entry;
 /// Rows fetched or skipped as a unit.
 const STRIDE_ROWS: u32 = 4 * WINDOW_ROWS;
 /// Lists up to this total size are read whole; otherwise their directories are read first.
-const WHOLE_BYTES: u64 = 2 << 20;
+const FULL_READ_BYTES_MAX: u64 = 2 << 20;
 /// If a window has at most this many essential postings, candidates are collected before scoring.
-const FEW_ROWS: usize = WINDOW_ROWS as usize / 32;
+const PREFILTER_POSTINGS_MAX: usize = WINDOW_ROWS as usize / 32;
 /// Cap on the initial heap capacity.
-const RESERVED_MAX: usize = 1_024;
+const INITIAL_CAPACITY_MAX: usize = 1_024;
 
 /// A row and its product with the query.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -58,7 +58,7 @@ pub struct SparseTop {
     /// The next stride.
     next: u32,
     /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
-    kept: BinaryHeap<(Reverse<u64>, u32)>,
+    heap: BinaryHeap<(Reverse<u64>, u32)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -90,13 +90,13 @@ impl SparseTop {
             stage: Stage::Dimensions,
             terms: Vec::new(),
             next: 0,
-            kept: BinaryHeap::with_capacity(k.min(RESERVED_MAX)),
+            heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
         }
     }
 
     /// The score a row must exceed to enter the top k.
-    fn worst(&self) -> f64 {
-        let last = self.kept.peek().filter(|_| self.kept.len() >= self.k);
+    fn threshold(&self) -> f64 {
+        let last = self.heap.peek().filter(|_| self.heap.len() >= self.k);
         last.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits))
     }
 
@@ -104,21 +104,21 @@ impl SparseTop {
     fn look_up(&mut self, pages: &mut Pages) -> Result<bool> {
         let dictionary = &self.index.dictionary;
         // A weight of 0 adds nothing to any sum.
-        let asked = self.query.iter().filter(|(_, weight)| *weight != 0.0);
-        let asked: Vec<(&[u8], f64, usize)> = asked
+        let query_dims = self.query.iter().filter(|(_, weight)| *weight != 0.0);
+        let query_dims: Vec<(&[u8], f64, usize)> = query_dims
             .filter_map(|(dim, weight)| {
                 let dim = dim.as_bytes();
-                Some((dim, f64::from(*weight), dictionary.block_of(dim)?))
+                Some((dim, f64::from(*weight), dictionary.block_for_key(dim)?))
             })
             .collect();
-        let mut blocks: Vec<usize> = asked.iter().map(|(_, _, block)| *block).collect();
+        let mut blocks: Vec<usize> = query_dims.iter().map(|(_, _, block)| *block).collect();
         blocks.dedup();
-        if !pages.want(blocks.iter().map(|block| dictionary.range(*block))) {
+        if !pages.request(blocks.iter().map(|block| dictionary.range(*block))) {
             return Ok(false);
         }
-        let mut terms = Vec::with_capacity(asked.len());
-        for (dim, weight, block) in asked {
-            terms.extend(term(
+        let mut terms = Vec::with_capacity(query_dims.len());
+        for (dim, weight, block) in query_dims {
+            terms.extend(find_term(
                 dictionary,
                 (dim, weight, block),
                 self.index.n_rows,
@@ -135,11 +135,12 @@ impl SparseTop {
         let bytes: u64 = lists()
             .map(|list| list.range().end - list.range().start)
             .sum();
-        let ranges: Result<Vec<Range<u64>>> = match bytes <= WHOLE_BYTES {
-            true => Ok(lists().map(List::range).collect()),
-            false => lists().map(List::directory).collect(),
+        let ranges: Result<Vec<Range<u64>>> = if bytes <= FULL_READ_BYTES_MAX {
+            Ok(lists().map(List::range).collect())
+        } else {
+            lists().map(List::directory).collect()
         };
-        if !pages.want(ranges?) {
+        if !pages.request(ranges?) {
             return Ok(false);
         }
         let n_rows = self.index.n_rows;
@@ -154,15 +155,15 @@ impl SparseTop {
     /// Plans the next strides that may contain competitive rows.
     fn plan(&self) -> Plan {
         let n_strides = self.index.n_rows.div_ceil(STRIDE_ROWS);
-        let worst = self.worst();
+        let threshold = self.threshold();
         let mut plan = Plan {
             chunks: vec![Vec::new(); self.terms.len()],
             next: n_strides,
             ..Plan::default()
         };
         // Start small: the first rows establish the pruning threshold.
-        let mut most = match self.next {
-            0 => WHOLE_BYTES,
+        let mut max_bytes = match self.next {
+            0 => FULL_READ_BYTES_MAX,
             _ => WINDOW_BYTES,
         };
         let mut bytes = 0;
@@ -175,19 +176,19 @@ impl SparseTop {
                 || self
                     .terms
                     .iter()
-                    .fold(0.0, |sum, term| sum + term.best(&rows))
-                    <= worst
+                    .fold(0.0, |sum, term| sum + term.max_score(&rows))
+                    <= threshold
             {
                 continue;
             }
-            for (term, taken) in self.terms.iter().zip(&mut plan.chunks) {
+            for (term, planned) in self.terms.iter().zip(&mut plan.chunks) {
                 let Some(list) = term.list() else {
                     continue;
                 };
-                let chunks = list.chunks_of(&rows);
-                let from = taken.last().map_or(0, |last| last.end).max(chunks.start);
+                let chunks = list.chunks_overlapping(&rows);
+                let from = planned.last().map_or(0, |last| last.end).max(chunks.start);
                 if from < chunks.end {
-                    taken.push(from..chunks.end);
+                    planned.push(from..chunks.end);
                     let ranges = (from..chunks.end).map(|chunk| list.chunk_range(chunk));
                     for range in ranges {
                         bytes += range.end - range.start;
@@ -197,10 +198,10 @@ impl SparseTop {
             }
             if plan.strides.is_empty() {
                 // Chunks that extend past a plan are reread by the next one, so amortize them.
-                most = most.max(bytes + bytes / 2);
+                max_bytes = max_bytes.max(bytes + bytes / 2);
             }
             plan.strides.push(stride);
-            if bytes >= most {
+            if bytes >= max_bytes {
                 plan.next = stride + 1;
                 break;
             }
@@ -209,7 +210,7 @@ impl SparseTop {
     }
 
     /// Scores the rows of a loaded plan.
-    fn look(&mut self, plan: &Plan, pages: &Pages) -> Result<()> {
+    fn score_plan(&mut self, plan: &Plan, pages: &Pages) -> Result<()> {
         // The heap is updated while the cursors borrow the terms.
         let mut terms = std::mem::take(&mut self.terms);
         let mut cursors: Vec<Cursor<'_>> = Vec::with_capacity(terms.len());
@@ -223,14 +224,14 @@ impl SparseTop {
             for start in (start..end).step_by(WINDOW_ROWS as usize) {
                 let mut window = Window {
                     rows: start..start.saturating_add(WINDOW_ROWS).min(end),
-                    wanted: [0; WINDOW_WORDS],
+                    candidates: [0; WINDOW_WORDS],
                 };
                 let words = self.rows.words().iter().skip(start as usize / 64);
-                for (to, from) in window.wanted.iter_mut().zip(words) {
+                for (to, from) in window.candidates.iter_mut().zip(words) {
                     *to = *from;
                 }
                 if !window.is_empty() {
-                    self.look_at(window, &mut cursors, &mut sums)?;
+                    self.score_window(window, &mut cursors, &mut sums)?;
                 }
             }
         }
@@ -239,42 +240,45 @@ impl SparseTop {
         Ok(())
     }
 
-    fn look_at(
+    fn score_window(
         &mut self,
         mut window: Window,
         cursors: &mut [Cursor<'_>],
         sums: &mut [f64; WINDOW_ROWS as usize],
     ) -> Result<()> {
-        let mut shares = Vec::with_capacity(cursors.len());
+        let mut window_stats = Vec::with_capacity(cursors.len());
         for cursor in cursors.iter_mut() {
-            shares.push(cursor.seek(&window)?);
+            window_stats.push(cursor.seek(&window)?);
         }
-        let mut worst = self.worst();
-        let bests: Vec<f64> = shares.iter().map(|share| share.best).collect();
-        let Some(decides) = deciding(&bests, worst) else {
+        let mut threshold = self.threshold();
+        let max_scores: Vec<f64> = window_stats.iter().map(|stats| stats.max_score).collect();
+        let Some(is_essential) = mark_essential(&max_scores, threshold) else {
             return Ok(());
         };
         // Only rows with an essential dimension are competitive. If those are few, whole blocks of the other dimensions can be
         // skipped.
-        let decide = shares.iter().zip(&decides).filter(|(_, decides)| **decides);
-        let entries: usize = decide.map(|(share, _)| share.entries).sum();
-        if entries <= FEW_ROWS && decides.contains(&false) {
-            let mut have = [0_u64; WINDOW_WORDS];
+        let essential = window_stats
+            .iter()
+            .zip(&is_essential)
+            .filter(|(_, is_essential)| **is_essential);
+        let entries: usize = essential.map(|(stats, _)| stats.entries).sum();
+        if entries <= PREFILTER_POSTINGS_MAX && is_essential.contains(&false) {
+            let mut essential_rows = [0_u64; WINDOW_WORDS];
             let start = window.rows.start;
             for (cursor, _) in cursors
                 .iter_mut()
-                .zip(&decides)
-                .filter(|(_, decides)| **decides)
+                .zip(&is_essential)
+                .filter(|(_, is_essential)| **is_essential)
             {
-                cursor.each(&window, |row, _| {
+                cursor.each_entry(&window, |row, _| {
                     let at = (row - start) as usize;
-                    if let Some(word) = have.get_mut(at / 64) {
+                    if let Some(word) = essential_rows.get_mut(at / 64) {
                         *word |= 1 << (at % 64);
                     }
                 })?;
             }
-            for (wanted, have) in window.wanted.iter_mut().zip(have) {
-                *wanted &= have;
+            for (candidates, essential_rows) in window.candidates.iter_mut().zip(essential_rows) {
+                *candidates &= essential_rows;
             }
             if window.is_empty() {
                 return Ok(());
@@ -283,40 +287,40 @@ impl SparseTop {
         sums.fill(0.0);
         let start = window.rows.start;
         for cursor in cursors {
-            let asked = cursor.weight();
-            cursor.each(&window, |row, weight| {
+            let query_weight = cursor.weight();
+            cursor.each_entry(&window, |row, weight| {
                 if let Some(sum) = sums.get_mut((row - start) as usize) {
-                    *sum += widen(weight) * asked;
+                    *sum += weight_to_f64(weight) * query_weight;
                 }
             })?;
         }
-        for (at, word) in window.wanted.iter().enumerate() {
+        for (at, word) in window.candidates.iter().enumerate() {
             let mut rest = *word;
             while rest != 0 {
                 let row = at * 64 + rest.trailing_zeros() as usize;
                 rest &= rest - 1;
                 let sum = sums.get(row).copied().unwrap_or(0.0);
-                if sum > worst {
-                    self.keep(sum, start + row as u32);
-                    worst = self.worst();
+                if sum > threshold {
+                    self.push_top(sum, start + row as u32);
+                    threshold = self.threshold();
                 }
             }
         }
         Ok(())
     }
 
-    fn keep(&mut self, sum: f64, row: u32) {
-        let kept = (Reverse(sum.to_bits()), row);
-        if self.kept.len() < self.k {
-            self.kept.push(kept);
-        } else if let Some(mut last) = self.kept.peek_mut() {
-            *last = kept;
+    fn push_top(&mut self, sum: f64, row: u32) {
+        let entry = (Reverse(sum.to_bits()), row);
+        if self.heap.len() < self.k {
+            self.heap.push(entry);
+        } else if let Some(mut last) = self.heap.peek_mut() {
+            *last = entry;
         }
     }
 }
 
 /// Finds a dimension; `None` if no row has it. Errors: `Corrupted`; from `Pages`.
-fn term(
+fn find_term(
     dictionary: &Dictionary,
     (dim, weight, block): (&[u8], f64, usize),
     n_rows: u32,
@@ -326,7 +330,7 @@ fn term(
         from: dim.to_vec(),
         until: None,
     };
-    let mut found = None;
+    let mut located = None;
     dictionary.walk(block, &keys, pages, |key, entry| {
         if key != dim {
             return Ok(false);
@@ -335,10 +339,10 @@ fn term(
             return Err(corrupt("rows of a dimension", n_rows, entry.count));
         }
         let count = entry.count as usize;
-        found = Some(match entry.list {
-            dictionary::List::Inline(bytes) => Term::few(weight, bytes, count, n_rows)?,
+        located = Some(match entry.list {
+            dictionary::List::Inline(bytes) => Term::inline(weight, bytes, count, n_rows)?,
             dictionary::List::Stored(ListForm::Varints, range) => {
-                Term::many(weight, List::new(count, range))
+                Term::stored(weight, List::new(count, range))
             }
             dictionary::List::Stored(ListForm::Roaring, _) => {
                 return Err(corrupt("form of a list", "0", "1"));
@@ -346,35 +350,44 @@ fn term(
         });
         Ok(false)
     })?;
-    Ok(found)
+    Ok(located)
 }
 
-/// Marks the essential dimensions: the bounds of the others sum to at most `worst`. `None` if all bounds together do.
-fn deciding(bests: &[f64], worst: f64) -> Option<Vec<bool>> {
-    if bests.iter().fold(0.0, |sum, best| sum + best) <= worst {
+/// Marks the essential dimensions: the bounds of the others sum to at most `threshold`. `None` if all bounds together do.
+fn mark_essential(max_scores: &[f64], threshold: f64) -> Option<Vec<bool>> {
+    if max_scores
+        .iter()
+        .fold(0.0, |sum, max_score| sum + max_score)
+        <= threshold
+    {
         return None;
     }
-    let mut ascending: Vec<(f64, usize)> = bests.iter().copied().zip(0..).collect();
+    let mut ascending: Vec<(f64, usize)> = max_scores.iter().copied().zip(0..).collect();
     ascending.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     let mut sum = 0.0;
-    let fits = ascending.iter().take_while(|(best, _)| {
-        sum += best;
-        sum <= worst
+    let non_essential = ascending.iter().take_while(|(max_score, _)| {
+        sum += max_score;
+        sum <= threshold
     });
-    let mut others = fits.count();
+    let mut n_non_essential = non_essential.count();
     loop {
-        let mut decides = vec![true; bests.len()];
-        for (_, at) in ascending.iter().take(others) {
-            if let Some(decides) = decides.get_mut(*at) {
-                *decides = false;
+        let mut is_essential = vec![true; max_scores.len()];
+        for (_, at) in ascending.iter().take(n_non_essential) {
+            if let Some(is_essential) = is_essential.get_mut(*at) {
+                *is_essential = false;
             }
         }
         // Only the sum in name order is a valid bound.
-        let left = bests.iter().zip(&decides).filter(|(_, decides)| !**decides);
-        if others == 0 || left.fold(0.0, |sum, (best, _)| sum + best) <= worst {
-            return Some(decides);
+        let remaining = max_scores
+            .iter()
+            .zip(&is_essential)
+            .filter(|(_, is_essential)| !**is_essential);
+        if n_non_essential == 0
+            || remaining.fold(0.0, |sum, (max_score, _)| sum + max_score) <= threshold
+        {
+            return Some(is_essential);
         }
-        others -= 1;
+        n_non_essential -= 1;
     }
 }
 
@@ -403,17 +416,17 @@ impl Work for SparseTop {
                 Stage::Rows => {
                     let plan = self.plan();
                     if plan.strides.is_empty() {
-                        let kept = std::mem::take(&mut self.kept).into_sorted_vec().into_iter();
-                        let scored = kept.map(|(Reverse(bits), row)| ScoredRow {
+                        let heap = std::mem::take(&mut self.heap).into_sorted_vec().into_iter();
+                        let scored = heap.map(|(Reverse(bits), row)| ScoredRow {
                             row,
                             score: f64::from_bits(bits),
                         });
                         return Ok(Some(scored.collect()));
                     }
-                    if !pages.want(plan.ranges.iter().cloned()) {
+                    if !pages.request(plan.ranges.iter().cloned()) {
                         return Ok(None);
                     }
-                    self.look(&plan, pages)?;
+                    self.score_plan(&plan, pages)?;
                     self.next = plan.next;
                 }
             }

@@ -27,49 +27,50 @@ pub fn verify_sparse(
     if n_rows != index.n_rows() {
         return Err(mismatch("rows"));
     }
-    let sums = sums_of_lists(index, pages)?;
-    let mut same = true;
+    let sums = row_hash_sums(index, pages)?;
+    let mut is_equal = true;
     each_row(chunks, attr, |row, entries| {
         let expected = entries.fold(0_u64, |sum, (dim, weight)| {
             let hash = xxh3_64(dim.as_bytes());
-            sum.wrapping_add(mixed(hash, f16::from_f32(weight).to_bits()))
+            sum.wrapping_add(entry_hash(hash, f16::from_f32(weight).to_bits()))
         });
-        same &= sums.get(row as usize) == Some(&expected);
+        is_equal &= sums.get(row as usize) == Some(&expected);
     });
-    match same {
-        true => Ok(()),
-        false => Err(mismatch("entries of sparse vectors")),
+    if is_equal {
+        Ok(())
+    } else {
+        Err(mismatch("entries of sparse vectors"))
     }
 }
 
 /// Mixes a dimension's hash with a weight.
-fn mixed(hash: u64, weight: u16) -> u64 {
-    let mut mixed = hash ^ u64::from(weight).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ (mixed >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
-    mixed ^ (mixed >> 32)
+fn entry_hash(hash: u64, weight: u16) -> u64 {
+    let mut entry_hash = hash ^ u64::from(weight).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    entry_hash = (entry_hash ^ (entry_hash >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93);
+    entry_hash ^ (entry_hash >> 32)
 }
 
 /// The sum of the hashes of each row's entries.
-fn sums_of_lists(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
+fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
     let (dictionary, n_rows) = (&index.dictionary, index.n_rows);
     let mut sums = vec![0_u64; index.n_rows()];
     let mut entries = Entries::default();
-    let mut found = 0;
+    let mut n_dims = 0;
     let mut last: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
             let ascends = last.as_deref().is_none_or(|last| last < key);
-            let findable = dictionary.block_of(key) == Some(block);
-            if !ascends || !findable || entry.ordinal != found || entry.count == 0 {
+            let is_findable = dictionary.block_for_key(key) == Some(block);
+            if !ascends || !is_findable || entry.ordinal != n_dims || entry.count == 0 {
                 return Err(mismatch("order of dimensions"));
             }
-            found += 1;
+            n_dims += 1;
             last = Some(key.to_vec());
             let hash = xxh3_64(key);
             let mut add = |entries: &Entries| {
                 for (row, weight) in entries.within(&(0..n_rows)) {
                     if let Some(sum) = sums.get_mut(row as usize) {
-                        *sum = sum.wrapping_add(mixed(hash, weight));
+                        *sum = sum.wrapping_add(entry_hash(hash, weight));
                     }
                 }
             };
@@ -90,22 +91,25 @@ fn sums_of_lists(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
                 let (mut rows, mut weights) = (Vec::new(), Vec::new());
                 for block in list.blocks(at, &bytes)? {
                     entries.read_block(&block, &bytes)?;
-                    if BlockBounds::of(entries.rows(), entries.weights()) != Some(block.ends) {
+                    if BlockBounds::from_entries(entries.rows(), entries.weights())
+                        != Some(block.bounds)
+                    {
                         return Err(mismatch("ends of a block"));
                     }
                     rows.extend(entries.rows());
                     weights.extend(entries.weights());
                     add(&entries);
                 }
-                if BlockBounds::of(&rows, &weights) != Some(chunk.ends) {
+                if BlockBounds::from_entries(&rows, &weights) != Some(chunk.bounds) {
                     return Err(mismatch("ends of a chunk"));
                 }
             }
             Ok(true)
         })?;
     }
-    match found == dictionary.n_values() {
-        true => Ok(sums),
-        false => Err(mismatch("number of dimensions")),
+    if n_dims == dictionary.n_values() {
+        Ok(sums)
+    } else {
+        Err(mismatch("number of dimensions"))
     }
 }

@@ -190,9 +190,12 @@ impl Sample {
 
     /// Evaluates a filter on the index in `file`; returns the rows and the round count.
     fn select(&self, filter: &BoundFilter, file: &Bytes) -> crate::error::Result<(RowMask, usize)> {
-        let lookup = |attr| match attr == ATTR {
-            true => IndexCoverage::By(Arc::clone(&self.index)),
-            false => IndexCoverage::Absent,
+        let lookup = |attr| {
+            if attr == ATTR {
+                IndexCoverage::By(Arc::clone(&self.index))
+            } else {
+                IndexCoverage::Absent
+            }
         };
         let stats = nothing_known();
         let mut selection = Selection::new(filter, self.values.len(), &stats, &lookup, &[]);

@@ -67,65 +67,66 @@ impl PostingsBuffer {
     }
 }
 
-/// Builds the text index of an attribute over `chunks`, with sections starting at file offset `start`. `cut` is the tokenizer.
+/// Builds the text index of an attribute over `chunks`, with sections starting at file offset `start`. `tokenize` is the tokenizer.
 ///
 /// Errors: `Internal` if the row or token count overflows `u32`.
 pub fn build_text(
     chunks: &[RecordBatch],
     attr: AttrId,
     start: u64,
-    mut cut: impl FnMut(&str, &mut dyn FnMut(&str)),
+    mut tokenize: impl FnMut(&str, &mut dyn FnMut(&str)),
 ) -> Result<TextDraft> {
-    let columns = Chunks::of(chunks, attr);
+    let columns = Chunks::new(chunks, attr);
     let too_many = || Error::internal("too many rows or tokens for a text index");
     let n_rows = u32::try_from(columns.n_rows).map_err(|_| too_many())?;
     // Maps each token to its id and hash.
-    let mut numbers: RowMap<Box<str>, (u32, u64)> = RowMap::default();
-    let mut gathered: Vec<PostingsBuffer> = Vec::new();
+    let mut token_ids: RowMap<Box<str>, (u32, u64)> = RowMap::default();
+    let mut buffers: Vec<PostingsBuffer> = Vec::new();
     let mut lengths: Vec<u32> = Vec::with_capacity(columns.n_rows);
     let mut sums: Vec<u64> = Vec::with_capacity(columns.n_rows);
     columns.each_row(|row, column, slots| {
         let (mut length, mut sum) = (0_u32, 0_u64);
         let mut add = |token: &str| {
             length = length.saturating_add(1);
-            let (number, hash) = match numbers.get(token) {
-                Some(known) => *known,
+            let (token_id, hash) = match token_ids.get(token) {
+                Some(entry) => *entry,
                 None => {
-                    let next = (gathered.len() as u32, xxh3_64(token.as_bytes()));
-                    numbers.insert(token.into(), next);
-                    gathered.push(PostingsBuffer::default());
+                    let next = (buffers.len() as u32, xxh3_64(token.as_bytes()));
+                    token_ids.insert(token.into(), next);
+                    buffers.push(PostingsBuffer::default());
                     next
                 }
             };
             sum = sum.wrapping_add(hash);
-            if let Some(gathered) = gathered.get_mut(number as usize) {
-                gathered.add(row as u32);
+            if let Some(buffer) = buffers.get_mut(token_id as usize) {
+                buffer.add(row as u32);
             }
         };
         if let Some(ScalarColumn::String(texts)) = column {
             for slot in slots {
-                cut(texts.value(slot), &mut add);
+                tokenize(texts.value(slot), &mut add);
             }
         }
         lengths.push(length);
         sums.push(sum);
         Ok(())
     })?;
-    u32::try_from(gathered.len()).map_err(|_| too_many())?;
-    let mut tokens: Vec<(Box<str>, (u32, u64))> = numbers.into_iter().collect();
+    u32::try_from(buffers.len()).map_err(|_| too_many())?;
+    let mut tokens: Vec<(Box<str>, (u32, u64))> = token_ids.into_iter().collect();
     tokens.sort_unstable();
     let mut writer = DictionaryWriter::default();
     let length = |row: u32| lengths.get(row as usize).copied().unwrap_or(0);
     let (mut rows, mut counts) = (Vec::new(), Vec::new());
-    for (token, (number, _)) in tokens {
-        if let Some(gathered) = gathered.get_mut(number as usize) {
-            gathered.take(&mut rows, &mut counts)?;
-            gathered.bytes = Vec::new();
+    for (token, (token_id, _)) in tokens {
+        if let Some(buffer) = buffers.get_mut(token_id as usize) {
+            buffer.take(&mut rows, &mut counts)?;
+            buffer.bytes = Vec::new();
         }
         writer.push_list(token.as_bytes(), rows.len(), |out, is_inline| {
-            match is_inline {
-                true => put_varints(out, None, &rows, &counts),
-                false => put_list(out, &rows, &counts, length),
+            if is_inline {
+                put_varints(out, None, &rows, &counts)
+            } else {
+                put_list(out, &rows, &counts, length)
             }
             Ok(ListForm::Varints)
         })?;

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::list::{Block, List, any_from_to};
+use super::list::{Block, List, any_bit_in};
 use super::score::Scorer;
 use crate::error::Result;
 use crate::filter::RowMask;
@@ -17,27 +17,28 @@ pub(super) struct Cursor<'a> {
     next: usize,
     block: Block,
     /// The index of the decoded block.
-    number: Option<usize>,
+    block_index: Option<usize>,
     /// The maximum score in the current window.
-    pub(super) most: f64,
+    pub(super) max_score: f64,
     /// Whether the token is essential: a competitive row has at least one essential token.
-    pub(super) decides: bool,
+    pub(super) is_essential: bool,
 }
 
 impl<'a> Cursor<'a> {
     pub(super) fn new(list: &'a List, scorer: &Scorer, token: usize) -> Result<Self> {
         let weight = scorer.weight(token);
-        let heads = list.heads().iter();
-        let bounds = heads.map(|head| scorer.bound(weight, head.most, head.least));
+        let headers = list.headers().iter();
+        let bounds =
+            headers.map(|header| scorer.bound(weight, header.max_frequency, header.min_length));
         let mut cursor = Self {
             list,
             weight,
             bounds: bounds.collect(),
             next: 0,
             block: Block::default(),
-            number: None,
-            most: 0.0,
-            decides: true,
+            block_index: None,
+            max_score: 0.0,
+            is_essential: true,
         };
         // Decode a short list up front to skip the many windows it does not touch.
         if cursor.bounds.len() == 1 {
@@ -52,31 +53,31 @@ impl<'a> Cursor<'a> {
     }
 
     fn read(&mut self, block: usize) -> Result<()> {
-        if self.number != Some(block) {
+        if self.block_index != Some(block) {
             // Invalidate first, in case decoding fails partway.
-            self.number = None;
+            self.block_index = None;
             self.list.read(block, &mut self.block)?;
-            self.number = Some(block);
+            self.block_index = Some(block);
         }
         Ok(())
     }
 
     /// Seeks to `row`; returns a lower bound on the next posting's row.
     pub(super) fn seek(&mut self, row: u32) -> Option<u32> {
-        let heads = self.list.heads();
-        while heads.get(self.next)?.last < row {
+        let headers = self.list.headers();
+        while headers.get(self.next)?.last < row {
             self.next += 1;
         }
-        if self.number == Some(self.next) {
-            self.block.leave(row);
+        if self.block_index == Some(self.next) {
+            self.block.skip_to(row);
             return self.block.rows().first().copied();
         }
         Some(self.first(self.next).max(row))
     }
 
     /// Computes the token's maximum score in a window.
-    pub(super) fn look_at(&mut self, window: &Range<u32>) {
-        self.most = 0.0;
+    pub(super) fn update_max_score(&mut self, window: &Range<u32>) {
+        self.max_score = 0.0;
         if self
             .seek(window.start)
             .is_none_or(|next| next >= window.end)
@@ -84,43 +85,43 @@ impl<'a> Cursor<'a> {
             return;
         }
         let mut at = self.next;
-        while let Some(more) = self.bounds.get(at)
+        while let Some(bound) = self.bounds.get(at)
             && self.first(at) < window.end
         {
-            self.most = self.most.max(*more);
+            self.max_score = self.max_score.max(*bound);
             at += 1;
         }
     }
 
-    /// Calls `each` with the row and term frequency of the window's postings, restricted to `wanted` if given. Skips blocks
-    /// whose maximum score is at most `worst`. Errors: `Corrupted`.
+    /// Calls `visit` with the row and term frequency of the window's postings, restricted to `candidates` if given. Skips blocks
+    /// whose maximum score is at most `threshold`. Errors: `Corrupted`.
     #[inline]
     pub(super) fn each(
         &mut self,
         window: &Range<u32>,
-        wanted: Option<&RowMask>,
-        worst: f64,
-        mut each: impl FnMut(u32, u32),
+        candidates: Option<&RowMask>,
+        threshold: f64,
+        mut visit: impl FnMut(u32, u32),
     ) -> Result<()> {
         let mut at = self.next;
-        while let Some(head) = self.list.heads().get(at)
+        while let Some(header) = self.list.headers().get(at)
             && self.first(at) < window.end
         {
             let (first, last) = (
                 self.first(at).max(window.start),
-                head.last.min(window.end - 1),
+                header.last.min(window.end - 1),
             );
-            let may_enter = self.bounds.get(at).is_none_or(|bound| *bound > worst)
-                && wanted.is_none_or(|rows| any_from_to(rows.words(), first, last));
-            if may_enter {
+            let is_competitive = self.bounds.get(at).is_none_or(|bound| *bound > threshold)
+                && candidates.is_none_or(|rows| any_bit_in(rows.words(), first, last));
+            if is_competitive {
                 self.read(at)?;
-                self.block.leave(window.start);
+                self.block.skip_to(window.start);
                 let entries = self.block.entries(window);
-                match wanted {
-                    None => entries.for_each(|(row, count)| each(row, count)),
+                match candidates {
+                    None => entries.for_each(|(row, count)| visit(row, count)),
                     Some(rows) => entries
                         .filter(|(row, _)| rows.contains(*row as usize))
-                        .for_each(|(row, count)| each(row, count)),
+                        .for_each(|(row, count)| visit(row, count)),
                 }
             }
             at += 1;

@@ -12,30 +12,30 @@ use crate::index::cursor::{Reader, corrupt, put_varint};
 
 /// Rows per block; a list's last block may be shorter.
 pub(super) const BLOCK_ROWS: usize = BitPacker4x::BLOCK_LEN;
-/// Last row u32, start u32, most u16, least u16.
-const HEAD_BYTES: usize = 12;
+/// Last row u32, start u32, maximum frequency u16, minimum length u16.
+const HEADER_BYTES: usize = 12;
 const WHAT: &str = "list of a token";
 
 /// A block header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct BlockHeader {
     pub(super) last: u32,
     /// Offset from the end of the headers.
     start: u32,
     /// The maximum term frequency; `u16::MAX` means unbounded.
-    pub(super) most: u16,
+    pub(super) max_frequency: u16,
     /// The minimum field length.
-    pub(super) least: u16,
+    pub(super) min_length: u16,
 }
 
-impl Head {
-    fn read(bytes: [u8; HEAD_BYTES]) -> Self {
+impl BlockHeader {
+    fn read(bytes: [u8; HEADER_BYTES]) -> Self {
         let [a, b, c, d, e, f, g, h, i, j, k, l] = bytes;
         Self {
             last: u32::from_le_bytes([a, b, c, d]),
             start: u32::from_le_bytes([e, f, g, h]),
-            most: u16::from_le_bytes([i, j]),
-            least: u16::from_le_bytes([k, l]),
+            max_frequency: u16::from_le_bytes([i, j]),
+            min_length: u16::from_le_bytes([k, l]),
         }
     }
 }
@@ -45,8 +45,8 @@ impl Head {
 pub(super) fn put_varints(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
     let mut next = after.map_or(0, |after| u64::from(after) + 1);
     for (row, count) in rows.iter().zip(counts) {
-        let step = u64::from(*row).saturating_sub(next);
-        put_varint(out, step << 1 | u64::from(*count > 1));
+        let gap = u64::from(*row).saturating_sub(next);
+        put_varint(out, gap << 1 | u64::from(*count > 1));
         if *count > 1 {
             put_varint(out, u64::from(*count));
         }
@@ -61,39 +61,44 @@ pub(super) fn put_list(
     counts: &[u32],
     length: impl Fn(u32) -> u32,
 ) {
-    let (mut heads, mut body) = (Vec::new(), Vec::new());
+    let (mut headers, mut body) = (Vec::new(), Vec::new());
     let mut after = None;
     for (rows, counts) in rows.chunks(BLOCK_ROWS).zip(counts.chunks(BLOCK_ROWS)) {
         let last = rows.last().copied().unwrap_or(0);
-        let most = counts.iter().copied().max().unwrap_or(0);
-        let least = rows.iter().map(|row| length(*row)).min().unwrap_or(0);
-        heads.extend(last.to_le_bytes());
+        let max_frequency = counts.iter().copied().max().unwrap_or(0);
+        let min_length = rows.iter().map(|row| length(*row)).min().unwrap_or(0);
+        headers.extend(last.to_le_bytes());
         // A list takes less than 8 bytes per segment row.
-        heads.extend((body.len() as u32).to_le_bytes());
-        heads.extend(u16::try_from(most).unwrap_or(u16::MAX).to_le_bytes());
-        heads.extend(u16::try_from(least).unwrap_or(u16::MAX).to_le_bytes());
-        match rows.len() == BLOCK_ROWS {
-            true => put_packed(&mut body, after, rows, counts),
-            false => put_varints(&mut body, after, rows, counts),
+        headers.extend((body.len() as u32).to_le_bytes());
+        headers.extend(
+            u16::try_from(max_frequency)
+                .unwrap_or(u16::MAX)
+                .to_le_bytes(),
+        );
+        headers.extend(u16::try_from(min_length).unwrap_or(u16::MAX).to_le_bytes());
+        if rows.len() == BLOCK_ROWS {
+            put_packed(&mut body, after, rows, counts)
+        } else {
+            put_varints(&mut body, after, rows, counts)
         }
         after = Some(last);
     }
-    out.append(&mut heads);
+    out.append(&mut headers);
     out.append(&mut body);
 }
 
 fn put_packed(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
     let packer = BitPacker4x::new();
-    let more: Vec<u32> = counts.iter().map(|count| count.saturating_sub(1)).collect();
+    let counts_minus_one: Vec<u32> = counts.iter().map(|count| count.saturating_sub(1)).collect();
     let widths = [
         packer.num_bits_strictly_sorted(after, rows),
-        packer.num_bits(&more),
+        packer.num_bits(&counts_minus_one),
     ];
     out.extend(widths);
     let mut packed = [0; 4 * BLOCK_ROWS];
     let n_bytes = packer.compress_strictly_sorted(after, rows, &mut packed, widths[0]);
     out.extend(packed.iter().take(n_bytes));
-    let n_bytes = packer.compress(&more, &mut packed, widths[1]);
+    let n_bytes = packer.compress(&counts_minus_one, &mut packed, widths[1]);
     out.extend(packed.iter().take(n_bytes));
 }
 
@@ -128,7 +133,7 @@ impl Block {
     }
 
     /// Skips the rows before `row`.
-    pub(super) fn leave(&mut self, row: u32) {
+    pub(super) fn skip_to(&mut self, row: u32) {
         if self.rows().first().is_some_and(|first| *first < row) {
             self.from += self.rows().partition_point(|other| *other < row);
         }
@@ -139,9 +144,10 @@ impl Block {
     pub(super) fn entries(&self, range: &Range<u32>) -> impl Iterator<Item = (u32, u32)> {
         let rows = self.rows();
         // Most blocks end within the range.
-        let len = match rows.last().is_some_and(|last| *last >= range.end) {
-            true => rows.partition_point(|row| *row < range.end),
-            false => rows.len(),
+        let len = if rows.last().is_some_and(|last| *last >= range.end) {
+            rows.partition_point(|row| *row < range.end)
+        } else {
+            rows.len()
         };
         let entries = rows.iter().zip(self.counts()).take(len);
         entries.map(|(row, count)| (*row, *count))
@@ -150,12 +156,12 @@ impl Block {
     fn read_varints(&mut self, bytes: &[u8], after: Option<u32>, len: usize) -> Result<()> {
         let mut reader = Reader::new(WHAT, bytes);
         let mut next = after.map_or(0, |after| u64::from(after) + 1);
-        let places = self.rows.iter_mut().zip(&mut self.counts);
-        for (row, count) in places.take(len) {
-            let step = reader.varint()?;
-            next = next.saturating_add(step >> 1);
+        let entries = self.rows.iter_mut().zip(&mut self.counts);
+        for (row, count) in entries.take(len) {
+            let gap = reader.varint()?;
+            next = next.saturating_add(gap >> 1);
             *row = u32::try_from(next).map_err(|_| corrupt(WHAT, "a row", next))?;
-            *count = match step & 1 {
+            *count = match gap & 1 {
                 0 => 1,
                 _ => reader.varint()?.min(u64::from(u32::MAX)) as u32,
             };
@@ -194,13 +200,13 @@ impl Block {
 pub(super) struct List {
     /// The document frequency.
     pub(super) count: u32,
-    heads: Vec<Head>,
+    headers: Vec<BlockHeader>,
     body: Bytes,
 }
 
 impl List {
     /// Opens an inline list; `length` returns a row's token count. Errors: `Corrupted`.
-    pub(super) fn few(
+    pub(super) fn inline(
         bytes: Bytes,
         count: u32,
         n_rows: u32,
@@ -216,81 +222,84 @@ impl List {
         if last >= n_rows {
             return Err(corrupt("row of a token", n_rows, last));
         }
-        let most = block.counts().iter().copied().max().unwrap_or(0);
-        let least = block.rows().iter().map(|row| length(*row)).min();
-        let head = Head {
+        let max_frequency = block.counts().iter().copied().max().unwrap_or(0);
+        let min_length = block.rows().iter().map(|row| length(*row)).min();
+        let header = BlockHeader {
             last,
             start: 0,
-            most: u16::try_from(most).unwrap_or(u16::MAX),
-            least: u16::try_from(least.unwrap_or(0)).unwrap_or(u16::MAX),
+            max_frequency: u16::try_from(max_frequency).unwrap_or(u16::MAX),
+            min_length: u16::try_from(min_length.unwrap_or(0)).unwrap_or(u16::MAX),
         };
         Ok(Self {
             count,
-            heads: vec![head],
+            headers: vec![header],
             body: bytes,
         })
     }
 
     /// Opens a stored list. Errors: `Corrupted`.
     pub(super) fn stored(bytes: Bytes, count: u32, n_rows: u32) -> Result<Self> {
-        let n_heads = (count as usize).div_ceil(BLOCK_ROWS);
-        let split = n_heads * HEAD_BYTES;
+        let n_headers = (count as usize).div_ceil(BLOCK_ROWS);
+        let split = n_headers * HEADER_BYTES;
         let raw = bytes.get(..split);
         let raw = raw.ok_or_else(|| corrupt(WHAT, format_args!("{split} bytes"), bytes.len()))?;
-        let raw = raw.as_chunks::<HEAD_BYTES>().0;
-        let heads: Vec<Head> = raw.iter().map(|head| Head::read(*head)).collect();
-        let ascend = heads.is_sorted_by(|a, b| a.last < b.last && a.start <= b.start);
-        let last = heads.last().map_or(0, |head| head.last);
+        let raw = raw.as_chunks::<HEADER_BYTES>().0;
+        let headers: Vec<BlockHeader> = raw
+            .iter()
+            .map(|header| BlockHeader::read(*header))
+            .collect();
+        let ascend = headers.is_sorted_by(|a, b| a.last < b.last && a.start <= b.start);
+        let last = headers.last().map_or(0, |header| header.last);
         if !ascend || last >= n_rows {
             return Err(corrupt("last rows of blocks", n_rows, last));
         }
         Ok(Self {
             count,
-            heads,
+            headers,
             body: bytes.slice(split..),
         })
     }
 
-    pub(super) fn heads(&self) -> &[Head] {
-        &self.heads
+    pub(super) fn headers(&self) -> &[BlockHeader] {
+        &self.headers
     }
 
     /// The last row before a block.
     pub(super) fn after(&self, block: usize) -> Option<u32> {
         let before = block.checked_sub(1)?;
-        self.heads.get(before).map(|head| head.last)
+        self.headers.get(before).map(|header| header.last)
     }
 
     /// Decodes a block. Errors: `Corrupted`, including when its last row differs from the header.
     pub(super) fn read(&self, at: usize, block: &mut Block) -> Result<()> {
         (block.from, block.len) = (0, 0);
-        let head = self.heads.get(at);
-        let head = head.ok_or_else(|| corrupt(WHAT, "a block", at))?;
-        let next = self.heads.get(at + 1);
+        let header = self.headers.get(at);
+        let header = header.ok_or_else(|| corrupt(WHAT, "a block", at))?;
+        let next = self.headers.get(at + 1);
         let end = next.map_or(self.body.len(), |next| next.start as usize);
-        let bytes = self.body.get(head.start as usize..end);
+        let bytes = self.body.get(header.start as usize..end);
         let bytes = bytes.ok_or_else(|| corrupt(WHAT, "bytes of a block", self.body.len()))?;
-        let left = (self.count as usize).saturating_sub(at * BLOCK_ROWS);
+        let remaining = (self.count as usize).saturating_sub(at * BLOCK_ROWS);
         let after = self.after(at);
-        let ascends = match left >= BLOCK_ROWS {
-            true => block.read_packed(bytes, after)?,
-            false => block.read_varints(bytes, after, left).map(|()| true)?,
+        let ascends = if remaining >= BLOCK_ROWS {
+            block.read_packed(bytes, after)?
+        } else {
+            block.read_varints(bytes, after, remaining).map(|()| true)?
         };
-        block.len = left.min(BLOCK_ROWS);
+        block.len = remaining.min(BLOCK_ROWS);
         // Ensures that no row exceeds `head.last`, even for corrupt input.
-        match ascends && block.rows().last() == Some(&head.last) {
-            true => Ok(()),
-            false => {
-                block.len = 0;
-                Err(corrupt("last row of a block", head.last, "another"))
-            }
+        if ascends && block.rows().last() == Some(&header.last) {
+            Ok(())
+        } else {
+            block.len = 0;
+            Err(corrupt("last row of a block", header.last, "another"))
         }
     }
 
     /// Whether the list contains `row`. Errors: `Corrupted`.
     pub(super) fn has(&self, row: u32) -> Result<bool> {
-        let at = self.heads.partition_point(|head| head.last < row);
-        if at == self.heads.len() {
+        let at = self.headers.partition_point(|header| header.last < row);
+        if at == self.headers.len() {
             return Ok(false);
         }
         let mut block = Block::default();
@@ -301,24 +310,26 @@ impl List {
     /// Counts the postings in `rows`, skipping blocks that have none. Errors: `Corrupted`.
     pub(super) fn count_in(&self, rows: &RowMask) -> Result<u64> {
         let (mut block, mut count) = (Block::default(), 0);
-        for (at, head) in self.heads.iter().enumerate() {
+        for (at, header) in self.headers.iter().enumerate() {
             let first = self.after(at).map_or(0, |after| after + 1);
-            if any_from_to(rows.words(), first, head.last) {
+            if any_bit_in(rows.words(), first, header.last) {
                 self.read(at, &mut block)?;
-                let inside = block.rows().iter();
-                count += inside.filter(|row| rows.contains(**row as usize)).count() as u64;
+                let block_rows = block.rows().iter();
+                count += block_rows
+                    .filter(|row| rows.contains(**row as usize))
+                    .count() as u64;
             }
         }
         Ok(count)
     }
 
-    /// Calls `each` for every posting in order. Errors: `Corrupted`.
-    pub(super) fn each(&self, mut each: impl FnMut(u32, u32)) -> Result<()> {
+    /// Calls `visit` for every posting in order. Errors: `Corrupted`.
+    pub(super) fn each(&self, mut visit: impl FnMut(u32, u32)) -> Result<()> {
         let mut block = Block::default();
-        for at in 0..self.heads.len() {
+        for at in 0..self.headers.len() {
             self.read(at, &mut block)?;
             for (row, count) in block.rows().iter().zip(block.counts()) {
-                each(*row, *count);
+                visit(*row, *count);
             }
         }
         Ok(())
@@ -326,7 +337,7 @@ impl List {
 }
 
 /// Whether any bit in `first..=last` is set.
-pub(super) fn any_from_to(words: &[u64], first: u32, last: u32) -> bool {
+pub(super) fn any_bit_in(words: &[u64], first: u32, last: u32) -> bool {
     let (from, to) = (first as usize / 64, last as usize / 64);
     let words = words.get(from..=to).unwrap_or_default();
     let n_words = words.len();

@@ -21,9 +21,9 @@ impl TextInMemory {
     pub fn of(
         chunks: &[RecordBatch],
         attr: AttrId,
-        cut: impl FnMut(&str, &mut dyn FnMut(&str)),
+        tokenize: impl FnMut(&str, &mut dyn FnMut(&str)),
     ) -> Result<Self> {
-        let draft = build_text(chunks, attr, 0, cut)?;
+        let draft = build_text(chunks, attr, 0, tokenize)?;
         let sections: Vec<u8> = draft
             .sections
             .into_iter()
@@ -38,13 +38,18 @@ impl TextInMemory {
     /// Returns the postings of the sorted `tokens` and of `prefix`. Errors: `Internal`, as the bytes never left memory.
     pub fn postings(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Result<Postings> {
         let search = || {
-            let found = self.index.find(
+            let term_infos = self.index.find(
                 tokens,
                 prefix,
                 &self.parts(self.index.blocks(tokens, prefix)),
             )?;
-            let lists = self.parts(found.lists());
-            Postings::open(&self.index, found, &lists, self.part(&self.index.lengths()))
+            let lists = self.parts(term_infos.lists());
+            Postings::open(
+                &self.index,
+                term_infos,
+                &lists,
+                self.part(&self.index.lengths()),
+            )
         };
         search().map_err(unreadable)
     }

@@ -71,7 +71,7 @@ pub struct TextIndex {
 /// The location of a posting list; short ones are inline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum ListLocation {
-    Here(Bytes),
+    Inline(Bytes),
     Stored(Range<u64>),
 }
 
@@ -88,9 +88,9 @@ impl TermInfos {
     /// The file ranges of the lists to read, sorted and distinct.
     pub fn lists(&self) -> Vec<Range<u64>> {
         let prefixed = self.prefixed.iter().flatten();
-        let all = self.tokens.iter().flatten().chain(prefixed);
-        let stored = all.filter_map(|(_, place)| match place {
-            ListLocation::Here(_) => None,
+        let located = self.tokens.iter().flatten().chain(prefixed);
+        let stored = located.filter_map(|(_, location)| match location {
+            ListLocation::Inline(_) => None,
             ListLocation::Stored(range) => Some(range.clone()),
         });
         let mut ranges: Vec<Range<u64>> = stored.collect();
@@ -118,12 +118,12 @@ impl TextIndex {
 
     /// The distinct dictionary blocks that may contain the sorted `tokens` or match `prefix`.
     pub fn blocks(&self, tokens: &[Box<str>], prefix: Option<&str>) -> Vec<Range<u64>> {
-        let of_tokens = tokens
+        let token_blocks = tokens
             .iter()
-            .filter_map(|token| self.dictionary.block_of(token.as_bytes()));
+            .filter_map(|token| self.dictionary.block_for_key(token.as_bytes()));
         let prefixed = prefix.map(|prefix| KeyRange::prefix(prefix.as_bytes()));
         let prefixed = prefixed.map(|keys| self.dictionary.blocks(&keys));
-        let mut blocks: Vec<usize> = of_tokens.chain(prefixed.into_iter().flatten()).collect();
+        let mut blocks: Vec<usize> = token_blocks.chain(prefixed.into_iter().flatten()).collect();
         blocks.sort_unstable();
         blocks.dedup();
         let ranges = blocks.into_iter().map(|block| self.dictionary.range(block));
@@ -138,28 +138,32 @@ impl TextIndex {
         prefix: Option<&str>,
         blocks: &[(Range<u64>, Bytes)],
     ) -> Result<TermInfos> {
-        let mut found = TermInfos::default();
+        let mut term_infos = TermInfos::default();
         for token in tokens {
             let key = token.as_bytes();
-            let only = KeyRange {
+            let key_range = KeyRange {
                 from: key.to_vec(),
                 until: Some([key, &[0]].concat()),
             };
-            let mut place = None;
-            if let Some(block) = self.dictionary.block_of(key) {
-                self.walk(block, &only, blocks, |_, one| place = Some(one))?;
+            let mut location = None;
+            if let Some(block) = self.dictionary.block_for_key(key) {
+                self.walk(block, &key_range, blocks, |_, term_info| {
+                    location = Some(term_info)
+                })?;
             }
-            found.tokens.push(place);
+            term_infos.tokens.push(location);
         }
         if let Some(prefix) = prefix {
             let keys = KeyRange::prefix(prefix.as_bytes());
             let mut prefixed = Vec::new();
             for block in self.dictionary.blocks(&keys) {
-                self.walk(block, &keys, blocks, |_, one| prefixed.push(one))?;
+                self.walk(block, &keys, blocks, |_, term_info| {
+                    prefixed.push(term_info)
+                })?;
             }
-            found.prefixed = Some(prefixed);
+            term_infos.prefixed = Some(prefixed);
         }
-        Ok(found)
+        Ok(term_infos)
     }
 
     /// Lists the terms that start with `prefix` and pass `keep`. `blocks` is as for [`Self::find`]. Errors: `Corrupted`.
@@ -188,23 +192,27 @@ impl TextIndex {
         block: usize,
         keys: &KeyRange,
         blocks: &[(Range<u64>, Bytes)],
-        mut each: impl FnMut(&[u8], (u32, ListLocation)),
+        mut visit: impl FnMut(&[u8], (u32, ListLocation)),
     ) -> Result<()> {
         let range = self.dictionary.range(block);
-        let read = blocks.iter().find(|(of, _)| *of == range);
+        let read = blocks
+            .iter()
+            .find(|(loaded_range, _)| *loaded_range == range);
         let (_, bytes) = read.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
         self.dictionary.walk_in(block, keys, bytes, |key, entry| {
             if entry.count == 0 || entry.count > self.n_rows {
                 return Err(corrupt("rows of a token", self.n_rows, entry.count));
             }
-            let place = match entry.list {
-                dictionary::List::Inline(list) => ListLocation::Here(Bytes::copy_from_slice(list)),
+            let location = match entry.list {
+                dictionary::List::Inline(list) => {
+                    ListLocation::Inline(Bytes::copy_from_slice(list))
+                }
                 dictionary::List::Stored(ListForm::Varints, range) => ListLocation::Stored(range),
                 dictionary::List::Stored(ListForm::Roaring, _) => {
                     return Err(corrupt("form of a list", "0", "1"));
                 }
             };
-            each(key, (entry.count, place));
+            visit(key, (entry.count, location));
             Ok(true)
         })
     }
@@ -219,10 +227,10 @@ impl TextIndex {
         out
     }
 
-    /// Decodes the directory for a segment of `n_rows` rows. `place` locates the sections. Errors: `Corrupted`.
+    /// Decodes the directory for a segment of `n_rows` rows. `locate_section` locates the sections. Errors: `Corrupted`.
     pub fn decode(
         n_rows: u32,
-        place: impl Fn(TextSection) -> Result<Range<u64>>,
+        locate_section: impl Fn(TextSection) -> Result<Range<u64>>,
         bytes: &[u8],
     ) -> Result<Self> {
         let mut reader = Reader::new("directory of a text index", bytes);
@@ -231,12 +239,15 @@ impl TextIndex {
             return Err(corrupt("rows with text", n_rows, texts));
         }
         let width = reader.varint()?;
-        let lengths = place(TextSection::Lengths)?;
+        let lengths = locate_section(TextSection::Lengths)?;
         let n_bytes = lengths.end - lengths.start;
         if !matches!(width, 1 | 2 | 4) || n_bytes != width * u64::from(n_rows) {
             return Err(corrupt("lengths of texts", n_rows, n_bytes));
         }
-        let (entries, lists) = (place(TextSection::Dictionary)?, place(TextSection::Lists)?);
+        let (entries, lists) = (
+            locate_section(TextSection::Dictionary)?,
+            locate_section(TextSection::Lists)?,
+        );
         let dictionary = Dictionary::decode(&mut reader, entries, lists)?;
         reader.end()?;
         Ok(Self {

@@ -62,13 +62,13 @@ pub struct Corpus {
 
 impl Corpus {
     /// Adds the statistics of another part.
-    pub fn add(&mut self, more: &Self) {
-        self.texts += more.texts;
-        self.tokens += more.tokens;
-        let n_tokens = self.having.len().max(more.having.len());
+    pub fn add(&mut self, other: &Self) {
+        self.texts += other.texts;
+        self.tokens += other.tokens;
+        let n_tokens = self.having.len().max(other.having.len());
         self.having.resize(n_tokens, 0);
-        for (all, more) in self.having.iter_mut().zip(&more.having) {
-            *all += more;
+        for (total, other) in self.having.iter_mut().zip(&other.having) {
+            *total += other;
         }
     }
 }
@@ -92,7 +92,7 @@ impl Postings {
     /// Opens the located lists. `lists` holds the ranges from [`TermInfos::lists`] with their bytes. Errors: `Corrupted`.
     pub fn open(
         index: &TextIndex,
-        found: TermInfos,
+        term_infos: TermInfos,
         lists: &[(Range<u64>, Bytes)],
         lengths: Bytes,
     ) -> Result<Self> {
@@ -101,26 +101,31 @@ impl Postings {
             width: index.width,
             bytes: lengths,
         };
-        let open = |count: u32, place: ListLocation| match place {
-            ListLocation::Here(bytes) => List::few(bytes, count, n_rows, |row| lengths.get(row)),
+        let open = |count: u32, location: ListLocation| match location {
+            ListLocation::Inline(bytes) => {
+                List::inline(bytes, count, n_rows, |row| lengths.get(row))
+            }
             ListLocation::Stored(range) => {
-                let at = lists.partition_point(|(of, _)| of.start < range.start);
-                let read = lists.get(at).filter(|(of, _)| *of == range);
+                let at =
+                    lists.partition_point(|(loaded_range, _)| loaded_range.start < range.start);
+                let read = lists
+                    .get(at)
+                    .filter(|(loaded_range, _)| *loaded_range == range);
                 let (_, bytes) = read.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;
                 List::stored(bytes.clone(), count, n_rows)
             }
         };
-        let mut opened = Vec::with_capacity(found.tokens.len());
-        for token in found.tokens {
-            let list = token.map(|(count, place)| open(count, place));
-            opened.push(list.transpose()?);
+        let mut token_lists = Vec::with_capacity(term_infos.tokens.len());
+        for token in term_infos.tokens {
+            let list = token.map(|(count, location)| open(count, location));
+            token_lists.push(list.transpose()?);
         }
-        let prefixed = match found.prefixed {
+        let prefixed = match term_infos.prefixed {
             None => None,
-            Some(places) => {
+            Some(locations) => {
                 let mut rows = RowMask::none(n_rows as usize);
-                for (count, place) in places {
-                    open(count, place)?.each(|row, _| rows.set(row as usize, true))?;
+                for (count, location) in locations {
+                    open(count, location)?.each(|row, _| rows.set(row as usize, true))?;
                 }
                 Some(rows)
             }
@@ -130,7 +135,7 @@ impl Postings {
             texts: index.texts,
             tokens: index.tokens,
             lengths,
-            lists: opened,
+            lists: token_lists,
             prefixed,
         })
     }
@@ -154,7 +159,7 @@ impl Postings {
     /// Estimated bytes that [`Self::count`] scans; 0 if all rows are live.
     pub fn bytes_to_count(&self, live: &RowMask) -> u64 {
         let n_dead = self.n_rows().saturating_sub(live.count()) as u64;
-        let listed = self
+        let list_lengths = self
             .lists
             .iter()
             .flatten()
@@ -162,7 +167,7 @@ impl Postings {
         match n_dead {
             0 => 0,
             // The deleted rows' bitmap and lengths, plus the lists.
-            _ => self.n_rows() as u64 / 8 + 4 * n_dead + 2 * listed.sum::<u64>(),
+            _ => self.n_rows() as u64 / 8 + 4 * n_dead + 2 * list_lengths.sum::<u64>(),
         }
     }
 
@@ -184,12 +189,12 @@ impl Postings {
             corpus.tokens = corpus.tokens.saturating_sub(u64::from(length));
         }
         for list in &self.lists {
-            let having = list.as_ref().map_or(0, |list| u64::from(list.count));
-            let gone = match list.as_ref().zip(dead.as_ref()) {
+            let doc_freq = list.as_ref().map_or(0, |list| u64::from(list.count));
+            let n_dead = match list.as_ref().zip(dead.as_ref()) {
                 Some((list, dead)) => list.count_in(dead)?,
                 None => 0,
             };
-            corpus.having.push(having.saturating_sub(gone));
+            corpus.having.push(doc_freq.saturating_sub(n_dead));
         }
         Ok(corpus)
     }
@@ -202,14 +207,14 @@ impl Postings {
         }
     }
 
-    /// The rows that match every token and the prefix if `each` is set, otherwise any of them. Errors: `Corrupted`.
-    pub fn matching(&self, each: bool) -> Result<RowMask> {
+    /// The rows that match every token and the prefix if `requires_all` is set, otherwise any of them. Errors: `Corrupted`.
+    pub fn matching(&self, requires_all: bool) -> Result<RowMask> {
         let n_rows = self.n_rows();
-        let mut found: Option<RowMask> = None;
-        let mut add = |rows: RowMask| match &mut found {
-            None => found = Some(rows),
-            Some(found) if each => found.and(&rows),
-            Some(found) => found.or(&rows),
+        let mut matches: Option<RowMask> = None;
+        let mut add = |rows: RowMask| match &mut matches {
+            None => matches = Some(rows),
+            Some(matches) if requires_all => matches.and(&rows),
+            Some(matches) => matches.or(&rows),
         };
         for list in &self.lists {
             let mut words = vec![0_u64; n_rows.div_ceil(64)];
@@ -225,6 +230,6 @@ impl Postings {
         if let Some(prefixed) = &self.prefixed {
             add(prefixed.clone());
         }
-        Ok(found.unwrap_or_else(|| RowMask::none(n_rows)))
+        Ok(matches.unwrap_or_else(|| RowMask::none(n_rows)))
     }
 }

@@ -19,18 +19,18 @@ use crate::index::sparse::ScoredRow;
 /// The score of a prefix match.
 const PREFIX_SCORE: f64 = 1.0;
 /// Cap on the initial heap capacity.
-const RESERVED_MAX: usize = 1_024;
+const INITIAL_CAPACITY_MAX: usize = 1_024;
 
 /// A collector of scored rows.
 trait Collector {
     /// The score a row must exceed to be collected.
-    fn worst(&self) -> f64;
+    fn threshold(&self) -> f64;
     fn keep(&mut self, row: u32, score: f64);
 }
 
 /// Collects every match.
 impl Collector for Vec<ScoredRow> {
-    fn worst(&self) -> f64 {
+    fn threshold(&self) -> f64 {
         0.0
     }
 
@@ -44,22 +44,22 @@ struct TopCollector {
     k: usize,
     floor: f64,
     /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
-    kept: BinaryHeap<(Reverse<u64>, u32)>,
+    heap: BinaryHeap<(Reverse<u64>, u32)>,
 }
 
 impl Collector for TopCollector {
-    fn worst(&self) -> f64 {
-        let last = self.kept.peek().filter(|_| self.kept.len() >= self.k);
+    fn threshold(&self) -> f64 {
+        let last = self.heap.peek().filter(|_| self.heap.len() >= self.k);
         let last = last.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits));
         last.max(self.floor)
     }
 
     fn keep(&mut self, row: u32, score: f64) {
-        let kept = (Reverse(score.to_bits()), row);
-        if self.kept.len() < self.k {
-            self.kept.push(kept);
-        } else if let Some(mut last) = self.kept.peek_mut() {
-            *last = kept;
+        let entry = (Reverse(score.to_bits()), row);
+        if self.heap.len() < self.k {
+            self.heap.push(entry);
+        } else if let Some(mut last) = self.heap.peek_mut() {
+            *last = entry;
         }
     }
 }
@@ -81,10 +81,10 @@ impl Postings {
         let mut best = TopCollector {
             k,
             floor: floor.next_down().max(0.0),
-            kept: BinaryHeap::with_capacity(k.min(RESERVED_MAX)),
+            heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
         };
         self.search(scorer, rows, &mut best)?;
-        let sorted = best.kept.into_sorted_vec().into_iter();
+        let sorted = best.heap.into_sorted_vec().into_iter();
         let scored = |(Reverse(bits), row)| ScoredRow {
             row,
             score: f64::from_bits(bits),
@@ -99,7 +99,12 @@ impl Postings {
         Ok(all)
     }
 
-    fn search(&self, scorer: &Scorer, rows: &RowMask, kept: &mut impl Collector) -> Result<()> {
+    fn search(
+        &self,
+        scorer: &Scorer,
+        rows: &RowMask,
+        collector: &mut impl Collector,
+    ) -> Result<()> {
         let mut cursors = Vec::with_capacity(self.lists.len());
         for (token, list) in self.lists.iter().enumerate() {
             if let Some(list) = list {
@@ -114,12 +119,12 @@ impl Postings {
             postings: self,
             scorer,
             // Most searches are unfiltered.
-            wanted: Some(rows).filter(|rows| rows.count() < self.n_rows()),
+            candidates: Some(rows).filter(|rows| rows.count() < self.n_rows()),
             cursors,
             prefixed,
             sums: Sums::default(),
         };
-        search.run(self.n_rows().min(rows.len()) as u32, kept)
+        search.run(self.n_rows().min(rows.len()) as u32, collector)
     }
 }
 
@@ -128,7 +133,7 @@ struct Search<'a> {
     postings: &'a Postings,
     scorer: &'a Scorer,
     /// The candidate rows; `None` for all.
-    wanted: Option<&'a RowMask>,
+    candidates: Option<&'a RowMask>,
     /// A cursor per token that occurs in the index.
     cursors: Vec<Cursor<'a>>,
     /// The candidates that match the prefix.
@@ -138,79 +143,84 @@ struct Search<'a> {
 
 impl Search<'_> {
     /// Searches the rows below `end`.
-    fn run(mut self, end: u32, kept: &mut impl Collector) -> Result<()> {
+    fn run(mut self, end: u32, collector: &mut impl Collector) -> Result<()> {
         let mut next = Some(0);
         while let Some(start) = next.filter(|start| *start < end) {
             // Align to the words of the prefix bitmap.
             let start = start / 64 * 64;
             let window = start..start.saturating_add(WINDOW_ROWS).min(end);
-            self.look(&window, kept)?;
+            self.score_window(&window, collector)?;
             let cursors = self.cursors.iter_mut();
-            let found = cursors.filter_map(|cursor| cursor.seek(window.end)).min();
+            let next_posting = cursors.filter_map(|cursor| cursor.seek(window.end)).min();
             next = match self.prefixed {
                 Some(_) => Some(window.end),
-                None => found,
+                None => next_posting,
             };
         }
         Ok(())
     }
 
     /// Collects the competitive rows of a window.
-    fn look(&mut self, window: &Range<u32>, kept: &mut impl Collector) -> Result<()> {
-        let worst = kept.worst();
-        let mut most = self.prefixed.as_ref().map_or(0.0, |_| PREFIX_SCORE);
+    fn score_window(&mut self, window: &Range<u32>, collector: &mut impl Collector) -> Result<()> {
+        let threshold = collector.threshold();
+        let mut max_score = self.prefixed.as_ref().map_or(0.0, |_| PREFIX_SCORE);
         for cursor in &mut self.cursors {
-            cursor.look_at(window);
-            most += cursor.most;
+            cursor.update_max_score(window);
+            max_score += cursor.max_score;
         }
-        if most <= worst {
+        if max_score <= threshold {
             return Ok(());
         }
         if self.prefixed.is_none()
-            && let Some(cursor) = only(&mut self.cursors)
+            && let Some(cursor) = sole_cursor(&mut self.cursors)
         {
             let (postings, scorer, weight) = (self.postings, self.scorer, cursor.weight);
-            let mut worst = worst;
-            return cursor.each(window, self.wanted, worst, |row, count| {
-                let score = scorer.part(weight, count, postings.length(row));
-                if score > worst {
-                    kept.keep(row, score);
-                    worst = kept.worst();
+            let mut threshold = threshold;
+            return cursor.each(window, self.candidates, threshold, |row, count| {
+                let score = scorer.term_score(weight, count, postings.length(row));
+                if score > threshold {
+                    collector.keep(row, score);
+                    threshold = collector.threshold();
                 }
             });
         }
-        decide(&mut self.cursors, worst);
-        self.add_up(window)?;
-        self.sums.take(worst, |at, sum| {
-            if sum > kept.worst() {
-                kept.keep(window.start + at as u32, sum);
+        mark_essential(&mut self.cursors, threshold);
+        self.accumulate(window)?;
+        self.sums.take(threshold, |at, sum| {
+            if sum > collector.threshold() {
+                collector.keep(window.start + at as u32, sum);
             }
         });
         Ok(())
     }
 
     /// Scores the rows of a window that match the prefix or an essential token.
-    fn add_up(&mut self, window: &Range<u32>) -> Result<()> {
+    fn accumulate(&mut self, window: &Range<u32>) -> Result<()> {
         let (postings, scorer, sums) = (self.postings, self.scorer, &mut self.sums);
-        let place = |row: u32| (row - window.start) as usize;
-        let part = |weight, row, count| scorer.part(weight, count, postings.length(row));
+        let window_offset = |row: u32| (row - window.start) as usize;
+        let term_score =
+            |weight, row, count| scorer.term_score(weight, count, postings.length(row));
         if let Some(prefixed) = &self.prefixed {
             let words = prefixed.words().iter().skip(window.start as usize / 64);
             for (at, word) in words.take(WINDOW_WORDS).enumerate() {
                 each_bit(*word, |bit| sums.add(at * 64 + bit, PREFIX_SCORE));
             }
         }
-        for cursor in self.cursors.iter_mut().filter(|cursor| cursor.decides) {
+        for cursor in self.cursors.iter_mut().filter(|cursor| cursor.is_essential) {
             let weight = cursor.weight;
-            cursor.each(window, self.wanted, 0.0, |row, count| {
-                sums.add(place(row), part(weight, row, count));
+            cursor.each(window, self.candidates, 0.0, |row, count| {
+                sums.add(window_offset(row), term_score(weight, row, count));
             })?;
         }
-        for cursor in self.cursors.iter_mut().filter(|cursor| !cursor.decides) {
+        for cursor in self
+            .cursors
+            .iter_mut()
+            .filter(|cursor| !cursor.is_essential)
+        {
             let weight = cursor.weight;
             cursor.each(window, None, 0.0, |row, count| {
-                if sums.has(place(row)) {
-                    sums.add(place(row), part(weight, row, count));
+                if sums.has(window_offset(row)) {
+                    sums.add(window_offset(row), term_score(weight, row, count));
                 }
             })?;
         }
@@ -218,26 +228,28 @@ impl Search<'_> {
     }
 }
 
-/// Marks the essential tokens: the bounds of the others sum to at most `worst`.
-fn decide(cursors: &mut [Cursor<'_>], worst: f64) {
-    cursors.iter_mut().for_each(|cursor| cursor.decides = true);
+/// Marks the essential tokens: the bounds of the others sum to at most `threshold`.
+fn mark_essential(cursors: &mut [Cursor<'_>], threshold: f64) {
+    cursors
+        .iter_mut()
+        .for_each(|cursor| cursor.is_essential = true);
     let mut sum = 0.0;
     // Lowest bound first. There are few cursors.
     while let Some(cursor) = cursors
         .iter_mut()
-        .filter(|cursor| cursor.decides)
-        .min_by(|a, b| a.most.total_cmp(&b.most))
+        .filter(|cursor| cursor.is_essential)
+        .min_by(|a, b| a.max_score.total_cmp(&b.max_score))
     {
-        sum += cursor.most;
-        if sum > worst {
+        sum += cursor.max_score;
+        if sum > threshold {
             break;
         }
-        cursor.decides = false;
+        cursor.is_essential = false;
     }
 }
 
 /// The only token that can occur in the window, if there is exactly one.
-fn only<'a, 'b>(cursors: &'a mut [Cursor<'b>]) -> Option<&'a mut Cursor<'b>> {
-    let mut some = cursors.iter_mut().filter(|cursor| cursor.most > 0.0);
-    some.next().filter(|_| some.next().is_none())
+fn sole_cursor<'a, 'b>(cursors: &'a mut [Cursor<'b>]) -> Option<&'a mut Cursor<'b>> {
+    let mut occurring = cursors.iter_mut().filter(|cursor| cursor.max_score > 0.0);
+    occurring.next().filter(|_| occurring.next().is_none())
 }

@@ -8,16 +8,16 @@ pub(super) const WINDOW_WORDS: usize = WINDOW_ROWS as usize / 64;
 pub(super) struct Sums {
     sums: [f64; WINDOW_ROWS as usize],
     /// The offsets of the non-zero scores, in insertion order.
-    places: [u16; WINDOW_ROWS as usize],
-    n_places: usize,
+    offsets: [u16; WINDOW_ROWS as usize],
+    n_offsets: usize,
 }
 
 impl Default for Sums {
     fn default() -> Self {
         Self {
             sums: [0.0; WINDOW_ROWS as usize],
-            places: [0; WINDOW_ROWS as usize],
-            n_places: 0,
+            offsets: [0; WINDOW_ROWS as usize],
+            n_offsets: 0,
         }
     }
 }
@@ -30,49 +30,52 @@ impl Sums {
 
     /// Adds to the score at window offset `at`.
     #[inline]
-    pub(super) fn add(&mut self, at: usize, more: f64) {
+    pub(super) fn add(&mut self, at: usize, score: f64) {
         if let Some(sum) = self.sums.get_mut(at) {
             let is_new = *sum == 0.0;
-            *sum += more;
+            *sum += score;
             // Write unconditionally, even for a row already seen: cheaper than a branch.
-            if let Some(place) = self.places.get_mut(self.n_places) {
-                *place = at as u16;
+            if let Some(offset) = self.offsets.get_mut(self.n_offsets) {
+                *offset = at as u16;
             }
-            self.n_places += usize::from(is_new);
+            self.n_offsets += usize::from(is_new);
         }
     }
 
-    /// Calls `each` in row order for scores above `worst`, and resets all scores.
-    pub(super) fn take(&mut self, worst: f64, mut each: impl FnMut(usize, f64)) {
-        let mut enough = [0_u64; WINDOW_WORDS];
-        let mut any = false;
-        for place in self.places.iter().take(std::mem::take(&mut self.n_places)) {
-            let at = usize::from(*place);
-            if let Some((sum, word)) = self.sums.get_mut(at).zip(enough.get_mut(at / 64)) {
+    /// Calls `visit` in row order for scores above `threshold`, and resets all scores.
+    pub(super) fn take(&mut self, threshold: f64, mut visit: impl FnMut(usize, f64)) {
+        let mut competitive = [0_u64; WINDOW_WORDS];
+        let mut has_competitive = false;
+        for offset in self
+            .offsets
+            .iter()
+            .take(std::mem::take(&mut self.n_offsets))
+        {
+            let at = usize::from(*offset);
+            if let Some((sum, word)) = self.sums.get_mut(at).zip(competitive.get_mut(at / 64)) {
                 // Rarely true after the first window or two.
-                match *sum > worst {
-                    true => {
-                        *word |= 1 << (at % 64);
-                        any = true;
-                    }
-                    false => *sum = 0.0,
+                if *sum > threshold {
+                    *word |= 1 << (at % 64);
+                    has_competitive = true;
+                } else {
+                    *sum = 0.0
                 }
             }
         }
-        if any {
-            for (at, word) in enough.into_iter().enumerate() {
+        if has_competitive {
+            for (at, word) in competitive.into_iter().enumerate() {
                 each_bit(word, |bit| {
                     let at = at * 64 + bit;
-                    each(at, self.sums.get_mut(at).map_or(0.0, std::mem::take));
+                    visit(at, self.sums.get_mut(at).map_or(0.0, std::mem::take));
                 });
             }
         }
     }
 }
 
-pub(super) fn each_bit(mut word: u64, mut each: impl FnMut(usize)) {
+pub(super) fn each_bit(mut word: u64, mut visit: impl FnMut(usize)) {
     while word != 0 {
-        each(word.trailing_zeros() as usize);
+        visit(word.trailing_zeros() as usize);
         word &= word - 1;
     }
 }

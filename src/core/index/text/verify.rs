@@ -16,54 +16,58 @@ use crate::index::verify::mismatch;
 ///
 /// Errors: `Internal` on a mismatch; from reading.
 pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<()> {
-    let part = |range: Range<u64>| {
+    let slice_file = |range: Range<u64>| {
         let range = range.start as usize..range.end as usize;
-        match range.end <= file.len() && range.start <= range.end {
-            true => Ok(file.slice(range)),
-            false => Err(mismatch("length of the file")),
+        if range.end <= file.len() && range.start <= range.end {
+            Ok(file.slice(range))
+        } else {
+            Err(mismatch("length of the file"))
         }
     };
-    let lengths = part(index.lengths())?;
-    let none = Postings::open(index, super::TermInfos::default(), &[], lengths)?;
+    let lengths = slice_file(index.lengths())?;
+    let postings = Postings::open(index, super::TermInfos::default(), &[], lengths)?;
     // Each row's hash sum and token count according to the lists.
-    let mut found = vec![(0_u64, 0_u32); index.n_rows()];
+    let mut row_totals = vec![(0_u64, 0_u32); index.n_rows()];
     let mut n_tokens = 0;
     let mut last: Option<Vec<u8>> = None;
     let mut block = Block::default();
     let dictionary = &index.dictionary;
     for at in dictionary.blocks(&KeyRange::all()) {
         let range = dictionary.range(at);
-        let bytes = part(range.clone())?;
-        let mut keys = Vec::new();
+        let bytes = slice_file(range.clone())?;
+        let mut hashes = Vec::new();
         dictionary.walk_in(at, &KeyRange::all(), &bytes, |key, entry| {
             let ascends = last.as_deref().is_none_or(|last| last < key);
-            if !ascends || dictionary.block_of(key) != Some(at) || entry.ordinal != n_tokens {
+            if !ascends || dictionary.block_for_key(key) != Some(at) || entry.ordinal != n_tokens {
                 return Err(mismatch("order of tokens"));
             }
             n_tokens += 1;
             last = Some(key.to_vec());
-            keys.push(xxh3_64(key));
+            hashes.push(xxh3_64(key));
             Ok(true)
         })?;
-        let mut places = Vec::new();
-        index.walk(at, &KeyRange::all(), &[(range, bytes)], |_, one| {
-            places.push(one)
+        let mut locations = Vec::new();
+        index.walk(at, &KeyRange::all(), &[(range, bytes)], |_, term_info| {
+            locations.push(term_info)
         })?;
-        for (hash, (count, place)) in keys.into_iter().zip(places) {
-            let length = |row| none.length(row);
-            let list = match place {
-                ListLocation::Here(bytes) => List::few(bytes, count, index.n_rows, length)?,
-                ListLocation::Stored(range) => List::stored(part(range)?, count, index.n_rows)?,
+        for (hash, (count, location)) in hashes.into_iter().zip(locations) {
+            let length = |row| postings.length(row);
+            let list = match location {
+                ListLocation::Inline(bytes) => List::inline(bytes, count, index.n_rows, length)?,
+                ListLocation::Stored(range) => {
+                    List::stored(slice_file(range)?, count, index.n_rows)?
+                }
             };
-            for (at, head) in list.heads().iter().enumerate() {
+            for (at, header) in list.headers().iter().enumerate() {
                 list.read(at, &mut block)?;
                 for (row, count) in block.rows().iter().zip(block.counts()) {
-                    let is_bound = u32::from(head.least) <= length(*row)
-                        && (head.most == u16::MAX || u32::from(head.most) >= *count);
-                    match found.get_mut(*row as usize).filter(|_| is_bound) {
-                        Some((sum, counted)) => {
+                    let is_bounded = u32::from(header.min_length) <= length(*row)
+                        && (header.max_frequency == u16::MAX
+                            || u32::from(header.max_frequency) >= *count);
+                    match row_totals.get_mut(*row as usize).filter(|_| is_bounded) {
+                        Some((sum, n_row_tokens)) => {
                             *sum = sum.wrapping_add(hash.wrapping_mul((*count).into()));
-                            *counted = counted.saturating_add(*count);
+                            *n_row_tokens = n_row_tokens.saturating_add(*count);
                         }
                         None => return Err(mismatch("bounds of a block")),
                     }
@@ -74,20 +78,24 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
     if n_tokens != index.n_tokens() {
         return Err(mismatch("number of tokens"));
     }
-    if !found.iter().map(|(sum, _)| sum).eq(expected) {
+    if !row_totals.iter().map(|(sum, _)| sum).eq(expected) {
         return Err(mismatch("tokens of a text"));
     }
-    let counted = found.iter().map(|(_, counted)| *counted);
-    if !counted
+    let n_row_tokens = row_totals.iter().map(|(_, n_row_tokens)| *n_row_tokens);
+    if !n_row_tokens
         .clone()
-        .eq((0..index.n_rows).map(|row| none.length(row)))
+        .eq((0..index.n_rows).map(|row| postings.length(row)))
     {
         return Err(mismatch("length of a text"));
     }
-    let texts = counted.clone().filter(|counted| *counted > 0).count();
-    let tokens: u64 = counted.map(u64::from).sum();
-    match (texts as u64, tokens) == (index.texts.into(), index.tokens) {
-        true => Ok(()),
-        false => Err(mismatch("sums of lengths")),
+    let texts = n_row_tokens
+        .clone()
+        .filter(|n_row_tokens| *n_row_tokens > 0)
+        .count();
+    let tokens: u64 = n_row_tokens.map(u64::from).sum();
+    if (texts as u64, tokens) == (index.texts.into(), index.tokens) {
+        Ok(())
+    } else {
+        Err(mismatch("sums of lengths"))
     }
 }

@@ -14,14 +14,14 @@ pub(super) struct KeyColumns<'a> {
 
 impl<'a> KeyColumns<'a> {
     /// Resolves the columns for an order by attributes; an absent column reads as missing.
-    pub(super) fn of_keys(keys: &[BoundKey], batch: &'a RecordBatch) -> Self {
+    pub(super) fn for_keys(keys: &[BoundKey], batch: &'a RecordBatch) -> Self {
         let id = ScalarColumn::of(rows::id_column(batch).as_ref());
         let mut columns: Vec<_> = keys
             .iter()
             .map(|key| {
                 let column = match key.target {
                     Target::Id => id,
-                    Target::Attribute(attr) => column_of(attr, batch),
+                    Target::Attribute(attr) => scalar_column(attr, batch),
                 };
                 (column, key.descending)
             })
@@ -31,7 +31,7 @@ impl<'a> KeyColumns<'a> {
     }
 
     /// Resolves the columns for an order by score, given one score per row.
-    pub(super) fn of_scores(scores: &'a Float64Array, batch: &'a RecordBatch) -> Self {
+    pub(super) fn for_scores(scores: &'a Float64Array, batch: &'a RecordBatch) -> Self {
         let id = ScalarColumn::of(rows::id_column(batch).as_ref());
         Self {
             columns: vec![(Some(ScalarColumn::Float(scores)), true), (id, false)],
@@ -52,7 +52,7 @@ impl<'a> KeyColumns<'a> {
 }
 
 /// The scalars of an attribute in a batch.
-pub(super) fn column_of(
+pub(super) fn scalar_column(
     attr: crate::types::AttrId,
     batch: &RecordBatch,
 ) -> Option<ScalarColumn<'_>> {

@@ -4,8 +4,8 @@
 //! inverted bit by bit. Missing values thus come first ascending and last descending, equal rows by id. A score is
 //! one descending value.
 
-mod alike;
 mod columns;
+mod per_group;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 
-pub use alike::{BoundPer, cut};
 use columns::KeyColumns;
+pub use per_group::{BoundPer, cut};
 
 use super::key;
 use super::request::OrderKey;
@@ -28,7 +28,7 @@ use crate::rows::sparse;
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value, limits};
 
 /// Cap on the initial heap capacity.
-const RESERVED_MAX: usize = 1_024;
+const INITIAL_CAPACITY_MAX: usize = 1_024;
 
 /// A sort key, bound to a schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,24 +77,24 @@ impl BoundOrder {
         if self.per.is_some() {
             return None;
         }
-        let mut found = Vec::with_capacity(keys.len());
+        let mut top_keys = Vec::with_capacity(keys.len());
         for key in keys {
             let descending = key.descending;
             match key.target {
                 Target::Id => {
-                    found.push(TopKey::Row { descending });
+                    top_keys.push(TopKey::Row { descending });
                     // Ids are unique, so later keys are irrelevant.
                     break;
                 }
                 Target::Attribute(attr) => match lookup(attr) {
                     // All rows tie.
                     IndexCoverage::Absent => {}
-                    IndexCoverage::By(index) => found.push(TopKey::Column { index, descending }),
+                    IndexCoverage::By(index) => top_keys.push(TopKey::Column { index, descending }),
                     IndexCoverage::Not => return None,
                 },
             }
         }
-        Some(found)
+        Some(top_keys)
     }
 
     /// The score, if it has a text clause.
@@ -225,16 +225,16 @@ impl PartialOrd for RankedRow {
 pub struct OrderTop {
     order: Arc<BoundOrder>,
     k: usize,
-    kept: TopBuffer,
+    buffer: TopBuffer,
     scratch: Vec<u8>,
 }
 
 #[derive(Debug, Clone)]
 enum TopBuffer {
     /// A top-k heap, worst on top.
-    First(BinaryHeap<RankedRow>),
+    Heap(BinaryHeap<RankedRow>),
     /// A buffer periodically truncated to `k` rows; `last` is the k-th key, once there is one.
-    Cut {
+    PerGroup {
         rows: Vec<RankedRow>,
         last: Option<SortKey>,
     },
@@ -243,9 +243,9 @@ enum TopBuffer {
 impl OrderTop {
     /// Creates an empty collector.
     pub fn new(order: Arc<BoundOrder>, k: usize) -> Self {
-        let kept = match order.per {
-            None => TopBuffer::First(BinaryHeap::with_capacity(k.min(RESERVED_MAX))),
-            Some(_) => TopBuffer::Cut {
+        let buffer = match order.per {
+            None => TopBuffer::Heap(BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX))),
+            Some(_) => TopBuffer::PerGroup {
                 rows: Vec::new(),
                 last: None,
             },
@@ -253,7 +253,7 @@ impl OrderTop {
         Self {
             order,
             k,
-            kept,
+            buffer,
             scratch: Vec::new(),
         }
     }
@@ -263,16 +263,16 @@ impl OrderTop {
         let order = Arc::clone(&self.order);
         match &order.by {
             OrderBy::Keys(keys) => {
-                let columns = KeyColumns::of_keys(keys, batch);
+                let columns = KeyColumns::for_keys(keys, batch);
                 self.offer_resolved(batch_index, batch, &columns, mask);
             }
             OrderBy::Score(score) => {
                 let scores = score.eval(batch);
-                let mut found = scores.found;
-                found.and(mask);
+                let mut matches = scores.found;
+                matches.and(mask);
                 let values = scores.values.into();
-                let columns = KeyColumns::of_scores(&values, batch);
-                self.offer_resolved(batch_index, batch, &columns, &found);
+                let columns = KeyColumns::for_scores(&values, batch);
+                self.offer_resolved(batch_index, batch, &columns, &matches);
             }
         }
     }
@@ -286,30 +286,30 @@ impl OrderTop {
     ) {
         let rows = mask.iter().take_while(|row| *row < batch.num_rows());
         let order = Arc::clone(&self.order);
-        let alike = order.per.as_ref().map(|per| per.resolve(batch));
+        let group_columns = order.per.as_ref().map(|per| per.resolve(batch));
         for row in rows {
             // Compare in the scratch buffer first, so a non-competitive row allocates nothing.
             columns.encode(row, &mut self.scratch);
-            match &mut self.kept {
-                TopBuffer::First(heap) => offer(heap, self.k, &self.scratch, batch_index, row),
-                TopBuffer::Cut { rows, last } => {
-                    let is_late = |last: &SortKey| *self.scratch >= *last.0;
-                    if last.as_ref().is_some_and(is_late) {
+            match &mut self.buffer {
+                TopBuffer::Heap(heap) => offer(heap, self.k, &self.scratch, batch_index, row),
+                TopBuffer::PerGroup { rows, last } => {
+                    let is_past_last = |last: &SortKey| *self.scratch >= *last.0;
+                    if last.as_ref().is_some_and(is_past_last) {
                         continue;
                     }
                     rows.push(RankedRow {
                         key: SortKey(self.scratch.as_slice().into()),
                         batch: batch_index,
                         row,
-                        alike: alike
+                        alike: group_columns
                             .as_ref()
-                            .map(|alike| alike.encode(row))
+                            .map(|group_columns| group_columns.encode(row))
                             .unwrap_or_default(),
                     });
-                    if rows.len() >= 2 * self.k + RESERVED_MAX {
+                    if rows.len() >= 2 * self.k + INITIAL_CAPACITY_MAX {
                         cut(rows, self.k, order.per.as_ref(), |row| &row.alike);
-                        let full = rows.len() == self.k;
-                        *last = rows.last().filter(|_| full).map(|row| row.key.clone());
+                        let is_full = rows.len() == self.k;
+                        *last = rows.last().filter(|_| is_full).map(|row| row.key.clone());
                     }
                 }
             }
@@ -318,9 +318,9 @@ impl OrderTop {
 
     /// Returns the rows kept, in order.
     pub fn into_sorted(self) -> Vec<RankedRow> {
-        match self.kept {
-            TopBuffer::First(heap) => heap.into_sorted_vec(),
-            TopBuffer::Cut { mut rows, .. } => {
+        match self.buffer {
+            TopBuffer::Heap(heap) => heap.into_sorted_vec(),
+            TopBuffer::PerGroup { mut rows, .. } => {
                 cut(&mut rows, self.k, self.order.per.as_ref(), |row| &row.alike);
                 rows
             }

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{Compute, Consistency, QueryRequest, RankBy, ScoreExpr, Subquery};
 
-/// A summary of a request. Requests that differ in rare options, such as weights, may share one.
+/// A summary of a request. Requests that differ in rare options, such as the shape of a curve, may share one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fingerprint {
     /// The hash.
@@ -44,12 +44,13 @@ impl QueryRequest {
             || self
                 .asks
                 .iter()
-                .any(|ask| matches!(ask, Subquery::Recall(_)))
+                .any(|subquery| matches!(subquery, Subquery::Recall(_)))
         {
             return None;
         }
         let mut digest = Digest::default();
         (&self.as_of, self.explain_rows, &self.policy).hash(&mut digest);
+        self.target_recall.map(f64::to_bits).hash(&mut digest);
         if let Some(fuse) = &self.fuse {
             (fuse.limit, fuse.offset).hash(&mut digest);
             fuse.weights
@@ -58,7 +59,7 @@ impl QueryRequest {
         }
         self.asks
             .iter()
-            .for_each(|ask| hash_subquery(ask, &mut digest));
+            .for_each(|subquery| hash_subquery(subquery, &mut digest));
         Some(Fingerprint {
             hash: digest.finish(),
             bytes: digest.bytes as u64,
@@ -67,8 +68,8 @@ impl QueryRequest {
 
     /// Returns the request at the default consistency, which selects the state but does not affect its result.
     pub fn normalized(&self) -> Self {
-        fn reset(ask: &mut Subquery) {
-            match ask {
+        fn reset(subquery: &mut Subquery) {
+            match subquery {
                 Subquery::Rows(query) => query.consistency = Consistency::Strong,
                 Subquery::Search(search) => reset(&mut search.base),
                 Subquery::Totals(_) | Subquery::Recall(_) => {}
@@ -83,8 +84,8 @@ impl QueryRequest {
     }
 }
 
-fn hash_subquery(ask: &Subquery, digest: &mut Digest) {
-    match ask {
+fn hash_subquery(subquery: &Subquery, digest: &mut Digest) {
+    match subquery {
         Subquery::Rows(query) => {
             (
                 query.limit,
@@ -116,16 +117,16 @@ fn hash_subquery(ask: &Subquery, digest: &mut Digest) {
                 }
             }
         }
-        Subquery::Totals(asked) => {
+        Subquery::Totals(aggregate) => {
             (
-                &asked.groups,
-                asked.limit,
-                asked.offset,
-                &asked.paging,
-                &asked.filter,
+                &aggregate.groups,
+                aggregate.limit,
+                aggregate.offset,
+                &aggregate.paging,
+                &aggregate.filter,
             )
                 .hash(digest);
-            asked
+            aggregate
                 .folds
                 .iter()
                 .for_each(|(label, fold)| (label, discriminant(fold)).hash(digest));
@@ -133,11 +134,17 @@ fn hash_subquery(ask: &Subquery, digest: &mut Digest) {
         Subquery::Search(query) => {
             query.facets.hash(digest);
             if let Some(search) = &query.search {
-                (&search.text, search.requires_all).hash(digest);
+                (
+                    &search.text,
+                    search.requires_all,
+                    search.last_as_prefix,
+                    search.corrects_typos,
+                )
+                    .hash(digest);
                 search
                     .fields
                     .iter()
-                    .for_each(|field| field.attribute.hash(digest));
+                    .for_each(|field| (&field.attribute, field.weight.to_bits()).hash(digest));
             }
             hash_subquery(&query.base, digest);
         }

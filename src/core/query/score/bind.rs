@@ -15,7 +15,7 @@ use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, Value};
 #[derive(Debug, Clone, Copy)]
 struct ValueProperties {
     /// Whether values can be negative.
-    signed: bool,
+    is_signed: bool,
     /// Whether values are milliseconds.
     is_time: bool,
 }
@@ -30,8 +30,8 @@ impl BoundScore {
         schema: &NamespaceSchema,
         texts: &mut Vec<Arc<TextClause>>,
     ) -> Result<Self> {
-        let (root, nature) = bind(expr, schema, texts)?;
-        not_negative(nature, "rank_by")?;
+        let (root, properties) = bind(expr, schema, texts)?;
+        check_not_negative(properties, "rank_by")?;
         Ok(Self { root })
     }
 }
@@ -42,68 +42,70 @@ fn bind(
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
 ) -> Result<(Node, ValueProperties)> {
-    const PLAIN: ValueProperties = ValueProperties {
-        signed: false,
+    const NON_NEGATIVE: ValueProperties = ValueProperties {
+        is_signed: false,
         is_time: false,
     };
     Ok(match expr {
-        ScoreExpr::Filter(filter) => (Node::Filter(filter::bind(filter, schema)?), PLAIN),
-        ScoreExpr::Sparse { attribute, vector } => (bind_sparse(attribute, vector, schema)?, PLAIN),
+        ScoreExpr::Filter(filter) => (Node::Filter(filter::bind(filter, schema)?), NON_NEGATIVE),
+        ScoreExpr::Sparse { attribute, vector } => {
+            (bind_sparse(attribute, vector, schema)?, NON_NEGATIVE)
+        }
         ScoreExpr::Text { attribute, .. } | ScoreExpr::Terms { attribute, .. } => (
             Node::Text(TextClause::bind(attribute, expr, schema, texts)?),
-            PLAIN,
+            NON_NEGATIVE,
         ),
         ScoreExpr::When { filter, clause } => {
-            let (clause, nature) = bind(clause, schema, texts)?;
+            let (clause, properties) = bind(clause, schema, texts)?;
             (
                 Node::When(filter::bind(filter, schema)?, Box::new(clause)),
-                nature,
+                properties,
             )
         }
         ScoreExpr::Attribute(name) => {
-            let (attr, kind) = numeric(name, schema)?;
-            let nature = ValueProperties {
-                signed: kind != ScalarType::Uint,
+            let (attr, kind) = resolve_numeric(name, schema)?;
+            let properties = ValueProperties {
+                is_signed: kind != ScalarType::Uint,
                 is_time: kind == ScalarType::Datetime,
             };
-            (Node::Attribute(attr), nature)
+            (Node::Attribute(attr), properties)
         }
         ScoreExpr::Dist { attribute, origin } => {
-            let (attr, kind) = numeric(attribute, schema)?;
-            let nature = ValueProperties {
-                signed: false,
+            let (attr, kind) = resolve_numeric(attribute, schema)?;
+            let properties = ValueProperties {
+                is_signed: false,
                 is_time: kind == ScalarType::Datetime,
             };
             (
                 Node::Dist(attr, bind_origin(attribute, kind, origin)?),
-                nature,
+                properties,
             )
         }
         ScoreExpr::Sum(clauses) => {
-            let (clauses, nature) = bind_all(clauses, schema, texts)?;
-            not_negative(nature, "Sum")?;
-            (Node::Sum(clauses), nature)
+            let (clauses, properties) = bind_all(clauses, schema, texts)?;
+            check_not_negative(properties, "Sum")?;
+            (Node::Sum(clauses), properties)
         }
         ScoreExpr::Max { clauses, floor } => {
-            let (clauses, mut nature) = bind_all(clauses, schema, texts)?;
-            nature.signed &= floor.is_none();
-            (Node::Max(clauses, *floor), nature)
+            let (clauses, mut properties) = bind_all(clauses, schema, texts)?;
+            properties.is_signed &= floor.is_none();
+            (Node::Max(clauses, *floor), properties)
         }
         ScoreExpr::Product { weight, clause } => {
-            let (clause, nature) = bind(clause, schema, texts)?;
-            not_negative(nature, "Product")?;
-            (Node::Product(*weight, Box::new(clause)), PLAIN)
+            let (clause, properties) = bind(clause, schema, texts)?;
+            check_not_negative(properties, "Product")?;
+            (Node::Product(*weight, Box::new(clause)), NON_NEGATIVE)
         }
         ScoreExpr::Saturate { clause, curve } => {
-            let (clause, nature) = bind(clause, schema, texts)?;
-            check_midpoint(*curve, nature, "Saturate")?;
-            (Node::Saturate(Box::new(clause), *curve), PLAIN)
+            let (clause, properties) = bind(clause, schema, texts)?;
+            check_midpoint(*curve, properties, "Saturate")?;
+            (Node::Saturate(Box::new(clause), *curve), NON_NEGATIVE)
         }
         ScoreExpr::Decay { clause, curve } => {
-            let (clause, nature) = bind(clause, schema, texts)?;
-            not_negative(nature, "Decay")?;
-            check_midpoint(*curve, nature, "Decay")?;
-            (Node::Decay(Box::new(clause), *curve), PLAIN)
+            let (clause, properties) = bind(clause, schema, texts)?;
+            check_not_negative(properties, "Decay")?;
+            check_midpoint(*curve, properties, "Decay")?;
+            (Node::Decay(Box::new(clause), *curve), NON_NEGATIVE)
         }
     })
 }
@@ -130,22 +132,22 @@ fn bind_all(
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
 ) -> Result<(Vec<Node>, ValueProperties)> {
-    let mut all = ValueProperties {
-        signed: false,
+    let mut combined = ValueProperties {
+        is_signed: false,
         is_time: !clauses.is_empty(),
     };
     let mut nodes = Vec::with_capacity(clauses.len());
     for clause in clauses {
-        let (node, nature) = bind(clause, schema, texts)?;
-        all.signed |= nature.signed;
-        all.is_time &= nature.is_time;
+        let (node, properties) = bind(clause, schema, texts)?;
+        combined.is_signed |= properties.is_signed;
+        combined.is_time &= properties.is_time;
         nodes.push(node);
     }
-    Ok((nodes, all))
+    Ok((nodes, combined))
 }
 
-fn not_negative(nature: ValueProperties, what: &str) -> Result<()> {
-    if !nature.signed {
+fn check_not_negative(properties: ValueProperties, what: &str) -> Result<()> {
+    if !properties.is_signed {
         return Ok(());
     }
     Err(Error::invalid(format!(
@@ -154,30 +156,31 @@ fn not_negative(nature: ValueProperties, what: &str) -> Result<()> {
     )))
 }
 
-fn check_midpoint(curve: Curve, nature: ValueProperties, what: &str) -> Result<()> {
-    match curve.is_duration && !nature.is_time {
-        false => Ok(()),
-        true => Err(Error::invalid(format!(
+fn check_midpoint(curve: Curve, properties: ValueProperties, what: &str) -> Result<()> {
+    if curve.is_duration && !properties.is_time {
+        Err(Error::invalid(format!(
             "`{what}`: a midpoint that is a duration needs a datetime attribute"
-        ))),
+        )))
+    } else {
+        Ok(())
     }
 }
 
-fn numeric(name: &str, schema: &NamespaceSchema) -> Result<(AttrId, ScalarType)> {
-    let refused = |kind: &str| {
+fn resolve_numeric(name: &str, schema: &NamespaceSchema) -> Result<(AttrId, ScalarType)> {
+    let type_error = |kind: &str| {
         Error::invalid(format!(
             "cannot rank by attribute `{name}` of type {kind}: expected int, uint, float or datetime"
         ))
     };
     if name == "id" {
-        return Err(refused("id"));
+        return Err(type_error("id"));
     }
     let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
     match attribute.kind {
         AttributeType::Scalar(
             kind @ (ScalarType::Int | ScalarType::Uint | ScalarType::Float | ScalarType::Datetime),
         ) => Ok((attribute.id, kind)),
-        other => Err(refused(&other.to_string())),
+        other => Err(type_error(&other.to_string())),
     }
 }
 

@@ -171,15 +171,15 @@ impl Node {
     }
 
     /// Whether the node reads attribute values, so that a score of 0 still matches.
-    fn is_of_values(&self) -> bool {
+    fn reads_values(&self) -> bool {
         match self {
             Self::Filter(_) | Self::Sparse(..) | Self::Text(_) => false,
             Self::Attribute(_) | Self::Dist(..) => true,
-            Self::Sum(clauses) | Self::Max(clauses, _) => clauses.iter().any(Self::is_of_values),
+            Self::Sum(clauses) | Self::Max(clauses, _) => clauses.iter().any(Self::reads_values),
             Self::Product(_, clause)
             | Self::When(_, clause)
             | Self::Saturate(clause, _)
-            | Self::Decay(clause, _) => clause.is_of_values(),
+            | Self::Decay(clause, _) => clause.reads_values(),
         }
     }
 
@@ -207,21 +207,21 @@ impl Node {
                 found: RowMask::all(n_rows),
             },
             // Missing operands are skipped; the sum is missing if all are.
-            Self::Sum(clauses) => fold(clauses, batch, None, |sum, more| match sum.is_nan() {
-                true => more,
-                false => sum + if more.is_nan() { 0.0 } else { more },
+            Self::Sum(clauses) => fold(clauses, batch, None, |sum, operand| {
+                if sum.is_nan() {
+                    operand
+                } else {
+                    sum + if operand.is_nan() { 0.0 } else { operand }
+                }
             }),
             // `max` prefers a number over NaN.
             Self::Max(clauses, floor) => fold(clauses, batch, *floor, f64::max),
             Self::Product(weight, clause) => {
                 let mut column = clause.eval(batch);
-                if *weight == 0.0 && !clause.is_of_values() {
+                if *weight == 0.0 && !clause.reads_values() {
                     column.found = RowMask::none(n_rows);
                 }
-                column.map(|value| match *weight == 0.0 {
-                    true => 0.0,
-                    false => weight * value,
-                })
+                column.map(|value| if *weight == 0.0 { 0.0 } else { weight * value })
             }
             Self::When(filter, clause) => {
                 let (mut column, matching) = (clause.eval(batch), filter::eval(filter, batch));
@@ -233,9 +233,10 @@ impl Node {
             }
             Self::Saturate(clause, curve) => clause.eval(batch).map(|value| {
                 let ratio = curve.midpoint / value.max(0.0);
-                match value.is_nan() {
-                    true => value,
-                    false => 1.0 / (1.0 + ratio.powf(curve.exponent)),
+                if value.is_nan() {
+                    value
+                } else {
+                    1.0 / (1.0 + ratio.powf(curve.exponent))
                 }
             }),
             Self::Decay(clause, curve) => clause
@@ -246,10 +247,10 @@ impl Node {
 }
 
 impl Column {
-    fn map(mut self, each: impl Fn(f64) -> f64) -> Self {
+    fn map(mut self, transform: impl Fn(f64) -> f64) -> Self {
         self.values
             .iter_mut()
-            .for_each(|value| *value = each(*value));
+            .for_each(|value| *value = transform(*value));
         self
     }
 }
@@ -257,21 +258,21 @@ impl Column {
 fn fold(
     clauses: &[Node],
     batch: &RecordBatch,
-    first: Option<f64>,
-    join: impl Fn(f64, f64) -> f64,
+    initial: Option<f64>,
+    combine: impl Fn(f64, f64) -> f64,
 ) -> Column {
-    let mut all = Column {
-        values: vec![first.unwrap_or(f64::NAN); batch.num_rows()],
+    let mut combined = Column {
+        values: vec![initial.unwrap_or(f64::NAN); batch.num_rows()],
         found: RowMask::none(batch.num_rows()),
     };
     for clause in clauses {
         let column = clause.eval(batch);
-        all.found.or(&column.found);
-        for (value, more) in all.values.iter_mut().zip(column.values) {
-            *value = join(*value, more);
+        combined.found.or(&column.found);
+        for (value, operand) in combined.values.iter_mut().zip(column.values) {
+            *value = combine(*value, operand);
         }
     }
-    all
+    combined
 }
 
 /// Dot products with a sparse vector. Only positive products match, so no score is negative.
@@ -308,24 +309,27 @@ fn distances(batch: &RecordBatch, attr: AttrId, origin: Origin) -> Vec<f64> {
 fn numbers(
     batch: &RecordBatch,
     attr: AttrId,
-    of_integer: impl Fn(i128) -> f64,
-    of_float: impl Fn(f64) -> f64,
+    map_integer: impl Fn(i128) -> f64,
+    map_float: impl Fn(f64) -> f64,
 ) -> Vec<f64> {
     let n_rows = batch.num_rows();
     let column = rows::column(batch, attr).and_then(|column| ScalarColumn::of(column.as_ref()));
     let value = |row: usize| match column {
-        Some(ScalarColumn::Int(array)) => of_integer(i128::from(array.value(row))),
-        Some(ScalarColumn::Uint(array)) => of_integer(i128::from(array.value(row))),
-        Some(ScalarColumn::Datetime(array)) => of_integer(i128::from(array.value(row))),
-        Some(ScalarColumn::Float(array)) => of_float(array.value(row)),
+        Some(ScalarColumn::Int(array)) => map_integer(i128::from(array.value(row))),
+        Some(ScalarColumn::Uint(array)) => map_integer(i128::from(array.value(row))),
+        Some(ScalarColumn::Datetime(array)) => map_integer(i128::from(array.value(row))),
+        Some(ScalarColumn::Float(array)) => map_float(array.value(row)),
         // Binding rejects other types.
         _ => f64::NAN,
     };
     let is_missing = |row: usize| column.is_none_or(|column| column.array().is_null(row));
     (0..n_rows)
-        .map(|row| match is_missing(row) {
-            true => f64::NAN,
-            false => value(row),
+        .map(|row| {
+            if is_missing(row) {
+                f64::NAN
+            } else {
+                value(row)
+            }
         })
         .collect()
 }

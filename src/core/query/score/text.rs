@@ -30,15 +30,15 @@ pub struct TextClause {
 
 impl TextClause {
     /// Creates a clause whose scores go to the extra column `number`.
-    pub fn new(attr: AttrId, settings: FullText, asked: QueryTokens, number: usize) -> Self {
-        let counts = asked.counts();
+    pub fn new(attr: AttrId, settings: FullText, query_tokens: QueryTokens, number: usize) -> Self {
+        let counts = query_tokens.counts();
         Self {
             attr,
             column: number_column(number),
             settings,
             times: counts.iter().map(|(_, times)| *times).collect(),
             tokens: counts.into_iter().map(|(token, _)| token).collect(),
-            prefix: asked.prefix.map(|(_, prefix)| prefix),
+            prefix: query_tokens.prefix.map(|(_, prefix)| prefix),
         }
     }
 
@@ -57,17 +57,17 @@ impl TextClause {
                 "cannot rank by BM25 on attribute `{name}`: it needs `full_text_search` in the schema"
             )));
         };
-        let asked = match expr {
+        let query_tokens = match expr {
             ScoreExpr::Text {
                 query,
                 last_as_prefix,
                 ..
             } => text::parse(&settings.analysis, query, *last_as_prefix)
-                .map_err(|why| no_query(name, query, why))?,
+                .map_err(|error| invalid_query(name, query, error))?,
             ScoreExpr::Terms { terms, .. } => terms.clone(),
             _ => return Err(Error::internal("a score without text was bound as text")),
         };
-        let clause = Self::new(attribute.id, settings, asked, clauses.len());
+        let clause = Self::new(attribute.id, settings, query_tokens, clauses.len());
         let is_same = |other: &&Arc<Self>| {
             let column = other.column;
             Self {
@@ -75,8 +75,8 @@ impl TextClause {
                 ..clause.clone()
             } == ***other
         };
-        if let Some(known) = clauses.iter().find(is_same) {
-            return Ok(known.column);
+        if let Some(existing) = clauses.iter().find(is_same) {
+            return Ok(existing.column);
         }
         let column = clause.column;
         clauses.push(Arc::new(clause));
@@ -84,15 +84,15 @@ impl TextClause {
     }
 }
 
-fn no_query(name: &str, query: &RawValue, why: TextQueryError) -> Error {
-    let most = limits::TEXT_QUERY_CHARS_MAX;
-    Error::invalid(match why {
+fn invalid_query(name: &str, query: &RawValue, error: TextQueryError) -> Error {
+    let max_chars = limits::TEXT_QUERY_CHARS_MAX;
+    Error::invalid(match error {
         TextQueryError::Type(expected) => format!(
             "invalid input `{}` for rank_by field \"{name}\", expecting {expected}",
             query.type_name()
         ),
         TextQueryError::Length(length) => format!(
-            "query text for attribute `{name}`: expected at most {most} characters, found {length}"
+            "query text for attribute `{name}`: expected at most {max_chars} characters, found {length}"
         ),
     })
 }

@@ -85,9 +85,10 @@ impl Clause {
     }
 
     pub(super) fn boosted(self, weight: f64) -> Self {
-        match weight == 1.0 {
-            true => self,
-            false => Self::Boost(weight, Box::new(self)),
+        if weight == 1.0 {
+            self
+        } else {
+            Self::Boost(weight, Box::new(self))
         }
     }
 
@@ -113,7 +114,7 @@ impl Clause {
     }
 
     /// Spells the clause without enclosing parentheses.
-    pub(super) fn spell(&self) -> String {
+    pub(super) fn to_query_string(&self) -> String {
         let Self::Group(group) = self else {
             return self.to_string();
         };
@@ -141,7 +142,7 @@ impl fmt::Display for Clause {
                 (None, terms) if terms.contains(' ') => write!(f, "{attribute}:({terms})"),
                 (None, term) => write!(f, "{attribute}:{term}"),
                 (Some(0), terms) => match terms.strip_suffix('*') {
-                    Some(begun) => write!(f, "{attribute}:\"{begun}\"*"),
+                    Some(phrase) => write!(f, "{attribute}:\"{phrase}\"*"),
                     None => write!(f, "{attribute}:\"{terms}\""),
                 },
                 (Some(slop), terms) => write!(f, "{attribute}:\"{terms}\"~{slop}"),
@@ -151,7 +152,7 @@ impl fmt::Display for Clause {
                 write!(f, "({clause})^{weight}")
             }
             Self::Boost(weight, clause) => write!(f, "{clause}^{weight}"),
-            Self::Group(_) => write!(f, "({})", self.spell()),
+            Self::Group(_) => write!(f, "({})", self.to_query_string()),
         }
     }
 }

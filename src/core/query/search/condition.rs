@@ -146,15 +146,15 @@ impl<'a> Column<'a> {
 
 /// The first and last millisecond of a year, a month or a day in UTC, or of an ISO 8601 time.
 fn period(text: &str) -> Option<(Timestamp, Timestamp)> {
-    let last_of = |day: Timestamp| Timestamp(day.0 + DAY_MS - 1);
+    let end_of_day = |day: Timestamp| Timestamp(day.0 + DAY_MS - 1);
     let day = |rest: &str| raw::datetime(&format!("{text}{rest}"));
     match text.len() {
-        4 => Some((day("-01-01")?, last_of(day("-12-31")?))),
+        4 => Some((day("-01-01")?, end_of_day(day("-12-31")?))),
         7 => Some((
             day("-01")?,
-            last_of(["-31", "-30", "-29", "-28"].into_iter().find_map(day)?),
+            end_of_day(["-31", "-30", "-29", "-28"].into_iter().find_map(day)?),
         )),
-        10 => day("").map(|day| (day, last_of(day))),
+        10 => day("").map(|day| (day, end_of_day(day))),
         _ => day("").map(|time| (time, time)),
     }
 }

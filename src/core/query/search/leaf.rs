@@ -21,7 +21,7 @@ pub(super) struct Literal<'a> {
 }
 
 impl<'a> Literal<'a> {
-    pub(super) fn of(literal: &'a UserInputLiteral) -> Self {
+    pub(super) fn from_input(literal: &'a UserInputLiteral) -> Self {
         let slop = (literal.delimiter != Delimiter::None).then_some(literal.slop.min(SLOP_MAX));
         // The grammar leaves `*` and Lucene's `~1` in a word, and `*` in a phrase whose quote is still open.
         let text = match literal.phrase.rsplit_once('~') {
@@ -56,18 +56,19 @@ impl<'a> Literal<'a> {
 
     pub(super) fn label(self, attribute: &str) -> String {
         let star = if self.is_prefix { "*" } else { "" };
-        match self
+        if self
             .text
             .chars()
             .all(|character| character.is_alphanumeric() || "-._".contains(character))
         {
-            true => format!("{attribute}:{}{star}", self.text),
-            false => format!("{attribute}:\"{}\"{star}", self.text.replace('"', "\\\"")),
+            format!("{attribute}:{}{star}", self.text)
+        } else {
+            format!("{attribute}:\"{}\"{star}", self.text.replace('"', "\\\""))
         }
     }
 }
 
-pub(super) fn field_of(leaf: &UserInputLeaf) -> Option<&str> {
+pub(super) fn leaf_field(leaf: &UserInputLeaf) -> Option<&str> {
     match leaf {
         UserInputLeaf::Literal(literal) => literal.field_name.as_deref(),
         UserInputLeaf::Range { field, .. }
@@ -79,11 +80,11 @@ pub(super) fn field_of(leaf: &UserInputLeaf) -> Option<&str> {
 }
 
 pub(super) fn is_unqualified(ast: &UserInputAst) -> bool {
-    matches!(ast, UserInputAst::Leaf(leaf) if field_of(leaf).is_none())
+    matches!(ast, UserInputAst::Leaf(leaf) if leaf_field(leaf).is_none())
 }
 
 /// The attribute of a leaf that tests for equality.
-pub(super) fn attribute_of_value(ast: &UserInputAst) -> Option<&str> {
+pub(super) fn equality_attribute(ast: &UserInputAst) -> Option<&str> {
     match ast {
         UserInputAst::Leaf(leaf)
             if matches!(
@@ -91,7 +92,7 @@ pub(super) fn attribute_of_value(ast: &UserInputAst) -> Option<&str> {
                 UserInputLeaf::Literal(_) | UserInputLeaf::Set { .. }
             ) =>
         {
-            field_of(leaf)
+            leaf_field(leaf)
         }
         _ => None,
     }
@@ -107,7 +108,7 @@ pub(super) fn bound(bound: &UserInputBound) -> Bound<String> {
     }
 }
 
-pub(super) fn spell_range(range: &TermRange) -> String {
+pub(super) fn format_range(range: &TermRange) -> String {
     match range {
         (Bound::Unbounded, Bound::Unbounded) => "*".to_owned(),
         (Bound::Included(low), Bound::Unbounded) => format!(">={low}"),

@@ -21,42 +21,43 @@ pub(super) fn filter(clause: &Clause) -> Filter {
         Clause::Condition { filter, .. } => filter.clone(),
         Clause::Boost(_, clause) => filter(clause),
         Clause::Group(group) => {
-            let mut all: Vec<Filter> = group.must.iter().chain(&group.filter).map(filter).collect();
+            let mut conjuncts: Vec<Filter> =
+                group.must.iter().chain(&group.filter).map(filter).collect();
             if group.needs_should() {
-                all.push(single(any(&group.should), Filter::Or));
+                conjuncts.push(unwrap_or_join(disjuncts(&group.should), Filter::Or));
             }
             // Apart, so that the index evaluates each exclusion that it can.
-            all.extend(
-                any(&group.must_not)
+            conjuncts.extend(
+                disjuncts(&group.must_not)
                     .into_iter()
                     .map(|excluded| Filter::Not(Box::new(excluded))),
             );
-            single(all, Filter::And)
+            unwrap_or_join(conjuncts, Filter::And)
         }
     }
 }
 
-fn single<T>(items: Vec<T>, join: fn(Vec<T>) -> T) -> T {
+fn unwrap_or_join<T>(items: Vec<T>, join: fn(Vec<T>) -> T) -> T {
     <[T; 1]>::try_from(items).map_or_else(join, |[only]| only)
 }
 
 /// The operands of a disjunction, with one leaf for all plain terms of an attribute.
-fn any(clauses: &[Clause]) -> Vec<Filter> {
+fn disjuncts(clauses: &[Clause]) -> Vec<Filter> {
     let flat = clauses.iter().flat_map(|clause| match filter(clause) {
         Filter::Or(inner) => inner,
         other => vec![other],
     });
     let mut merged: Vec<Filter> = Vec::new();
     for mut next in flat {
-        let known = plain_terms(&mut next).and_then(|(name, more)| {
+        let appended = plain_terms(&mut next).and_then(|(name, next_terms)| {
             let (_, terms) = merged
                 .iter_mut()
                 .filter_map(plain_terms)
                 .find(|(other, _)| *other == name)?;
-            terms.tokens.append(&mut more.tokens);
+            terms.tokens.append(&mut next_terms.tokens);
             Some(())
         });
-        if known.is_none() {
+        if appended.is_none() {
             merged.push(next);
         }
     }
@@ -84,11 +85,11 @@ pub(super) fn score(clause: &Clause) -> ScoreExpr {
 
 /// The terms that a highlight of `attribute` marks: all that count towards a score.
 pub(super) fn highlights(clause: &Clause, attribute: &str) -> ScoreExpr {
-    let none = ScoreExpr::Terms {
+    let empty_terms = ScoreExpr::Terms {
         attribute: attribute.to_owned(),
         terms: QueryTokens::default(),
     };
-    ScoreExpr::Sum(vec![score(clause), none])
+    ScoreExpr::Sum(vec![score(clause), empty_terms])
 }
 
 /// Weighted summands. Terms of equal attribute and weight share one, as a single BM25 clause can skip most of its postings.
@@ -135,17 +136,17 @@ impl Sum {
         }
     }
 
-    fn add_terms(&mut self, attribute: &str, more: &QueryTokens, weight: f64) {
-        for (known_weight, known) in &mut self.0 {
+    fn add_terms(&mut self, attribute: &str, new_terms: &QueryTokens, weight: f64) {
+        for (summand_weight, summand) in &mut self.0 {
             if let ScoreExpr::Terms {
                 attribute: name,
                 terms,
-            } = known
-                && (name.as_str(), *known_weight) == (attribute, weight)
-                && (terms.prefix.is_none() || more.prefix.is_none())
+            } = summand
+                && (name.as_str(), *summand_weight) == (attribute, weight)
+                && (terms.prefix.is_none() || new_terms.prefix.is_none())
             {
-                terms.tokens.extend_from_slice(&more.tokens);
-                terms.prefix = terms.prefix.take().or_else(|| more.prefix.clone());
+                terms.tokens.extend_from_slice(&new_terms.tokens);
+                terms.prefix = terms.prefix.take().or_else(|| new_terms.prefix.clone());
                 return;
             }
         }
@@ -153,22 +154,22 @@ impl Sum {
             weight,
             ScoreExpr::Terms {
                 attribute: attribute.to_owned(),
-                terms: more.clone(),
+                terms: new_terms.clone(),
             },
         ));
     }
 
     fn finish(self) -> ScoreExpr {
-        let weighted = self
-            .0
-            .into_iter()
-            .map(|(weight, clause)| match weight == 1.0 {
-                true => clause,
-                false => ScoreExpr::Product {
+        let weighted = self.0.into_iter().map(|(weight, clause)| {
+            if weight == 1.0 {
+                clause
+            } else {
+                ScoreExpr::Product {
                     weight,
                     clause: Box::new(clause),
-                },
-            });
-        single(weighted.collect(), ScoreExpr::Sum)
+                }
+            }
+        });
+        unwrap_or_join(weighted.collect(), ScoreExpr::Sum)
     }
 }

@@ -103,8 +103,8 @@ impl SearchBox {
 impl Translation {
     /// Returns `base`, narrowed and ranked by the search.
     pub fn apply(&self, base: &Subquery) -> Subquery {
-        let (mut ask, mut filter) = (base.clone(), lower::filter(&self.root));
-        let own = match &mut ask {
+        let (mut subquery, mut filter) = (base.clone(), lower::filter(&self.root));
+        let base_filter = match &mut subquery {
             Subquery::Rows(query) => {
                 if query.rank_by == RankBy::Id && self.root.is_ranked() {
                     query.rank_by = RankBy::Score(lower::score(&self.root));
@@ -123,13 +123,13 @@ impl Translation {
                 }
                 &mut query.filter
             }
-            Subquery::Totals(asked) => &mut asked.filter,
-            Subquery::Recall(_) | Subquery::Search(_) => return ask,
+            Subquery::Totals(aggregate) => &mut aggregate.filter,
+            Subquery::Recall(_) | Subquery::Search(_) => return subquery,
         };
-        *own = Filter::both(
-            own.take(),
+        *base_filter = Filter::both(
+            base_filter.take(),
             Some(filter).filter(|filter| *filter != Filter::And(Vec::new())),
         );
-        ask
+        subquery
     }
 }

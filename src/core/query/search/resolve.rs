@@ -6,7 +6,7 @@ use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 
 use super::clause::{Clause, Group};
 use super::condition::Column;
-use super::leaf::{Literal, attribute_of_value, bound, field_of, is_unqualified, spell_range};
+use super::leaf::{Literal, bound, equality_attribute, format_range, is_unqualified, leaf_field};
 use super::typos::{Correction, Word};
 use super::{Interpretation, SearchBox, SearchField, Translation, syntax};
 use crate::error::Result;
@@ -17,7 +17,7 @@ use crate::types::filter::{Filter, TermRange};
 use crate::types::{Analysis, NamespaceSchema, system};
 
 /// The work that one search may cause, in terms looked up.
-const BUDGET: usize = 4_096;
+const TERM_BUDGET: usize = 4_096;
 /// The cost of a phrase, prefix, boost or pattern, each of which needs a pass of its own.
 const PASS_COST: usize = 32;
 /// The range of boosts. A match needs a positive, finite score.
@@ -55,7 +55,7 @@ pub(super) fn resolve(
         search,
         fields,
         corrections,
-        budget: BUDGET,
+        budget: TERM_BUDGET,
         words: Vec::new(),
         warnings,
     };
@@ -79,7 +79,7 @@ pub(super) fn resolve(
             .collect()
     };
     let interpretation = Interpretation {
-        query: root.spell(),
+        query: root.to_query_string(),
         fields: fields.iter().map(|field| field.attribute.clone()).collect(),
         corrections: corrections
             .iter()
@@ -160,7 +160,7 @@ impl Resolver<'_> {
                 && clause != Clause::everything()
                 && !is_unqualified(ast)
             {
-                match attribute_of_value(ast).filter(|_| occur == Occur::Should) {
+                match equality_attribute(ast).filter(|_| occur == Occur::Should) {
                     Some(attribute) => values
                         .entry(attribute.to_lowercase())
                         .or_default()
@@ -187,15 +187,15 @@ impl Resolver<'_> {
     }
 
     fn leaf(&mut self, leaf: &UserInputLeaf, context: Context) -> Option<Clause> {
-        let typed_name = field_of(leaf);
+        let typed_name = leaf_field(leaf);
         let name = typed_name.and_then(|name| self.attribute(name));
         match (leaf, name) {
             (UserInputLeaf::All, _) => Some(Clause::everything()),
             (UserInputLeaf::Literal(literal), None) if typed_name.is_none() => {
-                self.literal(self.fields, Literal::of(literal), context)
+                self.literal(self.fields, Literal::from_input(literal), context)
             }
             (UserInputLeaf::Literal(literal), Some(name)) => {
-                self.qualified(name, Literal::of(literal), context)
+                self.qualified(name, Literal::from_input(literal), context)
             }
             (UserInputLeaf::Exists { .. }, Some(name)) => Some(self.exists(&name)),
             (UserInputLeaf::Range { lower, upper, .. }, Some(name)) => {
@@ -219,13 +219,13 @@ impl Resolver<'_> {
 
     /// Searches a leaf that names no known attribute for its words: `error: disk full`, `[draft]`, `<div>`.
     fn as_words(&mut self, leaf: &UserInputLeaf, context: Context) -> Option<Clause> {
-        let name = field_of(leaf);
+        let name = leaf_field(leaf);
         self.warnings.extend(
             name.map(|name| format!("`{name}` is not an attribute, so it was searched as a word")),
         );
         let mut literals = Vec::from_iter(name.map(Literal::word));
         match leaf {
-            UserInputLeaf::Literal(literal) => literals.push(Literal::of(literal)),
+            UserInputLeaf::Literal(literal) => literals.push(Literal::from_input(literal)),
             UserInputLeaf::Range { lower, upper, .. } => {
                 literals.extend([lower, upper].map(|bound| Literal::word(bound.term_str())))
             }
@@ -241,13 +241,14 @@ impl Resolver<'_> {
             .into_iter()
             .filter_map(|literal| self.literal(self.fields, literal, context))
             .collect();
-        match context.is_optional {
-            true => Clause::any(clauses),
-            false => Group {
+        if context.is_optional {
+            Clause::any(clauses)
+        } else {
+            Group {
                 must: clauses,
                 ..Group::default()
             }
-            .into_clause(),
+            .into_clause()
         }
     }
 
@@ -379,46 +380,46 @@ impl Resolver<'_> {
         literal: Literal<'_>,
         context: Context,
     ) -> Option<Clause> {
-        let whole = analyze_query(analysis, &[literal.text], false);
-        let begun = literal
+        let complete = analyze_query(analysis, &[literal.text], false);
+        let prefixed = literal
             .is_prefix
             .then(|| analyze_query(analysis, &[literal.text], true))
-            .filter(|begun| begun.prefix.is_some());
-        let n_terms = begun
+            .filter(|prefixed| prefixed.prefix.is_some());
+        let n_terms = prefixed
             .as_ref()
-            .map_or(whole.tokens.len(), |begun| begun.tokens.len() + 1);
+            .map_or(complete.tokens.len(), |prefixed| prefixed.tokens.len() + 1);
         // `wi-fi` is a phrase where it decides a match. A sentence without spaces is not.
         let is_compound = !context.is_optional && !literal.text.chars().any(is_unspaced);
         let slop = literal
             .slop
             .or(is_compound.then_some(0))
             .filter(|_| n_terms > 1);
-        let is_costly = slop.is_some() || begun.is_some() || !context.is_optional;
+        let is_costly = slop.is_some() || prefixed.is_some() || !context.is_optional;
         self.spend(n_terms + if is_costly { PASS_COST } else { 0 })?;
         let clause = |terms: QueryTokens| Clause::Text {
             attribute: attribute.to_owned(),
             terms,
             slop,
         };
-        match begun {
-            None => (!whole.is_empty()).then(|| clause(whole)),
+        match prefixed {
+            None => (!complete.is_empty()).then(|| clause(complete)),
             // A finished word is longer than its stem, so the prefix alone would miss it.
-            Some(begun) if slop.is_none() => Some(clause(QueryTokens {
-                prefix: begun.prefix,
-                ..whole
+            Some(prefixed) if slop.is_none() => Some(clause(QueryTokens {
+                prefix: prefixed.prefix,
+                ..complete
             })),
-            Some(begun) if analysis.stemming && whole.tokens.len() == n_terms => {
-                Clause::any(vec![clause(begun), clause(whole)])
+            Some(prefixed) if analysis.stemming && complete.tokens.len() == n_terms => {
+                Clause::any(vec![clause(prefixed), clause(complete)])
             }
-            Some(begun) => Some(clause(begun)),
+            Some(prefixed) => Some(clause(prefixed)),
         }
     }
 
     fn exists(&mut self, name: &str) -> Clause {
-        let below = self.schema.attributes.keys().filter(|other| {
+        let nested = self.schema.attributes.keys().filter(|other| {
             self.schema.nesting.covers(name, other) && self.schema.nesting.get(other).is_none()
         });
-        let names: Vec<&str> = below
+        let names: Vec<&str> = nested
             .map(String::as_str)
             .chain((name == "id").then_some(name))
             .collect();
@@ -434,7 +435,7 @@ impl Resolver<'_> {
 
     fn range(&mut self, name: &str, range: TermRange) -> Option<Clause> {
         self.spend(PASS_COST)?;
-        let label = format!("{name}:{}", spell_range(&range));
+        let label = format!("{name}:{}", format_range(&range));
         let filter = match self.analysis(name) {
             Some(analysis) => {
                 let plain = Analysis {
@@ -478,14 +479,14 @@ impl Resolver<'_> {
 
     /// Takes from the budget; `None` once it is exhausted.
     fn spend(&mut self, cost: usize) -> Option<()> {
-        let left = self.budget.checked_sub(cost);
-        if left.is_none() && self.budget > 0 || left == Some(0) && cost > 0 {
+        let remaining = self.budget.checked_sub(cost);
+        if remaining.is_none() && self.budget > 0 || remaining == Some(0) && cost > 0 {
             self.warnings.insert(
                 0,
                 "the end of the text was ignored: it has too many words and phrases".to_owned(),
             );
         }
-        self.budget = left.unwrap_or(0);
-        left.map(drop)
+        self.budget = remaining.unwrap_or(0);
+        remaining.map(drop)
     }
 }

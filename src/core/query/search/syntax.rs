@@ -22,7 +22,11 @@ pub(super) fn parse(
             "only the first {TEXT_QUERY_CHARS_MAX} characters were searched"
         ));
     }
-    let text: String = text.chars().take(TEXT_QUERY_CHARS_MAX).map(plain).collect();
+    let text: String = text
+        .chars()
+        .take(TEXT_QUERY_CHARS_MAX)
+        .map(normalize_character)
+        .collect();
     if text.trim().is_empty() {
         return None;
     }
@@ -42,13 +46,13 @@ pub(super) fn parse(
         warnings.extend(
             problems.map(|error| format!("syntax repaired: {}", error.message.replace('\\', ""))),
         );
-        let mut later = rest.get(end..).unwrap_or_default().chars();
-        let Some(stray) = later.next() else {
+        let mut unparsed = rest.get(end..).unwrap_or_default().chars();
+        let Some(stray) = unparsed.next() else {
             rest = "";
             break;
         };
         warnings.push(format!("`{stray}` was ignored"));
-        rest = later.as_str();
+        rest = unparsed.as_str();
     }
     if !rest.is_empty() {
         warnings.push("the end of the text was ignored: it has too many syntax errors".to_owned());
@@ -71,7 +75,7 @@ fn operands(ast: UserInputAst) -> Vec<(Option<Occur>, UserInputAst)> {
 }
 
 /// Undoes the substitutions of word processors, phones and East Asian input methods.
-fn plain(character: char) -> char {
+fn normalize_character(character: char) -> char {
     match character {
         '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{ab}' | '\u{bb}' | '\u{ff02}' => '"',
         '\u{2212}' => '-',

@@ -11,12 +11,12 @@ use crate::text::{Analyzer, analyze_query, is_unspaced};
 use crate::types::Analysis;
 
 /// Letters from which a word may have one typo, and two. Shorter words have too many neighbours.
-const ONE_TYPO_FROM: usize = 4;
-const TWO_TYPOS_FROM: usize = 8;
+const ONE_TYPO_LETTERS_MIN: usize = 4;
+const TWO_TYPOS_LETTERS_MIN: usize = 8;
 /// Letters of the longest word that is corrected.
 const LETTERS_MAX: usize = 32;
 /// Letters of the longest ending that an unfinished word may have beyond a stem.
-const ENDING_MAX: usize = 5;
+const SUFFIX_LETTERS_MAX: usize = 5;
 const SUGGESTIONS_MAX: usize = 3;
 
 /// A word of a search that may be misspelled.
@@ -76,7 +76,7 @@ impl Word {
     ) -> Option<Self> {
         let text = text.trim_matches(|character: char| !character.is_alphanumeric());
         let is_letter = |character: char| character.is_alphabetic() && !is_unspaced(character);
-        if !(ONE_TYPO_FROM..=LETTERS_MAX).contains(&text.chars().count())
+        if !(ONE_TYPO_LETTERS_MIN..=LETTERS_MAX).contains(&text.chars().count())
             || !text.chars().all(is_letter)
         {
             return None;
@@ -103,22 +103,22 @@ impl Word {
     }
 
     fn edits_max(&self) -> usize {
-        1 + usize::from(self.text.chars().count() >= TWO_TYPOS_FROM)
+        1 + usize::from(self.text.chars().count() >= TWO_TYPOS_LETTERS_MIN)
     }
 
     /// A test of whether a dictionary term is close enough to `term`.
     pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + 'static {
-        let (token, most) = (term.token.clone(), self.edits_max());
+        let (token, max_edits) = (term.token.clone(), self.edits_max());
         let n_letters = token.chars().count();
         move |other| {
-            other.chars().count().abs_diff(n_letters) <= most
-                && strsim::osa_distance(&token, other) <= most
+            other.chars().count().abs_diff(n_letters) <= max_edits
+                && strsim::osa_distance(&token, other) <= max_edits
         }
     }
 
     /// Lists the candidates for `term`, ascending by token. `similar` are the dictionary's terms that pass [`Self::is_near`].
     pub fn candidates(&self, term: &Term, similar: Vec<Box<str>>) -> Vec<Candidate> {
-        let mut all = Vec::new();
+        let mut candidates = Vec::new();
         let mut analyzer = Analyzer::new(&term.analysis);
         let typed = if term.analysis.case_sensitive {
             self.text.clone()
@@ -127,7 +127,7 @@ impl Word {
         };
         for text in one_edit_away(&typed) {
             analyzer.each_token(&text, &mut |token| {
-                all.push(Candidate {
+                candidates.push(Candidate {
                     token: token.into(),
                     text: text.clone(),
                     edits: 1,
@@ -139,7 +139,7 @@ impl Word {
             token,
             edits,
         };
-        all.extend(
+        candidates.extend(
             similar
                 .into_iter()
                 .map(|token| as_spelled(token.clone(), strsim::osa_distance(&term.token, &token))),
@@ -148,34 +148,34 @@ impl Word {
         if let Some(prefix) = term.prefix.as_ref().filter(|_| term.analysis.stemming) {
             let ends = prefix
                 .char_indices()
-                .skip(ONE_TYPO_FROM - 1)
+                .skip(ONE_TYPO_LETTERS_MIN - 1)
                 .map(|(at, _)| at)
                 .collect::<Vec<_>>();
-            all.extend(
+            candidates.extend(
                 ends.into_iter()
                     .rev()
-                    .take(ENDING_MAX)
+                    .take(SUFFIX_LETTERS_MAX)
                     .zip(1..)
                     .map(|(end, cut)| as_spelled(prefix[..end].into(), cut)),
             );
         }
         // The sort is stable, so a spelling is preferred to a bare stem.
-        all.sort_by(|a, b| (&a.token, a.edits).cmp(&(&b.token, b.edits)));
-        all.dedup_by(|later, first| later.token == first.token);
-        all
+        candidates.sort_by(|a, b| (&a.token, a.edits).cmp(&(&b.token, b.edits)));
+        candidates.dedup_by(|later, first| later.token == first.token);
+        candidates
     }
 
     /// Chooses among candidates, each given with its attribute and document frequency; `None` if none occurs.
-    pub fn correct(self, mut found: Vec<(String, Candidate, u64)>) -> Option<Correction> {
-        found.retain(|(.., frequency)| *frequency > 0);
-        let fewest = found
+    pub fn correct(self, mut candidates: Vec<(String, Candidate, u64)>) -> Option<Correction> {
+        candidates.retain(|(.., frequency)| *frequency > 0);
+        let min_edits = candidates
             .iter()
             .map(|(_, candidate, _)| candidate.edits)
             .min()?;
         let mut by_text: BTreeMap<String, (u64, Vec<_>)> = BTreeMap::new();
-        for (attribute, candidate, frequency) in found
+        for (attribute, candidate, frequency) in candidates
             .into_iter()
-            .filter(|(_, candidate, _)| candidate.edits == fewest)
+            .filter(|(_, candidate, _)| candidate.edits == min_edits)
         {
             let (total, terms) = by_text.entry(candidate.text).or_default();
             *total += frequency;
@@ -217,17 +217,17 @@ fn one_edit_away(word: &str) -> Vec<String> {
             .collect()
     };
     let n_letters = letters.len();
-    let mut all: Vec<String> = (1..n_letters)
+    let mut spellings: Vec<String> = (1..n_letters)
         .map(|at| splice(at - 1, 2, &[letters[at], letters[at - 1]]))
         .collect();
-    all.extend((0..n_letters).map(|at| splice(at, 1, &[])));
+    spellings.extend((0..n_letters).map(|at| splice(at, 1, &[])));
     for n_removed in [0, 1] {
-        let places = 0..=n_letters - n_removed;
-        all.extend(
-            places
+        let positions = 0..=n_letters - n_removed;
+        spellings.extend(
+            positions
                 .flat_map(|at| alphabet.iter().map(move |letter| (at, *letter)))
                 .map(|(at, letter)| splice(at, n_removed, &[letter])),
         );
     }
-    all
+    spellings
 }

@@ -11,12 +11,12 @@ use crate::types::RowMap;
 pub(super) struct Groups {
     /// Accumulators per group.
     width: usize,
-    /// Offsets into `running`, in key order.
-    places: BTreeMap<Arc<[u8]>, usize>,
+    /// Offsets into `accumulators`, in key order.
+    sorted_offsets: BTreeMap<Arc<[u8]>, usize>,
     /// The same mapping, hashed for the per-row lookup.
-    found: RowMap<Arc<[u8]>, usize>,
+    hashed_offsets: RowMap<Arc<[u8]>, usize>,
     /// `width` accumulators per group.
-    running: Vec<Accumulator>,
+    accumulators: Vec<Accumulator>,
     /// Offsets freed by evicted groups.
     free: Vec<usize>,
     key_bytes: usize,
@@ -27,16 +27,16 @@ impl Groups {
     pub(super) fn new(width: usize) -> Self {
         Self {
             width,
-            places: BTreeMap::new(),
-            found: RowMap::default(),
-            running: Vec::new(),
+            sorted_offsets: BTreeMap::new(),
+            hashed_offsets: RowMap::default(),
+            accumulators: Vec::new(),
             free: Vec::new(),
             key_bytes: 0,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.sorted_offsets.len()
     }
 
     /// Bytes of all keys.
@@ -45,47 +45,47 @@ impl Groups {
     }
 
     pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut [Accumulator]> {
-        let place = *self.found.get(key)?;
-        self.running.get_mut(place..place + self.width)
+        let offset = *self.hashed_offsets.get(key)?;
+        self.accumulators.get_mut(offset..offset + self.width)
     }
 
     pub(super) fn last_key(&self) -> Option<&[u8]> {
-        self.places.last_key_value().map(|(key, _)| &**key)
+        self.sorted_offsets.last_key_value().map(|(key, _)| &**key)
     }
 
     /// Inserts a new group with its accumulators.
-    pub(super) fn insert(&mut self, key: Arc<[u8]>, numbers: impl Iterator<Item = Accumulator>) {
-        let place = match self.free.pop() {
-            Some(place) => {
-                let old = self.running.iter_mut().skip(place).take(self.width);
-                old.zip(numbers).for_each(|(old, new)| *old = new);
-                place
+    pub(super) fn insert(&mut self, key: Arc<[u8]>, initial: impl Iterator<Item = Accumulator>) {
+        let offset = match self.free.pop() {
+            Some(offset) => {
+                let old = self.accumulators.iter_mut().skip(offset).take(self.width);
+                old.zip(initial).for_each(|(old, new)| *old = new);
+                offset
             }
             None => {
-                let place = self.running.len();
-                self.running.extend(numbers);
-                place
+                let offset = self.accumulators.len();
+                self.accumulators.extend(initial);
+                offset
             }
         };
         self.key_bytes += key.len();
-        self.places.insert(Arc::clone(&key), place);
-        self.found.insert(key, place);
+        self.sorted_offsets.insert(Arc::clone(&key), offset);
+        self.hashed_offsets.insert(key, offset);
     }
 
     /// Evicts the group with the largest key.
     pub(super) fn pop_last(&mut self) {
-        if let Some((key, place)) = self.places.pop_last() {
+        if let Some((key, offset)) = self.sorted_offsets.pop_last() {
             self.key_bytes -= key.len();
-            self.found.remove(&key);
-            self.free.push(place);
+            self.hashed_offsets.remove(&key);
+            self.free.push(offset);
         }
     }
 
     /// The groups by ascending key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &[Accumulator])> {
-        self.places
-            .iter()
-            .filter_map(|(key, place)| Some((key, self.running.get(*place..*place + self.width)?)))
+        self.sorted_offsets.iter().filter_map(|(key, offset)| {
+            Some((key, self.accumulators.get(*offset..*offset + self.width)?))
+        })
     }
 }
 

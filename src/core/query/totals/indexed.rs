@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Accumulator, BoundTotals, Totals, begin};
+use super::{Accumulator, BoundTotals, Totals, new_accumulators};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::{
@@ -14,7 +14,7 @@ use crate::types::{RowMap, ScalarType, Value, order_bits};
 
 /// Maximum accumulators per segment, a few dozen bytes each. Beyond this, aggregation falls back to a row scan that keeps only
 /// the first groups.
-const NUMBERS_MAX: usize = 1 << 18;
+const ACCUMULATORS_MAX: usize = 1 << 18;
 
 /// An in-progress aggregation over index columns.
 #[derive(Debug)]
@@ -29,9 +29,9 @@ pub struct IndexedTotals {
 enum Stage {
     Rows,
     /// Resolving the ordinals of the result groups, one key at a time.
-    Names {
+    Resolving {
         first: Vec<usize>,
-        found: Vec<Option<ResolvedOrdinals>>,
+        resolved: Vec<Option<ResolvedOrdinals>>,
         next: Option<Box<OrdinalLookup>>,
     },
 }
@@ -56,7 +56,7 @@ impl IndexedTotals {
         let mut keys = Vec::new();
         for group in &plan.groups {
             let index = column(group.attr).filter(|_| !group.each)?;
-            keys.push(KeyCodes::of(index.clone()));
+            keys.push(KeyCodes::new(index.clone()));
             columns.push(index);
         }
         let mut folds = Vec::new();
@@ -87,41 +87,46 @@ impl Work for IndexedTotals {
     fn resume(&mut self, pages: &mut Pages) -> Result<Option<Option<Totals>>> {
         if let Stage::Rows = self.stage {
             let groups = &mut self.groups;
-            let done = self.scan.resume(pages, |rows| {
+            let is_done = self.scan.resume(pages, |rows| {
                 groups.offer(rows);
                 Ok(())
             })?;
-            if groups.len().saturating_mul(self.plan.folds.len()) > NUMBERS_MAX {
+            if groups.len().saturating_mul(self.plan.folds.len()) > ACCUMULATORS_MAX {
                 return Ok(Some(None));
             }
-            if !done {
+            if !is_done {
                 return Ok(None);
             }
-            self.stage = Stage::Names {
+            self.stage = Stage::Resolving {
                 first: groups.first(self.plan.limit),
-                found: Vec::new(),
+                resolved: Vec::new(),
                 next: None,
             };
         }
-        let Stage::Names { first, found, next } = &mut self.stage else {
+        let Stage::Resolving {
+            first,
+            resolved,
+            next,
+        } = &mut self.stage
+        else {
             return Ok(None);
         };
-        while found.len() < self.groups.keys.len() {
-            let at = found.len();
+        while resolved.len() < self.groups.keys.len() {
+            let at = resolved.len();
             let Some((index, ordinals)) = self.groups.ordinals(at, first) else {
-                found.push(None);
+                resolved.push(None);
                 continue;
             };
-            let names =
+            let lookup =
                 next.get_or_insert_with(|| Box::new(OrdinalLookup::new(index, ordinals.clone())));
-            let Some(values) = names.resume(pages)? else {
+            let Some(values) = lookup.resume(pages)? else {
                 return Ok(None);
             };
             *next = None;
-            found.push(Some(ResolvedOrdinals { ordinals, values }));
+            resolved.push(Some(ResolvedOrdinals { ordinals, values }));
         }
         self.groups
-            .totals(first, found)
+            .totals(first, resolved)
             .map(|totals| Some(Some(totals)))
     }
 }
@@ -142,7 +147,7 @@ enum KeyCodes {
 }
 
 impl KeyCodes {
-    fn of(index: Option<Arc<AttributeIndex>>) -> Self {
+    fn new(index: Option<Arc<AttributeIndex>>) -> Self {
         match index {
             None => Self::Missing,
             Some(index) if index.dictionary().is_some() => Self::Ordinals(index),
@@ -196,36 +201,37 @@ struct CodedGroups {
     keys: Vec<KeyCodes>,
     folds: Vec<CodedFold>,
     /// Maps each code of the first key to its group id plus one.
-    by_first: Vec<u32>,
+    by_first_key: Vec<u32>,
     /// For each further key, maps (parent group, code) to a group.
-    by_more: Vec<RowMap<(u32, u32), u32>>,
+    by_later_keys: Vec<RowMap<(u32, u32), u32>>,
     /// For each key, the (parent group, code) of every group.
-    made_from: Vec<Vec<(u32, u32)>>,
-    running: Vec<Accumulator>,
+    parents: Vec<Vec<(u32, u32)>>,
+    accumulators: Vec<Accumulator>,
     /// The group of each selected row in the block.
     ids: Vec<u32>,
 }
 
 impl CodedGroups {
     fn new(plan: Arc<BoundTotals>, keys: Vec<KeyCodes>, folds: Vec<CodedFold>) -> Self {
-        let running = match keys.is_empty() {
-            true => begin(&plan).collect(),
-            false => Vec::new(),
+        let accumulators = if keys.is_empty() {
+            new_accumulators(&plan).collect()
+        } else {
+            Vec::new()
         };
         Self {
-            by_first: Vec::new(),
-            by_more: keys.iter().skip(1).map(|_| RowMap::default()).collect(),
-            made_from: keys.iter().map(|_| Vec::new()).collect(),
+            by_first_key: Vec::new(),
+            by_later_keys: keys.iter().skip(1).map(|_| RowMap::default()).collect(),
+            parents: keys.iter().map(|_| Vec::new()).collect(),
             plan,
             keys,
             folds,
-            running,
+            accumulators,
             ids: Vec::new(),
         }
     }
 
     fn len(&self) -> usize {
-        self.made_from.iter().map(Vec::len).max().unwrap_or(0)
+        self.parents.iter().map(Vec::len).max().unwrap_or(0)
     }
 
     fn offer(&mut self, rows: &Rows<'_>) {
@@ -238,13 +244,13 @@ impl CodedGroups {
                 CodedFold::Sum(_, None) => continue,
             };
             for (id, row) in self.ids.iter().zip(rows.picked) {
-                let Some(running) = self.running.get_mut(*id as usize * width + at) else {
+                let Some(accumulator) = self.accumulators.get_mut(*id as usize * width + at) else {
                     continue;
                 };
-                match (running, sum) {
+                match (accumulator, sum) {
                     (Accumulator::Count(count), _) => *count += 1,
-                    (running, Some((values, kind))) => {
-                        add(running, kind, values, usize::from(*row));
+                    (accumulator, Some((values, kind))) => {
+                        add(accumulator, kind, values, usize::from(*row));
                     }
                     _ => {}
                 }
@@ -261,40 +267,40 @@ impl CodedGroups {
             .keys
             .iter_mut()
             .zip(rows.columns)
-            .zip(&mut self.made_from);
-        for (at, ((key, values), made_from)) in keys.enumerate() {
+            .zip(&mut self.parents);
+        for (at, ((key, values), parents)) in keys.enumerate() {
             for (id, row) in self.ids.iter_mut().zip(rows.picked) {
                 let code = key.code(values.get(usize::from(*row)));
-                let next = made_from.len() as u32;
+                let next = parents.len() as u32;
                 let from = (*id, code);
-                let found = match at.checked_sub(1) {
+                let group = match at.checked_sub(1) {
                     None => {
-                        let slot = code as usize;
-                        if slot >= self.by_first.len() {
-                            self.by_first.resize(slot + 1, 0);
+                        let position = code as usize;
+                        if position >= self.by_first_key.len() {
+                            self.by_first_key.resize(position + 1, 0);
                         }
-                        match self.by_first.get_mut(slot) {
-                            Some(known) => {
-                                if *known == 0 {
-                                    *known = next + 1;
+                        match self.by_first_key.get_mut(position) {
+                            Some(entry) => {
+                                if *entry == 0 {
+                                    *entry = next + 1;
                                 }
-                                *known - 1
+                                *entry - 1
                             }
                             None => 0,
                         }
                     }
-                    Some(more) => match self.by_more.get_mut(more) {
-                        Some(known) => *known.entry(from).or_insert(next),
+                    Some(key_index) => match self.by_later_keys.get_mut(key_index) {
+                        Some(groups) => *groups.entry(from).or_insert(next),
                         None => 0,
                     },
                 };
-                if found == next {
-                    made_from.push(from);
+                if group == next {
+                    parents.push(from);
                     if at == last {
-                        self.running.extend(begin(&self.plan));
+                        self.accumulators.extend(new_accumulators(&self.plan));
                     }
                 }
-                *id = found;
+                *id = group;
             }
         }
     }
@@ -303,8 +309,8 @@ impl CodedGroups {
     fn codes(&self, group: usize) -> Vec<u32> {
         let mut group = group;
         let mut codes: Vec<u32> = Vec::with_capacity(self.keys.len());
-        for made_from in self.made_from.iter().rev() {
-            let (from, code) = made_from.get(group).copied().unwrap_or((0, 0));
+        for parents in self.parents.iter().rev() {
+            let (from, code) = parents.get(group).copied().unwrap_or((0, 0));
             codes.push(code);
             group = from as usize;
         }
@@ -314,7 +320,7 @@ impl CodedGroups {
 
     /// The first groups in the order of their keys.
     fn first(&self, limit: usize) -> Vec<usize> {
-        let Some(last) = self.made_from.last() else {
+        let Some(last) = self.parents.last() else {
             return vec![0];
         };
         let ranks = (0..last.len()).map(|group| {
@@ -349,34 +355,34 @@ impl CodedGroups {
     }
 
     /// The aggregates of `groups`, in order.
-    fn totals(&self, groups: &[usize], named: &[Option<ResolvedOrdinals>]) -> Result<Totals> {
+    fn totals(&self, groups: &[usize], resolved: &[Option<ResolvedOrdinals>]) -> Result<Totals> {
         let mut totals = Totals::new(Arc::clone(&self.plan));
         let width = self.folds.len();
         let mut bytes = Vec::new();
         for group in groups {
             bytes.clear();
-            for ((code, key), named) in self.codes(*group).iter().zip(&self.keys).zip(named) {
-                key::encode_value(&value_of(*code, key, named.as_ref()), &mut bytes);
+            for ((code, key), resolved) in self.codes(*group).iter().zip(&self.keys).zip(resolved) {
+                key::encode_value(&decode_value(*code, key, resolved.as_ref()), &mut bytes);
             }
-            let running = self.running.get(group * width..(group + 1) * width);
-            let running = running.unwrap_or_default().iter().cloned();
-            totals.groups.insert(bytes.as_slice().into(), running);
-            totals.cut(&self.plan)?;
+            let accumulators = self.accumulators.get(group * width..(group + 1) * width);
+            let accumulators = accumulators.unwrap_or_default().iter().cloned();
+            totals.groups.insert(bytes.as_slice().into(), accumulators);
+            totals.enforce_limits(&self.plan)?;
         }
         Ok(totals)
     }
 }
 
-fn value_of(code: u32, key: &KeyCodes, named: Option<&ResolvedOrdinals>) -> Value {
+fn decode_value(code: u32, key: &KeyCodes, resolved: Option<&ResolvedOrdinals>) -> Value {
     let Some(at) = code.checked_sub(1) else {
         return Value::Null;
     };
     match key {
         KeyCodes::Missing => Value::Null,
         KeyCodes::Ordinals(_) => {
-            let value = named.and_then(|named| {
-                let at = named.ordinals.binary_search(&at).ok()?;
-                named.values.get(at).cloned()
+            let value = resolved.and_then(|resolved| {
+                let at = resolved.ordinals.binary_search(&at).ok()?;
+                resolved.values.get(at).cloned()
             });
             value.unwrap_or(Value::Null)
         }
@@ -388,16 +394,16 @@ fn value_of(code: u32, key: &KeyCodes, named: Option<&ResolvedOrdinals>) -> Valu
     }
 }
 
-fn add(running: &mut Accumulator, kind: ScalarType, values: &Values, row: usize) {
+fn add(accumulator: &mut Accumulator, kind: ScalarType, values: &Values, row: usize) {
     let Some(number) = values.get(row) else {
         return;
     };
-    match (running, kind) {
+    match (accumulator, kind) {
         (Accumulator::Integers(sum), ScalarType::Int) => {
             *sum += i128::from(order_bits::to_int(number));
         }
         (Accumulator::Integers(sum), ScalarType::Uint) => *sum += i128::from(number),
         (Accumulator::Floats(sum), ScalarType::Float) => sum.add(order_bits::to_float(number)),
-        (running, kind) => running.take(kind, number),
+        (accumulator, kind) => accumulator.add_value(kind, number),
     }
 }

@@ -8,64 +8,64 @@ use std::collections::BTreeMap;
 use crate::types::order_bits;
 
 /// Bits that select a bucket: sign, exponent and ten mantissa bits.
-const RANGE_BITS: u32 = 1 + 11 + 10;
+const BUCKET_BITS: u32 = 1 + 11 + 10;
 
 /// A sparse histogram.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Sketch {
-    ranges: BTreeMap<u32, Range>,
+    buckets: BTreeMap<u32, Bucket>,
 }
 
 /// A histogram bucket.
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Range {
+struct Bucket {
     n_values: u64,
-    least: f64,
-    greatest: f64,
+    min: f64,
+    max: f64,
 }
 
 impl Sketch {
     pub(super) fn add(&mut self, value: f64) {
-        let one = Range {
+        let singleton = Bucket {
             n_values: 1,
-            least: value,
-            greatest: value,
+            min: value,
+            max: value,
         };
-        self.add_range(
-            (order_bits::of_float(value) >> (u64::BITS - RANGE_BITS)) as u32,
-            one,
+        self.add_bucket(
+            (order_bits::of_float(value) >> (u64::BITS - BUCKET_BITS)) as u32,
+            singleton,
         );
     }
 
-    fn add_range(&mut self, at: u32, more: Range) {
-        let known = self.ranges.entry(at).or_insert(Range {
+    fn add_bucket(&mut self, at: u32, partial: Bucket) {
+        let merged = self.buckets.entry(at).or_insert(Bucket {
             n_values: 0,
-            ..more
+            ..partial
         });
-        known.n_values += more.n_values;
-        known.least = known.least.min(more.least);
-        known.greatest = known.greatest.max(more.greatest);
+        merged.n_values += partial.n_values;
+        merged.min = merged.min.min(partial.min);
+        merged.max = merged.max.max(partial.max);
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        for (at, more) in &other.ranges {
-            self.add_range(*at, *more);
+        for (at, partial) in &other.buckets {
+            self.add_bucket(*at, *partial);
         }
     }
 
     /// The quantile `share`, 0 to 1; `None` if the sketch is empty. Exact if its bucket has at most two values.
     pub(super) fn percentile(&self, share: f64) -> Option<f64> {
-        let n_values: u64 = self.ranges.values().map(|range| range.n_values).sum();
+        let n_values: u64 = self.buckets.values().map(|bucket| bucket.n_values).sum();
         // The 1-based rank.
-        let wanted = ((share * n_values as f64).ceil() as u64).clamp(1, n_values.max(1));
+        let rank = ((share * n_values as f64).ceil() as u64).clamp(1, n_values.max(1));
         let mut before = 0;
-        for range in self.ranges.values() {
-            if before + range.n_values >= wanted {
-                let steps = (range.n_values - 1).max(1) as f64;
-                let part = (wanted - before - 1) as f64 / steps;
-                return Some(range.least + (range.greatest - range.least) * part);
+        for bucket in self.buckets.values() {
+            if before + bucket.n_values >= rank {
+                let steps = (bucket.n_values - 1).max(1) as f64;
+                let fraction = (rank - before - 1) as f64 / steps;
+                return Some(bucket.min + (bucket.max - bucket.min) * fraction);
             }
-            before += range.n_values;
+            before += bucket.n_values;
         }
         None
     }

@@ -48,9 +48,12 @@ impl Sample {
         let mut builder = RowsBuilder::new(&schema, N_ROWS);
         for row in 0..N_ROWS as u64 {
             let at = row.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;
-            let missing = |one_in: u64, value: Value| match at.is_multiple_of(one_in) {
-                true => Value::Null,
-                false => value,
+            let missing = |one_in: u64, value: Value| {
+                if at.is_multiple_of(one_in) {
+                    Value::Null
+                } else {
+                    value
+                }
             };
             let float = [0.1, -0.0, 1e300, -1e300, 3.5][(at % 5) as usize];
             let cells = [

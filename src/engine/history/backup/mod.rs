@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
-    Capture, Content, Restarts, Source, Transfer, content_of, for_files, lost, read_file,
+    Capture, ContentId, Restarts, Source, Transfer, content_id, for_each_file, lost, read_file,
 };
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::backup::{Backup, BackupKeys, BackupManifest};
@@ -26,7 +26,7 @@ use crate::store::{Bucket, Ownership, create_once, read_decoded};
 use crate::types::{NamespaceName, ObjectRef};
 
 /// Records or manifests read at once.
-const REQUESTS_AT_ONCE: usize = 16;
+const REQUEST_CONCURRENCY: usize = 16;
 /// Time after which a backup gives up, milliseconds. Well below the age at which a sweep takes it for abandoned.
 const DURATION_MS_MAX: i64 = 3 * 24 * 60 * 60 * 1_000;
 
@@ -78,13 +78,13 @@ impl Repository {
     /// Lists the records. Errors: `Unavailable`.
     pub(crate) async fn list(&self) -> Result<BackupList> {
         let prefix = self.keys.records();
-        let listed = self.bucket.list(&prefix, None, None).await?;
-        let names: Vec<String> = listed
+        let listing = self.bucket.list(&prefix, None, None).await?;
+        let names: Vec<String> = listing
             .iter()
             .filter_map(|object| Some(object.key.strip_prefix(&prefix)?.to_owned()))
             .collect();
         let read = |name: String| async move { (self.record(&name).await, name) };
-        let mut records = stream::iter(names).map(read).buffered(REQUESTS_AT_ONCE);
+        let mut records = stream::iter(names).map(read).buffered(REQUEST_CONCURRENCY);
         let mut list = BackupList::default();
         while let Some((record, name)) = records.next().await {
             match record {
@@ -125,7 +125,7 @@ impl Repository {
         read_decoded(&*self.bucket, key, record::decode).await
     }
 
-    async fn has(&self, key: &str) -> Result<bool> {
+    async fn object_exists(&self, key: &str) -> Result<bool> {
         Ok(!self.bucket.get_range(key, 0..1).await?.is_missing())
     }
 
@@ -169,7 +169,7 @@ impl Repository {
     pub(crate) async fn verify(&self, name: &str) -> Result<Backup> {
         let (backup, capture) = self.open(name).await?;
         let files: Vec<ObjectRef> = capture.checkpoint.objects().cloned().collect();
-        for_files(&self.shared, &files, &mut Vec::new(), |file| {
+        for_each_file(&self.shared, &files, &mut Vec::new(), |file| {
             self.verify_file(file)
         })
         .await?;
@@ -194,8 +194,8 @@ impl Repository {
         is_full: bool,
         quota: Option<&BackupQuota>,
     ) -> Result<BackupReport> {
-        if self.has(&self.keys.record(name)).await? {
-            return Err(self.exists(name));
+        if self.object_exists(&self.keys.record(name)).await? {
+            return Err(self.exists_error(name));
         }
         let mut manifests = Vec::new();
         let written = self
@@ -234,9 +234,10 @@ impl Repository {
         manifests: &mut Vec<Id16>,
     ) -> Result<BackupReport> {
         let (source, mut restarts) = (Source::Own(Arc::clone(namespace)), Restarts::default());
-        let (mut transfer, mut base) = match is_full {
-            true => (Transfer::default(), None),
-            false => self.previous().await?,
+        let (mut transfer, mut base) = if is_full {
+            (Transfer::default(), None)
+        } else {
+            self.previous().await?
         };
         loop {
             let (capture, created_at) =
@@ -258,7 +259,7 @@ impl Repository {
                 rows: checkpoint.rows(),
                 bytes: checkpoint.bytes(),
             };
-            let contents: Vec<_> = checkpoint.objects().map(content_of).collect();
+            let contents: Vec<_> = checkpoint.objects().map(content_id).collect();
             manifests.push(id);
             let manifest = BackupManifest {
                 name: name.to_owned(),
@@ -272,13 +273,13 @@ impl Repository {
             .await?;
             // The shared files are safe if their manifest outlived the creation of this one.
             if let Some(base) = base.take()
-                && !self.has(&self.keys.manifest(base)).await?
+                && !self.object_exists(&self.keys.manifest(base)).await?
             {
                 transfer.present.clear();
                 continue;
             }
             if let Some(quota) = quota {
-                self.check_room(quota, manifests, &manifest.checkpoint)
+                self.check_quota(quota, manifests, &manifest.checkpoint)
                     .await?;
             }
             transfer
@@ -296,7 +297,7 @@ impl Repository {
                         copied_bytes: transfer.copied_bytes(),
                     });
                 }
-                Err(error) => restarts.admit(error)?,
+                Err(error) => restarts.allow_retry(error)?,
             }
         }
     }
@@ -313,7 +314,7 @@ impl Repository {
         let files = capture.checkpoint.objects();
         transfer
             .present
-            .extend(files.map(|file| (content_of(file), file.path.clone())));
+            .extend(files.map(|file| (content_id(file), file.path.clone())));
         Ok((transfer, Some(backup.manifest)))
     }
 
@@ -321,14 +322,14 @@ impl Repository {
     async fn verify_shared(&self, transfer: &mut Transfer, checkpoint: &Checkpoint) -> Result<()> {
         let copy_of = |file: &ObjectRef| {
             Some(ObjectRef {
-                path: transfer.present.get(&content_of(file))?.clone(),
+                path: transfer.present.get(&content_id(file))?.clone(),
                 ..file.clone()
             })
         };
         let copies: Vec<ObjectRef> = checkpoint.objects().filter_map(copy_of).collect();
         let damaged = Mutex::new(Vec::new());
-        for_files(&self.shared, &copies, &mut Vec::new(), |file| {
-            self.note_if_damaged(file, &damaged)
+        for_each_file(&self.shared, &copies, &mut Vec::new(), |file| {
+            self.record_if_damaged(file, &damaged)
         })
         .await?;
         for content in damaged.into_inner() {
@@ -337,11 +338,15 @@ impl Repository {
         Ok(())
     }
 
-    async fn note_if_damaged(&self, file: &ObjectRef, damaged: &Mutex<Vec<Content>>) -> Result<()> {
+    async fn record_if_damaged(
+        &self,
+        file: &ObjectRef,
+        damaged: &Mutex<Vec<ContentId>>,
+    ) -> Result<()> {
         match self.verify_file(file).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::warn!(namespace = %self.namespace, error = %error.chain(), "file of an earlier backup is unreadable, copying it again");
-                damaged.lock().push(content_of(file));
+                damaged.lock().push(content_id(file));
                 Ok(())
             }
             verified => verified,
@@ -369,7 +374,7 @@ impl Repository {
         .await?
         {
             Ownership::Ours => Ok(()),
-            Ownership::Other(_) => Err(self.exists(name)),
+            Ownership::Other(_) => Err(self.exists_error(name)),
         }
     }
 
@@ -416,7 +421,7 @@ impl Repository {
         Error::new(ErrorKind::NotFound, Code::BackupNotFound, message)
     }
 
-    fn exists(&self, name: &str) -> Error {
+    fn exists_error(&self, name: &str) -> Error {
         Error::new(
             ErrorKind::Conflict,
             Code::BackupExists,

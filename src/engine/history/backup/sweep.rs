@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::{REQUESTS_AT_ONCE, Repository};
+use super::{REQUEST_CONCURRENCY, Repository};
 use crate::error::Result;
+use crate::maintain::delete_objects;
 use crate::store::{GetOutcome, ListEntry};
 
 /// Age at which a manifest without a record is abandoned, milliseconds on the store's clock.
@@ -21,12 +22,12 @@ impl Repository {
         let files = self.bucket.list(&self.keys.files(), None, None).await?;
         let mut garbage: BTreeSet<String> = files.into_iter().map(|object| object.key).collect();
         let manifests = self
-            .without_abandoned(self.bucket.list(&self.keys.manifests(), None, None).await?)
+            .delete_abandoned(self.bucket.list(&self.keys.manifests(), None, None).await?)
             .await?;
         let read = |key: String| async move { self.manifest(&key).await };
         let mut contents = stream::iter(manifests.clone())
             .map(read)
-            .buffered(REQUESTS_AT_ONCE);
+            .buffered(REQUEST_CONCURRENCY);
         while let Some(manifest) = contents.try_next().await? {
             let Some(manifest) = manifest else {
                 return Ok(());
@@ -38,21 +39,23 @@ impl Repository {
         if garbage.is_empty() {
             return Ok(());
         }
-        let again = self.bucket.list(&self.keys.manifests(), None, None).await?;
-        if !again.iter().map(|object| &object.key).eq(&manifests) {
+        let second_listing = self.bucket.list(&self.keys.manifests(), None, None).await?;
+        if !second_listing
+            .iter()
+            .map(|object| &object.key)
+            .eq(&manifests)
+        {
             return Ok(());
         }
-        let deletes =
-            stream::iter(garbage).map(|key| async move { self.bucket.delete(&key).await });
-        Ok(deletes
-            .buffer_unordered(REQUESTS_AT_ONCE)
-            .try_collect::<()>()
-            .await?)
+        let garbage = garbage.into_iter().collect();
+        delete_objects(&*self.bucket, garbage, REQUEST_CONCURRENCY)
+            .await
+            .map(drop)
     }
 
     /// Deletes the abandoned manifests, and returns the keys of the others.
-    async fn without_abandoned(&self, listed: Vec<ListEntry>) -> Result<Vec<String>> {
-        let Some(first) = listed.first() else {
+    async fn delete_abandoned(&self, listing: Vec<ListEntry>) -> Result<Vec<String>> {
+        let Some(first) = listing.first() else {
             return Ok(Vec::new());
         };
         let now = match self.bucket.get_range(&first.key, 0..1).await? {
@@ -63,22 +66,23 @@ impl Repository {
         let records = self.list().await?;
         // An unreadable record may name any manifest, and may still be repaired.
         if !records.unreadable.is_empty() {
-            return Ok(listed.into_iter().map(|manifest| manifest.key).collect());
+            return Ok(listing.into_iter().map(|manifest| manifest.key).collect());
         }
-        let named: BTreeSet<String> = records
+        let referenced: BTreeSet<String> = records
             .backups
             .iter()
             .map(|(_, backup)| self.keys.manifest(backup.manifest))
             .collect();
-        let mut kept = Vec::new();
-        for manifest in listed {
-            match named.contains(&manifest.key)
+        let mut remaining_keys = Vec::new();
+        for manifest in listing {
+            if referenced.contains(&manifest.key)
                 || now.0.saturating_sub(manifest.last_modified.0) < ABANDONED_MS
             {
-                true => kept.push(manifest.key),
-                false => self.bucket.delete(&manifest.key).await?,
+                remaining_keys.push(manifest.key)
+            } else {
+                self.bucket.delete(&manifest.key).await?
             }
         }
-        Ok(kept)
+        Ok(remaining_keys)
     }
 }

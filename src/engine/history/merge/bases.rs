@@ -34,7 +34,11 @@ pub(super) struct Bases {
 
 impl Bases {
     /// Finds them in a state of `branch`. Errors: `InvalidRequest` if it is no branch of `source`; `Gone` without a merge base.
-    pub(super) fn of(source: &Namespace, branch: &Namespace, state: &State) -> Result<Self> {
+    pub(super) fn from_state(
+        source: &Namespace,
+        branch: &Namespace,
+        state: &State,
+    ) -> Result<Self> {
         check_parent(source, branch, state)?;
         let base = state.snapshots.get(MERGE_BASE).copied().ok_or_else(|| {
             let message = format!(
@@ -61,7 +65,7 @@ impl Bases {
     }
 
     /// Checks that there is room for another head. Errors: `InvalidRequest`.
-    pub(super) fn check_room(&self, branch: &Namespace) -> Result<()> {
+    pub(super) fn check_head_limit(&self, branch: &Namespace) -> Result<()> {
         match self.heads.first().filter(|_| self.heads.len() >= HEADS_MAX) {
             None => Ok(()),
             Some((oldest, _)) => Err(Error::invalid(format!(
@@ -132,11 +136,11 @@ impl Bases {
     /// Removes the newest head, whose merge has written nothing. A failure only leaves it to the next merge.
     pub(super) async fn abandon(&self, branch: &Arc<Namespace>) {
         let remove = |state: &State| {
-            let own = self
+            let head = self
                 .heads
                 .last()
                 .filter(|_| self.confirm(branch, state).is_ok());
-            Ok(own.map(|(name, _)| [(name.clone(), None)].into()))
+            Ok(head.map(|(name, _)| [(name.clone(), None)].into()))
         };
         if let Err(error) = maintain::change_snapshots(branch, remove).await {
             tracing::warn!(namespace = %branch.name, error = %error.chain(), "snapshot of a failed merge is left to the next");
@@ -208,7 +212,7 @@ fn lineage_key(base: &Snapshot) -> String {
 
 fn check_parent(source: &Namespace, branch: &Namespace, state: &State) -> Result<()> {
     let (from, into) = (&branch.name, &source.name);
-    let found = match &state.parent {
+    let actual = match &state.parent {
         Some(parent) if parent.namespace == source.id() => return Ok(()),
         Some(parent) if parent.name == into.as_str() => {
             "a branch of a deleted namespace of that name".to_owned()
@@ -217,6 +221,6 @@ fn check_parent(source: &Namespace, branch: &Namespace, state: &State) -> Result
         None => "a namespace that is no branch".to_owned(),
     };
     Err(Error::invalid(format!(
-        "cannot merge `{from}`: expected a branch of `{into}`, found {found}"
+        "cannot merge `{from}`: expected a branch of `{into}`, found {actual}"
     )))
 }

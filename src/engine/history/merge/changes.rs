@@ -49,7 +49,7 @@ impl Changes {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Change>>> {
         if let Some((diff, _)) = self.diffs.first_mut().filter(|_| self.is_direct) {
             let differences = diff.next(usize::MAX).await?;
-            return Ok(differences.map(|all| all.into_iter().map(change_of).collect()));
+            return Ok(differences.map(|all| all.into_iter().map(to_change).collect()));
         }
         let ids = self.next_ids().await?;
         let change = |id: &DocId| Change {
@@ -71,16 +71,16 @@ impl Changes {
             while ids.is_empty()
                 && let Some(differences) = diff.next(usize::MAX).await?
             {
-                ids.extend(differences.into_iter().map(|one| one.id));
+                ids.extend(differences.into_iter().map(|difference| difference.id));
             }
         }
         let ends = self.diffs.iter().filter_map(|(_, ids)| ids.back());
-        let (end, mut all) = (ends.min().cloned(), BTreeSet::new());
+        let (end, mut union) = (ends.min().cloned(), BTreeSet::new());
         for (_, ids) in &mut self.diffs {
             let count = ids.partition_point(|id| Some(id) <= end.as_ref());
-            all.extend(ids.drain(..count));
+            union.extend(ids.drain(..count));
         }
-        Ok(Vec::from_iter(all))
+        Ok(Vec::from_iter(union))
     }
 }
 
@@ -93,7 +93,7 @@ fn without_reused_names(old: &NamespaceSchema, new: &NamespaceSchema) -> Namespa
     schema
 }
 
-fn change_of(Difference { id, old, new }: Difference) -> Change {
+fn to_change(Difference { id, old, new }: Difference) -> Change {
     Change {
         id,
         versions: vec![old, new],

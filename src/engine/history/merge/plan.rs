@@ -48,7 +48,7 @@ impl Planner<'_> {
     ///
     /// Errors: `InvalidRequest` if the schemas disagree, or a write to the source would refuse a document.
     pub(super) fn plan(&self, changes: &[Change], ours: Vec<Option<Fields>>) -> Result<Plan> {
-        let (mut taken, mut conflicts) = (Vec::new(), Vec::new());
+        let (mut accepted, mut conflicts) = (Vec::new(), Vec::new());
         for (change, ours) in changes.iter().zip(ours) {
             let ours = ours.filter(|ours| !is_hidden(ours, self.now));
             let (resolution, theirs) = self.resolve(change, ours.as_ref());
@@ -58,12 +58,12 @@ impl Planner<'_> {
             if let (Resolution::Apply, _) | (Resolution::Conflict, OnConflict::Theirs) =
                 (resolution, self.on_conflict)
             {
-                taken.push((change, ours, theirs));
+                accepted.push((change, ours, theirs));
             }
         }
-        let schema = self.schema(taken.iter().filter_map(|(.., theirs)| theirs.as_ref()))?;
-        let mut documents = Vec::with_capacity(taken.len());
-        for (change, ours, theirs) in taken {
+        let schema = self.schema(accepted.iter().filter_map(|(.., theirs)| theirs.as_ref()))?;
+        let mut documents = Vec::with_capacity(accepted.len());
+        for (change, ours, theirs) in accepted {
             let check = |fields: &Fields| {
                 three_way::check_document(&schema, self.theirs(), &change.id, fields, ours.as_ref())
             };
@@ -116,13 +116,14 @@ impl Planner<'_> {
         // Options that an unfinished merge may have set are no change of the source.
         for unfinished in &self.branch[1..self.branch.len() - 1] {
             for (name, attribute) in &unfinished.attributes {
-                let is_alike = |own: &AttributeSchema| {
-                    *own == AttributeSchema {
-                        id: own.id,
-                        ..attribute.clone()
-                    }
+                let has_same_options = |existing: &AttributeSchema| {
+                    *existing
+                        == AttributeSchema {
+                            id: existing.id,
+                            ..attribute.clone()
+                        }
                 };
-                if self.ours.get(name).is_some_and(is_alike) {
+                if self.ours.get(name).is_some_and(has_same_options) {
                     shared.attributes.insert(name.clone(), attribute.clone());
                 }
             }

@@ -6,13 +6,13 @@ use super::unreadable_segments;
 use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, Job, State, pick};
-use crate::maintain::claims::{dead_merges, note_revoked};
+use crate::maintain::claims::{expired_compaction_claims, record_revocation};
 use crate::maintain::commit::{append_plain, lost_race};
-use crate::namespace::{AppendAttempt, MergeScope, Namespace, View};
+use crate::namespace::{AppendAttempt, CompactionScope, Namespace, View};
 use crate::types::{WalSeq, limits};
 
 /// The outcome of trying to claim a merge.
-pub(super) enum MergeClaim {
+pub(super) enum CompactionClaim {
     /// The claim was acquired: its seq, the resulting view, and the job.
     Ours(WalSeq, Arc<View>, Job),
     /// There is nothing to merge, or nothing that can be read.
@@ -22,17 +22,17 @@ pub(super) enum MergeClaim {
 }
 
 /// Claims the highest-priority merge of the newest state. Aborts expired claims and skips the inputs of the others.
-pub(super) async fn claim_merge(
+pub(super) async fn claim_compaction(
     namespace: &Arc<Namespace>,
-    wanted: MergeScope,
-) -> Result<MergeClaim> {
+    scope: CompactionScope,
+) -> Result<CompactionClaim> {
     let skipped = unreadable_segments(namespace);
     let pick = |state: &State| {
-        let policy = namespace.merge_policy(state);
-        match wanted {
-            MergeScope::Due => pick::pick(state, &policy, &skipped),
-            MergeScope::Small => pick::pick_small(state, &policy, &skipped),
-            MergeScope::All => pick::pick_all(state, &policy, &skipped),
+        let policy = namespace.compaction_policy(state);
+        match scope {
+            CompactionScope::Due => pick::pick(state, &policy, &skipped),
+            CompactionScope::Small => pick::pick_small(state, &policy, &skipped),
+            CompactionScope::All => pick::pick_all(state, &policy, &skipped),
         }
     };
     let mut guard = namespace.lock_log().await;
@@ -40,9 +40,9 @@ pub(super) async fn claim_merge(
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.live().await?;
         let state = Arc::clone(&log.state);
-        let dead = dead_merges(namespace, &log.state);
-        if let Some(claim) = dead.first().copied() {
-            note_revoked(namespace, ClaimKind::Compact, &state);
+        let expired = expired_compaction_claims(namespace, &log.state);
+        if let Some(claim) = expired.first().copied() {
+            record_revocation(namespace, ClaimKind::Compact, &state);
             append_plain(namespace, &mut guard, Entry::Abort { claim }).await?;
             continue;
         }
@@ -53,9 +53,10 @@ pub(super) async fn claim_merge(
                 caught_up = true;
                 continue;
             }
-            return Ok(match state.merging.is_empty() {
-                true => MergeClaim::Nothing,
-                false => MergeClaim::Busy,
+            return Ok(if state.merging.is_empty() {
+                CompactionClaim::Nothing
+            } else {
+                CompactionClaim::Busy
             });
         };
         let entry = Entry::Claim {
@@ -64,7 +65,7 @@ pub(super) async fn claim_merge(
         };
         match append_plain(namespace, &mut guard, entry).await? {
             AppendAttempt::Committed(seq, ApplyOutcome::Effective) => {
-                return Ok(MergeClaim::Ours(seq, namespace.view(), job));
+                return Ok(CompactionClaim::Ours(seq, namespace.view(), job));
             }
             AppendAttempt::Committed(..) | AppendAttempt::Again => {}
         }

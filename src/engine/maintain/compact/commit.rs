@@ -9,8 +9,8 @@ use super::merge::{Input, Output};
 use crate::error::Result;
 use crate::lsm::{Deletions, Entry, MergeInput, Segment, State};
 use crate::maintain::commit::commit_claimed;
-use crate::maintain::upload::place_bitmap;
-use crate::namespace::{Namespace, of_segment};
+use crate::maintain::upload::store_bitmap;
+use crate::namespace::{Namespace, with_segment_context};
 use crate::types::WalSeq;
 
 /// Attempts when flushes win the race. Each costs a slot but repeats no other work.
@@ -20,44 +20,53 @@ const TRIES_MAX: u32 = 8;
 ///
 /// Deletions committed since the inputs were read carry over to the outputs. Deletions still in the tail are looked up
 /// in the outputs as in any segment.
-pub(super) async fn commit_merge(
+pub(super) async fn commit_compaction(
     namespace: &Arc<Namespace>,
     claim: WalSeq,
     inputs: Vec<Input>,
     outputs: &[Output],
 ) -> Result<Arc<State>> {
-    let mut known: Vec<(u32, RoaringBitmap)> = inputs
+    let mut input_deletions: Vec<(u32, RoaringBitmap)> = inputs
         .into_iter()
-        .map(|input| (input.segment.deletions.generation, input.gone))
+        .map(|input| (input.segment.deletions.generation, input.deleted))
         .collect();
-    let (mut moved, mut attempt, mut last) = (false, 0, "no commit was attempted");
-    let taken = namespace.view().state.merging.get(&claim).cloned();
-    let taken = taken.ok_or_else(|| discarded(namespace, "its claim was revoked"))?;
+    let (mut has_new_deletions, mut attempt, mut last_reason) =
+        (false, 0, "no commit was attempted");
+    let input_ids = namespace.view().state.merging.get(&claim).cloned();
+    let input_ids = input_ids.ok_or_else(|| discarded(namespace, "its claim was revoked"))?;
     for _ in 0..TRIES_MAX {
         let state = Arc::clone(&namespace.view().state);
-        for (id, known) in taken.iter().zip(&mut known) {
+        for (id, input_deletions) in input_ids.iter().zip(&mut input_deletions) {
             let live = state.segment(*id);
             let live = live.ok_or_else(|| discarded(namespace, "an input is gone"))?;
-            if live.deletions.generation != known.0 {
-                let gone = namespace.read_deletions(live).await;
-                let gone = gone.map_err(|error| of_segment(error, live))?;
-                *known = (live.deletions.generation, gone);
-                moved = true;
+            if live.deletions.generation != input_deletions.0 {
+                let deleted = namespace.read_deletions(live).await;
+                let deleted = deleted.map_err(|error| with_segment_context(error, live))?;
+                *input_deletions = (live.deletions.generation, deleted);
+                has_new_deletions = true;
             }
         }
-        let gone: Vec<RoaringBitmap> = match moved {
-            true => known.iter().map(|(_, gone)| gone.clone()).collect(),
-            false => Vec::new(),
+        let deleted: Vec<RoaringBitmap> = if has_new_deletions {
+            input_deletions
+                .iter()
+                .map(|(_, deleted)| deleted.clone())
+                .collect()
+        } else {
+            Vec::new()
         };
-        let inputs = taken.iter().zip(&known).map(|(id, known)| MergeInput {
-            segment: *id,
-            generation: known.0,
-        });
+        let inputs = input_ids
+            .iter()
+            .zip(&input_deletions)
+            .map(|(id, input_deletions)| MergeInput {
+                segment: *id,
+                generation: input_deletions.0,
+            });
         let mut committed = Vec::with_capacity(outputs.len());
         for output in outputs {
-            let died = output.part.gone(&gone);
-            if died.len() < output.segment.rows {
-                let deletions = deletions_of_output(namespace, claim, &mut attempt, died).await?;
+            let newly_deleted = output.part.gone(&deleted);
+            if newly_deleted.len() < output.segment.rows {
+                let deletions =
+                    output_deletions(namespace, claim, &mut attempt, newly_deleted).await?;
                 committed.push(Segment {
                     deletions,
                     ..output.segment.clone()
@@ -71,30 +80,30 @@ pub(super) async fn commit_merge(
         };
         match commit_claimed(namespace, claim, entry).await? {
             Ok(state) => return Ok(state),
-            Err(reason) => last = reason,
+            Err(reason) => last_reason = reason,
         }
         if !namespace.view().state.claims.contains_key(&claim) {
             return Err(discarded(namespace, "its claim was revoked"));
         }
     }
-    Err(discarded(namespace, last))
+    Err(discarded(namespace, last_reason))
 }
 
-async fn deletions_of_output(
+async fn output_deletions(
     namespace: &Namespace,
     claim: WalSeq,
     attempt: &mut u32,
-    died: RoaringBitmap,
+    newly_deleted: RoaringBitmap,
 ) -> Result<Deletions> {
-    if died.is_empty() {
+    if newly_deleted.is_empty() {
         return Ok(Deletions::default());
     }
     // Never reuse a key for different contents.
-    let bitmap = place_bitmap(namespace, claim, *attempt, &died).await?;
+    let bitmap = store_bitmap(namespace, claim, *attempt, &newly_deleted).await?;
     *attempt += 1;
     Ok(Deletions {
         generation: 1,
-        rows: died.len(),
+        rows: newly_deleted.len(),
         bitmap,
     })
 }

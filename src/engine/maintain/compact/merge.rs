@@ -9,7 +9,7 @@ use arrow_array::{ArrayRef, RecordBatch};
 use futures::stream::TryStreamExt;
 use roaring::RoaringBitmap;
 
-use super::commit::commit_merge;
+use super::commit::commit_compaction;
 use super::discarded;
 use crate::error::{Error, Result};
 use crate::format::segment::{self as codec, MergePart, MergeSource, SealedSegment};
@@ -19,7 +19,7 @@ use crate::maintain::collect::consider_collection;
 use crate::maintain::manifests::put_manifest;
 use crate::maintain::truncate::clean_log;
 use crate::maintain::upload::upload_segment;
-use crate::namespace::{Namespace, View, of_segment};
+use crate::namespace::{Namespace, View, with_segment_context};
 use crate::runtime::FailPoint;
 use crate::runtime::clock::sleep_ms;
 use crate::segment::SegmentReader;
@@ -30,7 +30,7 @@ use crate::types::{AttrId, WalSeq};
 pub(super) struct Input {
     pub(super) segment: Arc<Segment>,
     /// Deleted rows at the segment's deletion generation.
-    pub(super) gone: RoaringBitmap,
+    pub(super) deleted: RoaringBitmap,
     reader: SegmentReader,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Output {
 }
 
 /// Runs a claimed merge and returns the number of deleted rows removed.
-pub(super) async fn merge_under(
+pub(super) async fn run_claimed_compaction(
     namespace: &Arc<Namespace>,
     claim: WalSeq,
     view: &Arc<View>,
@@ -57,19 +57,19 @@ pub(super) async fn merge_under(
     let mut outputs: Vec<Output> = Vec::new();
     let began_ms = namespace.shared.clock.monotonic_ms();
     let read: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
-    let mut moved = 0;
+    let mut moved_bytes = 0;
     let planned = plan_outputs(namespace, &inputs).await?;
-    let read_a_part = read / (planned.len() as u64).max(1);
+    let read_bytes_per_part = read / (planned.len() as u64).max(1);
     for part in planned {
         ensure_active(namespace, claim)?;
         let sealed = merge_part(namespace, &inputs, &part, view).await?;
         let n = outputs.len() as u32;
         let segment = upload_segment(namespace, claim, n, sealed, FailPoint::K2).await?;
-        moved += read_a_part + segment.parquet.bytes + segment.index.bytes;
-        pace(namespace, began_ms, moved).await?;
+        moved_bytes += read_bytes_per_part + segment.parquet.bytes + segment.index.bytes;
+        throttle(namespace, began_ms, moved_bytes).await?;
         outputs.push(Output { segment, part });
     }
-    let removed: u64 = inputs.iter().map(|input| input.gone.len()).sum();
+    let removed: u64 = inputs.iter().map(|input| input.deleted.len()).sum();
     let metrics = &namespace.shared.metrics.compaction;
     let read = inputs.iter().filter(|input| input.segment.live_rows() > 0);
     metrics
@@ -79,7 +79,7 @@ pub(super) async fn merge_under(
     metrics
         .written_bytes_total
         .inc_by(outputs.iter().map(files).sum());
-    let state = commit_merge(namespace, claim, inputs, &outputs).await?;
+    let state = commit_compaction(namespace, claim, inputs, &outputs).await?;
     // The manifest keeps the outputs alive for historical states after another merge replaces them.
     put_manifest(namespace, &state).await;
     clean_log(namespace).await;
@@ -87,11 +87,11 @@ pub(super) async fn merge_under(
     Ok(removed)
 }
 
-/// Sleeps until `moved` bytes since `began_ms` are within the rate limit. Errors: `Unavailable` once the node drains.
-async fn pace(namespace: &Namespace, began_ms: u64, moved: u64) -> Result<()> {
+/// Sleeps until `moved_bytes` bytes since `began_ms` are within the rate limit. Errors: `Unavailable` once the node drains.
+async fn throttle(namespace: &Namespace, began_ms: u64, moved_bytes: u64) -> Result<()> {
     let rate = namespace.shared.options.compaction.bytes_per_second;
     let now = namespace.shared.clock.monotonic_ms();
-    let wait_ms = wait_ms(moved, rate, now.saturating_sub(began_ms));
+    let wait_ms = wait_ms(moved_bytes, rate, now.saturating_sub(began_ms));
     tokio::select! {
         biased;
         () = sleep_ms(wait_ms), if wait_ms > 0 => Ok(()),
@@ -103,9 +103,9 @@ async fn pace(namespace: &Namespace, began_ms: u64, moved: u64) -> Result<()> {
 }
 
 async fn open_input(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Input> {
-    let gone = namespace.read_deletions(segment).await;
+    let deleted = namespace.read_deletions(segment).await;
     Ok(Input {
-        gone: gone.map_err(|error| of_segment(error, segment))?,
+        deleted: deleted.map_err(|error| with_segment_context(error, segment))?,
         reader: namespace.shared.reader(segment).in_background(),
         segment: Arc::clone(segment),
     })
@@ -117,9 +117,10 @@ fn ensure_active(namespace: &Namespace, claim: WalSeq) -> Result<()> {
         return Err(discarded(namespace, "the server is shutting down"));
     }
     let state: &State = &namespace.view().state;
-    match state.claims.contains_key(&claim) {
-        true => Ok(()),
-        false => Err(discarded(namespace, "its claim was revoked")),
+    if state.claims.contains_key(&claim) {
+        Ok(())
+    } else {
+        Err(discarded(namespace, "its claim was revoked"))
     }
 }
 
@@ -134,12 +135,12 @@ async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<Mer
         (rows, bytes) = (rows + segment.live_rows(), bytes + segment.live_bytes());
         let ids = match segment.live_rows() {
             0 => Ok(Vec::new()),
-            _ => ids_of(&input.reader).await,
+            _ => read_ids(&input.reader).await,
         };
         sources.push(MergeSource {
             name: segment.id.to_string(),
-            ids: ids.map_err(|error| of_segment(error, segment))?,
-            gone: input.gone.clone(),
+            ids: ids.map_err(|error| with_segment_context(error, segment))?,
+            gone: input.deleted.clone(),
             weight: policy.weight(segment),
         });
     }
@@ -148,13 +149,14 @@ async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<Mer
         .compute
         .run_background(move || codec::plan_merge(&sources, parts))
         .await??;
-    let found: u64 = planned.iter().map(MergePart::rows).sum();
-    match found == rows {
-        true => Ok(planned),
-        false => Err(Error::internal(format!(
-            "a merge of namespace `{}`: expected {rows} live rows, found {found}",
+    let planned_rows: u64 = planned.iter().map(MergePart::rows).sum();
+    if planned_rows == rows {
+        Ok(planned)
+    } else {
+        Err(Error::internal(format!(
+            "a merge of namespace `{}`: expected {rows} live rows, found {planned_rows}",
             namespace.name
-        ))),
+        )))
     }
 }
 
@@ -169,29 +171,30 @@ async fn merge_part(
     let attributes = schema.attributes.values();
     let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     let mut batches = Vec::new();
-    for (input, taken) in inputs.iter().zip(part.taken(inputs.len())) {
-        if taken.is_empty() {
+    for (input, input_rows) in inputs.iter().zip(part.taken(inputs.len())) {
+        if input_rows.is_empty() {
             continue;
         }
-        let read = batches_of(&input.reader, &attrs, taken.into()).await;
-        batches.extend(read.map_err(|error| of_segment(error, &input.segment))?);
+        let read = read_batches(&input.reader, &attrs, input_rows.into()).await;
+        batches.extend(read.map_err(|error| with_segment_context(error, &input.segment))?);
     }
     let rows = part.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
     let seal = move || codec::seal_with_clusters(&batches, &schema, &shared);
     let sealed = namespace.shared.compute.run_background(seal).await??;
-    match sealed.rows == rows {
-        true => Ok(sealed),
-        false => Err(Error::internal(format!(
+    if sealed.rows == rows {
+        Ok(sealed)
+    } else {
+        Err(Error::internal(format!(
             "a merge of namespace `{}`: expected {rows} rows in an output, found {}",
             namespace.name, sealed.rows
-        ))),
+        )))
     }
 }
 
 /// Milliseconds to wait to stay within `rate` bytes per second. A rate of 0 means unlimited.
-fn wait_ms(moved: u64, rate: u64, elapsed_ms: u64) -> u64 {
-    let due_ms = u128::from(moved) * 1_000 / u128::from(rate.max(1));
+fn wait_ms(moved_bytes: u64, rate: u64, elapsed_ms: u64) -> u64 {
+    let due_ms = u128::from(moved_bytes) * 1_000 / u128::from(rate.max(1));
     match rate {
         0 => 0,
         _ => u64::try_from(due_ms)
@@ -205,17 +208,19 @@ fn uncached_scan() -> Purpose {
     Purpose::Scan(ScanShare::new(0))
 }
 
-async fn ids_of(reader: &SegmentReader) -> Result<Vec<ArrayRef>> {
+async fn read_ids(reader: &SegmentReader) -> Result<Vec<ArrayRef>> {
     reader.id_columns().await?.try_collect().await
 }
 
-async fn batches_of(
+async fn read_batches(
     reader: &SegmentReader,
     attrs: &[AttrId],
-    taken: Arc<[u32]>,
+    rows: Arc<[u32]>,
 ) -> Result<Vec<RecordBatch>> {
     let purpose = uncached_scan();
-    let read = reader.columns(attrs, true, Some(taken), &purpose, |found| Ok(found.batch));
+    let read = reader.columns(attrs, true, Some(rows), &purpose, |decoded| {
+        Ok(decoded.batch)
+    });
     read.await?.try_collect().await
 }
 
@@ -225,7 +230,7 @@ mod tests {
 
     #[test]
     fn throttle_waits_long_enough_to_keep_the_byte_rate() {
-        for (moved, rate, elapsed_ms, expected) in [
+        for (moved_bytes, rate, elapsed_ms, expected) in [
             (1_000, 0, 0, 0),
             (1_000, 1_000, 0, 1_000),
             (1_000, 1_000, 400, 600),
@@ -233,9 +238,9 @@ mod tests {
             (u64::MAX, 1, 0, u64::MAX),
         ] {
             assert_eq!(
-                wait_ms(moved, rate, elapsed_ms),
+                wait_ms(moved_bytes, rate, elapsed_ms),
                 expected,
-                "{moved} at {rate}"
+                "{moved_bytes} at {rate}"
             );
         }
     }

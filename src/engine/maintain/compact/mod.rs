@@ -18,8 +18,8 @@ use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 
-use self::claim::{MergeClaim, claim_merge};
-use self::merge::merge_under;
+use self::claim::{CompactionClaim, claim_compaction};
+use self::merge::run_claimed_compaction;
 use super::claims::abort_claim;
 use super::flush::flush;
 use super::job::spawn_job;
@@ -29,21 +29,21 @@ use crate::lsm::SegmentId;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::Reason;
 use crate::lsm::state::Lifecycle;
-use crate::namespace::{MergeScope, Namespace, RecentMerges, View, is_missing, segment_in};
+use crate::namespace::{CompactionScope, Namespace, RecentMerges, View, is_missing, segment_in};
 use crate::telemetry::Span;
 
 /// Minimum poll interval while another node has claimed the segments, in milliseconds.
 const POLL_MS: u64 = 1_000;
 /// Time for which an unreadable segment is excluded from merges, in milliseconds.
-const DAMAGED_MS: u64 = 10 * 60 * 1_000;
+const UNREADABLE_EXCLUSION_MS: u64 = 10 * 60 * 1_000;
 /// Maximum merges per manual compaction. Each more than halves the segments.
-const MANUAL_MERGES_MAX: usize = 1_000;
+const MANUAL_COMPACTIONS_MAX: usize = 1_000;
 
 /// A guard that pauses this node's automatic merges of a namespace.
 #[derive(Debug)]
-pub(crate) struct MergePause(Arc<Namespace>);
+pub(crate) struct CompactionPause(Arc<Namespace>);
 
-impl Drop for MergePause {
+impl Drop for CompactionPause {
     fn drop(&mut self) {
         self.0.compactor.pauses.fetch_sub(1, Ordering::AcqRel);
         consider_compaction(&self.0, &self.0.view());
@@ -52,7 +52,7 @@ impl Drop for MergePause {
 
 /// The outcome of a merge attempt.
 #[derive(Debug)]
-enum MergeOutcome {
+enum CompactionOutcome {
     /// A merge was committed.
     Done { reason: Reason, removed: u64 },
     /// No available segments need merging.
@@ -80,9 +80,9 @@ pub struct CompactionReport {
     pub earlier: Option<RecentMerges>,
 }
 
-pub(crate) fn pause_merges(namespace: &Arc<Namespace>) -> MergePause {
+pub(crate) fn pause_compactions(namespace: &Arc<Namespace>) -> CompactionPause {
     namespace.compactor.pauses.fetch_add(1, Ordering::AcqRel);
-    MergePause(Arc::clone(namespace))
+    CompactionPause(Arc::clone(namespace))
 }
 
 /// Starts background compaction if a merge is due and none is running.
@@ -90,11 +90,11 @@ pub(super) fn consider_compaction(namespace: &Arc<Namespace>, view: &View) {
     if view.state.life != Lifecycle::Live || namespace.shared.shutdown.is_triggered() {
         return;
     }
-    if namespace.due_merge(view).is_some() {
+    if namespace.due_compaction(view).is_some() {
         spawn_job(
             namespace,
             |this| &this.compactor.job,
-            |this| merge_step(this).boxed(),
+            |this| compaction_step(this).boxed(),
         );
     }
 }
@@ -104,19 +104,19 @@ pub(super) fn consider_compaction_later(namespace: &Arc<Namespace>, view: &View)
     if namespace.compactor.job.is_running() {
         return;
     }
-    match namespace.due_merge(view) {
+    match namespace.due_compaction(view) {
         None => return,
         // Only the reading node knows that this merge is due.
-        Some(MergeScope::Small) => {}
-        Some(MergeScope::Due | MergeScope::All) => {
+        Some(CompactionScope::Small) => {}
+        Some(CompactionScope::Due | CompactionScope::All) => {
             let now = namespace.shared.clock.monotonic_ms();
             let wait_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
-            if namespace.compactor.job.backoff.left_ms(now) < wait_ms {
+            if namespace.compactor.job.backoff.remaining_ms(now) < wait_ms {
                 namespace
                     .compactor
                     .job
                     .backoff
-                    .until(now.saturating_add(wait_ms));
+                    .delay_until(now.saturating_add(wait_ms));
             }
         }
     }
@@ -124,55 +124,56 @@ pub(super) fn consider_compaction_later(namespace: &Arc<Namespace>, view: &View)
 }
 
 /// Runs one merge under the node-wide permit. Returns `true` if more may be due.
-async fn merge_step(namespace: &Arc<Namespace>) -> bool {
+async fn compaction_step(namespace: &Arc<Namespace>) -> bool {
     let shutdown = &namespace.shared.shutdown;
-    let Some(wanted) = namespace.due_merge(&namespace.view()) else {
+    let Some(scope) = namespace.due_compaction(&namespace.view()) else {
         // Another worker merged them meanwhile.
         return namespace.compactor.job.end_step(false);
     };
-    let merged = tokio::select! {
+    let outcome = tokio::select! {
         biased;
         // One at a time on a node: each takes a few times a whole segment's memory.
-        turn = namespace.shared.compactions.acquire() => match turn {
-            Ok(_turn) => merge_next(namespace, wanted).await,
+        permit = namespace.shared.compactions.acquire() => match permit {
+            Ok(_permit) => compact_next(namespace, scope).await,
             Err(_) => return false,
         },
         () = shutdown.triggered() => return false,
     };
-    let mut gone = false;
-    match merged {
-        Ok(MergeOutcome::Done { removed, .. }) => {
+    let mut is_dropped = false;
+    match outcome {
+        Ok(CompactionOutcome::Done { removed, .. }) => {
             let now = namespace.shared.clock.monotonic_ms();
-            namespace.compactor.note_unasked(removed, now);
-            namespace.compactor.job.backoff.note_success();
+            namespace.compactor.record_automatic(removed, now);
+            namespace.compactor.job.backoff.record_success();
         }
         // Segments still due are claimed or unreadable, so check again later.
-        Ok(MergeOutcome::Nothing | MergeOutcome::Busy) => {
+        Ok(CompactionOutcome::Nothing | CompactionOutcome::Busy) => {
             let now = namespace.shared.clock.monotonic_ms();
-            let again_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
+            let retry_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
             namespace
                 .compactor
                 .job
                 .backoff
-                .until(now.saturating_add(again_ms));
+                .delay_until(now.saturating_add(retry_ms));
         }
-        Err(error) if error.code() == Code::NamespaceNotFound => gone = true,
-        Err(error) => note_merge_failure(namespace, &error),
+        Err(error) if error.code() == Code::NamespaceNotFound => is_dropped = true,
+        Err(error) => record_compaction_failure(namespace, &error),
     }
     // The same task handles merges that became due meanwhile.
-    let is_over =
-        gone || shutdown.is_triggered() || namespace.due_merge(&namespace.view()).is_none();
-    namespace.compactor.job.end_step(!is_over)
+    let is_finished = is_dropped
+        || shutdown.is_triggered()
+        || namespace.due_compaction(&namespace.view()).is_none();
+    namespace.compactor.job.end_step(!is_finished)
 }
 
-fn note_merge_failure(namespace: &Namespace, error: &Error) {
+fn record_compaction_failure(namespace: &Namespace, error: &Error) {
     if namespace.shared.shutdown.is_triggered() {
         return;
     }
     let now = namespace.shared.clock.monotonic_ms();
-    namespace.compactor.job.backoff.note_failure(now);
+    namespace.compactor.job.backoff.record_failure(now);
     namespace.shared.metrics.compaction.failures_total.inc();
-    namespace.shared.note_damage(error);
+    namespace.shared.report_damage(error);
     tracing::warn!(namespace = %namespace.name, error = %error.chain(), "merge failed");
 }
 
@@ -185,9 +186,10 @@ pub(crate) async fn compact(
     if_needed: bool,
 ) -> Result<CompactionReport> {
     let began_ms = namespace.shared.clock.monotonic_ms();
-    let wanted = match if_needed {
-        true => MergeScope::Due,
-        false => MergeScope::All,
+    let scope = if if_needed {
+        CompactionScope::Due
+    } else {
+        CompactionScope::All
     };
     if !if_needed {
         // Flush first, so that rows deleted or replaced in the tail are removed too.
@@ -195,22 +197,22 @@ pub(crate) async fn compact(
     }
     let before = namespace.current_view().await?.state.segments.len() as u64;
     let (mut reason, mut removed_rows) = (None, 0);
-    for _ in 0..MANUAL_MERGES_MAX {
-        let merged = {
-            let turn = namespace.shared.compactions.acquire().await;
-            let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
-            merge_next(namespace, wanted).await
+    for _ in 0..MANUAL_COMPACTIONS_MAX {
+        let outcome = {
+            let permit = namespace.shared.compactions.acquire().await;
+            let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
+            compact_next(namespace, scope).await
         };
-        match merged {
-            Ok(MergeOutcome::Done {
-                reason: why,
+        match outcome {
+            Ok(CompactionOutcome::Done {
+                reason: trigger,
                 removed,
             }) => {
-                reason = reason.or(Some(why.name()));
+                reason = reason.or(Some(trigger.name()));
                 removed_rows += removed;
             }
-            Ok(MergeOutcome::Nothing) => break,
-            Ok(MergeOutcome::Busy) => {
+            Ok(CompactionOutcome::Nothing) => break,
+            Ok(CompactionOutcome::Busy) => {
                 return Err(Error::unavailable(format!(
                     "segments of namespace `{}` are being merged by another node",
                     namespace.name
@@ -218,13 +220,13 @@ pub(crate) async fn compact(
                 .with_retry_after_ms(5_000));
             }
             Err(error) => {
-                note_merge_failure(namespace, &error);
+                record_compaction_failure(namespace, &error);
                 return Err(error);
             }
         }
     }
     let now = namespace.shared.clock.monotonic_ms();
-    let earlier = namespace.compactor.take_unasked(now);
+    let earlier = namespace.compactor.take_automatic(now);
     Ok(CompactionReport {
         earlier: earlier.filter(|_| reason.is_none()),
         reason,
@@ -237,13 +239,16 @@ pub(crate) async fn compact(
 }
 
 /// Runs the highest-priority merge.
-async fn merge_next(namespace: &Arc<Namespace>, wanted: MergeScope) -> Result<MergeOutcome> {
+async fn compact_next(
+    namespace: &Arc<Namespace>,
+    scope: CompactionScope,
+) -> Result<CompactionOutcome> {
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();
-    let (claim, view, job) = match claim_merge(namespace, wanted).await? {
-        MergeClaim::Ours(claim, view, job) => (claim, view, job),
-        MergeClaim::Nothing => return Ok(MergeOutcome::Nothing),
-        MergeClaim::Busy => return Ok(MergeOutcome::Busy),
+    let (claim, view, job) = match claim_compaction(namespace, scope).await? {
+        CompactionClaim::Ours(claim, view, job) => (claim, view, job),
+        CompactionClaim::Nothing => return Ok(CompactionOutcome::Nothing),
+        CompactionClaim::Busy => return Ok(CompactionOutcome::Busy),
     };
     let links = namespace
         .segment_spans
@@ -252,16 +257,18 @@ async fn merge_next(namespace: &Arc<Namespace>, wanted: MergeScope) -> Result<Me
     span.text("db.namespace", &namespace.name)
         .number("elacsym.segments", job.inputs.len());
     namespace.segment_spans.push(claim.0, &span);
-    let merged = span.scope(merge_under(namespace, claim, &view, &job)).await;
+    let outcome = span
+        .scope(run_claimed_compaction(namespace, claim, &view, &job))
+        .await;
     shared
         .metrics
         .compaction
-        .count(job.reason.name(), merged.is_ok());
-    let removed = match merged {
+        .count(job.reason.name(), outcome.is_ok());
+    let removed = match outcome {
         Ok(removed) => removed,
         Err(error) => {
             span.fail(error.code().name());
-            note_unreadable(namespace, &error, &view);
+            exclude_unreadable(namespace, &error, &view);
             consider_repair(namespace, &error);
             abort_claim(namespace, ClaimKind::Compact, claim).await;
             return Err(error);
@@ -273,18 +280,21 @@ async fn merge_next(namespace: &Arc<Namespace>, wanted: MergeScope) -> Result<Me
     metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
     let (namespace, inputs) = (&namespace.name, job.inputs.len());
     tracing::debug!(%namespace, inputs, reason = job.reason.name(), removed, "segments merged");
-    Ok(MergeOutcome::Done {
+    Ok(CompactionOutcome::Done {
         reason: job.reason,
         removed,
     })
 }
 
 /// Excludes an unreadable segment from upcoming merges.
-fn note_unreadable(namespace: &Namespace, error: &Error, view: &View) {
+fn exclude_unreadable(namespace: &Namespace, error: &Error, view: &View) {
     let shared = &namespace.shared;
-    let unreadable = error.kind() == ErrorKind::Corrupted || is_missing(error);
-    if let Some(segment) = segment_in(error, view).filter(|_| unreadable) {
-        let until = shared.clock.monotonic_ms().saturating_add(DAMAGED_MS);
+    let is_unreadable = error.kind() == ErrorKind::Corrupted || is_missing(error);
+    if let Some(segment) = segment_in(error, view).filter(|_| is_unreadable) {
+        let until = shared
+            .clock
+            .monotonic_ms()
+            .saturating_add(UNREADABLE_EXCLUSION_MS);
         namespace.compactor.damaged.lock().insert(segment, until);
     }
 }

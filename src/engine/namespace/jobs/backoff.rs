@@ -17,25 +17,25 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Milliseconds until the next attempt may start.
-    pub(crate) fn left_ms(&self, now_ms: u64) -> u64 {
+    pub(crate) fn remaining_ms(&self, now_ms: u64) -> u64 {
         let not_before_ms = self.not_before_ms.load(Ordering::Acquire);
         not_before_ms.saturating_sub(now_ms)
     }
 
-    pub(crate) fn note_success(&self) {
+    pub(crate) fn record_success(&self) {
         self.failures.store(0, Ordering::Release);
     }
 
-    pub(crate) fn note_failure(&self, now_ms: u64) {
+    pub(crate) fn record_failure(&self, now_ms: u64) {
         let failures = self.failures.fetch_add(1, Ordering::AcqRel);
         let backoff_ms = BACKOFF_MS
             .saturating_mul(1 << failures.min(16))
             .min(BACKOFF_MS_MAX);
-        self.until(now_ms.saturating_add(backoff_ms));
+        self.delay_until(now_ms.saturating_add(backoff_ms));
     }
 
     /// Delays the next attempt without counting a failure.
-    pub(crate) fn until(&self, not_before_ms: u64) {
+    pub(crate) fn delay_until(&self, not_before_ms: u64) {
         self.not_before_ms.store(not_before_ms, Ordering::Release);
     }
 }
@@ -59,9 +59,9 @@ impl BackgroundJob {
     }
 
     /// Ends a step. Returns `true` if the task should continue: work remains and no other task has started.
-    pub(crate) fn end_step(&self, more_is_left: bool) -> bool {
+    pub(crate) fn end_step(&self, has_more: bool) -> bool {
         self.running.store(false, Ordering::Release);
-        more_is_left && self.begin()
+        has_more && self.begin()
     }
 }
 
@@ -72,17 +72,17 @@ mod tests {
     #[test]
     fn backoff_doubles_with_each_failure_up_to_ten_minutes() {
         let backoff = Backoff::default();
-        assert_eq!(backoff.left_ms(0), 0);
+        assert_eq!(backoff.remaining_ms(0), 0);
         for expected in [1_000, 2_000, 4_000] {
-            backoff.note_failure(50);
-            assert_eq!(backoff.left_ms(50), expected);
+            backoff.record_failure(50);
+            assert_eq!(backoff.remaining_ms(50), expected);
         }
         for _ in 0..40 {
-            backoff.note_failure(50);
+            backoff.record_failure(50);
         }
-        assert_eq!(backoff.left_ms(50), BACKOFF_MS_MAX);
-        backoff.note_success();
-        backoff.note_failure(50);
-        assert_eq!(backoff.left_ms(1_040), 10);
+        assert_eq!(backoff.remaining_ms(50), BACKOFF_MS_MAX);
+        backoff.record_success();
+        backoff.record_failure(50);
+        assert_eq!(backoff.remaining_ms(1_040), 10);
     }
 }

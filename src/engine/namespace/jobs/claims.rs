@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use crate::types::WalSeq;
 
 /// Maximum timeout of another worker's claim, in milliseconds on this node's clock.
-pub(crate) const PATIENCE_MS_MAX: u64 = 60_000;
+pub(crate) const CLAIM_TIMEOUT_MS_MAX: u64 = 60_000;
 
 /// Expiry tracking for the claims of one kind.
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     /// Time each active claim was first seen, in monotonic milliseconds. `None` for claims this node abandoned.
-    pub(crate) seen: BTreeMap<WalSeq, Option<u64>>,
+    pub(crate) first_seen: BTreeMap<WalSeq, Option<u64>>,
     /// Progress at the last revocation.
     progress: u64,
     /// Consecutive revocations without progress.
@@ -21,7 +21,7 @@ pub(crate) struct Claims {
 impl Claims {
     /// Returns the claim timeout. It doubles with each revocation that brought no progress, so that slow workers do not
     /// revoke each other's claims forever.
-    pub(crate) fn patience_ms(&self, base_ms: u64, progress: u64) -> u64 {
+    pub(crate) fn timeout_ms(&self, base_ms: u64, progress: u64) -> u64 {
         let doublings = if progress == self.progress {
             self.revocations.min(16)
         } else {
@@ -29,11 +29,11 @@ impl Claims {
         };
         base_ms
             .saturating_mul(1 << doublings)
-            .min(PATIENCE_MS_MAX.max(base_ms))
+            .min(CLAIM_TIMEOUT_MS_MAX.max(base_ms))
     }
 
     /// Records a revocation of other nodes' claims.
-    pub(crate) fn note_revoked(&mut self, progress: u64) {
+    pub(crate) fn record_revocation(&mut self, progress: u64) {
         if self.progress != progress {
             (self.progress, self.revocations) = (progress, 0);
         }
@@ -48,15 +48,15 @@ mod tests {
     #[test]
     fn claim_timeout_doubles_with_each_revocation_until_a_flush_succeeds() {
         let mut claims = Claims::default();
-        let of = |claims: &Claims, flushed: u64| claims.patience_ms(5_000, flushed);
+        let of = |claims: &Claims, flushed: u64| claims.timeout_ms(5_000, flushed);
         assert_eq!(of(&claims, 0), 5_000);
         for expected in [10_000, 20_000, 40_000, 60_000, 60_000] {
-            claims.note_revoked(0);
+            claims.record_revocation(0);
             assert_eq!(of(&claims, 0), expected);
         }
         assert_eq!(of(&claims, 7), 5_000, "a flush came through");
-        claims.note_revoked(7);
+        claims.record_revocation(7);
         assert_eq!(of(&claims, 7), 10_000);
-        assert_eq!(claims.patience_ms(90_000, 7), 90_000);
+        assert_eq!(claims.timeout_ms(90_000, 7), 90_000);
     }
 }

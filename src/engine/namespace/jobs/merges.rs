@@ -25,8 +25,8 @@ pub(crate) struct Compactor {
     /// The last reported merge debt, in bytes.
     debt: AtomicU64,
     /// Automatic merges since the last manual compaction.
-    unasked: Mutex<Option<RecentMerges>>,
-    /// Number of `MergePause` guards.
+    automatic: Mutex<Option<RecentMerges>>,
+    /// Number of `CompactionPause` guards.
     pub(crate) pauses: AtomicU64,
 }
 
@@ -41,7 +41,7 @@ pub struct RecentMerges {
 
 /// The set of merges to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MergeScope {
+pub(crate) enum CompactionScope {
     /// Merges that are due under the policy.
     Due,
     /// Merges of all segments below whole size, because they are read often.
@@ -57,18 +57,18 @@ impl Compactor {
     }
 
     /// Records an automatic merge at monotonic time `now_ms`.
-    pub(crate) fn note_unasked(&self, removed: u64, now_ms: u64) {
-        let mut unasked = self.unasked.lock();
-        let before = unasked.as_ref().map_or(0, |earlier| earlier.removed_rows);
-        *unasked = Some(RecentMerges {
+    pub(crate) fn record_automatic(&self, removed: u64, now_ms: u64) {
+        let mut automatic = self.automatic.lock();
+        let before = automatic.as_ref().map_or(0, |earlier| earlier.removed_rows);
+        *automatic = Some(RecentMerges {
             removed_rows: before.saturating_add(removed),
             ago_ms: now_ms,
         });
     }
 
     /// Clears the recorded automatic merges, and returns them if the last was recent.
-    pub(crate) fn take_unasked(&self, now_ms: u64) -> Option<RecentMerges> {
-        let mut earlier = self.unasked.lock().take()?;
+    pub(crate) fn take_automatic(&self, now_ms: u64) -> Option<RecentMerges> {
+        let mut earlier = self.automatic.lock().take()?;
         earlier.ago_ms = now_ms.saturating_sub(earlier.ago_ms);
         (earlier.ago_ms <= RECENT_MS).then_some(earlier)
     }
@@ -76,22 +76,22 @@ impl Compactor {
 
 impl Namespace {
     /// The merge that this node should start automatically.
-    pub(crate) fn due_merge(&self, view: &View) -> Option<MergeScope> {
-        let due = view.due_merge(&self.shared.options.compaction);
+    pub(crate) fn due_compaction(&self, view: &View) -> Option<CompactionScope> {
+        let due = view.due_compaction(&self.shared.options.compaction);
         due.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
     }
 
     /// Recomputes the merge debt of a view and updates the gauge.
-    pub(crate) fn count_debt(&self, view: &View) {
+    pub(crate) fn update_debt(&self, view: &View) {
         let debt = match view.state.life {
-            Lifecycle::Live => pick::debt(&view.state, &self.merge_policy(&view.state)),
+            Lifecycle::Live => pick::debt(&view.state, &self.compaction_policy(&view.state)),
             Lifecycle::Dropped | Lifecycle::Reaped => 0,
         };
         self.set_debt(debt);
     }
 
     /// The node's merge policy with the namespace's overrides.
-    pub(crate) fn merge_policy(&self, state: &State) -> Policy {
+    pub(crate) fn compaction_policy(&self, state: &State) -> Policy {
         let compaction = self.shared.options.compaction;
         compaction.of(&state.settings().merging).policy
     }

@@ -14,9 +14,9 @@ use self::backoff::Backoff;
 use self::suspects::Suspects;
 
 pub(crate) use self::backoff::BackgroundJob;
-pub(crate) use self::claims::{Claims, PATIENCE_MS_MAX};
+pub(crate) use self::claims::{CLAIM_TIMEOUT_MS_MAX, Claims};
 pub use self::merges::RecentMerges;
-pub(crate) use self::merges::{Compactor, MergeScope};
+pub(crate) use self::merges::{CompactionScope, Compactor};
 
 /// This node's flush state for a namespace.
 #[derive(Debug, Default)]
@@ -24,11 +24,11 @@ pub(crate) struct Flusher {
     /// Held while a flush of this node runs.
     pub(crate) running: AsyncMutex<()>,
     /// Whether a background flush is running or requested.
-    pub(crate) asked: AtomicBool,
+    pub(crate) is_requested: AtomicBool,
     /// Whether an age-based flush is scheduled.
-    pub(crate) timed: AtomicBool,
+    pub(crate) has_age_timer: AtomicBool,
     /// Whether an index status request has scheduled a flush.
-    pub(crate) watched: AtomicBool,
+    pub(crate) has_status_timer: AtomicBool,
     /// End of the last flush, in monotonic milliseconds. 0 before the first.
     pub(crate) flushed_ms: AtomicU64,
     /// Backoff after a failed flush.
@@ -49,5 +49,5 @@ pub(crate) struct Builder {
 pub(crate) struct Collector {
     pub(crate) job: BackgroundJob,
     /// Whether there may be garbage that no pass has seen.
-    pub(crate) asked: AtomicBool,
+    pub(crate) is_requested: AtomicBool,
 }

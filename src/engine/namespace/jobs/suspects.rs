@@ -14,55 +14,55 @@ pub(crate) struct Suspects(Mutex<SuspectFiles>);
 #[derive(Debug, Default)]
 struct SuspectFiles {
     /// The suspect index file of each segment.
-    open: BTreeMap<SegmentId, String>,
+    pending: BTreeMap<SegmentId, String>,
     /// Files verified as intact, with the expiry of that result in monotonic milliseconds.
-    whole: BTreeMap<SegmentId, (String, u64)>,
+    verified: BTreeMap<SegmentId, (String, u64)>,
 }
 
 impl Suspects {
     /// Whether any file is suspect.
     pub(crate) fn any(&self) -> bool {
-        !self.0.lock().open.is_empty()
+        !self.0.lock().pending.is_empty()
     }
 
     /// Adds a suspect unless it was recently verified. Returns whether the file is suspect.
     pub(crate) fn add(&self, segment: &Segment, now_ms: u64) -> bool {
-        let mut known = self.0.lock();
-        known.whole.retain(|_, (_, until_ms)| *until_ms > now_ms);
+        let mut files = self.0.lock();
+        files.verified.retain(|_, (_, until_ms)| *until_ms > now_ms);
         let path = &segment.index.path;
-        if known
-            .whole
+        if files
+            .verified
             .get(&segment.id)
-            .is_some_and(|(whole, _)| whole == path)
+            .is_some_and(|(verified, _)| verified == path)
         {
             return false;
         }
-        known.open.insert(segment.id, path.clone());
+        files.pending.insert(segment.id, path.clone());
         true
     }
 
     /// Returns the segments of `state` with a suspect file, and forgets those since merged or reindexed.
-    pub(crate) fn of(&self, state: &State) -> Vec<Arc<Segment>> {
-        let mut known = self.0.lock();
-        let mut found = Vec::new();
-        known.open.retain(|id, path| match state.segment(*id) {
+    pub(crate) fn segments_in(&self, state: &State) -> Vec<Arc<Segment>> {
+        let mut files = self.0.lock();
+        let mut segments = Vec::new();
+        files.pending.retain(|id, path| match state.segment(*id) {
             Some(segment) if segment.index.path == *path => {
-                found.push(Arc::clone(segment));
+                segments.push(Arc::clone(segment));
                 true
             }
             _ => false,
         });
-        found
+        segments
     }
 
     pub(crate) fn clear(&self, segment: &Segment) {
-        self.0.lock().open.remove(&segment.id);
+        self.0.lock().pending.remove(&segment.id);
     }
 
-    pub(crate) fn clear_for(&self, segment: &Segment, until_ms: u64) {
-        let mut known = self.0.lock();
-        known.open.remove(&segment.id);
-        let whole = (segment.index.path.clone(), until_ms);
-        known.whole.insert(segment.id, whole);
+    pub(crate) fn mark_intact_until(&self, segment: &Segment, until_ms: u64) {
+        let mut files = self.0.lock();
+        files.pending.remove(&segment.id);
+        let verified = (segment.index.path.clone(), until_ms);
+        files.verified.insert(segment.id, verified);
     }
 }

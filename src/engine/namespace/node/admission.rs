@@ -16,7 +16,7 @@ const RETRY_AFTER_MS: u64 = 1_000;
 /// The limiter of concurrent queries.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    turns: FairSemaphore,
+    permits: FairSemaphore,
     limits: SemaphoreLimits,
 }
 
@@ -31,7 +31,7 @@ impl Admission {
             wait_ms: options.query_queue_ms,
         };
         Self {
-            turns: FairSemaphore::new(limits),
+            permits: FairSemaphore::new(limits),
             limits,
         }
     }
@@ -41,18 +41,21 @@ impl Admission {
     /// Errors, each with a retry delay: `QuotaExceeded` if the namespace is at its limit, `Unavailable` if the node is.
     pub(crate) async fn acquire(&self, name: &NamespaceName) -> Result<FairPermit> {
         let key = xxh3_64(name.as_str().as_bytes());
-        let permit = self.turns.take(key).await;
-        permit.map_err(|none| self.refused(none, name).with_retry_after_ms(RETRY_AFTER_MS))
+        let permit = self.permits.take(key).await;
+        permit.map_err(|rejection| {
+            self.rejection_error(rejection, name)
+                .with_retry_after_ms(RETRY_AFTER_MS)
+        })
     }
 
-    fn refused(&self, none: Rejection, name: &NamespaceName) -> Error {
+    fn rejection_error(&self, rejection: Rejection, name: &NamespaceName) -> Error {
         let SemaphoreLimits {
             total,
             per_key,
             wait_ms,
             ..
         } = self.limits;
-        match none {
+        match rejection {
             Rejection::KeyBusy => Error::new(
                 ErrorKind::QuotaExceeded,
                 Code::TooManyQueries,

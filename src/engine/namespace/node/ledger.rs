@@ -12,7 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use crate::format::path;
 use crate::format::usage::Usage;
 use crate::store::count::{RequestCounter, StoreCounts};
-use crate::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use crate::store::{Bucket, CreateOutcome, GetOutcome, Layer, ListEntry, StoreError};
 use crate::types::document::WriteOutcome;
 use crate::types::{NamespaceId, NamespaceName};
 
@@ -72,9 +72,10 @@ impl Ledger {
                 usage: Mutex::default(),
             })
         };
-        match self.is_enabled.load(Ordering::Relaxed) {
-            true => Arc::clone(self.accounts.write().entry(id).or_insert_with(new)),
-            false => new(),
+        if self.is_enabled.load(Ordering::Relaxed) {
+            Arc::clone(self.accounts.write().entry(id).or_insert_with(new))
+        } else {
+            new()
         }
     }
 
@@ -139,32 +140,36 @@ impl LedgerLayer {
 }
 
 #[async_trait]
-impl Bucket for LedgerLayer {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+impl Layer for LedgerLayer {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
+    }
+
+    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.add_write(key, bytes.len());
         self.inner.create(key, bytes).await
     }
 
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+    async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.add_write(key, bytes.len());
         self.inner.put(key, bytes).await
     }
 
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+    async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         self.inner
             .get(key)
             .await
             .inspect(|outcome| self.add_read(key, outcome))
     }
 
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+    async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         self.inner
             .get_range(key, range)
             .await
             .inspect(|outcome| self.add_read(key, outcome))
     }
 
-    async fn list(
+    async fn on_list(
         &self,
         prefix: &str,
         start_after: Option<&str>,
@@ -172,21 +177,5 @@ impl Bucket for LedgerLayer {
     ) -> Result<Vec<ListEntry>, StoreError> {
         self.add_write(prefix, 0);
         self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn inner(&self) -> Option<&dyn Bucket> {
-        Some(&*self.inner)
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
     }
 }

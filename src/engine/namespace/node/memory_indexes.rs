@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::NodeState;
@@ -18,9 +17,7 @@ use crate::format::path::{self, KeyKind};
 use crate::format::segment::{self as codec, RebuiltIndex, SharedClusters};
 use crate::lsm::{Segment, State};
 use crate::segment::missing;
-use crate::store::{
-    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, StoreError, StoreKind,
-};
+use crate::store::{Bucket, GetOutcome, Layer, ObjectData, StoreError};
 use crate::types::{NamespaceSchema, ObjectRef};
 
 /// The end of the key of a file in memory. No stored key has it.
@@ -28,14 +25,14 @@ const SUFFIX: &str = ".memory";
 /// Failed files that are remembered. A forgotten one costs another failed attempt.
 const SUSPECTS_MAX: usize = 1_024;
 /// Repeats of one request, each for at least one more failed file.
-const REPEATS_MAX: u32 = 8;
+const RETRIES_MAX: u32 = 8;
 
 /// The index files that reads have failed on, and their replacements.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryIndexes {
     suspects: Mutex<VecDeque<String>>,
     /// The number of suspects ever added.
-    n_noted: AtomicU64,
+    n_suspects_added: AtomicU64,
     files: Mutex<Vec<(Weak<Segment>, Arc<MemoryIndex>)>>,
 }
 
@@ -50,19 +47,19 @@ struct MemoryIndex {
 
 impl MemoryIndexes {
     /// Remembers the index file that `error` names as corrupt or missing, if any.
-    pub(crate) fn note(&self, error: &Error) {
+    pub(crate) fn record_damage(&self, error: &Error) {
         let is_damage = error.kind() == ErrorKind::Corrupted || error.code() == Code::ObjectMissing;
         let is_index = |key: &&str| is_damage && path::kind_of(key) == KeyKind::Index;
         let Some(key) = error.object().filter(is_index) else {
             return;
         };
         let mut suspects = self.suspects.lock();
-        if !suspects.iter().any(|known| known == key) {
+        if !suspects.iter().any(|suspect| suspect == key) {
             if suspects.len() == SUSPECTS_MAX {
                 suspects.pop_front();
             }
             suspects.push_back(key.to_owned());
-            self.n_noted.fetch_add(1, Ordering::AcqRel);
+            self.n_suspects_added.fetch_add(1, Ordering::AcqRel);
         }
     }
 
@@ -82,10 +79,10 @@ impl MemoryIndexes {
         files.retain(|(user, _)| user.strong_count() > 0);
     }
 
-    fn find(&self, is_it: impl Fn(&MemoryIndex) -> bool) -> Option<Arc<MemoryIndex>> {
+    fn find(&self, matches_index: impl Fn(&MemoryIndex) -> bool) -> Option<Arc<MemoryIndex>> {
         let files = self.files.lock();
         let mut indexes = files.iter().map(|(_, index)| index);
-        indexes.find(|index| is_it(index)).cloned()
+        indexes.find(|index| matches_index(index)).cloned()
     }
 
     /// Returns the segment with a replacement, which is served until that segment is dropped.
@@ -127,32 +124,32 @@ impl NodeState {
     where
         F: Future<Output = Result<T>> + Send,
     {
-        let (indexes, mut repeats) = (&self.memory_indexes, 0);
+        let (indexes, mut retries) = (&self.memory_indexes, 0);
         loop {
-            let n_noted = indexes.n_noted.load(Ordering::Acquire);
+            let n_suspects_added = indexes.n_suspects_added.load(Ordering::Acquire);
             let error = match Box::pin(attempt()).await {
                 Err(error) => error,
-                done => return done,
+                result => return result,
             };
-            indexes.note(&error);
-            let is_commits = |fact: &Fact| matches!(fact, Fact::Commits(_));
-            if indexes.n_noted.load(Ordering::Acquire) == n_noted
-                || repeats == REPEATS_MAX
+            indexes.record_damage(&error);
+            let is_commit_count = |fact: &Fact| matches!(fact, Fact::Commits(_));
+            if indexes.n_suspects_added.load(Ordering::Acquire) == n_suspects_added
+                || retries == RETRIES_MAX
                 || error.kind() == ErrorKind::OutcomeUnknown
-                || error.facts().iter().any(is_commits)
+                || error.facts().iter().any(is_commit_count)
             {
                 return Err(error);
             }
-            self.note_damage(&error);
-            repeats += 1;
+            self.report_damage(&error);
+            retries += 1;
         }
     }
 
     /// Replaces the damaged index files of a snapshot's state. The result is only for reading. Errors: `Unavailable`.
     pub(crate) async fn replace_damaged_indexes(self: &Arc<Self>, state: &mut State) -> Result<()> {
         // One build at a time on a node, as each takes a few times a segment's memory.
-        let turn = self.index_builds.acquire().await;
-        let _turn = turn.map_err(|_| Error::unavailable("the server is shutting down"))?;
+        let permit = self.index_builds.acquire().await;
+        let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
         for segment in &mut state.segments {
             if !self.memory_indexes.is_suspect(segment) {
                 continue;
@@ -165,7 +162,7 @@ impl NodeState {
                     if error.kind() == ErrorKind::Corrupted
                         || error.code() == Code::ObjectMissing =>
                 {
-                    self.note_damage(&error);
+                    self.report_damage(&error);
                 }
                 Err(error) => return Err(error),
             }
@@ -180,9 +177,9 @@ impl NodeState {
         schema: &Arc<NamespaceSchema>,
     ) -> Result<Option<Arc<MemoryIndex>>> {
         let (indexes, original) = (&self.memory_indexes, &segment.index.path);
-        let known = indexes.find(|index| index.original == *original && index.schema == *schema);
-        if known.is_some() {
-            return Ok(known);
+        let existing = indexes.find(|index| index.original == *original && index.schema == *schema);
+        if existing.is_some() {
+            return Ok(existing);
         }
         if let Some(bytes) = self.bucket.get(original).await?.into_bytes() {
             let file = segment.index.clone();
@@ -223,51 +220,22 @@ pub(super) struct MemoryIndexLayer {
 }
 
 #[async_trait]
-impl Bucket for MemoryIndexLayer {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        self.inner.create(key, bytes).await
+impl Layer for MemoryIndexLayer {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
     }
 
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.inner.put(key, bytes).await
-    }
-
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+    async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         match self.indexes.read(key, &(0..u64::MAX)) {
-            Some(found) => Ok(found),
+            Some(outcome) => Ok(outcome),
             None => self.inner.get(key).await,
         }
     }
 
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+    async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         match self.indexes.read(key, &range) {
-            Some(found) => Ok(found),
+            Some(outcome) => Ok(outcome),
             None => self.inner.get_range(key, range).await,
         }
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn inner(&self) -> Option<&dyn Bucket> {
-        Some(&*self.inner)
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
     }
 }

@@ -47,7 +47,7 @@ use crate::wal::Wal;
 pub use self::creation::{Creation, CreationGuard, with_creation_guard};
 pub(crate) use self::creation::{admit_creation, inherit_creation_guard};
 pub(crate) use self::ledger::Account;
-pub(crate) use self::quotas::HistoryRoom;
+pub(crate) use self::quotas::HistoryBudget;
 pub use self::quotas::QuotaSource;
 pub(crate) use self::recall_floor::RecallFloor;
 pub use self::warm::WarmProgress;
@@ -59,7 +59,7 @@ const PAST_SHARE: u64 = 8;
 const SEGMENTS_AHEAD_MAX: usize = 64;
 
 /// Segments read concurrently. Above the usual segment count, so that none has to queue.
-pub(crate) const SEGMENTS_AT_ONCE: usize = 32;
+pub(crate) const SEGMENT_CONCURRENCY: usize = 32;
 
 /// Longest wait for the memory of a bulk load's run, milliseconds.
 const BULK_MEMORY_WAIT_MS: u64 = 30_000;
@@ -199,7 +199,9 @@ impl NodeState {
         let readers = segments.map(|segment| self.reader(segment));
         let readers: Vec<SegmentReader> = readers.collect();
         stream::iter(readers)
-            .for_each_concurrent(SEGMENTS_AT_ONCE, async |reader| drop(reader.footer().await))
+            .for_each_concurrent(SEGMENT_CONCURRENCY, async |reader| {
+                drop(reader.footer().await)
+            })
             .await;
     }
 

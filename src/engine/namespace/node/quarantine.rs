@@ -18,9 +18,9 @@ use crate::store::CreateOutcome;
 use crate::types::NamespaceName;
 
 /// Maximum corrupt objects tracked per server. Further ones are not marked.
-const KNOWN_MAX: usize = 1_024;
+const TRACKED_MAX: usize = 1_024;
 /// Delay before an object is marked again. Its marker may have been removed after a restore.
-const AGAIN_MS: u64 = 10 * 60 * 1_000;
+const MARK_INTERVAL_MS: u64 = 10 * 60 * 1_000;
 /// Retry delay after a failed marker write.
 const RETRY_MS: u64 = 10 * 1_000;
 /// Maximum characters per text field of a marker.
@@ -30,7 +30,7 @@ const TEXT_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct Quarantine {
     /// Earliest time to mark each object again, in monotonic milliseconds.
-    known: Mutex<BTreeMap<String, u64>>,
+    next_mark_ms: Mutex<BTreeMap<String, u64>>,
     /// A random id that identifies this server's markers.
     node: OnceLock<u128>,
 }
@@ -38,30 +38,30 @@ pub(crate) struct Quarantine {
 impl Quarantine {
     /// Number of objects this server found corrupt since startup.
     pub(crate) fn objects(&self) -> u64 {
-        self.known.lock().len() as u64
+        self.next_mark_ms.lock().len() as u64
     }
 
     /// Returns `Some(is_new)` if the object should be marked.
-    fn begin(&self, object: &str, now_ms: u64) -> Option<bool> {
-        let mut known = self.known.lock();
-        let full = known.len() >= KNOWN_MAX;
-        match known.entry(object.to_owned()) {
+    fn try_mark(&self, object: &str, now_ms: u64) -> Option<bool> {
+        let mut deadlines = self.next_mark_ms.lock();
+        let is_full = deadlines.len() >= TRACKED_MAX;
+        match deadlines.entry(object.to_owned()) {
             Entry::Occupied(entry) if *entry.get() > now_ms => None,
             Entry::Occupied(mut entry) => {
-                entry.insert(now_ms.saturating_add(AGAIN_MS));
+                entry.insert(now_ms.saturating_add(MARK_INTERVAL_MS));
                 Some(false)
             }
-            Entry::Vacant(_) if full => None,
+            Entry::Vacant(_) if is_full => None,
             Entry::Vacant(entry) => {
-                entry.insert(now_ms.saturating_add(AGAIN_MS));
+                entry.insert(now_ms.saturating_add(MARK_INTERVAL_MS));
                 Some(true)
             }
         }
     }
 
-    fn failed(&self, object: &str, now_ms: u64) {
-        if let Some(again_ms) = self.known.lock().get_mut(object) {
-            *again_ms = now_ms.saturating_add(RETRY_MS);
+    fn schedule_retry(&self, object: &str, now_ms: u64) {
+        if let Some(deadline_ms) = self.next_mark_ms.lock().get_mut(object) {
+            *deadline_ms = now_ms.saturating_add(RETRY_MS);
         }
     }
 }
@@ -72,29 +72,29 @@ pub(crate) struct UnreadableNamespaces(Mutex<BTreeMap<NamespaceName, String>>);
 
 impl UnreadableNamespaces {
     /// Records the outcome of reading a namespace.
-    pub(crate) fn note<T>(&self, name: &NamespaceName, outcome: &Result<T, Error>) {
+    pub(crate) fn record_outcome<T>(&self, name: &NamespaceName, outcome: &Result<T, Error>) {
         let object = match outcome {
             Ok(_) => None,
             Err(error) if error.kind() == ErrorKind::Corrupted => error.object(),
             // Other errors say nothing about the namespace.
             Err(_) => return,
         };
-        let mut known = self.0.lock();
+        let mut namespaces = self.0.lock();
         match object {
-            Some(object) if known.len() < KNOWN_MAX => {
-                known.insert(name.clone(), object.to_owned());
+            Some(object) if namespaces.len() < TRACKED_MAX => {
+                namespaces.insert(name.clone(), object.to_owned());
             }
             Some(_) => {}
             None => {
-                known.remove(name);
+                namespaces.remove(name);
             }
         }
     }
 
     /// Returns all entries, sorted by name.
     pub(crate) fn all(&self) -> Vec<(NamespaceName, String)> {
-        let known = self.0.lock();
-        known
+        let namespaces = self.0.lock();
+        namespaces
             .iter()
             .map(|(name, object)| (name.clone(), object.clone()))
             .collect()
@@ -105,17 +105,17 @@ impl NodeState {
     /// Logs, counts and marks the corrupt object that `error` names, if any.
     ///
     /// Returns immediately: a task writes the marker and only logs a failure.
-    pub(crate) fn note_damage(self: &Arc<Self>, error: &Error) {
+    pub(crate) fn report_damage(self: &Arc<Self>, error: &Error) {
         if error.kind() != ErrorKind::Corrupted {
             return;
         }
         let Some(object) = error.object() else {
             return;
         };
-        let Some(new) = self.quarantine.begin(object, self.clock.monotonic_ms()) else {
+        let Some(is_new) = self.quarantine.try_mark(object, self.clock.monotonic_ms()) else {
             return;
         };
-        if new {
+        if is_new {
             self.metrics.damage.quarantined_objects_total.inc();
         }
         let node = Id16(
@@ -158,7 +158,7 @@ impl NodeState {
             Ok(CreateOutcome::Unknown(error)) | Err(error) => error,
         };
         let now_ms = self.clock.monotonic_ms();
-        self.quarantine.failed(&marker.object, now_ms);
+        self.quarantine.schedule_retry(&marker.object, now_ms);
         tracing::warn!(object_key = %key, error = %error, "quarantine marker was not written");
     }
 
@@ -168,7 +168,7 @@ impl NodeState {
         outcome: Result<T, Error>,
     ) -> Result<T, Error> {
         if let Err(error) = &outcome {
-            self.note_damage(error);
+            self.report_damage(error);
         }
         outcome
     }
@@ -181,22 +181,22 @@ mod tests {
     #[test]
     fn object_is_marked_again_only_after_the_repeat_or_retry_interval() {
         let quarantine = Quarantine::default();
-        assert_eq!(quarantine.begin("a", 0), Some(true));
-        assert_eq!(quarantine.begin("a", AGAIN_MS - 1), None);
-        assert_eq!(quarantine.begin("a", AGAIN_MS), Some(false));
-        assert_eq!(quarantine.begin("b", 5), Some(true));
-        quarantine.failed("b", 5);
-        assert_eq!(quarantine.begin("b", 5 + RETRY_MS), Some(false));
+        assert_eq!(quarantine.try_mark("a", 0), Some(true));
+        assert_eq!(quarantine.try_mark("a", MARK_INTERVAL_MS - 1), None);
+        assert_eq!(quarantine.try_mark("a", MARK_INTERVAL_MS), Some(false));
+        assert_eq!(quarantine.try_mark("b", 5), Some(true));
+        quarantine.schedule_retry("b", 5);
+        assert_eq!(quarantine.try_mark("b", 5 + RETRY_MS), Some(false));
         assert_eq!(quarantine.objects(), 2);
     }
 
     #[test]
     fn objects_beyond_the_bound_are_not_remembered() {
         let quarantine = Quarantine::default();
-        for n in 0..KNOWN_MAX + 10 {
-            let begun = quarantine.begin(&n.to_string(), 0);
-            assert_eq!(begun, (n < KNOWN_MAX).then_some(true), "{n}");
+        for n in 0..TRACKED_MAX + 10 {
+            let begun = quarantine.try_mark(&n.to_string(), 0);
+            assert_eq!(begun, (n < TRACKED_MAX).then_some(true), "{n}");
         }
-        assert_eq!(quarantine.objects(), KNOWN_MAX as u64);
+        assert_eq!(quarantine.objects(), TRACKED_MAX as u64);
     }
 }

@@ -12,7 +12,7 @@ use crate::types::quota::{Footprint, Quotas, exceeded};
 use crate::types::{AttributeType, NamespaceName, NamespaceSchema, limits};
 
 /// The multiple of `max_storage_bytes` that the snapshots of a name may hold, and its backups again.
-const HISTORY_TIMES: u64 = 2;
+const HISTORY_QUOTA_FACTOR: u64 = 2;
 
 /// A provider of quotas. The engine enforces those of size and dimension.
 pub trait QuotaSource: Debug + Send + Sync {
@@ -41,7 +41,7 @@ impl NodeQuotas {
     pub(crate) fn check(&self, name: &NamespaceName, checkpoint: &Checkpoint) -> Result<()> {
         let quotas = self.of(name);
         quotas.check_dimensions(&checkpoint.schema)?;
-        quotas.check_growth(Footprint::default(), footprint_of(checkpoint))
+        quotas.check_growth(Footprint::default(), checkpoint_footprint(checkpoint))
     }
 
     /// Checks that a checkpoint may replace contents that may be above the quotas already. Errors: `QuotaExceeded`.
@@ -54,27 +54,27 @@ impl NodeQuotas {
         let mut quotas = self.of(name);
         for attribute in schema.attributes.values() {
             if let AttributeType::Vector { dims, .. } = attribute.kind {
-                quotas.max_dimension = quotas.max_dimension.map(|most| most.max(dims.into()));
+                quotas.max_dimension = quotas.max_dimension.map(|max| max.max(dims.into()));
             }
         }
         quotas.check_dimensions(&checkpoint.schema)?;
-        quotas.check_growth(before, footprint_of(checkpoint))
+        quotas.check_growth(before, checkpoint_footprint(checkpoint))
     }
 
-    /// The empty room of a name for its snapshots, or for its backups; `None` if it is unlimited.
-    pub(crate) fn history_room(&self, name: &NamespaceName) -> Option<HistoryRoom> {
-        Some(HistoryRoom {
+    /// The unused budget of a name for its snapshots, or for its backups; `None` if it is unlimited.
+    pub(crate) fn history_budget(&self, name: &NamespaceName) -> Option<HistoryBudget> {
+        Some(HistoryBudget {
             bytes_max: self
                 .of(name)
                 .max_storage_bytes?
-                .saturating_mul(HISTORY_TIMES),
+                .saturating_mul(HISTORY_QUOTA_FACTOR),
             files: BTreeMap::new(),
             n_holders: 0,
         })
     }
 }
 
-fn footprint_of(checkpoint: &Checkpoint) -> Footprint {
+fn checkpoint_footprint(checkpoint: &Checkpoint) -> Footprint {
     let segments = checkpoint.segments.iter();
     Footprint {
         rows: checkpoint.rows(),
@@ -84,14 +84,14 @@ fn footprint_of(checkpoint: &Checkpoint) -> Footprint {
 
 /// The segments that the snapshots of a name hold, or its backups, and the limit on them.
 #[derive(Debug, Clone)]
-pub(crate) struct HistoryRoom {
+pub(crate) struct HistoryBudget {
     bytes_max: u64,
     /// The logical bytes of each Parquet file, deleted rows included. A shared file counts once.
     files: BTreeMap<String, u64>,
     n_holders: usize,
 }
 
-impl HistoryRoom {
+impl HistoryBudget {
     /// Counts the segments of a snapshot or backup.
     pub(crate) fn add(&mut self, segments: &[Arc<Segment>]) {
         self.n_holders += 1;

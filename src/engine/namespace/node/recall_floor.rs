@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::types::AttrId;
 
 /// Minimum acceptable recall per segment.
-const FLOOR: f64 = 0.95;
+const RECALL_MIN: f64 = 0.95;
 /// True nearest neighbours to sample in a segment before its recall is evaluated.
 const SAMPLE_ROWS_MIN: u64 = 200;
 /// Maximum number of times the target miss rate is halved: down to 1/32.
@@ -29,42 +29,42 @@ pub(crate) struct RecallFloor {
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Tally {
-    found: u64,
-    all: u64,
+    n_found: u64,
+    n_expected: u64,
     halvings: i32,
 }
 
 impl RecallFloor {
-    /// The miss rate to target in a segment so that the actual rate is `missed`.
-    pub(crate) fn aim(&self, searched: IndexKey, missed: f64) -> f64 {
+    /// The miss rate to target in a segment so that the actual rate is `miss_rate`.
+    pub(crate) fn aim(&self, index_key: IndexKey, miss_rate: f64) -> f64 {
         if !self.is_widened.load(Ordering::Relaxed) {
-            return missed;
+            return miss_rate;
         }
         let halvings = self
             .tallies
             .lock()
-            .get(&searched)
+            .get(&index_key)
             .map_or(0, |tally| tally.halvings);
-        missed / 2_f64.powi(halvings)
+        miss_rate / 2_f64.powi(halvings)
     }
 
-    /// Records that a search found `found` of `all` true nearest neighbours in a segment. If the segment's recall is too low,
+    /// Records that a search found `n_found` of `n_expected` true nearest neighbours in a segment. If the segment's recall is too low,
     /// widens later searches and returns that recall.
-    pub(crate) fn count(&self, searched: IndexKey, found: u64, all: u64) -> Option<f64> {
+    pub(crate) fn count(&self, index_key: IndexKey, n_found: u64, n_expected: u64) -> Option<f64> {
         let mut tallies = self.tallies.lock();
-        if tallies.len() >= SEGMENTS_MAX && !tallies.contains_key(&searched) {
+        if tallies.len() >= SEGMENTS_MAX && !tallies.contains_key(&index_key) {
             tallies.pop_first();
         }
-        let tally = tallies.entry(searched).or_default();
-        tally.found += found;
-        tally.all += all;
-        if tally.all < SAMPLE_ROWS_MIN {
+        let tally = tallies.entry(index_key).or_default();
+        tally.n_found += n_found;
+        tally.n_expected += n_expected;
+        if tally.n_expected < SAMPLE_ROWS_MIN {
             return None;
         }
-        let recall = tally.found as f64 / tally.all as f64;
+        let recall = tally.n_found as f64 / tally.n_expected as f64;
         // Start a new sample: the search width may change.
-        (tally.found, tally.all) = (0, 0);
-        let is_low = recall < FLOOR && tally.halvings < HALVINGS_MAX;
+        (tally.n_found, tally.n_expected) = (0, 0);
+        let is_low = recall < RECALL_MIN && tally.halvings < HALVINGS_MAX;
         tally.halvings += i32::from(is_low);
         self.is_widened.fetch_or(is_low, Ordering::Relaxed);
         is_low.then_some(recall)

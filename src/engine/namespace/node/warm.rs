@@ -13,10 +13,10 @@ use crate::segment::SegmentFile;
 use crate::types::NamespaceName;
 
 /// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
-const REMEMBERED_MS: u64 = 60_000;
+const FINISHED_TTL_MS: u64 = 60_000;
 
 /// Namespaces warmed concurrently. The others queue.
-const AT_ONCE: usize = 2;
+const WARM_CONCURRENCY: usize = 2;
 
 /// The progress of a cache warm-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,33 +46,34 @@ struct Pass {
 /// Running and recently finished passes.
 #[derive(Debug)]
 pub(crate) struct Passes {
-    known: Mutex<BTreeMap<NamespaceName, Arc<Pass>>>,
-    turns: tokio::sync::Semaphore,
+    by_name: Mutex<BTreeMap<NamespaceName, Arc<Pass>>>,
+    permits: tokio::sync::Semaphore,
 }
 
 impl Default for Passes {
     fn default() -> Self {
         Self {
-            known: Mutex::default(),
-            turns: tokio::sync::Semaphore::new(AT_ONCE),
+            by_name: Mutex::default(),
+            permits: tokio::sync::Semaphore::new(WARM_CONCURRENCY),
         }
     }
 }
 
 impl Pass {
-    fn warmth(&self, now_ms: u64) -> WarmProgress {
+    fn progress(&self, now_ms: u64) -> WarmProgress {
         let ready = self.bytes_ready.load(Ordering::Relaxed);
         let done = self.done.load(Ordering::Acquire);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
-        let left = u128::from(self.bytes_total.saturating_sub(ready));
-        let remaining = (left * u128::from(spent_ms)).checked_div(u128::from(ready));
+        let remaining_bytes = u128::from(self.bytes_total.saturating_sub(ready));
+        let remaining = (remaining_bytes * u128::from(spent_ms)).checked_div(u128::from(ready));
         WarmProgress {
             bytes_total: self.bytes_total,
             bytes_ready: ready,
             done,
-            remaining_ms: match done {
-                true => Some(0),
-                false => remaining.and_then(|ms| u64::try_from(ms).ok()),
+            remaining_ms: if done {
+                Some(0)
+            } else {
+                remaining.and_then(|ms| u64::try_from(ms).ok())
             },
         }
     }
@@ -81,7 +82,7 @@ impl Pass {
 impl Passes {
     /// Acquires a permit to load data into memory.
     pub(crate) async fn acquire(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
-        self.turns.acquire().await.ok()
+        self.permits.acquire().await.ok()
     }
 
     /// Returns the namespace's current pass, and whether the caller must start it.
@@ -89,17 +90,17 @@ impl Passes {
         &self,
         name: &NamespaceName,
         view: &View,
-        room: u64,
+        capacity_bytes: u64,
         now_ms: u64,
     ) -> (Arc<Pass>, bool) {
         let segments = view.state.segments.iter();
         let hashes: Vec<u128> = segments.map(|segment| segment.index.hash).collect();
-        let mut known = self.known.lock();
-        known.retain(|_, pass| {
+        let mut by_name = self.by_name.lock();
+        by_name.retain(|_, pass| {
             let age_ms = now_ms.saturating_sub(pass.at_ms.load(Ordering::Relaxed));
-            !pass.done.load(Ordering::Acquire) || age_ms < REMEMBERED_MS
+            !pass.done.load(Ordering::Acquire) || age_ms < FINISHED_TTL_MS
         });
-        if let Some(pass) = known.get(name)
+        if let Some(pass) = by_name.get(name)
             && (pass.segments == hashes || !pass.done.load(Ordering::Acquire))
         {
             return (Arc::clone(pass), false);
@@ -113,11 +114,11 @@ impl Passes {
         let pass = Arc::new(Pass {
             done: AtomicBool::new(hashes.is_empty()),
             segments: hashes,
-            bytes_total: bytes.fold(0, u64::saturating_add).min(room),
+            bytes_total: bytes.fold(0, u64::saturating_add).min(capacity_bytes),
             bytes_ready: AtomicU64::new(0),
             at_ms: AtomicU64::new(now_ms),
         });
-        known.insert(name.clone(), Arc::clone(&pass));
+        by_name.insert(name.clone(), Arc::clone(&pass));
         (pass, true)
     }
 }
@@ -126,12 +127,14 @@ impl NodeState {
     /// Starts a pass over a view's files unless one is current, and reports its progress.
     pub(crate) fn warm(self: &Arc<Self>, name: &NamespaceName, view: Arc<View>) -> WarmProgress {
         let now_ms = self.clock.monotonic_ms();
-        let room = self.cache.room_bytes();
-        let (pass, is_new) = self.warming.find_or_begin(name, &view, room, now_ms);
+        let capacity_bytes = self.cache.room_bytes();
+        let (pass, is_new) = self
+            .warming
+            .find_or_begin(name, &view, capacity_bytes, now_ms);
         if is_new {
             let (shared, pass, name) = (Arc::clone(self), Arc::clone(&pass), name.clone());
             self.tasks.spawn(async move {
-                if let Err(error) = shared.bring(&view, &pass).await {
+                if let Err(error) = shared.load_files(&view, &pass).await {
                     let error = error.chain();
                     tracing::warn!(namespace = %name, error, "cache warm-up failed");
                 }
@@ -140,7 +143,7 @@ impl NodeState {
                 pass.done.store(true, Ordering::Release);
             });
         }
-        pass.warmth(now_ms)
+        pass.progress(now_ms)
     }
 
     /// Evicts a view's files from the cache.
@@ -149,23 +152,23 @@ impl NodeState {
             self.cache.evict(&segment.index);
             self.cache.evict(&segment.parquet);
         }
-        self.warming.known.lock().remove(name);
+        self.warming.by_name.lock().remove(name);
     }
 
     /// Reads the files of a view: all indexes, then documents, as far as there is room.
-    async fn bring(&self, view: &View, pass: &Pass) -> Result<()> {
+    async fn load_files(&self, view: &View, pass: &Pass) -> Result<()> {
         let _permit = self.warming.acquire().await;
         for file in [SegmentFile::Index, SegmentFile::Documents] {
             for segment in view.segments.iter() {
                 let ready = pass.bytes_ready.load(Ordering::Relaxed);
-                let room = pass.bytes_total.saturating_sub(ready);
-                if room == 0 || self.shutdown.is_triggered() {
+                let capacity_bytes = pass.bytes_total.saturating_sub(ready);
+                if capacity_bytes == 0 || self.shutdown.is_triggered() {
                     return Ok(());
                 }
                 let count = |bytes| {
                     pass.bytes_ready.fetch_add(bytes, Ordering::Relaxed);
                 };
-                segment.warm(file, room, count).await?;
+                segment.warm(file, capacity_bytes, count).await?;
             }
         }
         Ok(())

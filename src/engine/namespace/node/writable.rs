@@ -10,7 +10,7 @@ use crate::store::probe;
 /// Maximum probe size in bytes. Size matters: a nearly full store may still accept small writes.
 const PROBE_BYTES_MAX: usize = 8 << 20;
 /// Minimum interval between probes, in milliseconds, since health checks are unauthenticated.
-const PROBE_EVERY_MS: u64 = 1_000;
+const PROBE_INTERVAL_MS: u64 = 1_000;
 
 /// The store's write health.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ struct Fault {
 
 impl WriteHealth {
     /// Records the outcome of a write of `bytes` bytes. Ignores errors unrelated to the store.
-    pub(crate) fn note<T>(&self, outcome: &Result<T>, bytes: usize) {
+    pub(crate) fn record_outcome<T>(&self, outcome: &Result<T>, bytes: usize) {
         let mut fault = self.fault.lock();
         match outcome {
             Ok(_) => *fault = None,
@@ -60,7 +60,7 @@ impl WriteHealth {
         let mut probed_at_ms = self.probed_at_ms.lock().await;
         let fault = self.fault.lock().clone()?;
         let now = shared.clock.monotonic_ms();
-        if probed_at_ms.is_some_and(|then| now.saturating_sub(then) < PROBE_EVERY_MS) {
+        if probed_at_ms.is_some_and(|last_ms| now.saturating_sub(last_ms) < PROBE_INTERVAL_MS) {
             return Some(fault.error);
         }
         *probed_at_ms = Some(now);

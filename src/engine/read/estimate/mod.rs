@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use self::model::SegmentModel;
 use self::trace::{Stage, Trace};
-use super::policy;
-use super::subquery::{self, BoundAsk, BoundSubquery};
+use super::bind::{BoundSubquery, PreparedSubquery, bind_all};
+use super::scan::policy;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Repetition, View, not_found};
@@ -76,10 +76,10 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
     if view.state.life != Lifecycle::Live {
         return Err(not_found(&namespace.name));
     }
-    let asks = subquery::bind_all(request, &policy::schema_of(request, &view.schema))?;
+    let subqueries = bind_all(request, &policy::visible_schema(request, &view.schema))?;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
     let replay = |is_cold| {
-        Replay::of(&view, &asks, |reader| {
+        Replay::run(&view, &subqueries, |reader| {
             Trace::new(reader, &view.schema, is_remote, is_cold)
         })
     };
@@ -114,10 +114,12 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
     } else {
         WAVE_MS_LOCAL
     };
-    let limits = asks.iter().filter_map(|ask| match &ask.bound {
-        BoundSubquery::Rows(query) => Some(query.offset + query.limit),
-        _ => None,
-    });
+    let limits = subqueries
+        .iter()
+        .filter_map(|prepared| match &prepared.bound {
+            BoundSubquery::Rows(query) => Some(query.offset + query.limit),
+            _ => None,
+        });
     Ok(Estimate {
         cold: with_opening(cold.cost, &view),
         cached,
@@ -128,7 +130,9 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
             + BYTE_MS * cached.bytes as f64,
         rows: live_rows(&view),
         limit: limits.max().unwrap_or(0),
-        is_filtered: asks.iter().any(|ask| ask.plain.filter().is_some()),
+        is_filtered: subqueries
+            .iter()
+            .any(|prepared| prepared.plain.filter().is_some()),
         vector_selectivity: cold.vector_selectivity,
     })
 }
@@ -181,9 +185,9 @@ struct Replay {
 }
 
 impl Replay {
-    fn of<'a>(
+    fn run<'a>(
         view: &'a View,
-        asks: &[BoundAsk<'_>],
+        subqueries: &[PreparedSubquery<'_>],
         trace: impl Fn(&'a SegmentReader) -> Trace<'a>,
     ) -> Self {
         let sample = view
@@ -195,18 +199,18 @@ impl Replay {
             .collect();
         let scale = view.segments.len() as f64 / models.len().max(1) as f64;
         let mut replay = Self::default();
-        for ask in asks {
-            if let Some(translation) = &ask.translation {
+        for prepared in subqueries {
+            if let Some(translation) = &prepared.translation {
                 models
                     .iter_mut()
-                    .for_each(|model| model.spell(&translation.words));
+                    .for_each(|model| model.look_up_words(&translation.words));
             }
-            let facets = ask
+            let facets = prepared
                 .facets
                 .iter()
                 .map(|facet| BoundSubquery::Totals(Arc::clone(facet)))
                 .collect::<Vec<_>>();
-            for subquery in [&ask.bound].into_iter().chain(&facets) {
+            for subquery in [&prepared.bound].into_iter().chain(&facets) {
                 replay.add(view, subquery, &mut models, scale);
             }
         }
@@ -244,9 +248,9 @@ impl Replay {
             (Some(_), rows) => (in_segments / rows as f64).min(1.0),
         };
         let in_tail = selectivity * view.tail.live_rows as f64;
-        let all = (in_segments + in_tail).max(1.0);
+        let total_matching = (in_segments + in_tail).max(1.0);
         for (model, matching) in models.iter_mut().zip(matching) {
-            self.work.add(model.run(subquery, matching, all));
+            self.work.add(model.run(subquery, matching, total_matching));
         }
         match subquery {
             BoundSubquery::Rows(query) if matches!(query.rank, BoundRank::Vector { .. }) => {
@@ -264,7 +268,7 @@ impl Replay {
             BoundSubquery::Rows(_) => {
                 self.scanned_rows += view.tail.live_rows + in_segments as u64 / 16
             }
-            _ => self.scanned_rows += all as u64,
+            _ => self.scanned_rows += total_matching as u64,
         }
     }
 }

@@ -1,9 +1,5 @@
-//! The reads that each kind of query makes in one segment. Mirrors `near.rs`, `text.rs`, `segment.rs`, `totals.rs` and `fetch.rs`.
+//! The reads that each kind of query makes in one segment. Mirrors `scan/`, `vector/`, `text/`, `aggregate/` and `fetch.rs`.
 
-use super::super::fetch;
-use super::super::joined_index::joined_index;
-use super::super::near::{Strategy, strategy_for};
-use super::super::subquery::BoundSubquery;
 use super::trace::{Read, Stage, Trace, Unit, draw};
 use crate::filter::{self, BoundFilter, Columns, Target, Verdict};
 use crate::format::segment::Region;
@@ -11,9 +7,14 @@ use crate::index::{self, IndexCoverage};
 use crate::query::order::{BoundOrder, OrderBy};
 use crate::query::search::typos::Word;
 use crate::query::{BoundQuery, BoundRank, BoundTotals};
+use crate::read::bind::BoundSubquery;
+use crate::read::fetch;
+use crate::read::scan::filter::is_sparse;
+use crate::read::vector::segments::{Strategy, strategy_for};
+use crate::read::warm::joined_index::joined_index;
 use crate::segment::{VECTOR_WINDOW_BYTES, is_id_leaf};
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
-use crate::vector::ivf::{MISSED, SearchWork, cluster_count};
+use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork, cluster_count};
 
 /// Assumed selectivity of a filter if no segment has statistics.
 pub(super) const TAIL_SELECTIVITY: f64 = 0.1;
@@ -25,9 +26,9 @@ const DICTIONARY_BLOCK_BYTES: f64 = 16_384.0;
 /// Small clusters are fetched in runs of this size.
 const CODE_PIECE_BYTES: f64 = 65_536.0;
 /// Clusters probed for ten neighbours, over the root of their number: typical of embeddings.
-const PROBES: f64 = 2.0;
+const PROBE_FACTOR: f64 = 2.0;
 /// Candidates that are reranked for each wanted row.
-const RERANKED: f64 = 1.6;
+const RERANK_FACTOR: f64 = 1.6;
 /// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
 const COMMON_LETTERS: usize = 3;
 const COMMON_SHARE: f64 = 0.3;
@@ -54,9 +55,9 @@ impl<'a> SegmentModel<'a> {
         let segment = self.trace.reader.segment();
         let lookup = |attr| {
             self.trace
-                .known
+                .metadata
                 .as_ref()
-                .map_or(IndexCoverage::Not, |known| known.footer().indexed(attr))
+                .map_or(IndexCoverage::Not, |cached| cached.footer().indexed(attr))
         };
         segment.live_rows() as f64
             * filter.map_or(1.0, |filter| {
@@ -65,7 +66,7 @@ impl<'a> SegmentModel<'a> {
     }
 
     /// Looks up the words of a search box, assuming that none is misspelled.
-    pub(super) fn spell(&mut self, words: &[Word]) {
+    pub(super) fn look_up_words(&mut self, words: &[Word]) {
         for (name, attribute) in &self.schema.attributes {
             let terms = words
                 .iter()
@@ -79,8 +80,13 @@ impl<'a> SegmentModel<'a> {
         }
     }
 
-    /// Runs a subquery that matches `matching` rows here and `all` in the namespace.
-    pub(super) fn run(&mut self, subquery: &BoundSubquery, matching: f64, all: f64) -> SearchWork {
+    /// Runs a subquery that matches `matching` rows here and `total_matching` in the namespace.
+    pub(super) fn run(
+        &mut self,
+        subquery: &BoundSubquery,
+        matching: f64,
+        total_matching: f64,
+    ) -> SearchWork {
         if let BoundSubquery::Rows(query) = subquery {
             // Scores need the statistics of pruned segments too.
             query
@@ -99,7 +105,7 @@ impl<'a> SegmentModel<'a> {
             self.filter(filter, matching);
         }
         match subquery {
-            BoundSubquery::Rows(query) => return self.rank(query, matching, all),
+            BoundSubquery::Rows(query) => return self.rank(query, matching, total_matching),
             BoundSubquery::Totals(totals) => self.totals(totals, matching),
             BoundSubquery::Recall(_) => {}
         }
@@ -211,24 +217,26 @@ impl<'a> SegmentModel<'a> {
 
     fn postings(&mut self, attr: AttrId, tokens: &[Box<str>], prefix: Option<&str>) {
         let (terms, lists) = (Region::Terms(attr), Region::Postings(attr));
-        let (trace, all) = (&self.trace, || {
+        let (trace, all_tokens) = (&self.trace, || {
             tokens.iter().map(|token| &**token).chain(prefix)
         });
         let mut blocks: Vec<Read> = match trace
-            .known
+            .metadata
             .as_ref()
-            .and_then(|known| known.footer().text(attr))
+            .and_then(|cached| cached.footer().text(attr))
         {
             Some(index) => index
                 .blocks(tokens, prefix)
                 .into_iter()
                 .map(|block| (terms, block))
                 .collect(),
-            None => all()
-                .filter_map(|token| trace.at(terms, position_of(token), DICTIONARY_BLOCK_BYTES))
+            None => all_tokens()
+                .filter_map(|token| {
+                    trace.read_at(terms, dictionary_position(token), DICTIONARY_BLOCK_BYTES)
+                })
                 .collect(),
         };
-        blocks.extend(trace.whole(Region::Lengths(attr)));
+        blocks.extend(trace.region_reads(Region::Lengths(attr)));
         let list_bytes = |token: &str| {
             self.rows
                 * if token.chars().count() <= COMMON_LETTERS {
@@ -238,13 +246,15 @@ impl<'a> SegmentModel<'a> {
                 }
         };
         let reads = match trace
-            .known
+            .metadata
             .as_ref()
-            .and_then(|known| known.posting_lists(attr, tokens, prefix))
+            .and_then(|cached| cached.posting_lists(attr, tokens, prefix))
         {
             Some(exact) => exact.into_iter().map(|list| (lists, list)).collect(),
-            None => all()
-                .filter_map(|token| trace.at(lists, position_of(token), list_bytes(token)))
+            None => all_tokens()
+                .filter_map(|token| {
+                    trace.read_at(lists, dictionary_position(token), list_bytes(token))
+                })
                 .collect(),
         };
         self.trace.read(Stage::Directory, Unit::Pieces, blocks);
@@ -259,29 +269,30 @@ impl<'a> SegmentModel<'a> {
                 .by_id(*attr)
                 .is_some_and(|attribute| matches!(attribute.kind, AttributeType::Scalar(_)))
         };
-        match columns
+        if columns
             .attrs
             .iter()
             .all(|attr| is_scalar(attr) && self.trace.layout.bytes(Region::Index(*attr)) > 0)
         {
-            true => columns
+            columns
                 .attrs
                 .iter()
-                .for_each(|attr| self.read_whole(Stage::Ranking, Region::Index(*attr))),
-            false => self.documents(Stage::Ranking, &columns, matching),
+                .for_each(|attr| self.read_whole(Stage::Ranking, Region::Index(*attr)))
+        } else {
+            self.documents(Stage::Ranking, &columns, matching)
         }
     }
 
-    fn rank(&mut self, query: &BoundQuery, matching: f64, all: f64) -> SearchWork {
-        let wanted = query.wanted() as f64;
-        let mut columns = fetch::wanted(query);
-        let winners = (query.limit as f64).min(all) * matching / all;
+    fn rank(&mut self, query: &BoundQuery, matching: f64, total_matching: f64) -> SearchWork {
+        let k = query.wanted() as f64;
+        let mut columns = fetch::result_columns(query);
+        let winners = (query.limit as f64).min(total_matching) * matching / total_matching;
         let mut work = SearchWork::default();
         match &query.rank {
             BoundRank::Vector {
                 attribute, exact, ..
             } => {
-                work = self.nearest(*attribute, *exact, wanted, matching, all);
+                work = self.nearest(*attribute, *exact, k, matching, total_matching);
                 columns.id = !columns.attrs.is_empty();
                 let ids = self.scattered(
                     Region::Ids,
@@ -292,9 +303,9 @@ impl<'a> SegmentModel<'a> {
             }
             // The winners are neighbours, so they share a page.
             BoundRank::Order(order)
-                if order.by_id().is_some() && matching > self.rows / PAGE_ROWS * wanted =>
+                if order.by_id().is_some() && matching > self.rows / PAGE_ROWS * k =>
             {
-                let pages = (wanted * self.rows / matching / PAGE_ROWS).ceil();
+                let pages = (k * self.rows / matching / PAGE_ROWS).ceil();
                 self.documents(
                     Stage::Candidates,
                     &Columns {
@@ -306,18 +317,18 @@ impl<'a> SegmentModel<'a> {
                 self.documents(Stage::Attributes, &columns, winners.min(pages));
                 return work;
             }
-            BoundRank::Order(order) => self.order(order, wanted.min(matching), matching),
+            BoundRank::Order(order) => self.order(order, k.min(matching), matching),
         }
         self.documents(Stage::Attributes, &columns, winners);
         work
     }
 
-    fn order(&mut self, order: &BoundOrder, wanted: f64, matching: f64) {
+    fn order(&mut self, order: &BoundOrder, k: f64, matching: f64) {
         let mut columns = Columns::default();
         order.columns(&mut columns);
         columns.id = true;
         if order.is_by_text_alone() {
-            let ids = self.scattered(Region::Ids, wanted, ID_BLOCK_BYTES);
+            let ids = self.scattered(Region::Ids, k, ID_BLOCK_BYTES);
             return self.trace.read(Stage::Candidates, Unit::Pieces, ids);
         }
         let is_indexed = |attr: &AttrId| self.trace.layout.bytes(Region::Index(*attr)) > 0;
@@ -329,7 +340,7 @@ impl<'a> SegmentModel<'a> {
                     self.rows * RARE_SHARE,
                 );
                 self.trace.read(Stage::Lists, Unit::Blocks, lists);
-                wanted
+                k
             }
             (OrderBy::Keys(_), _)
                 if order.per.is_none() && columns.attrs.iter().all(is_indexed) =>
@@ -338,7 +349,7 @@ impl<'a> SegmentModel<'a> {
                     .attrs
                     .iter()
                     .for_each(|attr| self.read_whole(Stage::Ranking, Region::Index(*attr)));
-                wanted
+                k
             }
             _ => matching,
         };
@@ -349,38 +360,39 @@ impl<'a> SegmentModel<'a> {
         &mut self,
         attr: AttrId,
         is_exact: bool,
-        wanted: f64,
+        k: f64,
         matching: f64,
-        all: f64,
+        total_matching: f64,
     ) -> SearchWork {
         let (reader, column) = (self.trace.reader, Region::Column(Some(attr)));
         let (scan, codes) = (Region::ScanCodes(attr), Region::RowCodes(attr));
         let has_index = !is_exact && self.trace.layout.bytes(scan) > 0;
-        let own = (wanted * matching / all).max(1.0);
-        let (n_clusters, near) = match reader.cached_clusters(attr) {
-            Some(known) => (
-                known.clusters.len(),
-                known.clusters.clusters_near_matching(
-                    own.ceil() as usize,
+        let local_k = (k * matching / total_matching).max(1.0);
+        let (n_clusters, n_probes) = match reader.cached_clusters(attr) {
+            Some(cached) => (
+                cached.clusters.len(),
+                cached.clusters.clusters_near_matching(
+                    local_k.ceil() as usize,
                     matching as usize,
-                    MISSED,
+                    DEFAULT_MISS_RATE,
                 ),
             ),
             None => {
                 let (n_clusters, neighbours) = (
                     cluster_count(self.rows as usize),
-                    own * self.rows / matching.max(1.0),
+                    local_k * self.rows / matching.max(1.0),
                 );
-                let near = (PROBES * (n_clusters as f64).sqrt() * (neighbours / 10.0).powf(0.3))
-                    .max(10.0 * neighbours * n_clusters as f64 / self.rows);
-                (n_clusters, (near.ceil() as usize).min(n_clusters))
+                let n_probes =
+                    (PROBE_FACTOR * (n_clusters as f64).sqrt() * (neighbours / 10.0).powf(0.3))
+                        .max(10.0 * neighbours * n_clusters as f64 / self.rows);
+                (n_clusters, (n_probes.ceil() as usize).min(n_clusters))
             }
         };
         let mut work = SearchWork::default();
         let strategy =
-            has_index.then(|| strategy_for(n_clusters, near, matching as usize, wanted as usize));
+            has_index.then(|| strategy_for(n_clusters, n_probes, matching as usize, k as usize));
         if has_index {
-            let centroids = self.trace.whole(Region::Centroids(attr));
+            let centroids = self.trace.region_reads(Region::Centroids(attr));
             self.trace.read(Stage::Directory, Unit::Pieces, centroids);
         }
         let compared = match strategy {
@@ -388,7 +400,10 @@ impl<'a> SegmentModel<'a> {
             Some(strategy) => {
                 let (probed, scored) = match strategy {
                     Strategy::CodesByRow => (matching.min(n_clusters as f64), matching),
-                    _ => (near as f64, self.rows * near as f64 / n_clusters as f64),
+                    _ => (
+                        n_probes as f64,
+                        self.rows * n_probes as f64 / n_clusters as f64,
+                    ),
                 };
                 (work.clusters, work.codes) = (probed as u64, scored as u64);
                 if !(self.trace.is_warm() && joined_index(reader, attr).is_some()) {
@@ -398,18 +413,18 @@ impl<'a> SegmentModel<'a> {
                     };
                     let mut reads = self.scattered(codes, probed, piece(codes));
                     reads.extend(if strategy == Strategy::CodesByRow {
-                        self.trace.whole(scan)
+                        self.trace.region_reads(scan)
                     } else {
                         self.scattered(scan, probed, piece(scan))
                     });
                     self.trace.read(Stage::Ranking, Unit::Pieces, reads);
                 }
-                (RERANKED * wanted * matching / all).min(matching)
+                (RERANK_FACTOR * k * matching / total_matching).min(matching)
             }
         };
         work.vectors = compared.ceil() as u64;
-        if compared * 8.0 >= self.rows || compared > DRAWS_MAX {
-            for (_, chunk) in self.trace.whole(column) {
+        if !is_sparse(work.vectors as usize, self.rows as usize) || compared > DRAWS_MAX {
+            for (_, chunk) in self.trace.region_reads(column) {
                 for start in chunk.clone().step_by(VECTOR_WINDOW_BYTES as usize) {
                     let window = start..chunk.end.min(start + VECTOR_WINDOW_BYTES);
                     self.trace
@@ -450,7 +465,11 @@ impl<'a> SegmentModel<'a> {
                 (row_bytes * PAGE_ROWS).min(4.0 * ID_BLOCK_BYTES),
             );
             // A column chunk starts with its dictionary.
-            let chunks = self.trace.whole(region).into_iter().take(pages.len());
+            let chunks = self
+                .trace
+                .region_reads(region)
+                .into_iter()
+                .take(pages.len());
             reads.extend(
                 chunks
                     .map(|(region, chunk)| (region, chunk.start..chunk.start + 1))
@@ -463,25 +482,25 @@ impl<'a> SegmentModel<'a> {
     }
 
     fn read_whole(&mut self, stage: Stage, region: Region) {
-        let reads = self.trace.whole(region);
+        let reads = self.trace.region_reads(region);
         self.trace.read(stage, Unit::Blocks, reads);
     }
 
     /// Stand-ins for `count` pieces of a region. Each region gets the same positions, as the same rows would.
     fn scattered(&self, region: Region, count: f64, n_bytes: f64) -> Vec<Read> {
         if count > DRAWS_MAX {
-            return self.trace.whole(region);
+            return self.trace.region_reads(region);
         }
         let seed = self.trace.reader.segment().index.hash.to_le_bytes();
         let draws = 1..=(count + draw(&seed, 0)) as u64;
         draws
-            .filter_map(|number| self.trace.at(region, draw(&seed, number), n_bytes))
+            .filter_map(|number| self.trace.read_at(region, draw(&seed, number), n_bytes))
             .collect()
     }
 }
 
 /// The place of a term in a dictionary, from 0 to 1: by its first letters if they are Latin, which keeps neighbours together.
-fn position_of(token: &str) -> f64 {
+fn dictionary_position(token: &str) -> f64 {
     match token.as_bytes() {
         [first @ b'a'..=b'z', rest @ ..] => (f64::from(first - b'a') + draw(rest, 0)) / 26.0,
         other => draw(other, 0),

@@ -42,7 +42,7 @@ pub(super) struct Trace<'a> {
     pub(super) reader: &'a SegmentReader,
     pub(super) layout: Layout,
     /// The segment's metadata, if it is in memory.
-    pub(super) known: Option<CachedSegment<'a>>,
+    pub(super) metadata: Option<CachedSegment<'a>>,
     is_cold: bool,
     is_on_disk: bool,
     /// Bytes that come with the footer, until it is read.
@@ -68,16 +68,16 @@ impl<'a> Trace<'a> {
         is_remote: bool,
         is_cold: bool,
     ) -> Self {
-        let (segment, known) = (reader.segment(), reader.cached());
-        let is_on_disk = !is_cold && known.is_none() && reader.is_on_disk();
-        let needs_footer = is_cold || (known.is_none() && !is_on_disk);
+        let (segment, metadata) = (reader.segment(), reader.cached());
+        let is_on_disk = !is_cold && metadata.is_none() && reader.is_on_disk();
+        let needs_footer = is_cold || (metadata.is_none() && !is_on_disk);
         let mut trace = Self {
             reader,
-            layout: known.as_ref().map_or_else(
+            layout: metadata.as_ref().map_or_else(
                 || Layout::guess(segment, schema),
-                |known| Layout::of(known.footer()),
+                |metadata| Layout::of(metadata.footer()),
             ),
-            known,
+            metadata,
             is_cold,
             is_on_disk,
             lead: needs_footer.then_some(if is_remote {
@@ -115,7 +115,7 @@ impl<'a> Trace<'a> {
     }
 
     /// The ranges of a whole region.
-    pub(super) fn whole(&self, region: Region) -> Vec<Read> {
+    pub(super) fn region_reads(&self, region: Region) -> Vec<Read> {
         self.layout
             .ranges(region)
             .iter()
@@ -124,7 +124,7 @@ impl<'a> Trace<'a> {
     }
 
     /// The range of `n_bytes` at `position`, from 0 to 1, in a region.
-    pub(super) fn at(&self, region: Region, position: f64, n_bytes: f64) -> Option<Read> {
+    pub(super) fn read_at(&self, region: Region, position: f64, n_bytes: f64) -> Option<Read> {
         let ranges = self.layout.ranges(region);
         let scaled = position * ranges.len() as f64;
         let range = ranges.get(scaled as usize)?;
@@ -143,18 +143,18 @@ impl<'a> Trace<'a> {
                 && (unit == Unit::Blocks || self.pieces.insert((*region, range.start)))
         });
         reads.sort_unstable_by_key(|(_, range)| range.start);
-        let cached = self.known.as_ref().filter(|_| !self.is_cold);
+        let cached = self.metadata.as_ref().filter(|_| !self.is_cold);
         let mut absent: Vec<Range<u64>> = Vec::new();
-        for of_region in reads
+        for same_region in reads
             .chunk_by(|a, b| a.0 == b.0)
             .filter(|_| !self.is_on_disk)
         {
-            let region = of_region[0].0;
+            let region = same_region[0].0;
             let is_documents = matches!(region, Region::Column(_));
             let in_pieces = cached
                 .filter(|_| unit != Unit::Blocks)
                 .map_or(0.0, |cached| cached.share_in_pieces(region));
-            for (_, range) in of_region {
+            for (_, range) in same_region {
                 let holds =
                     |range: &Range<u64>| cached.is_some_and(|cached| cached.holds(region, range));
                 if unit != Unit::Blocks && (holds(range) || draw(b"piece", range.start) < in_pieces)
@@ -168,18 +168,21 @@ impl<'a> Trace<'a> {
                     self.reader.segment().footer.offset
                 };
                 for block in blocks {
-                    let whole =
+                    let block_range =
                         block * FILE_BLOCK_BYTES..((block + 1) * FILE_BLOCK_BYTES).min(file_bytes);
                     let is_new = match unit {
                         Unit::Blocks => self.blocks.insert((is_documents, block)),
                         Unit::Pieces | Unit::Bytes => !self.blocks.contains(&(is_documents, block)),
                     };
                     // The last byte tells a block from a piece that starts with it.
-                    if is_new && !whole.is_empty() && !holds(&(whole.end - 1..whole.end)) {
+                    if is_new
+                        && !block_range.is_empty()
+                        && !holds(&(block_range.end - 1..block_range.end))
+                    {
                         absent.push(if unit == Unit::Bytes {
-                            whole.start.max(range.start)..whole.end.min(range.end)
+                            block_range.start.max(range.start)..block_range.end.min(range.end)
                         } else {
-                            whole
+                            block_range
                         });
                     }
                 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::query::BoundTotals;
 use crate::query::reply::{Group, SubqueryResult, Total};
 use crate::query::request::{Aggregate, Fold, GroupBy, Paging};
-use crate::read::totals;
+use crate::read::aggregate::totals;
 
 fn aggregate(groups: &[(&str, bool)], limit: usize, filter: Option<Filter>) -> Aggregate {
     let fold = |label: &str, fold| (label.to_owned(), fold);
@@ -120,7 +120,7 @@ fn naive(world: &World, asked: &Aggregate, groups: &[(&str, bool)]) -> Vec<Group
 async fn totals_of(source: &Source, asked: &Aggregate) -> SubqueryResult {
     let plan = BoundTotals::bind(asked, &source.schema).expect("legal");
     let found = totals::run(source, &Arc::new(plan)).await;
-    found.expect("an answer").found
+    found.expect("an answer").result
 }
 
 #[tokio::test]
@@ -199,7 +199,7 @@ async fn aggregate_with_an_indexed_filter_reads_only_indexes_and_caches_them() {
         totals_of(&spread, &asked).await;
         let cold = world.gets();
         let plan = BoundTotals::bind(&asked, &spread.schema).expect("legal");
-        let scan::SubqueryOutput { stats, .. } = totals::run(&spread, &Arc::new(plan))
+        let output::SubqueryOutput { stats, .. } = totals::run(&spread, &Arc::new(plan))
             .await
             .expect("an answer");
         // Per segment: the footer, and a single read of its small index. The footer of the oldest shows that it has no text.

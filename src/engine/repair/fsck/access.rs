@@ -7,44 +7,44 @@ use crate::format::record;
 use crate::format::usage::{self, UsageRecord};
 
 impl Checker<'_> {
-    pub(super) async fn access(&mut self) -> Result<()> {
+    pub(super) async fn check_access(&mut self) -> Result<()> {
         let mut next = 1;
         for object in self.bucket.list(access::ENTRIES, None, None).await? {
             let Some(seq) = access::parse_key(access::ENTRIES, &object.key) else {
                 continue;
             };
             if seq != next {
-                self.missing(&access::key(access::ENTRIES, next), &object.key);
+                self.report_missing(&access::key(access::ENTRIES, next), &object.key);
             }
             next = seq.saturating_add(1);
             if let Some(Err(error)) = self
-                .decoded(&object.key, record::decode::<AccessEntry>)
+                .read_decoded(&object.key, record::decode::<AccessEntry>)
                 .await?
             {
-                self.damaged(&object.key, &error);
+                self.report_damaged(&object.key, &error);
             }
         }
         for object in self.bucket.list(access::CHECKPOINTS, None, None).await? {
-            self.advisory(&object.key, |key, bytes| {
+            self.check_advisory(&object.key, |key, bytes| {
                 record::decode::<AccessCheckpoint>(key, bytes).map(drop)
             })
             .await?;
         }
         for object in self.bucket.list(access::CREATORS, None, None).await? {
             if let Some(Err(error)) = self
-                .decoded(&object.key, record::decode::<CreatorRecord>)
+                .read_decoded(&object.key, record::decode::<CreatorRecord>)
                 .await?
             {
-                self.damaged(&object.key, &error);
+                self.report_damaged(&object.key, &error);
             }
         }
         for prefix in [usage::DELTAS, usage::TOTALS] {
             for object in self.bucket.list(prefix, None, None).await? {
                 if let Some(Err(error)) = self
-                    .decoded(&object.key, record::decode::<UsageRecord>)
+                    .read_decoded(&object.key, record::decode::<UsageRecord>)
                     .await?
                 {
-                    self.damaged(&object.key, &error);
+                    self.report_damaged(&object.key, &error);
                 }
             }
         }

@@ -8,13 +8,13 @@ use crate::types::{NamespaceId, WalSeq};
 
 impl Checker<'_> {
     /// Checks that the log agrees with the drop record `named_by`. The log is authoritative.
-    pub(super) async fn dropped(&mut self, id: NamespaceId, named_by: &str) -> Result<()> {
-        self.done.dropped += 1;
-        let survey = self.settled(id).await?;
-        for finding in &survey.findings {
+    pub(super) async fn check_dropped(&mut self, id: NamespaceId, named_by: &str) -> Result<()> {
+        self.summary.dropped += 1;
+        let scan = self.stable_scan(id).await?;
+        for finding in &scan.findings {
             self.report(finding.clone());
         }
-        let why = match &survey.newest {
+        let why = match &scan.newest {
             // Corruption, already reported, hides the end.
             None => "the end of its log cannot be read",
             Some(newest) if newest.seq == WalSeq(0) => "its log is gone",
@@ -30,7 +30,7 @@ impl Checker<'_> {
             }
             Some(newest) if newest.life == Lifecycle::Reaped => {
                 let tombstone = path::manifest(id, newest.seq);
-                return self.remains(id, &tombstone).await;
+                return self.report_leftovers(id, &tombstone).await;
             }
             Some(_) => "segments of dropped namespaces are not read",
         };
@@ -42,10 +42,10 @@ impl Checker<'_> {
     }
 
     /// Reports the leftovers of a reaped namespace as orphans.
-    async fn remains(&mut self, id: NamespaceId, tombstone: &str) -> Result<()> {
+    async fn report_leftovers(&mut self, id: NamespaceId, tombstone: &str) -> Result<()> {
         let genesis = path::genesis(id);
         let listed = self.bucket.list(&path::all_of(id), None, None).await?;
-        let pinned = self.pinned(id).await?;
+        let pinned = self.read_pins(id).await?;
         for object in listed {
             if object.key != genesis && object.key != tombstone && !pinned.contains(&object.key) {
                 let (object, bytes) = (object.key, object.size_bytes);

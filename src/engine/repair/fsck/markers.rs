@@ -28,26 +28,26 @@ pub(super) struct Markers {
     /// Keys of markers by the object they name.
     by_object: BTreeMap<String, String>,
     read: BTreeSet<String>,
-    bad: BTreeSet<String>,
+    damaged: BTreeSet<String>,
 }
 
 impl Markers {
     /// Records that an object was read.
-    pub(super) fn read(&mut self, object: &str) {
+    pub(super) fn record_read(&mut self, object: &str) {
         if self.by_object.contains_key(object) {
             self.read.insert(object.to_owned());
         }
     }
 
     /// Records that an object is corrupt or missing.
-    pub(super) fn bad(&mut self, object: &str) {
+    pub(super) fn record_damage(&mut self, object: &str) {
         if self.by_object.contains_key(object) {
-            self.bad.insert(object.to_owned());
+            self.damaged.insert(object.to_owned());
         }
     }
 
-    fn of(&self, object: &str) -> QuarantineStatus {
-        match (self.bad.contains(object), self.read.contains(object)) {
+    fn status(&self, object: &str) -> QuarantineStatus {
+        match (self.damaged.contains(object), self.read.contains(object)) {
             (true, _) => QuarantineStatus::Damaged,
             (false, true) => QuarantineStatus::Whole,
             (false, false) => QuarantineStatus::Unreferenced,
@@ -61,11 +61,11 @@ impl Checker<'_> {
         let prefix = only.map_or_else(|| path::QUARANTINE.to_owned(), path::quarantine_prefix);
         let mut start_after: Option<String> = None;
         loop {
-            let listed = self
+            let listing = self
                 .bucket
                 .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
-            for object in &listed {
+            for object in &listing {
                 if self.markers.by_object.len() >= MARKERS_MAX {
                     let object = prefix;
                     let why = format!("more than {MARKERS_MAX} quarantine markers");
@@ -74,8 +74,8 @@ impl Checker<'_> {
                 }
                 self.load_marker(&object.key).await?;
             }
-            match listed.last() {
-                Some(last) if listed.len() == KEYS_PER_REQUEST => {
+            match listing.last() {
+                Some(last) if listing.len() == KEYS_PER_REQUEST => {
                     start_after = Some(last.key.clone());
                 }
                 _ => return Ok(()),
@@ -86,15 +86,16 @@ impl Checker<'_> {
     async fn load_marker(&mut self, key: &str) -> Result<()> {
         let decode = |key: &str, bytes: &[u8]| {
             let marker: Marker = record::decode(key, bytes)?;
-            match path::quarantine(&marker.object) == key {
-                true => Ok(marker),
-                false => Err(Error::corrupted(format!(
+            if path::quarantine(&marker.object) == key {
+                Ok(marker)
+            } else {
+                Err(Error::corrupted(format!(
                     "object `{key}` is damaged: expected the marker of another object, found that of `{}`",
                     marker.object
-                ))),
+                )))
             }
         };
-        match self.decoded(key, decode).await? {
+        match self.read_decoded(key, decode).await? {
             // Removed since it was listed.
             None => {}
             Some(Ok(marker)) => {
@@ -115,7 +116,7 @@ impl Checker<'_> {
             self.report(Finding::Quarantined {
                 object: object.clone(),
                 marker: marker.clone(),
-                now: markers.of(object),
+                now: markers.status(object),
             });
         }
     }

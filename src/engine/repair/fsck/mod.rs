@@ -28,7 +28,7 @@ use markers::Markers;
 pub use markers::QuarantineStatus;
 pub use repair::Repair;
 pub(crate) use repair::check_and_repair;
-use survey::Survey;
+use survey::StateScan;
 
 /// Attempts to check a namespace that changes concurrently.
 const TRIES_MAX: u32 = 4;
@@ -131,7 +131,7 @@ impl CheckReport {
     }
 }
 
-/// Checks one live namespace, or all namespaces and the store record, streaming findings to `tell`.
+/// Checks one live namespace, or all namespaces and the store record, streaming findings to `on_finding`.
 ///
 /// For dropped namespaces only the end of the log is checked, and the rest is reported as skipped. Errors: `NotFound` for
 /// the name; `Unavailable` if the store fails, leaving the check incomplete. Cancel safe: nothing changes.
@@ -140,16 +140,16 @@ pub async fn check(
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     only: Option<&NamespaceName>,
-    tell: &mut (dyn FnMut(&Finding) + Send),
+    on_finding: &mut (dyn FnMut(&Finding) + Send),
 ) -> Result<CheckReport> {
     let mut checker = Checker {
         bucket,
         clock,
         entropy,
-        done: CheckReport::default(),
+        summary: CheckReport::default(),
         markers: Markers::default(),
         only: only.is_some(),
-        tell,
+        on_finding,
     };
     if only.is_none() {
         checker.load_markers(None).await?;
@@ -157,20 +157,20 @@ pub async fn check(
     // A store that no server has used has no record of its own yet.
     if only.is_none() && !checker.bucket.list("", None, Some(1)).await?.is_empty() {
         checker
-            .small(path::STORE, "every server", |key, bytes| {
+            .check_required(path::STORE, "every server", |key, bytes| {
                 record::decode::<StoreRecord>(key, bytes).map(drop)
             })
             .await?;
     }
-    let found = checker.names(only).await?;
+    let has_live_name = checker.check_names(only).await?;
     if only.is_none() {
-        checker.dirty_hints().await?;
-        checker.access().await?;
+        checker.check_dirty_hints().await?;
+        checker.check_access().await?;
     }
     checker.report_markers();
     match only {
-        Some(name) if !found => Err(not_found(name)),
-        _ => Ok(checker.done),
+        Some(name) if !has_live_name => Err(not_found(name)),
+        _ => Ok(checker.summary),
     }
 }
 
@@ -179,16 +179,16 @@ struct Checker<'a> {
     bucket: Arc<dyn Bucket>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
-    done: CheckReport,
+    summary: CheckReport,
     markers: Markers,
     /// Whether a single name is checked. Its markers are then loaded once it is resolved.
     only: bool,
-    tell: &'a mut (dyn FnMut(&Finding) + Send),
+    on_finding: &'a mut (dyn FnMut(&Finding) + Send),
 }
 
 /// The result of verifying an object.
 enum Verdict {
-    Whole,
+    Intact,
     Damaged(Error),
     Missing,
 }
@@ -197,39 +197,39 @@ impl Checker<'_> {
     fn report(&mut self, finding: Finding) {
         match &finding {
             Finding::Damaged { object, .. } => {
-                self.done.damaged += 1;
-                self.markers.bad(object);
+                self.summary.damaged += 1;
+                self.markers.record_damage(object);
             }
             Finding::Missing { object, .. } => {
-                self.done.missing += 1;
-                self.markers.bad(object);
+                self.summary.missing += 1;
+                self.markers.record_damage(object);
             }
-            Finding::Advisory { .. } => self.done.advisory += 1,
+            Finding::Advisory { .. } => self.summary.advisory += 1,
             Finding::Past { object, .. } => {
-                self.done.past += 1;
-                self.markers.bad(object);
+                self.summary.past += 1;
+                self.markers.record_damage(object);
             }
             Finding::Orphan { bytes, .. } => {
-                self.done.orphans += 1;
-                self.done.orphan_bytes += bytes;
+                self.summary.orphans += 1;
+                self.summary.orphan_bytes += bytes;
             }
             Finding::Quarantined { now, .. } => {
-                self.done.quarantined += 1;
-                self.done.mended += u64::from(*now != QuarantineStatus::Damaged);
+                self.summary.quarantined += 1;
+                self.summary.mended += u64::from(*now != QuarantineStatus::Damaged);
             }
-            Finding::Skipped { .. } => self.done.skipped += 1,
+            Finding::Skipped { .. } => self.summary.skipped += 1,
         }
-        (self.tell)(&finding);
+        (self.on_finding)(&finding);
     }
 
-    fn damaged(&mut self, object: &str, error: &Error) {
+    fn report_damaged(&mut self, object: &str, error: &Error) {
         self.report(Finding::Damaged {
             object: object.to_owned(),
             error: error.chain(),
         });
     }
 
-    fn missing(&mut self, object: &str, needed_by: &str) {
+    fn report_missing(&mut self, object: &str, needed_by: &str) {
         self.report(Finding::Missing {
             object: object.to_owned(),
             needed_by: needed_by.to_owned(),
@@ -237,46 +237,46 @@ impl Checker<'_> {
     }
 
     fn count(&mut self, object: &str, bytes: usize) {
-        self.markers.read(object);
-        self.done.objects += 1;
-        self.done.bytes += bytes as u64;
+        self.markers.record_read(object);
+        self.summary.objects += 1;
+        self.summary.bytes += bytes as u64;
     }
 
     /// Reads a small object and decodes it.
-    async fn decoded<T>(
+    async fn read_decoded<T>(
         &mut self,
         key: &str,
         decode: impl Fn(&str, &[u8]) -> Result<T>,
     ) -> Result<Option<Result<T>>> {
-        let Some(found) = self.bucket.get(key).await?.found() else {
+        let Some(object) = self.bucket.get(key).await?.found() else {
             return Ok(None);
         };
-        self.count(key, found.bytes.len());
-        Ok(Some(decode(key, &found.bytes)))
+        self.count(key, object.bytes.len());
+        Ok(Some(decode(key, &object.bytes)))
     }
 
     /// Checks a small required object.
-    async fn small(
+    async fn check_required(
         &mut self,
         key: &str,
         needed_by: &str,
         decode: impl Fn(&str, &[u8]) -> Result<()>,
     ) -> Result<()> {
-        match self.decoded(key, decode).await? {
-            None => self.missing(key, needed_by),
-            Some(Err(error)) => self.damaged(key, &error),
+        match self.read_decoded(key, decode).await? {
+            None => self.report_missing(key, needed_by),
+            Some(Err(error)) => self.report_damaged(key, &error),
             Some(Ok(())) => {}
         }
         Ok(())
     }
 
     /// Checks an object that may be missing or stale.
-    async fn advisory(
+    async fn check_advisory(
         &mut self,
         key: &str,
         decode: impl Fn(&str, &[u8]) -> Result<()>,
     ) -> Result<()> {
-        if let Some(Err(error)) = self.decoded(key, decode).await? {
+        if let Some(Err(error)) = self.read_decoded(key, decode).await? {
             let (object, error) = (key.to_owned(), error.chain());
             self.report(Finding::Advisory { object, error });
         }
@@ -284,23 +284,23 @@ impl Checker<'_> {
     }
 
     /// Checks the dirty hints: none of them is needed, and none is an orphan.
-    async fn dirty_hints(&mut self) -> Result<()> {
+    async fn check_dirty_hints(&mut self) -> Result<()> {
         let mut start_after: Option<String> = None;
         loop {
-            let listed = self
+            let listing = self
                 .bucket
                 .list(path::DIRTY, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
-            for object in &listed {
-                self.done.dirty_hints += 1;
+            for object in &listing {
+                self.summary.dirty_hints += 1;
                 let decode = |key: &str, bytes: &[u8]| {
                     path::parse_dirty(key)?;
                     dirty::decode(key, bytes).map(drop)
                 };
-                self.advisory(&object.key, decode).await?;
+                self.check_advisory(&object.key, decode).await?;
             }
-            match listed.last() {
-                Some(last) if listed.len() == KEYS_PER_REQUEST => {
+            match listing.last() {
+                Some(last) if listing.len() == KEYS_PER_REQUEST => {
                     start_after = Some(last.key.clone());
                 }
                 _ => return Ok(()),
@@ -309,68 +309,71 @@ impl Checker<'_> {
     }
 
     /// Checks one incarnation.
-    async fn namespace(
+    async fn check_namespace(
         &mut self,
         id: NamespaceId,
         name: &NamespaceName,
         named_by: &str,
     ) -> Result<()> {
-        self.done.namespaces += 1;
+        self.summary.namespaces += 1;
         let genesis = path::genesis(id);
-        match self.decoded(&genesis, record::decode::<Genesis>).await? {
-            None => self.missing(&genesis, named_by),
-            Some(Err(error)) => self.damaged(&genesis, &error),
-            Some(Ok(born)) if born.name() != name.as_str() => {
+        match self
+            .read_decoded(&genesis, record::decode::<Genesis>)
+            .await?
+        {
+            None => self.report_missing(&genesis, named_by),
+            Some(Err(error)) => self.report_damaged(&genesis, &error),
+            Some(Ok(birth)) if birth.name() != name.as_str() => {
                 let error = corrupt(
                     named_by,
                     "name",
                     name,
-                    format_args!("the birth record of `{}`", born.name()),
+                    format_args!("the birth record of `{}`", birth.name()),
                 );
                 // One of the two is misplaced, but there is no telling which.
-                self.damaged(named_by, &error);
-                self.damaged(&genesis, &error);
+                self.report_damaged(named_by, &error);
+                self.report_damaged(&genesis, &error);
             }
             Some(Ok(_)) => {}
         }
-        self.advisory(&path::head(id), |key, bytes| {
+        self.check_advisory(&path::head(id), |key, bytes| {
             crate::format::manifest::decode(key, None, bytes).map(drop)
         })
         .await?;
-        let mut survey = self.settled(id).await?;
-        for finding in &survey.findings {
+        let mut scan = self.stable_scan(id).await?;
+        for finding in &scan.findings {
             self.report(finding.clone());
         }
-        let gone = self.files(&survey).await?;
-        if !gone.is_empty() {
+        let missing_files = self.check_files(&scan).await?;
+        if !missing_files.is_empty() {
             // They may have been replaced meanwhile, so recheck against the newest state.
-            let fresh = self.settled(id).await?;
-            for (key, needed_by) in &gone {
+            let fresh = self.stable_scan(id).await?;
+            for (key, needed_by) in &missing_files {
                 match fresh.references.contains(key) {
                     true if fresh.is_past(key) => {
                         let error = format!("missing, referenced by {needed_by}");
                         let object = key.clone();
                         self.report(Finding::Past { object, error });
                     }
-                    true => self.missing(key, needed_by),
+                    true => self.report_missing(key, needed_by),
                     false => {}
                 }
             }
         }
         // Without the newest state, nothing can be called an orphan.
-        if survey.newest.is_some() {
-            self.own_pin(id, &survey).await?;
-            survey.references.add_pinned(self.pinned(id).await?);
-            self.strays(id, &survey).await?;
+        if scan.newest.is_some() {
+            self.check_own_pin(id, &scan).await?;
+            scan.references.add_pinned(self.read_pins(id).await?);
+            self.check_strays(id, &scan).await?;
         }
         Ok(())
     }
 
-    /// Repeats the survey until no truncation interferes.
-    async fn settled(&mut self, id: NamespaceId) -> Result<Survey> {
+    /// Repeats the scan until no truncation interferes.
+    async fn stable_scan(&mut self, id: NamespaceId) -> Result<StateScan> {
         for last in (0..TRIES_MAX).rev() {
-            if let Some(survey) = self.survey(id, last == 0).await? {
-                return Ok(survey);
+            if let Some(scan) = self.scan_states(id, last == 0).await? {
+                return Ok(scan);
             }
         }
         Err(Error::unavailable(format!(
@@ -379,8 +382,8 @@ impl Checker<'_> {
     }
 
     /// Finds unreferenced objects and slots that replay did not reach.
-    async fn strays(&mut self, id: NamespaceId, survey: &Survey) -> Result<()> {
-        let Some(newest) = &survey.newest else {
+    async fn check_strays(&mut self, id: NamespaceId, scan: &StateScan) -> Result<()> {
+        let Some(newest) = &scan.newest else {
             return Ok(());
         };
         let mut after_end = None;
@@ -391,12 +394,12 @@ impl Checker<'_> {
         ] {
             let mut start_after: Option<String> = None;
             loop {
-                let listed = self
+                let listing = self
                     .bucket
                     .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                     .await?;
-                for object in &listed {
-                    let reachability = survey.references.reachability(id, newest, &object.key);
+                for object in &listing {
+                    let reachability = scan.references.reachability(id, newest, &object.key);
                     let is_slot = object.key.starts_with(&path::wal_prefix(id));
                     match reachability {
                         Reachability::Orphan | Reachability::Unrecognized => {
@@ -407,15 +410,15 @@ impl Checker<'_> {
                             after_end.get_or_insert_with(|| object.key.clone());
                         }
                         Reachability::Referenced if is_slot => {
-                            self.slot_between(id, survey, &object.key).await?;
+                            self.check_retained_slot(id, scan, &object.key).await?;
                         }
                         Reachability::Referenced
                         | Reachability::Pending(_)
                         | Reachability::Newer => {}
                     }
                 }
-                match listed.last() {
-                    Some(last) if listed.len() == KEYS_PER_REQUEST => {
+                match listing.last() {
+                    Some(last) if listing.len() == KEYS_PER_REQUEST => {
                         start_after = Some(last.key.clone());
                     }
                     _ => break,
@@ -423,13 +426,13 @@ impl Checker<'_> {
             }
         }
         match after_end {
-            Some(key) => self.gap(id, survey, &key).await,
+            Some(key) => self.check_gap(id, scan, &key).await,
             None => Ok(()),
         }
     }
 }
 
 /// Whether an error concerns an object rather than access to the store.
-fn is_verdict(error: &Error) -> bool {
+fn is_object_error(error: &Error) -> bool {
     error.kind() == ErrorKind::Corrupted || error.code() == Code::UnknownFormat
 }

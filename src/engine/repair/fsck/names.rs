@@ -17,26 +17,29 @@ struct NameScan {
 
 impl Checker<'_> {
     /// Checks the records and namespaces of one name or all. Returns whether a live one was found.
-    pub(super) async fn names(&mut self, only: Option<&NamespaceName>) -> Result<bool> {
+    pub(super) async fn check_names(&mut self, only: Option<&NamespaceName>) -> Result<bool> {
         let prefix = only.map_or_else(|| path::NAMES.to_owned(), path::name_prefix);
         let mut start_after: Option<String> = None;
         let mut current: Option<NameScan> = None;
-        let mut found = false;
+        let mut has_live_name = false;
         loop {
-            let listed = self
+            let listing = self
                 .bucket
                 .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
-            for object in &listed {
+            for object in &listing {
                 let (name, key) = match path::parse_name_key(&object.key) {
                     Ok(parsed) => parsed,
                     Err(error) => {
-                        self.damaged(&object.key, &error);
+                        self.report_damaged(&object.key, &error);
                         continue;
                     }
                 };
-                if current.as_ref().is_none_or(|open| open.name != name) {
-                    found |= self.close(current.take()).await?;
+                if current
+                    .as_ref()
+                    .is_none_or(|name_scan| name_scan.name != name)
+                {
+                    has_live_name |= self.finish_name(current.take()).await?;
                     current = Some(NameScan {
                         name,
                         newest: 0,
@@ -44,48 +47,53 @@ impl Checker<'_> {
                         dropped: Vec::new(),
                     });
                 }
-                if let Some(open) = current.as_mut() {
-                    self.name_object(open, &object.key, key).await?;
+                if let Some(name_scan) = current.as_mut() {
+                    self.check_name_object(name_scan, &object.key, key).await?;
                 }
             }
-            match listed.last() {
-                Some(last) if listed.len() == KEYS_PER_REQUEST => {
+            match listing.last() {
+                Some(last) if listing.len() == KEYS_PER_REQUEST => {
                     start_after = Some(last.key.clone());
                 }
                 _ => break,
             }
         }
-        found |= self.close(current).await?;
-        Ok(found)
+        has_live_name |= self.finish_name(current).await?;
+        Ok(has_live_name)
     }
 
-    async fn name_object(&mut self, open: &mut NameScan, key: &str, what: NameKey) -> Result<()> {
-        let k = match what {
+    async fn check_name_object(
+        &mut self,
+        name_scan: &mut NameScan,
+        key: &str,
+        name_key: NameKey,
+    ) -> Result<()> {
+        let k = match name_key {
             NameKey::Hint => {
                 return self
-                    .advisory(key, |key, bytes| {
+                    .check_advisory(key, |key, bytes| {
                         record::decode::<Hint>(key, bytes).map(drop)
                     })
                     .await;
             }
             NameKey::Record(k) => k,
         };
-        for gap in open.newest + 1..k {
-            self.missing(&path::name_record(&open.name, gap), key);
+        for gap in name_scan.newest + 1..k {
+            self.report_missing(&path::name_record(&name_scan.name, gap), key);
         }
-        open.newest = k;
-        open.live = None;
-        match self.decoded(key, record::decode::<NameRecord>).await? {
-            None => self.missing(key, "the listing of names"),
-            Some(Err(error)) => self.damaged(key, &error),
+        name_scan.newest = k;
+        name_scan.live = None;
+        match self.read_decoded(key, record::decode::<NameRecord>).await? {
+            None => self.report_missing(key, "the listing of names"),
+            Some(Err(error)) => self.report_damaged(key, &error),
             Some(Ok(NameRecord::Created { namespace } | NameRecord::Restored { namespace }))
                 if k % 2 == 1 =>
             {
-                open.dropped.retain(|(id, _)| *id != namespace);
-                open.live = Some((namespace, key.to_owned()));
+                name_scan.dropped.retain(|(id, _)| *id != namespace);
+                name_scan.live = Some((namespace, key.to_owned()));
             }
             Some(Ok(NameRecord::Dropped { namespace })) if k % 2 == 0 => {
-                open.dropped.push((namespace, key.to_owned()));
+                name_scan.dropped.push((namespace, key.to_owned()));
             }
             Some(Ok(_)) => {
                 let error = "expected odd records to create and even ones to drop".to_owned();
@@ -97,7 +105,7 @@ impl Checker<'_> {
     }
 
     /// Checks a name's namespaces once all its records are read. Returns whether it has a live record, readable or not.
-    async fn close(&mut self, name: Option<NameScan>) -> Result<bool> {
+    async fn finish_name(&mut self, name: Option<NameScan>) -> Result<bool> {
         let Some(name) = name else { return Ok(false) };
         if name.newest == 0 {
             // A hint comes after the record of a name, and no record is ever deleted.
@@ -105,17 +113,17 @@ impl Checker<'_> {
                 path::name_record(&name.name, 1),
                 path::name_hint(&name.name),
             );
-            self.missing(&record, &hint);
+            self.report_missing(&record, &hint);
             return Ok(true);
         }
         for (id, record) in &name.dropped {
-            self.dropped(*id, record).await?;
+            self.check_dropped(*id, record).await?;
         }
         if let Some((id, record)) = &name.live {
             if self.only {
                 self.load_markers(Some(*id)).await?;
             }
-            self.namespace(*id, &name.name, record).await?;
+            self.check_namespace(*id, &name.name, record).await?;
         }
         Ok(name.newest % 2 == 1)
     }

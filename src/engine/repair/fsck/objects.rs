@@ -1,7 +1,7 @@
 //! Verifies segment files and deletion bitmaps against their references, in chunks.
 
-use super::survey::Survey;
-use super::{Checker, Finding, Verdict, is_verdict};
+use super::survey::StateScan;
+use super::{Checker, Finding, Verdict, is_object_error};
 use crate::error::{Code, Result};
 use crate::format::deletions;
 use crate::format::references::Bitmap;
@@ -12,81 +12,91 @@ use crate::types::ObjectRef;
 
 impl Checker<'_> {
     /// Checks all referenced objects. Returns the missing ones with their referrers.
-    pub(super) async fn files(&mut self, survey: &Survey) -> Result<Vec<(String, String)>> {
-        let all = &survey.references;
-        let mut gone = Vec::new();
-        let mut read: Option<&str> = None;
-        for (segment, named_by) in all.segments() {
+    pub(super) async fn check_files(&mut self, scan: &StateScan) -> Result<Vec<(String, String)>> {
+        let references = &scan.references;
+        let mut missing_files = Vec::new();
+        let mut last_path: Option<&str> = None;
+        for (segment, named_by) in references.segments() {
             let footer = match read_footer(&*self.bucket, segment).await {
                 Ok(footer) => Some(footer),
-                Err(error) if is_verdict(&error) => None,
+                Err(error) if is_object_error(&error) => None,
                 Err(error) if error.code() == Code::ObjectMissing => None,
                 Err(error) => return Err(error),
             };
             let sums = footer.as_ref().map(Footer::index_sums);
-            let index = self.file(&segment.index, sums).await?;
+            let index = self.check_file(&segment.index, sums).await?;
             // A matching hash with an unreadable footer means that the file was written incorrectly.
             let index = match (index, &footer) {
-                (Verdict::Whole, None) => match read_footer(&*self.bucket, segment).await {
-                    Err(error) if is_verdict(&error) => Verdict::Damaged(error),
+                (Verdict::Intact, None) => match read_footer(&*self.bucket, segment).await {
+                    Err(error) if is_object_error(&error) => Verdict::Damaged(error),
                     Err(error) => return Err(error),
-                    Ok(_) => Verdict::Whole,
+                    Ok(_) => Verdict::Intact,
                 },
                 (verdict, _) => verdict,
             };
-            self.judge(survey, &segment.index, named_by, index, &mut gone);
+            self.report_verdict(scan, &segment.index, named_by, index, &mut missing_files);
             let path = segment.parquet.path.as_str();
             // A segment with two index files has only one document file.
-            if read.replace(path) == Some(path) {
+            if last_path.replace(path) == Some(path) {
                 continue;
             }
             let sums = footer.as_ref().map(Footer::parquet_sums);
-            let documents = self.file(&segment.parquet, sums).await?;
-            self.judge(survey, &segment.parquet, named_by, documents, &mut gone);
+            let documents = self.check_file(&segment.parquet, sums).await?;
+            self.report_verdict(
+                scan,
+                &segment.parquet,
+                named_by,
+                documents,
+                &mut missing_files,
+            );
         }
-        for bitmap in all.bitmaps() {
-            self.bitmap(survey, bitmap, &mut gone).await?;
+        for bitmap in references.bitmaps() {
+            self.check_bitmap(scan, bitmap, &mut missing_files).await?;
         }
-        Ok(gone)
+        Ok(missing_files)
     }
 
-    fn judge(
+    fn report_verdict(
         &mut self,
-        survey: &Survey,
+        scan: &StateScan,
         file: &ObjectRef,
         named_by: &str,
         verdict: Verdict,
-        gone: &mut Vec<(String, String)>,
+        missing_files: &mut Vec<(String, String)>,
     ) {
         match verdict {
-            Verdict::Whole => {}
-            Verdict::Missing => gone.push((file.path.clone(), named_by.to_owned())),
-            Verdict::Damaged(error) if survey.is_past(&file.path) => {
+            Verdict::Intact => {}
+            Verdict::Missing => missing_files.push((file.path.clone(), named_by.to_owned())),
+            Verdict::Damaged(error) if scan.is_past(&file.path) => {
                 let (object, error) = (file.path.clone(), error.chain());
                 self.report(Finding::Past { object, error });
             }
-            Verdict::Damaged(error) => self.damaged(&file.path, &error),
+            Verdict::Damaged(error) => self.report_damaged(&file.path, &error),
         }
     }
 
     /// Reads a file twice before declaring it corrupt, since corruption may happen in transit.
-    async fn file(&mut self, file: &ObjectRef, sums: Option<&BlockSums>) -> Result<Verdict> {
-        match self.file_once(file, sums).await? {
-            Verdict::Damaged(_) => self.file_once(file, sums).await,
+    async fn check_file(&mut self, file: &ObjectRef, sums: Option<&BlockSums>) -> Result<Verdict> {
+        match self.check_file_once(file, sums).await? {
+            Verdict::Damaged(_) => self.check_file_once(file, sums).await,
             verdict => Ok(verdict),
         }
     }
 
-    async fn file_once(&mut self, file: &ObjectRef, sums: Option<&BlockSums>) -> Result<Verdict> {
+    async fn check_file_once(
+        &mut self,
+        file: &ObjectRef,
+        sums: Option<&BlockSums>,
+    ) -> Result<Verdict> {
         let mut check = FileCheck::new(file, sums);
-        let mut read = 0;
+        let mut n_bytes = 0;
         while let Some(range) = check.next() {
-            let GetOutcome::Found(found) = self.bucket.get_range(&file.path, range).await? else {
+            let GetOutcome::Found(chunk) = self.bucket.get_range(&file.path, range).await? else {
                 return Ok(Verdict::Missing);
             };
-            read += found.bytes.len();
-            if let Err(error) = check.push(&found.bytes) {
-                self.count(&file.path, read);
+            n_bytes += chunk.bytes.len();
+            if let Err(error) = check.push(&chunk.bytes) {
+                self.count(&file.path, n_bytes);
                 return Ok(Verdict::Damaged(error));
             }
         }
@@ -94,18 +104,18 @@ impl Checker<'_> {
         let GetOutcome::Found(beyond) = self.bucket.get_range(&file.path, beyond).await? else {
             return Ok(Verdict::Missing);
         };
-        self.count(&file.path, read);
+        self.count(&file.path, n_bytes);
         Ok(match check.finish(&beyond.bytes) {
-            Ok(()) => Verdict::Whole,
+            Ok(()) => Verdict::Intact,
             Err(error) => Verdict::Damaged(error),
         })
     }
 
-    pub(super) async fn bitmap(
+    pub(super) async fn check_bitmap(
         &mut self,
-        survey: &Survey,
+        scan: &StateScan,
         bitmap: &Bitmap,
-        gone: &mut Vec<(String, String)>,
+        missing_files: &mut Vec<(String, String)>,
     ) -> Result<()> {
         let deletions = &bitmap.deletions;
         match &deletions.bitmap {
@@ -116,15 +126,15 @@ impl Checker<'_> {
                     deletions::decode(named_by, &bytes, bitmap.rows, deletions.rows)
                 });
                 if let Err(error) = decoded {
-                    self.damaged(named_by, &error);
+                    self.report_damaged(named_by, &error);
                 }
             }
             BitmapLocation::Stored(object) => {
-                let verdict = match self.file(object, None).await? {
-                    Verdict::Whole => stored_bitmap(&*self.bucket, object, bitmap).await?,
+                let verdict = match self.check_file(object, None).await? {
+                    Verdict::Intact => check_stored_bitmap(&*self.bucket, object, bitmap).await?,
                     verdict => verdict,
                 };
-                self.judge(survey, object, &bitmap.named_by, verdict, gone);
+                self.report_verdict(scan, object, &bitmap.named_by, verdict, missing_files);
             }
         }
         Ok(())
@@ -132,7 +142,7 @@ impl Checker<'_> {
 }
 
 /// Decodes a bitmap whose hash matches. It may still be invalid for its segment.
-async fn stored_bitmap(
+async fn check_stored_bitmap(
     bucket: &dyn Bucket,
     object: &ObjectRef,
     bitmap: &Bitmap,
@@ -144,16 +154,16 @@ async fn stored_bitmap(
     let decoded = deletions::open(key, &bytes)
         .and_then(|bytes| deletions::decode(key, bytes, bitmap.rows, bitmap.deletions.rows));
     match decoded {
-        Ok(_) => Ok(Verdict::Whole),
-        Err(error) if is_verdict(&error) => Ok(Verdict::Damaged(error)),
+        Ok(_) => Ok(Verdict::Intact),
+        Err(error) if is_object_error(&error) => Ok(Verdict::Damaged(error)),
         Err(error) => Err(error),
     }
 }
 
 async fn read_footer(bucket: &dyn Bucket, segment: &Segment) -> Result<Footer> {
-    let (path, place) = (&segment.index.path, segment.footer);
-    let range = place.offset..place.offset.saturating_add(place.bytes);
+    let (path, location) = (&segment.index.path, segment.footer);
+    let range = location.offset..location.offset.saturating_add(location.bytes);
     let fetched = bucket.get_range(path, range).await?.into_bytes();
     let bytes = fetched.ok_or_else(|| crate::segment::missing(path))?;
-    Footer::open(path, &place, &bytes)
+    Footer::open(path, &location, &bytes)
 }

@@ -58,54 +58,57 @@ pub(crate) async fn check_and_repair(
     catalog: &Catalog,
     only: Option<&NamespaceName>,
     accept_loss: bool,
-    tell: &mut (dyn FnMut(&Finding) + Send),
-    told: &mut (dyn FnMut(&Repair) + Send),
+    on_finding: &mut (dyn FnMut(&Finding) + Send),
+    on_repair: &mut (dyn FnMut(&Repair) + Send),
 ) -> Result<CheckReport> {
-    let mut found = Vec::new();
-    let mut checked = checked(catalog, only, &mut |finding| {
-        tell(finding);
-        keep(&mut found, finding);
+    let mut findings = Vec::new();
+    let mut report = run_check(catalog, only, &mut |finding| {
+        on_finding(finding);
+        push_if_relevant(&mut findings, finding);
     })
     .await?;
-    let mut repairing = Repairer {
+    let mut repairer = Repairer {
         catalog,
         only,
         names: BTreeMap::new(),
         rewritten: BTreeSet::new(),
-        left: BTreeSet::new(),
+        unrepaired: BTreeSet::new(),
         changed: false,
         accept_loss,
-        told,
+        on_repair,
     };
-    for finding in &found {
-        repairing.repair(finding).await?;
+    for finding in &findings {
+        repairer.repair(finding).await?;
     }
-    if repairing.changed {
-        found.clear();
-        checked = self::checked(catalog, only, &mut |finding| keep(&mut found, finding)).await?;
+    if repairer.changed {
+        findings.clear();
+        report = run_check(catalog, only, &mut |finding| {
+            push_if_relevant(&mut findings, finding)
+        })
+        .await?;
     }
-    for finding in &found {
-        repairing.conclude(finding, &mut checked).await;
+    for finding in &findings {
+        repairer.conclude(finding, &mut report).await;
     }
-    Ok(checked)
+    Ok(report)
 }
 
-async fn checked(
+async fn run_check(
     catalog: &Catalog,
     only: Option<&NamespaceName>,
-    tell: &mut (dyn FnMut(&Finding) + Send),
+    on_finding: &mut (dyn FnMut(&Finding) + Send),
 ) -> Result<CheckReport> {
     let shared = &catalog.shared;
     let bucket = Arc::clone(&shared.bucket);
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
-    check(bucket, clock, entropy, only, tell).await
+    check(bucket, clock, entropy, only, on_finding).await
 }
 
 /// Keeps only findings relevant to repair, since orphans can be numerous.
-fn keep(found: &mut Vec<Finding>, finding: &Finding) {
+fn push_if_relevant(findings: &mut Vec<Finding>, finding: &Finding) {
     match finding {
         Finding::Orphan { .. } | Finding::Skipped { .. } => {}
-        finding => found.push(finding.clone()),
+        finding => findings.push(finding.clone()),
     }
 }
 
@@ -118,17 +121,17 @@ struct Repairer<'a> {
     /// Names whose advisory copies have been written.
     rewritten: BTreeSet<NamespaceName>,
     /// Objects already reported as not repaired.
-    left: BTreeSet<String>,
+    unrepaired: BTreeSet<String>,
     changed: bool,
     accept_loss: bool,
-    told: &'a mut (dyn FnMut(&Repair) + Send),
+    on_repair: &'a mut (dyn FnMut(&Repair) + Send),
 }
 
 impl Repairer<'_> {
-    fn leave(&mut self, object: &str, why: &str) {
-        if self.left.insert(object.to_owned()) {
+    fn report_unrepaired(&mut self, object: &str, why: &str) {
+        if self.unrepaired.insert(object.to_owned()) {
             let (object, why) = (object.to_owned(), why.to_owned());
-            (self.told)(&Repair::Left { object, why });
+            (self.on_repair)(&Repair::Left { object, why });
         }
     }
 
@@ -137,10 +140,10 @@ impl Repairer<'_> {
             Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
                 match path::kind_of(object) {
                     KeyKind::Index => self.rebuild(object).await,
-                    KeyKind::Slot if self.accept_loss => self.give_up(object).await,
+                    KeyKind::Slot if self.accept_loss => self.discard_slot(object).await,
                     KeyKind::Name => self.rewrite_record(object).await,
                     kind => {
-                        self.leave(object, remedy(kind));
+                        self.report_unrepaired(object, remedy(kind));
                         Ok(())
                     }
                 }
@@ -148,12 +151,15 @@ impl Repairer<'_> {
             Finding::Advisory { object, .. } => match path::kind_of(object) {
                 KeyKind::Head | KeyKind::Hint => self.rewrite(object).await,
                 _ => {
-                    self.leave(object, "servers ignore it, and will rewrite or delete it");
+                    self.report_unrepaired(
+                        object,
+                        "servers ignore it, and will rewrite or delete it",
+                    );
                     Ok(())
                 }
             },
             Finding::Past { object, .. } => {
-                self.leave(
+                self.report_unrepaired(
                     object,
                     "already replaced; it expires with the historical states that reference it",
                 );
@@ -166,9 +172,9 @@ impl Repairer<'_> {
     }
 
     async fn rebuild(&mut self, object: &str) -> Result<()> {
-        let names = self.users_of(object).await?;
+        let names = self.referring_namespaces(object).await?;
         if names.is_empty() {
-            self.leave(
+            self.report_unrepaired(
                 object,
                 "the birth record that names its namespace cannot be read",
             );
@@ -178,20 +184,20 @@ impl Repairer<'_> {
                 Ok(true) => {
                     self.changed = true;
                     let object = object.to_owned();
-                    (self.told)(&Repair::Rebuilt { object });
+                    (self.on_repair)(&Repair::Rebuilt { object });
                 }
                 // A server or the operator repaired it meanwhile. The second check confirms that.
                 Ok(false) => self.changed = true,
                 // The file has outlived this namespace in a branch.
                 Err(error) if error.code() == Code::NamespaceNotFound => {}
-                Err(error) => self.leave(object, &error.chain()),
+                Err(error) => self.report_unrepaired(object, &error.chain()),
             }
         }
         Ok(())
     }
 
     /// The checked namespaces that may reference a file: its owner, and the branches that descend from it.
-    async fn users_of(&mut self, object: &str) -> Result<Vec<NamespaceName>> {
+    async fn referring_namespaces(&mut self, object: &str) -> Result<Vec<NamespaceName>> {
         if let Some(only) = self.only {
             return Ok(vec![only.clone()]);
         }
@@ -199,7 +205,7 @@ impl Repairer<'_> {
         let mut names = Vec::new();
         while let Some(id) = pending.pop() {
             if seen.insert(id) {
-                names.extend(self.name_of(&path::genesis(id)).await?);
+                names.extend(self.owner_name(&path::genesis(id)).await?);
                 let bucket = &self.catalog.shared.bucket;
                 let pins = bucket.list(&path::pin_prefix(id), None, None).await?;
                 pending.extend(pins.iter().filter_map(|pin| path::parse_pin(id, &pin.key)));
@@ -208,9 +214,9 @@ impl Repairer<'_> {
         Ok(names)
     }
 
-    async fn give_up(&mut self, object: &str) -> Result<()> {
-        let Some(name) = self.name_of(object).await? else {
-            self.leave(
+    async fn discard_slot(&mut self, object: &str) -> Result<()> {
+        let Some(name) = self.owner_name(object).await? else {
+            self.report_unrepaired(
                 object,
                 "the birth record that names its namespace cannot be read",
             );
@@ -220,10 +226,10 @@ impl Repairer<'_> {
             Ok(lost) => {
                 self.changed = true;
                 for object in lost {
-                    (self.told)(&Repair::Lost { object });
+                    (self.on_repair)(&Repair::Lost { object });
                 }
             }
-            Err(error) => self.leave(object, &error.chain()),
+            Err(error) => self.report_unrepaired(object, &error.chain()),
         }
         Ok(())
     }
@@ -233,9 +239,9 @@ impl Repairer<'_> {
             Ok(()) => {
                 self.changed = true;
                 let object = object.to_owned();
-                (self.told)(&Repair::Rewritten { object });
+                (self.on_repair)(&Repair::Rewritten { object });
             }
-            Err(error) => self.leave(object, &error.chain()),
+            Err(error) => self.report_unrepaired(object, &error.chain()),
         }
         Ok(())
     }
@@ -243,10 +249,10 @@ impl Repairer<'_> {
     async fn rewrite(&mut self, object: &str) -> Result<()> {
         let name = match path::parse_name_key(object) {
             Ok((name, NameKey::Hint)) => Some(name),
-            _ => self.name_of(object).await?,
+            _ => self.owner_name(object).await?,
         };
         let Some(name) = name else {
-            self.leave(
+            self.report_unrepaired(
                 object,
                 "the birth record that names its namespace cannot be read",
             );
@@ -254,22 +260,22 @@ impl Repairer<'_> {
         };
         if !self.rewritten.contains(&name) {
             if let Err(error) = write_manifest(self.catalog, &name).await {
-                self.leave(object, &error.chain());
+                self.report_unrepaired(object, &error.chain());
                 return Ok(());
             }
             self.rewritten.insert(name);
             self.changed = true;
         }
         let object = object.to_owned();
-        (self.told)(&Repair::Rewritten { object });
+        (self.on_repair)(&Repair::Rewritten { object });
         Ok(())
     }
 
     /// Reports remaining corruption and removes obsolete markers.
-    async fn conclude(&mut self, finding: &Finding, checked: &mut CheckReport) {
+    async fn conclude(&mut self, finding: &Finding, report: &mut CheckReport) {
         match finding {
             Finding::Damaged { object, .. } | Finding::Missing { object, .. } => {
-                self.leave(object, remedy(path::kind_of(object)));
+                self.report_unrepaired(object, remedy(path::kind_of(object)));
             }
             Finding::Quarantined {
                 now: QuarantineStatus::Damaged,
@@ -278,12 +284,12 @@ impl Repairer<'_> {
             Finding::Quarantined { object, marker, .. } => {
                 match self.catalog.shared.bucket.delete(marker).await {
                     Ok(()) => {
-                        checked.quarantined = checked.quarantined.saturating_sub(1);
-                        checked.mended = checked.mended.saturating_sub(1);
+                        report.quarantined = report.quarantined.saturating_sub(1);
+                        report.mended = report.mended.saturating_sub(1);
                         let (object, marker) = (object.clone(), marker.clone());
-                        (self.told)(&Repair::Unmarked { object, marker });
+                        (self.on_repair)(&Repair::Unmarked { object, marker });
                     }
-                    Err(error) => self.leave(marker, &error.to_string()),
+                    Err(error) => self.report_unrepaired(marker, &error.to_string()),
                 }
             }
             _ => {}
@@ -291,15 +297,15 @@ impl Repairer<'_> {
     }
 
     /// The name of the namespace that an object belongs to, by its birth record.
-    async fn name_of(&mut self, object: &str) -> Result<Option<NamespaceName>> {
+    async fn owner_name(&mut self, object: &str) -> Result<Option<NamespaceName>> {
         let genesis = path::genesis(path::namespace_of(object));
-        if let Some(known) = self.names.get(&genesis) {
-            return Ok(known.clone());
+        if let Some(cached) = self.names.get(&genesis) {
+            return Ok(cached.clone());
         }
         let bucket: &dyn Bucket = &*self.catalog.shared.bucket;
-        let found = bucket.get(&genesis).await?.into_bytes();
-        let born = found.and_then(|bytes| record::decode::<Genesis>(&genesis, &bytes).ok());
-        let name = born.and_then(|born| NamespaceName::parse(born.name()).ok());
+        let object_bytes = bucket.get(&genesis).await?.into_bytes();
+        let birth = object_bytes.and_then(|bytes| record::decode::<Genesis>(&genesis, &bytes).ok());
+        let name = birth.and_then(|birth| NamespaceName::parse(birth.name()).ok());
         self.names.insert(genesis, name.clone());
         Ok(name)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checker, Finding, is_verdict};
+use super::{Checker, Finding, is_object_error};
 use crate::error::{Error, Result};
 use crate::format::path::KeyKind;
 use crate::format::references::References;
@@ -13,9 +13,9 @@ use crate::store::GetOutcome;
 use crate::types::{NamespaceId, SlotName, WalSeq};
 use crate::wal::{Wal, WalOptions};
 
-/// The result of a survey.
+/// The result of a scan.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct StateScan {
     /// The newest state, or `None` if corruption hides it.
     pub(super) newest: Option<State>,
     /// Objects referenced by the newest state, the manifests and the log in between.
@@ -28,10 +28,10 @@ pub(super) struct Survey {
     /// The readable manifests with their keys, newest first.
     manifests: Vec<(String, State)>,
     /// Slots that were read.
-    seen: BTreeMap<SlotName, WalSeq>,
+    slots_read: BTreeMap<SlotName, WalSeq>,
 }
 
-impl Survey {
+impl StateScan {
     /// Whether only historical states that can do without an object reference it: unpinned ones, or any for an index file,
     /// which servers rebuild in memory for a snapshot.
     pub(super) fn is_past(&self, object: &str) -> bool {
@@ -47,7 +47,7 @@ impl Survey {
     }
 
     /// Adds the manifests that `newest` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.
-    fn add_snapshots(&mut self, id: NamespaceId, newest: &State, last: bool) -> bool {
+    fn add_snapshots(&mut self, id: NamespaceId, newest: &State, is_last_attempt: bool) -> bool {
         for (key, state) in self
             .manifests
             .iter()
@@ -64,7 +64,7 @@ impl Survey {
             {
                 continue;
             }
-            if !last {
+            if !is_last_attempt {
                 return false;
             }
             self.findings.push(Finding::Missing {
@@ -75,7 +75,7 @@ impl Survey {
         true
     }
 
-    fn damaged(&mut self, object: &str, error: &Error) {
+    fn report_damaged(&mut self, object: &str, error: &Error) {
         let object = object.to_owned();
         let error = error.chain();
         self.findings.push(Finding::Damaged { object, error });
@@ -95,33 +95,38 @@ impl Checker<'_> {
         )
     }
 
-    /// Reads all states. Returns `None` if a truncation may have interfered, except on the `last` attempt, which reports
+    /// Reads all states. Returns `None` if a truncation may have interfered, except on the last attempt, which reports
     /// missing objects.
-    pub(super) async fn survey(&mut self, id: NamespaceId, last: bool) -> Result<Option<Survey>> {
-        let mut survey = Survey::default();
-        let Some(base) = self.manifests(id, last, &mut survey).await? else {
-            return Ok(match survey.findings.is_empty() {
-                true => None,
-                false => Some(survey),
+    pub(super) async fn scan_states(
+        &mut self,
+        id: NamespaceId,
+        is_last_attempt: bool,
+    ) -> Result<Option<StateScan>> {
+        let mut scan = StateScan::default();
+        let Some(base) = self.read_manifests(id, is_last_attempt, &mut scan).await? else {
+            return Ok(if scan.findings.is_empty() {
+                None
+            } else {
+                Some(scan)
             });
         };
         if base.life == Lifecycle::Reaped {
             // The final manifest replaces the log, which may be gone.
-            survey.newest = Some(base);
-            return Ok(Some(survey));
+            scan.newest = Some(base);
+            return Ok(Some(scan));
         }
         let anchor = base.anchor();
-        let known = base.clone();
-        let newest = self.replay(id, base, &mut survey).await?;
-        let needs = newest.as_ref().unwrap_or(&known);
+        let base_state = base.clone();
+        let newest = self.replay(id, base, &mut scan).await?;
+        let needed_state = newest.as_ref().unwrap_or(&base_state);
         // Any error was already reported.
-        let _ = survey.needed.add_state("the newest state", needs);
-        if !survey.add_snapshots(id, needs, last) {
+        let _ = scan.needed.add_state("the newest state", needed_state);
+        if !scan.add_snapshots(id, needed_state, is_last_attempt) {
             return Ok(None);
         }
         match self.log(id).anchor_holds(anchor).await {
-            Ok(true) => survey.newest = newest,
-            Ok(false) if !last => return Ok(None),
+            Ok(true) => scan.newest = newest,
+            Ok(false) if !is_last_attempt => return Ok(None),
             Ok(false) => {
                 let object = match anchor {
                     Anchor::Head { slot, .. } => path::slot(id, slot),
@@ -130,67 +135,72 @@ impl Checker<'_> {
                 let error = Error::corrupted(format!(
                     "object `{object}` does not match the newest manifest"
                 ));
-                survey.damaged(&object, &error);
+                scan.report_damaged(&object, &error);
             }
-            Err(error) if is_verdict(&error) => {
+            Err(error) if is_object_error(&error) => {
                 if let Anchor::Head { slot, .. } = anchor
-                    && !survey.seen.contains_key(&slot)
+                    && !scan.slots_read.contains_key(&slot)
                 {
-                    survey.damaged(&path::slot(id, slot), &error);
+                    scan.report_damaged(&path::slot(id, slot), &error);
                 }
             }
             Err(error) => return Err(error),
         }
-        Ok(Some(survey))
+        Ok(Some(scan))
     }
 
     /// Reads the manifests and the slots they need. Returns the newest readable state, or the initial state if there is no
     /// manifest.
-    async fn manifests(
+    async fn read_manifests(
         &mut self,
         id: NamespaceId,
-        last: bool,
-        survey: &mut Survey,
+        is_last_attempt: bool,
+        scan: &mut StateScan,
     ) -> Result<Option<State>> {
-        let listed = self
+        let listing = self
             .bucket
             .list(&path::manifest_prefix(id), None, None)
             .await?;
         let mut newest: Option<State> = None;
         let mut manifests = Vec::new();
-        for object in &listed {
+        for object in &listing {
             let key = &object.key;
             let decode = |key: &str, bytes: &[u8]| {
                 let seq = path::parse_manifest(id, key)?;
                 manifest::decode(key, Some(seq), bytes)
             };
-            let state = match self.decoded(key, decode).await? {
+            let state = match self.read_decoded(key, decode).await? {
                 None => continue, // deleted since the listing: a newer one exists
                 Some(Err(error)) => {
-                    survey.damaged(key, &error);
+                    scan.report_damaged(key, &error);
                     continue;
                 }
                 Some(Ok(state)) => state,
             };
-            if let Err(error) = survey.references.add_state(key, &state) {
-                survey.damaged(key, &error);
+            if let Err(error) = scan.references.add_state(key, &state) {
+                scan.report_damaged(key, &error);
             }
             manifests.push((key.clone(), state.clone()));
-            let is_end = state.life == Lifecycle::Reaped;
+            let is_reaped = state.life == Lifecycle::Reaped;
             // A snapshot ignores its manifest's tail, which may be truncated.
             let is_snapshot = newest
                 .as_ref()
                 .is_some_and(|newest| newest.has_snapshot_of(state.seq));
-            if !is_end && !is_snapshot && !self.slots_of(id, key, &state, last, survey).await? {
+            if !is_reaped
+                && !is_snapshot
+                && !self
+                    .read_tail_slots(id, key, &state, is_last_attempt, scan)
+                    .await?
+            {
                 return Ok(None);
             }
             newest.get_or_insert(state);
-            if is_end {
+            if is_reaped {
                 break;
             }
         }
-        survey.manifests = manifests;
-        Ok(match (newest, survey.findings.is_empty()) {
+        scan.manifests = manifests;
+        Ok(match (newest, scan.findings.is_empty()) {
             (Some(newest), _) => Some(newest),
             (None, true) => Some(State::initial(Rotation::default())),
             (None, false) => None,
@@ -198,26 +208,29 @@ impl Checker<'_> {
     }
 
     /// Reads the slots of a manifest's tail. Returns `false` if one is missing, except on the last attempt.
-    async fn slots_of(
+    async fn read_tail_slots(
         &mut self,
         id: NamespaceId,
         key: &str,
         state: &State,
-        last: bool,
-        survey: &mut Survey,
+        is_last_attempt: bool,
+        scan: &mut StateScan,
     ) -> Result<bool> {
         for seq in state.flushed_seq.0 + 1..=state.seq.0 {
-            let Some(place) = state.slot_of(WalSeq(seq)) else {
+            let Some(slot_name) = state.slot_of(WalSeq(seq)) else {
                 continue; // state invariants guarantee a slot
             };
-            match survey.seen.get(&place) {
-                Some(known) if known.0 == seq => continue,
+            match scan.slots_read.get(&slot_name) {
+                Some(read_seq) if read_seq.0 == seq => continue,
                 _ => {}
             }
-            match self.slot(id, place, Some(WalSeq(seq)), survey).await? {
+            match self
+                .read_slot(id, slot_name, Some(WalSeq(seq)), scan)
+                .await?
+            {
                 Some(_) => {}
-                None if last => survey.findings.push(Finding::Missing {
-                    object: path::slot(id, place),
+                None if is_last_attempt => scan.findings.push(Finding::Missing {
+                    object: path::slot(id, slot_name),
                     needed_by: key.to_owned(),
                 }),
                 None => return Ok(false),
@@ -227,34 +240,35 @@ impl Checker<'_> {
     }
 
     /// Reads a slot and records any corruption. Returns `None` if the slot does not exist.
-    async fn slot(
+    async fn read_slot(
         &mut self,
         id: NamespaceId,
-        place: SlotName,
+        slot_name: SlotName,
         seq: Option<WalSeq>,
-        survey: &mut Survey,
+        scan: &mut StateScan,
     ) -> Result<Option<Result<Slot>>> {
-        let key = path::slot(id, place);
-        let GetOutcome::Found(found) = self.bucket.get(&key).await? else {
+        let key = path::slot(id, slot_name);
+        let GetOutcome::Found(object) = self.bucket.get(&key).await? else {
             return Ok(None);
         };
-        self.count(&key, found.bytes.len());
-        let decoded = codec::decode(&key, &found.bytes).and_then(|slot| {
+        self.count(&key, object.bytes.len());
+        let decoded = codec::decode(&key, &object.bytes).and_then(|slot| {
             let header = &slot.header;
-            match header.slot == place && seq.is_none_or(|seq| seq == header.seq) {
-                true => Ok(slot),
-                false => Err(Error::corrupted(format!(
-                    "object `{key}` is out of place: expected {}{place}, found seq {} at {}",
+            if header.slot == slot_name && seq.is_none_or(|seq| seq == header.seq) {
+                Ok(slot)
+            } else {
+                Err(Error::corrupted(format!(
+                    "object `{key}` is out of place: expected {}{slot_name}, found seq {} at {}",
                     seq.map(|seq| format!("seq {seq} at ")).unwrap_or_default(),
                     header.seq,
                     header.slot
-                ))),
+                )))
             }
         });
-        let known = decoded.as_ref().map_or(WalSeq(0), |slot| slot.header.seq);
-        survey.seen.insert(place, seq.unwrap_or(known));
+        let header_seq = decoded.as_ref().map_or(WalSeq(0), |slot| slot.header.seq);
+        scan.slots_read.insert(slot_name, seq.unwrap_or(header_seq));
         if let Err(error) = &decoded {
-            survey.damaged(&key, error);
+            scan.report_damaged(&key, error);
         }
         Ok(Some(decoded))
     }
@@ -264,21 +278,21 @@ impl Checker<'_> {
         &mut self,
         id: NamespaceId,
         mut state: State,
-        survey: &mut Survey,
+        scan: &mut StateScan,
     ) -> Result<Option<State>> {
         loop {
-            let place = state.next_slot();
+            let slot_name = state.next_slot();
             let seq = state.seq.next();
-            let slot = match self.slot(id, place, Some(seq), survey).await? {
+            let slot = match self.read_slot(id, slot_name, Some(seq), scan).await? {
                 None => return Ok(Some(state)),
                 Some(Err(_)) => return Ok(None),
                 Some(Ok(slot)) => slot,
             };
-            let key = path::slot(id, place);
+            let key = path::slot(id, slot_name);
             let applied = match state.apply(&slot.header, &slot.entry) {
                 Ok(applied) => applied,
                 Err(error) => {
-                    survey.damaged(&key, &error);
+                    scan.report_damaged(&key, &error);
                     return Ok(None);
                 }
             };
@@ -290,41 +304,41 @@ impl Checker<'_> {
                         | Entry::IndexBuild { .. }
                         | Entry::Restore { .. }
                 )
-                && let Err(error) = survey.references.add_state(&key, &state)
+                && let Err(error) = scan.references.add_state(&key, &state)
             {
-                survey.damaged(&key, &error);
+                scan.report_damaged(&key, &error);
             }
         }
     }
 
     /// Checks a slot that is retained only for other servers to catch up.
-    pub(super) async fn slot_between(
+    pub(super) async fn check_retained_slot(
         &mut self,
         id: NamespaceId,
-        survey: &Survey,
+        scan: &StateScan,
         key: &str,
     ) -> Result<()> {
-        let place = path::parse_slot(id, key)?;
-        if survey.seen.contains_key(&place) {
+        let slot_name = path::parse_slot(id, key)?;
+        if scan.slots_read.contains_key(&slot_name) {
             return Ok(());
         }
-        let mut noted = Survey::default();
+        let mut scratch = StateScan::default();
         // A slot missing since the listing was truncated.
-        self.slot(id, place, None, &mut noted).await?;
-        for finding in noted.findings {
+        self.read_slot(id, slot_name, None, &mut scratch).await?;
+        for finding in scratch.findings {
             self.report(finding);
         }
         Ok(())
     }
 
     /// Checks a slot past the replayed end of the log: it is either new or follows a gap.
-    pub(super) async fn gap(
+    pub(super) async fn check_gap(
         &mut self,
         id: NamespaceId,
-        survey: &Survey,
+        scan: &StateScan,
         later: &str,
     ) -> Result<()> {
-        let Some(newest) = &survey.newest else {
+        let Some(newest) = &scan.newest else {
             return Ok(());
         };
         let next = path::slot(id, newest.next_slot());
@@ -334,7 +348,7 @@ impl Checker<'_> {
         if self.bucket.get_range(&next, header).await?.is_missing()
             && wal.anchor_holds(newest.anchor()).await?
         {
-            self.missing(&next, later);
+            self.report_missing(&next, later);
         }
         Ok(())
     }

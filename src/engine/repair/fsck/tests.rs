@@ -1,4 +1,4 @@
-//! Checks of single objects. Checks of whole stores are in `src/engine/engine/fsck/`.
+//! Checks of single objects. Checks of whole stores are in `src/engine/tests/fsck.rs`.
 
 use bytes::Bytes;
 
@@ -32,15 +32,17 @@ async fn intact_deletion_bitmap_that_mismatches_its_segment_is_reported_corrupt(
             bucket: Arc::clone(&bucket),
             clock: Arc::new(ManualClock::new(Timestamp(1_700_000_000_000))),
             entropy: Arc::new(SeededEntropy::new(1)),
-            done: CheckReport::default(),
+            summary: CheckReport::default(),
             markers: Markers::default(),
             only: false,
-            tell: &mut |_| {},
+            on_finding: &mut |_| {},
         };
         let mut gone = Vec::new();
-        let checked = checker.bitmap(&Survey::default(), &bitmap, &mut gone).await;
+        let checked = checker
+            .check_bitmap(&StateScan::default(), &bitmap, &mut gone)
+            .await;
         checked.expect("the store answers");
-        assert_eq!(checker.done.damaged, damaged, "{count} of {rows}");
+        assert_eq!(checker.summary.damaged, damaged, "{count} of {rows}");
         assert_eq!(gone, []);
     }
 }

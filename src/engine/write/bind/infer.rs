@@ -18,51 +18,51 @@ pub(super) struct Integers(RowSet<Arc<str>>);
 /// Adds unknown attributes to the schema, and infers the element type of lists that were empty so far. Mismatches in later values
 /// are detected when rows are built.
 ///
-/// `what` labels the documents in messages. `integers` starts empty and is shared across the calls for one request.
+/// `label` labels the documents in messages. `integers` starts empty and is shared across the calls for one request.
 pub(super) fn infer(
-    grown: &mut NamespaceSchema,
-    what: &str,
+    new_schema: &mut NamespaceSchema,
+    label: &str,
     documents: &[Document],
     integers: &mut Integers,
 ) -> Result<()> {
     // Fast path for most cells: names whose type is final.
-    let known: Vec<String> = grown
+    let final_names: Vec<String> = new_schema
         .attributes
         .iter()
         .filter(|(_, attribute)| attribute.kind != AttributeType::ArrayUnknown)
         .map(|(name, _)| name.clone())
         .filter(|name| !integers.0.contains(name.as_str()))
         .collect();
-    let mut settled: RowSet<&str> = known.iter().map(String::as_str).collect();
+    let mut resolved: RowSet<&str> = final_names.iter().map(String::as_str).collect();
     for (row, document) in documents.iter().enumerate() {
         for (shared, value) in &document.attributes {
             let name = shared.as_ref();
-            if settled.contains(name) {
+            if resolved.contains(name) {
                 continue;
             }
             if integers.0.contains(name) {
-                if widen(grown, name, value) {
+                if widen(new_schema, name, value) {
                     integers.0.remove(name);
-                    settled.insert(name);
+                    resolved.insert(name);
                 }
                 continue;
             }
             schema::validate_attribute_name(name)
-                .map_err(|error| at(what, row, document, &error))?;
+                .map_err(|error| with_row(label, row, document, &error))?;
             if *value == RawValue::Null {
                 continue;
             }
-            let before = grown.get(name).map(|attribute| attribute.kind);
-            let kind = kind_of(name, value, before.is_some())
-                .map_err(|found| mismatch(what, row, document, name, &found))?;
+            let before = new_schema.get(name).map(|attribute| attribute.kind);
+            let kind = infer_type(name, value, before.is_some())
+                .map_err(|found| mismatch(label, row, document, name, &found))?;
             match (before, kind) {
                 (None, kind) => {
-                    grown
+                    new_schema
                         .add(name, kind, true)
-                        .map_err(|error| at(what, row, document, &error))?;
+                        .map_err(|error| with_row(label, row, document, &error))?;
                 }
                 (Some(AttributeType::ArrayUnknown), AttributeType::Array(_)) => {
-                    if let Some(attribute) = grown.attributes.get_mut(name) {
+                    if let Some(attribute) = new_schema.attributes.get_mut(name) {
                         attribute.kind = kind;
                     }
                 }
@@ -74,7 +74,7 @@ pub(super) fn infer(
                     integers.0.insert(Arc::clone(shared));
                 }
                 _ => {
-                    settled.insert(name);
+                    resolved.insert(name);
                 }
             }
         }
@@ -83,13 +83,13 @@ pub(super) fn infer(
 }
 
 /// Widens an integer attribute to float if the value is a float or, for a list attribute, contains one.
-fn widen(grown: &mut NamespaceSchema, name: &str, value: &RawValue) -> bool {
-    let Some(attribute) = grown.attributes.get_mut(name) else {
+fn widen(new_schema: &mut NamespaceSchema, name: &str, value: &RawValue) -> bool {
+    let Some(attribute) = new_schema.attributes.get_mut(name) else {
         return false;
     };
     let kind = match (attribute.kind, value) {
         (AttributeType::Scalar(_), RawValue::Float(_)) => AttributeType::Scalar(ScalarType::Float),
-        (AttributeType::Array(_), value) if element_of(value) == Some(ScalarType::Float) => {
+        (AttributeType::Array(_), value) if infer_element(value) == Some(ScalarType::Float) => {
             AttributeType::Array(ScalarType::Float)
         }
         _ => return false,
@@ -100,7 +100,7 @@ fn widen(grown: &mut NamespaceSchema, name: &str, value: &RawValue) -> bool {
 
 /// The element type of a list: that of its first element, or float for mixed numbers. `None` unless the value is a non-empty list
 /// of scalars.
-fn element_of(value: &RawValue) -> Option<ScalarType> {
+fn infer_element(value: &RawValue) -> Option<ScalarType> {
     match value {
         RawValue::Numbers { values, .. } if values.is_empty() => None,
         RawValue::Numbers { integers: true, .. } => Some(ScalarType::Int),
@@ -115,8 +115,8 @@ fn element_of(value: &RawValue) -> Option<ScalarType> {
     }
 }
 
-fn kind_of(name: &str, value: &RawValue, list_known: bool) -> Result<AttributeType, Mismatch> {
-    if name == VECTOR && !list_known {
+fn infer_type(name: &str, value: &RawValue, is_declared: bool) -> Result<AttributeType, Mismatch> {
+    if name == VECTOR && !is_declared {
         let mut values = Vec::new();
         raw::vector(value, &mut values)?;
         // `raw::vector` bounds the length far below this type's range.
@@ -132,51 +132,56 @@ fn kind_of(name: &str, value: &RawValue, list_known: bool) -> Result<AttributeTy
     if raw::list_len(value) == Some(0) {
         return Ok(AttributeType::ArrayUnknown);
     }
-    element_of(value).map(AttributeType::Array).ok_or_else(|| {
-        let found = match value {
-            RawValue::Array(items) => items.first().map_or("array", RawValue::type_name),
-            other => other.type_name(),
-        };
-        let found = match value {
-            RawValue::Array(_) => format!("array of {found}"),
-            _ => found.to_owned(),
-        };
-        let expected = "a string, number, bool or list of one of them, or a declared type";
-        Mismatch::new(expected, found)
-    })
+    infer_element(value)
+        .map(AttributeType::Array)
+        .ok_or_else(|| {
+            let found = match value {
+                RawValue::Array(items) => items.first().map_or("array", RawValue::type_name),
+                other => other.type_name(),
+            };
+            let found = match value {
+                RawValue::Array(_) => format!("array of {found}"),
+                _ => found.to_owned(),
+            };
+            let expected = "a string, number, bool or list of one of them, or a declared type";
+            Mismatch::new(expected, found)
+        })
 }
 
 /// Adds the row to an error.
-pub(super) fn at(what: &str, row: usize, document: &Document, error: &Error) -> Error {
+pub(super) fn with_row(label: &str, row: usize, document: &Document, error: &Error) -> Error {
     Error::new(
         error.kind(),
         error.code(),
-        format!("{}: {}", place(what, row, document), error.message()),
+        format!("{}: {}", row_label(label, row, document), error.message()),
     )
     .with_fact(Fact::Row(row))
 }
 
 /// Builds a type mismatch error that names the row and attribute.
 pub(super) fn mismatch(
-    what: &str,
+    label: &str,
     row: usize,
     document: &Document,
     name: &str,
     found: &Mismatch,
 ) -> Error {
-    let way_out = widening(document, name, found).unwrap_or_default();
+    let advice = widening_advice(document, name, found).unwrap_or_default();
     let name: String = name.chars().take(200).collect();
     Error::invalid(format!(
-        "{}: attribute `{name}`: {}{way_out}",
-        place(what, row, document),
+        "{}: attribute `{name}`: {}{advice}",
+        row_label(label, row, document),
         found.describe()
     ))
     .with_fact(Fact::Row(row))
 }
 
 /// Names the schema change that admits a fraction to an integer attribute.
-fn widening(document: &Document, name: &str, found: &Mismatch) -> Option<String> {
-    let (_, value) = document.attributes.iter().find(|(own, _)| &**own == name)?;
+fn widening_advice(document: &Document, name: &str, found: &Mismatch) -> Option<String> {
+    let (_, value) = document
+        .attributes
+        .iter()
+        .find(|(attribute, _)| &**attribute == name)?;
     let kind = match raw::list_len(value) {
         Some(_) => "[]float",
         None => "float",
@@ -190,13 +195,13 @@ fn widening(document: &Document, name: &str, found: &Mismatch) -> Option<String>
 }
 
 /// Names a row by index and id.
-pub(super) fn place(what: &str, row: usize, document: &Document) -> String {
+pub(super) fn row_label(label: &str, row: usize, document: &Document) -> String {
     match &document.id {
-        RawValue::Int(id) => format!("{what} {row} (id {id})"),
-        RawValue::Uint(id) => format!("{what} {row} (id {id})"),
-        RawValue::String(id) => format!("{what} {row} (id `{id}`)"),
+        RawValue::Int(id) => format!("{label} {row} (id {id})"),
+        RawValue::Uint(id) => format!("{label} {row} (id {id})"),
+        RawValue::String(id) => format!("{label} {row} (id `{id}`)"),
         // A patch by filter has no id.
-        RawValue::Null => what.to_owned(),
-        _ => format!("{what} {row}"),
+        RawValue::Null => label.to_owned(),
+        _ => format!("{label} {row}"),
     }
 }

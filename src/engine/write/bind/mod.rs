@@ -76,57 +76,57 @@ pub struct BoundPatches {
 /// what was expected and found, and the row by index and id.
 pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Result<BoundWrite> {
     check_parts(write)?;
-    let mut grown = schema::declare(current, write.schema.as_ref(), write.casts_lists)?;
-    let normalized = normalize::write(&mut grown, write, now)?;
+    let mut new_schema = schema::declare(current, write.schema.as_ref(), write.casts_lists)?;
+    let normalized = normalize::write(&mut new_schema, write, now)?;
     let write = normalized.as_deref().unwrap_or(write);
-    let casts = casts(current, &grown, write);
-    let ids = bind_ids(&mut grown, write)?;
+    let casts = casts(current, &new_schema, write);
+    let ids = bind_ids(&mut new_schema, write)?;
     let mut integers = infer::Integers::default();
-    infer::infer(&mut grown, UPSERT, &write.upserts, &mut integers)?;
+    infer::infer(&mut new_schema, UPSERT, &write.upserts, &mut integers)?;
     let by_filter: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
         id: RawValue::Null,
         attributes: patch.attributes.clone(),
     });
-    for (what, patches) in [
+    for (label, patches) in [
         (PATCH, write.patches.as_slice()),
         (PATCH_BY_FILTER, by_filter.as_slice()),
     ] {
-        infer::infer(&mut grown, what, patches, &mut integers)?;
+        infer::infer(&mut new_schema, label, patches, &mut integers)?;
         if !write.is_derived {
-            refuse_vectors(&grown, what, patches)?;
+            refuse_vectors(&new_schema, label, patches)?;
         }
     }
-    let metric = write.metric_for(&grown);
-    schema::settle(current, &mut grown, write.schema.as_ref(), metric)?;
+    let metric = write.metric_for(&new_schema);
+    schema::finalize(current, &mut new_schema, write.schema.as_ref(), metric)?;
     let condition = |condition: &Option<Condition>, first: Option<&Document>| {
         let condition = condition.as_ref();
         condition
-            .map(|condition| condition::bind(condition, &grown, first))
+            .map(|condition| condition::bind(condition, &new_schema, first))
             .transpose()
     };
     let delete_filter = write.delete_by_filter.as_ref();
-    let delete_filter = delete_filter.map(|delete| filter::bind(&delete.filter, &grown));
+    let delete_filter = delete_filter.map(|delete| filter::bind(&delete.filter, &new_schema));
     let patch_filter = match (&write.patch_by_filter, &by_filter) {
         (Some(patch), Some(document)) => {
             let filter = if write.casts_lists {
-                schema::documents_to_cast(&grown, &casts)
+                schema::documents_to_cast(&new_schema, &casts)
             } else {
-                filter::bind(&patch.filter, &grown)?
+                filter::bind(&patch.filter, &new_schema)?
             };
             let documents = std::slice::from_ref(document);
             let placeholder = vec![DocId::Uint(0)];
-            let patch = bind_patches(&grown, PATCH_BY_FILTER, documents, placeholder)?;
+            let patch = bind_patches(&new_schema, PATCH_BY_FILTER, documents, placeholder)?;
             Some((filter, patch))
         }
         _ => None,
     };
-    let (upserts, rows) = rows::build(&grown, &write.upserts, ids.upserts)?;
+    let (upserts, rows) = rows::build(&new_schema, &write.upserts, ids.upserts)?;
     Ok(BoundWrite {
-        schema_changed: grown != *current,
+        schema_changed: new_schema != *current,
         ids: upserts,
         bytes: crate::rows::logical_bytes(&rows),
         rows,
-        patches: bind_patches(&grown, PATCH, &write.patches, ids.patches)?,
+        patches: bind_patches(&new_schema, PATCH, &write.patches, ids.patches)?,
         deletes: ids.deletes,
         delete_filter: delete_filter.transpose()?,
         patch_filter,
@@ -134,7 +134,7 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
         upsert_condition: condition(&write.upsert_condition, write.upserts.first())?,
         patch_condition: condition(&write.patch_condition, write.patches.first())?,
         delete_condition: condition(&write.delete_condition, None)?,
-        schema: grown,
+        schema: new_schema,
         normalized,
     })
 }
@@ -146,8 +146,8 @@ const PATCH_BY_FILTER: &str = "`patch_by_filter` patch";
 
 /// Checks for missing or superfluous request fields, independently of the schema.
 fn check_parts(write: &WriteBatch) -> Result<()> {
-    let any = write.is_upserting() || write.is_patching() || write.is_deleting();
-    if !any && write.schema.is_none() {
+    let has_changes = write.is_upserting() || write.is_patching() || write.is_deleting();
+    if !has_changes && write.schema.is_none() {
         return Err(Error::invalid(
             "a write needs at least one of upserts, patches, deletes and schema",
         ));
@@ -190,7 +190,7 @@ fn check_parts(write: &WriteBatch) -> Result<()> {
     Ok(())
 }
 
-fn casts(current: &NamespaceSchema, grown: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
+fn casts(current: &NamespaceSchema, new_schema: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
     let spec = write.schema.iter().filter(|_| write.casts_lists);
     let lists =
         spec.flat_map(|spec| lists_to_cast(current, spec).chain(integers_to_widen(current, spec)));
@@ -198,14 +198,14 @@ fn casts(current: &NamespaceSchema, grown: &NamespaceSchema, write: &WriteBatch)
         Some(Cast {
             name: name.to_owned(),
             from,
-            to: grown.get(name)?.id,
+            to: new_schema.get(name)?.id,
         })
     };
     lists.filter_map(cast).collect()
 }
 
 /// Rejects patches to vectors, as turbopuffer does. Operations on single documents allow them.
-fn refuse_vectors(schema: &NamespaceSchema, what: &str, patches: &[Document]) -> Result<()> {
+fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -> Result<()> {
     let vectors: Vec<&str> = schema.vectors().iter().map(|(name, _)| *name).collect();
     if vectors.is_empty() {
         return Ok(());
@@ -214,7 +214,7 @@ fn refuse_vectors(schema: &NamespaceSchema, what: &str, patches: &[Document]) ->
         let mut names = patch.attributes.iter().map(|(name, _)| name.as_ref());
         if let Some(name) = names.find(|name| vectors.contains(name)) {
             let text = format!("attribute `{name}`: a vector cannot be patched");
-            return Err(infer::at(what, row, patch, &Error::invalid(text)));
+            return Err(infer::with_row(label, row, patch, &Error::invalid(text)));
         }
     }
     Ok(())
@@ -222,16 +222,16 @@ fn refuse_vectors(schema: &NamespaceSchema, what: &str, patches: &[Document]) ->
 
 fn bind_patches(
     schema: &NamespaceSchema,
-    what: &'static str,
+    label: &'static str,
     patches: &[Document],
     ids: Vec<DocId>,
 ) -> Result<BoundPatches> {
     // Patch ids do not fix the namespace's id kind, so their rows use their own.
-    let own = NamespaceSchema {
+    let patch_schema = NamespaceSchema {
         id_kind: Some(ids.first().map_or(IdKind::Uint, DocId::kind)),
         ..schema.clone()
     };
-    let (ids, rows, given) = rows::build_patches(&own, what, patches, ids)?;
+    let (ids, rows, given) = rows::build_patches(&patch_schema, label, patches, ids)?;
     Ok(BoundPatches { ids, rows, given })
 }
 
@@ -247,17 +247,17 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
     let mut kind = schema.id_kind;
     let mut seen = RowSet::default();
     seen.reserve(write.upserts.len() + write.patches.len() + write.deletes.len());
-    let mut bind = |place: &str, at: usize, id: &RawValue| -> Result<DocId> {
+    let mut bind = |label: &str, row: usize, id: &RawValue| -> Result<DocId> {
         let id = raw::doc_id(kind, id).map_err(|error| {
-            let message = format!("{place} {at}: {}", error.message());
-            Error::invalid(message).with_fact(Fact::Row(at))
+            let message = format!("{label} {row}: {}", error.message());
+            Error::invalid(message).with_fact(Fact::Row(row))
         })?;
         kind = Some(id.kind());
         if !seen.insert(id.clone()) {
             return Err(Error::invalid(format!(
-                "{place} {at}: id `{id}` occurs twice in one request"
+                "{label} {row}: id `{id}` occurs twice in one request"
             ))
-            .with_fact(Fact::Row(at)));
+            .with_fact(Fact::Row(row)));
         }
         Ok(id)
     };
@@ -265,19 +265,19 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
         .upserts
         .iter()
         .enumerate()
-        .map(|(at, document)| bind(UPSERT, at, &document.id))
+        .map(|(row, document)| bind(UPSERT, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let patches = write
         .patches
         .iter()
         .enumerate()
-        .map(|(at, document)| bind(PATCH, at, &document.id))
+        .map(|(row, document)| bind(PATCH, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let deletes = write
         .deletes
         .iter()
         .enumerate()
-        .map(|(at, id)| bind("delete", at, id))
+        .map(|(row, id)| bind("delete", row, id))
         .collect::<Result<Vec<_>>>()?;
     if let Some(first) = upserts.first() {
         schema.id_kind = Some(first.kind());

@@ -18,11 +18,11 @@ pub(super) fn is_flat(schema: &NamespaceSchema, name: &str, value: &RawValue) ->
     let nesting = &schema.nesting;
     let is_plain_name =
         nesting.is_empty() || (nesting.get(name).is_none() && nesting.source_list(name).is_none());
-    is_plain_name && container_of(schema, name, value).is_none()
+    is_plain_name && detect_container(schema, name, value).is_none()
 }
 
 /// The container that a value introduces. An attribute that has another type, such as a sparse vector, keeps it.
-fn container_of(schema: &NamespaceSchema, name: &str, value: &RawValue) -> Option<Container> {
+fn detect_container(schema: &NamespaceSchema, name: &str, value: &RawValue) -> Option<Container> {
     match value {
         RawValue::Object(_) if name != VECTOR => {
             schema.get(name).is_none().then_some(Container::Object)
@@ -31,9 +31,11 @@ fn container_of(schema: &NamespaceSchema, name: &str, value: &RawValue) -> Optio
             if name != VECTOR && matches!(items.first(), Some(RawValue::Object(_))) =>
         {
             // A copied schema declares the stored type.
-            let is_open = schema.get(name).is_none_or(|known| {
-                known.kind == AttributeType::ArrayUnknown
-                    || (known.kind == JSON_LIST && !known.filterable && known.full_text.is_none())
+            let is_open = schema.get(name).is_none_or(|existing| {
+                existing.kind == AttributeType::ArrayUnknown
+                    || (existing.kind == JSON_LIST
+                        && !existing.filterable
+                        && existing.full_text.is_none())
             });
             is_open.then_some(Container::List)
         }
@@ -89,7 +91,7 @@ impl Flattener<'_> {
             .schema
             .nesting
             .get(&name)
-            .or_else(|| container_of(self.schema, &name, &value));
+            .or_else(|| detect_container(self.schema, &name, &value));
         match (container, value) {
             (None, value) => self.flat.push((name, value)),
             (Some(_), RawValue::Null) => {
@@ -125,7 +127,7 @@ impl Flattener<'_> {
     fn add_list(&mut self, name: Arc<str>, items: Vec<RawValue>) -> Result<()> {
         self.declare(&name, Container::List)?;
         match self.schema.attributes.get_mut(&*name) {
-            Some(known) => (known.kind, known.filterable) = (JSON_LIST, false),
+            Some(existing) => (existing.kind, existing.filterable) = (JSON_LIST, false),
             None => drop(self.schema.add(&name, JSON_LIST, false)?),
         }
         let mut leaves = self
@@ -140,14 +142,13 @@ impl Flattener<'_> {
             .iter()
             .map(|item| RawValue::String(item.to_string().into()));
         self.flat.push((name, RawValue::Array(texts.collect())));
-        self.flat.extend(
-            leaves
-                .into_iter()
-                .map(|(path, values)| match values.is_empty() {
-                    true => (path, RawValue::Null),
-                    false => (path, RawValue::Array(values)),
-                }),
-        );
+        self.flat.extend(leaves.into_iter().map(|(path, values)| {
+            if values.is_empty() {
+                (path, RawValue::Null)
+            } else {
+                (path, RawValue::Array(values))
+            }
+        }));
         Ok(())
     }
 
@@ -170,9 +171,12 @@ impl Flattener<'_> {
                 .iter()
                 .try_for_each(|item| self.collect(path, item, leaves))?,
             RawValue::Numbers { values, integers } => {
-                let numbers = values.iter().map(|number| match integers {
-                    true => RawValue::Int(*number as i64),
-                    false => RawValue::Float(*number),
+                let numbers = values.iter().map(|number| {
+                    if *integers {
+                        RawValue::Int(*number as i64)
+                    } else {
+                        RawValue::Float(*number)
+                    }
                 });
                 leaves.entry(Arc::clone(path)).or_default().extend(numbers);
             }
@@ -211,8 +215,8 @@ impl Flattener<'_> {
     }
 
     fn intern(&mut self, path: &str) -> Result<Arc<str>> {
-        if let Some(known) = self.paths.get(path) {
-            return Ok(Arc::clone(known));
+        if let Some(existing) = self.paths.get(path) {
+            return Ok(Arc::clone(existing));
         }
         schema::validate_attribute_name(path)?;
         // Room for all attributes and all containers. This also rejects an object that the parser truncated.

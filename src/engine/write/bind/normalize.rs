@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::infer::at;
+use super::infer::with_row;
 use super::nested::{self, Flattener};
 use super::{PATCH, PATCH_BY_FILTER, UPSERT, expiry};
 use crate::error::{Error, Result};
@@ -12,7 +12,7 @@ use crate::types::{NamespaceSchema, RowSet, Timestamp, schema};
 
 /// Normalizes all documents of a write and extends the schema; `None` if they are in stored form already.
 pub(super) fn write(
-    grown: &mut NamespaceSchema,
+    new_schema: &mut NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
 ) -> Result<Option<Box<WriteBatch>>> {
@@ -25,21 +25,21 @@ pub(super) fn write(
         .chain(write.patch_by_filter.iter().map(|patch| &patch.attributes))
         .flatten();
     let is_stored = |(name, value): &(Arc<str>, RawValue)| {
-        !name.starts_with('$') && nested::is_flat(grown, name, value)
+        !name.starts_with('$') && nested::is_flat(new_schema, name, value)
     };
     if write.is_derived || (write.ttl_seconds.is_none() && fields.all(is_stored)) {
         return Ok(None);
     }
     let mut normalizer = Normalizer::new(write.ttl_seconds, now)?;
     let mut write = Box::new(write.clone());
-    for (what, documents) in [(UPSERT, &mut write.upserts), (PATCH, &mut write.patches)] {
+    for (label, documents) in [(UPSERT, &mut write.upserts), (PATCH, &mut write.patches)] {
         for (row, document) in documents.iter_mut().enumerate() {
-            let normalized = normalizer.apply(grown, &mut document.attributes, what == PATCH);
-            normalized.map_err(|error| at(what, row, document, &error))?;
+            let normalized = normalizer.apply(new_schema, &mut document.attributes, label == PATCH);
+            normalized.map_err(|error| with_row(label, row, document, &error))?;
         }
     }
     if let Some(patch) = &mut write.patch_by_filter {
-        let normalized = normalizer.apply(grown, &mut patch.attributes, true);
+        let normalized = normalizer.apply(new_schema, &mut patch.attributes, true);
         normalized.map_err(|error| error.within(PATCH_BY_FILTER))?;
     }
     Ok(Some(write))

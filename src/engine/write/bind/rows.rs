@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use arrow_array::RecordBatch;
 
 use super::UPSERT;
-use super::infer::{at, mismatch, place};
+use super::infer::{mismatch, row_label, with_row};
 use crate::error::{Error, Fact, Result};
 use crate::format::wal::check_frame_size;
 use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
@@ -56,26 +56,26 @@ pub(super) fn build(
 /// Like `build`, for patches: also returns the attributes that each sets, and requires no vectors.
 pub(super) fn build_patches(
     schema: &NamespaceSchema,
-    what: &str,
+    label: &str,
     patches: &[Document],
     ids: Vec<DocId>,
 ) -> Result<(Vec<DocId>, RecordBatch, Vec<PatchedAttribute>)> {
-    let mut given = BTreeMap::new();
-    let (ids, rows) = build_rows(schema, what, patches, ids, Some(&mut given))?.finish()?;
-    let given = given.into_iter();
-    let given = given
+    let mut set_rows = BTreeMap::new();
+    let (ids, rows) = build_rows(schema, label, patches, ids, Some(&mut set_rows))?.finish()?;
+    let set_rows = set_rows.into_iter();
+    let set_rows = set_rows
         .map(|(attr, rows)| PatchedAttribute { attr, rows })
         .collect();
-    Ok((ids, rows, given))
+    Ok((ids, rows, set_rows))
 }
 
-/// `given` collects the rows that set each attribute; `None` for upserts.
+/// `set_rows` collects the rows that set each attribute; `None` for upserts.
 pub(super) fn build_rows(
     schema: &NamespaceSchema,
-    what: &str,
+    label: &str,
     documents: &[Document],
     ids: Vec<DocId>,
-    mut given: Option<&mut BTreeMap<AttrId, Vec<u32>>>,
+    mut set_rows: Option<&mut BTreeMap<AttrId, Vec<u32>>>,
 ) -> Result<RowsBuilder> {
     let targets: RowMap<&str, ColumnTarget> = layout::attributes_in_order(schema)
         .into_iter()
@@ -93,7 +93,7 @@ pub(super) fn build_rows(
     let vectors: Vec<(&str, usize)> = schema
         .vectors()
         .into_iter()
-        .filter(|_| given.is_none())
+        .filter(|_| set_rows.is_none())
         .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
         .collect();
     // Before the columns are allocated: sparse rows take thousands of times the size of their request.
@@ -112,18 +112,18 @@ pub(super) fn build_rows(
                 .ok_or_else(|| Error::internal("an attribute has no column"))?;
             if column.len() > row {
                 let error = Error::invalid(format!("attribute `{name}` occurs twice"));
-                return Err(at(what, row, document, &error));
+                return Err(with_row(label, row, document, &error));
             }
-            if let Some(given) = &mut given {
-                given.entry(target.attr).or_default().push(row as u32);
+            if let Some(set_rows) = &mut set_rows {
+                set_rows.entry(target.attr).or_default().push(row as u32);
             }
             bytes +=
                 push(column, *target, value, &mut scratch).map_err(|refusal| match refusal {
-                    Refusal::Mismatch(found) => mismatch(what, row, document, name, &found),
+                    Refusal::Mismatch(found) => mismatch(label, row, document, name, &found),
                     Refusal::Other(error) => {
                         let text = format!("attribute `{name}`: {}", error.message());
-                        at(
-                            what,
+                        with_row(
+                            label,
                             row,
                             document,
                             &Error::new(error.kind(), error.code(), text),
@@ -137,13 +137,13 @@ pub(super) fn build_rows(
                 .is_none_or(|column| column.len() == row);
             if missing {
                 let found = no_vector(targets[name].kind);
-                return Err(mismatch(what, row, document, name, &found));
+                return Err(mismatch(label, row, document, name, &found));
             }
         }
         if bytes > limits::DOCUMENT_BYTES_MAX {
             return Err(Error::invalid(format!(
                 "{}: a document has at most {} bytes, found {bytes}",
-                place(what, row, document),
+                row_label(label, row, document),
                 limits::DOCUMENT_BYTES_MAX
             ))
             .with_fact(Fact::Row(row)));

@@ -19,9 +19,9 @@ pub fn bind_schema(
     spec: &SchemaSpec,
     metric: Option<DistanceMetric>,
 ) -> Result<NamespaceSchema> {
-    let mut grown = declare(current, Some(spec), false)?;
-    settle(current, &mut grown, Some(spec), metric)?;
-    Ok(grown)
+    let mut new_schema = declare(current, Some(spec), false)?;
+    finalize(current, &mut new_schema, Some(spec), metric)?;
+    Ok(new_schema)
 }
 
 /// Numeric list attributes that a request declares to be vectors.
@@ -32,7 +32,7 @@ pub fn lists_to_cast<'a>(
     let declared = spec
         .attributes
         .iter()
-        .filter(|(_, one)| one.kind.is_vector());
+        .filter(|(_, attribute)| attribute.kind.is_vector());
     declared.filter_map(|(name, _)| match current.get(name)? {
         AttributeSchema {
             id,
@@ -49,19 +49,23 @@ pub(crate) fn integers_to_widen<'a>(
     spec: &'a SchemaSpec,
 ) -> impl Iterator<Item = (&'a str, AttrId)> {
     spec.attributes.iter().filter_map(|(name, declared)| {
-        let known = current.get(name)?;
+        let stored = current.get(name)?;
         let is_dropped = spec
             .drops
             .iter()
             .any(|path| current.nesting.covers(path, name));
-        (widened(known.kind) == Some(declared.kind) && !is_dropped)
-            .then_some((name.as_str(), known.id))
+        (widened(stored.kind) == Some(declared.kind) && !is_dropped)
+            .then_some((name.as_str(), stored.id))
     })
 }
 
 /// The documents that casts rewrite: all need a vector, but only those with an integer need a float.
-pub(super) fn documents_to_cast(grown: &NamespaceSchema, casts: &[Cast]) -> BoundFilter {
-    let is_vector = |cast: &Cast| grown.by_id(cast.to).is_some_and(|to| to.kind.is_vector());
+pub(super) fn documents_to_cast(new_schema: &NamespaceSchema, casts: &[Cast]) -> BoundFilter {
+    let is_vector = |cast: &Cast| {
+        new_schema
+            .by_id(cast.to)
+            .is_some_and(|to| to.kind.is_vector())
+    };
     if casts.iter().any(is_vector) {
         return BoundFilter::And(Vec::new());
     }
@@ -76,12 +80,12 @@ pub(super) fn declare(
     spec: Option<&SchemaSpec>,
     casts: bool,
 ) -> Result<NamespaceSchema> {
-    let mut grown = current.clone();
+    let mut new_schema = current.clone();
     let Some(spec) = spec else {
-        return Ok(grown);
+        return Ok(new_schema);
     };
     if let Some(declared) = spec.id_kind {
-        let kind = *grown.id_kind.get_or_insert(declared);
+        let kind = *new_schema.id_kind.get_or_insert(declared);
         if kind != declared {
             return Err(Error::invalid(format!(
                 "the kind of `id` cannot change: expected {}, found {}",
@@ -91,15 +95,15 @@ pub(super) fn declare(
         }
     }
     for name in &spec.drops {
-        drop_one(&mut grown, name)?;
+        drop_attribute(&mut new_schema, name)?;
     }
     for (name, _) in lists_to_cast(current, spec).filter(|_| casts) {
-        grown.attributes.remove(name);
+        new_schema.attributes.remove(name);
     }
     for (name, _) in integers_to_widen(current, spec).filter(|_| casts) {
         // Stored columns keep their type, so the floats get a new id.
-        if let Some(old) = grown.attributes.remove(name) {
-            grown.add(name, spec.attributes[name].kind, old.filterable)?;
+        if let Some(old) = new_schema.attributes.remove(name) {
+            new_schema.add(name, spec.attributes[name].kind, old.filterable)?;
         }
     }
     // Copied and inferred schemas mention the expiry, whose type is fixed.
@@ -108,22 +112,22 @@ pub(super) fn declare(
         .iter()
         .filter(|(name, _)| !system::is_expiry_field(name))
     {
-        declare_one(&mut grown, name, attribute)?;
+        declare_attribute(&mut new_schema, name, attribute)?;
     }
-    Ok(grown)
+    Ok(new_schema)
 }
 
 /// Drops an attribute. Its id is never reused, so stored values stay unreachable even if the name is added again. Dropping a
 /// missing attribute succeeds, which keeps retries idempotent.
-fn drop_one(grown: &mut NamespaceSchema, name: &str) -> Result<()> {
+fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
     if system::is_attribute(name) {
         return Err(Error::invalid(format!(
             "system attribute `{name}` cannot be dropped: patch it to null instead"
         )));
     }
-    let nesting = grown.nesting.clone();
+    let nesting = new_schema.nesting.clone();
     let is_dropped = |other: &str| nesting.covers(name, other);
-    if let Some((name, _)) = grown
+    if let Some((name, _)) = new_schema
         .vectors()
         .into_iter()
         .find(|(vector, _)| is_dropped(vector))
@@ -132,12 +136,16 @@ fn drop_one(grown: &mut NamespaceSchema, name: &str) -> Result<()> {
             "vector attribute `{name}` cannot be dropped: the first write with vectors fixed them"
         )));
     }
-    grown.attributes.retain(|other, _| !is_dropped(other));
-    grown.nesting.0.retain(|other, _| !is_dropped(other));
+    new_schema.attributes.retain(|other, _| !is_dropped(other));
+    new_schema.nesting.0.retain(|other, _| !is_dropped(other));
     Ok(())
 }
 
-fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) -> Result<()> {
+fn declare_attribute(
+    new_schema: &mut NamespaceSchema,
+    name: &str,
+    spec: &AttributeSpec,
+) -> Result<()> {
     schema::validate_attribute_name(name)?;
     if !spec.kind.may_filter() && spec.filterable == Some(true) {
         return Err(Error::invalid(format!(
@@ -152,21 +160,21 @@ fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) ->
         )));
     }
     check_text_options(name, spec)?;
-    if spec.kind == AttributeType::Sparse && !spec.sparse_knn && grown.get(name).is_none() {
+    if spec.kind == AttributeType::Sparse && !spec.sparse_knn && new_schema.get(name).is_none() {
         return Err(Error::invalid(format!(
             "attribute `{name}`: type {} needs `sparse_knn`: {{\"distance_metric\": \"dot_product\"}}",
             spec.kind
         )));
     }
-    let Some(existing) = grown.attributes.get_mut(name) else {
+    let Some(existing) = new_schema.attributes.get_mut(name) else {
         let (regex, glob) = (spec.regex == Some(true), spec.glob == Some(true));
         let fuzzy = spec.fuzzy == Some(true);
         let full_text = full_text(name, spec, None)?;
         // Attributes for full-text or pattern search are rarely filtered on too, and the extra index is costly.
         let is_searched = regex || glob || fuzzy || full_text.is_some();
         let filterable = spec.filterable.unwrap_or(!is_searched);
-        grown.add(name, spec.kind, filterable)?;
-        if let Some(added) = grown.attributes.get_mut(name) {
+        new_schema.add(name, spec.kind, filterable)?;
+        if let Some(added) = new_schema.attributes.get_mut(name) {
             (added.regex, added.glob, added.fuzzy) = (regex, glob, fuzzy);
             added.full_text = full_text;
         }
@@ -179,7 +187,7 @@ fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) ->
             true
         }
         (AttributeType::Array(_), AttributeType::ArrayUnknown) => true,
-        (known, declared) => known == declared,
+        (stored, declared) => stored == declared,
     };
     if !fits {
         return Err(Error::invalid(format!(
@@ -199,15 +207,19 @@ fn declare_one(grown: &mut NamespaceSchema, name: &str, spec: &AttributeSpec) ->
 
 /// The resulting full-text settings. Errors: `InvalidRequest` for incompatible options or a type that the tokenizer does not
 /// accept.
-fn full_text(name: &str, spec: &AttributeSpec, now: Option<FullText>) -> Result<Option<FullText>> {
+fn full_text(
+    name: &str,
+    spec: &AttributeSpec,
+    current: Option<FullText>,
+) -> Result<Option<FullText>> {
     let change = match &spec.full_text {
-        None => return Ok(now),
+        None => return Ok(current),
         Some(None) => return Ok(None),
         Some(Some(change)) => change,
     };
-    let text = change.of(now);
+    let text = change.of(current);
     text.check()
-        .map_err(|wrong| Error::invalid(format!("attribute `{name}`: {wrong}")))?;
+        .map_err(|problem| Error::invalid(format!("attribute `{name}`: {problem}")))?;
     let is_list = spec.kind == AttributeType::Array(ScalarType::String);
     match text.analysis.tokenizer {
         Tokenizer::PreTokenizedArray if !is_list => Err(Error::invalid(format!(
@@ -219,19 +231,22 @@ fn full_text(name: &str, spec: &AttributeSpec, now: Option<FullText>) -> Result<
 }
 
 fn check_text_options(name: &str, spec: &AttributeSpec) -> Result<()> {
-    let text = matches!(
+    let is_text = matches!(
         spec.kind,
         AttributeType::Scalar(ScalarType::String) | AttributeType::Array(ScalarType::String)
     );
     let searched = spec.full_text.map(|change| change.is_some());
-    let on = [
+    let options = [
         ("regex", spec.regex),
         ("glob", spec.glob),
         ("fuzzy", spec.fuzzy),
         ("full_text_search", searched),
     ];
-    match on.into_iter().find(|(_, option)| *option == Some(true)) {
-        Some((option, _)) if !text => Err(Error::invalid(format!(
+    match options
+        .into_iter()
+        .find(|(_, option)| *option == Some(true))
+    {
+        Some((option, _)) if !is_text => Err(Error::invalid(format!(
             "attribute `{name}`: `{option}` needs type string or []string, found {}",
             spec.kind
         ))),
@@ -240,31 +255,31 @@ fn check_text_options(name: &str, spec: &AttributeSpec) -> Result<()> {
 }
 
 /// Validates the vectors and sets the metric once all of the request's attributes are in the schema.
-pub(super) fn settle(
+pub(super) fn finalize(
     current: &NamespaceSchema,
-    grown: &mut NamespaceSchema,
+    new_schema: &mut NamespaceSchema,
     spec: Option<&SchemaSpec>,
     metric: Option<DistanceMetric>,
 ) -> Result<()> {
-    check_vectors_fixed(current, grown)?;
-    nested::check_paths(grown)?;
-    let mut wanted = metric;
+    check_vectors_fixed(current, new_schema)?;
+    nested::check_paths(new_schema)?;
+    let mut requested = metric;
     let declared = spec.into_iter().flat_map(|spec| &spec.attributes);
     for (name, attribute) in declared {
-        let Some(own) = attribute.metric else {
+        let Some(attribute_metric) = attribute.metric else {
             continue;
         };
-        let first = *wanted.get_or_insert(own);
-        if first != own {
+        let first = *requested.get_or_insert(attribute_metric);
+        if first != attribute_metric {
             return Err(Error::invalid(format!(
                 "attribute `{name}`: all vectors share one distance metric: expected {}, found {}",
                 first.name(),
-                own.name()
+                attribute_metric.name()
             )));
         }
     }
-    if grown.vectors().is_empty() {
-        return match wanted {
+    if new_schema.vectors().is_empty() {
+        return match requested {
             None => Ok(()),
             Some(metric) => Err(Error::invalid(format!(
                 "`distance_metric` {} given, but the namespace has no vector attribute",
@@ -272,7 +287,7 @@ pub(super) fn settle(
             ))),
         };
     }
-    match (grown.metric, wanted) {
+    match (new_schema.metric, requested) {
         (Some(fixed), Some(other)) if fixed != other => Err(Error::invalid(format!(
             "`distance_metric` cannot change: expected {}, found {}",
             fixed.name(),
@@ -280,7 +295,7 @@ pub(super) fn settle(
         ))),
         (Some(_), _) => Ok(()),
         (None, Some(metric)) => {
-            grown.metric = Some(metric);
+            new_schema.metric = Some(metric);
             Ok(())
         }
         (None, None) => Err(Error::invalid(
@@ -290,14 +305,14 @@ pub(super) fn settle(
 }
 
 /// Checks that no vector attribute is added after the first write with vectors.
-fn check_vectors_fixed(current: &NamespaceSchema, grown: &NamespaceSchema) -> Result<()> {
+fn check_vectors_fixed(current: &NamespaceSchema, new_schema: &NamespaceSchema) -> Result<()> {
     if current.vectors().is_empty() {
         return Ok(());
     }
-    let new = grown.vectors().into_iter().find(|(name, _)| {
+    let new = new_schema.vectors().into_iter().find(|(name, _)| {
         current
             .get(name)
-            .is_none_or(|known| !known.kind.is_vector())
+            .is_none_or(|stored| !stored.kind.is_vector())
     });
     match new {
         None => Ok(()),

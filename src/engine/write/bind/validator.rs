@@ -28,10 +28,10 @@ impl<'a> Validator<'a> {
         write: &'a WriteBatch,
         now: Timestamp,
     ) -> Result<Self> {
-        let mut grown = schema::declare(current, write.schema.as_ref(), false)?;
-        settle(current, &mut grown, write)?;
+        let mut new_schema = schema::declare(current, write.schema.as_ref(), false)?;
+        finalize(current, &mut new_schema, write)?;
         Ok(Self {
-            schema: grown,
+            schema: new_schema,
             write,
             integers: Integers::default(),
             normalizer: Normalizer::new(write.ttl_seconds, now)?,
@@ -45,38 +45,38 @@ impl<'a> Validator<'a> {
         mut attributes: RawAttributes,
         is_patch: bool,
     ) -> Result<RawAttributes> {
-        let (mut grown, mut integers) = (self.schema.clone(), self.integers.clone());
-        grown.id_kind = Some(id.kind());
+        let (mut new_schema, mut integers) = (self.schema.clone(), self.integers.clone());
+        new_schema.id_kind = Some(id.kind());
         self.normalizer
-            .apply(&mut grown, &mut attributes, is_patch)?;
+            .apply(&mut new_schema, &mut attributes, is_patch)?;
         let documents = [Document {
             id: RawValue::Null,
             attributes,
         }];
-        infer::infer(&mut grown, DOCUMENT, &documents, &mut integers)?;
-        settle(&self.schema, &mut grown, self.write)?;
-        let mut given = is_patch.then(BTreeMap::new);
+        infer::infer(&mut new_schema, DOCUMENT, &documents, &mut integers)?;
+        finalize(&self.schema, &mut new_schema, self.write)?;
+        let mut set_rows = is_patch.then(BTreeMap::new);
         rows::build_rows(
-            &grown,
+            &new_schema,
             DOCUMENT,
             &documents,
             vec![id.clone()],
-            given.as_mut(),
+            set_rows.as_mut(),
         )?;
-        (self.schema, self.integers) = (grown, integers);
+        (self.schema, self.integers) = (new_schema, integers);
         let [document] = documents;
         Ok(document.attributes)
     }
 }
 
-fn settle(
+fn finalize(
     current: &NamespaceSchema,
-    grown: &mut NamespaceSchema,
+    new_schema: &mut NamespaceSchema,
     write: &WriteBatch,
 ) -> Result<()> {
     // The first vector may come with a later document.
     let metric = write
-        .metric_for(grown)
-        .filter(|_| !grown.vectors().is_empty());
-    schema::settle(current, grown, write.schema.as_ref(), metric)
+        .metric_for(new_schema)
+        .filter(|_| !new_schema.vectors().is_empty());
+    schema::finalize(current, new_schema, write.schema.as_ref(), metric)
 }

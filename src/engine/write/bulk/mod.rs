@@ -1,8 +1,10 @@
 //! The commit of a run: claim, upload, and a `Flush` entry in the very next slot.
 //!
 //! Everything the segment depends on is read from the claim's state: the schema, an empty tail, the rows it replaces. The entry
-//! may only go into the slot after the claim, so put-if-absent proves that this state was still the newest.
+//! may only go into the slot after the claim, so put-if-absent proves that this state was still the newest. `buffer.rs`
+//! forms the runs.
 
+mod buffer;
 mod run;
 
 use std::sync::Arc;
@@ -13,12 +15,13 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
 use crate::maintain::{self, ClaimOutcome};
-use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, of_segment};
+use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, with_segment_context};
 use crate::runtime::{FailPoint, allocator};
 use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
-pub(crate) use self::run::{Batch, Run};
+pub(crate) use self::buffer::{RunBuffer, needs_log};
+pub(crate) use self::run::Run;
 
 /// Sorts and indexes a run. This needs no claim, so it overlaps with the previous run's upload.
 pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Result<SegmentDraft> {
@@ -46,15 +49,16 @@ pub(crate) async fn commit_run(
     let ClaimOutcome::Ours(claim, view) =
         maintain::acquire_claim(namespace, ClaimKind::Flush, is_unfit).await?
     else {
-        return Err(overtaken(namespace));
+        return Err(overtaken_error(namespace));
     };
     // Checked again: to abort a dead claim, `acquire_claim` may have caught up with other writers.
     let is_fit = !view.tail.is_touched() && accepts(&view.state);
-    let committed = match is_fit && view.seq == claim {
-        true => upload_and_commit(namespace, run, draft, &view).await,
-        false => Err(overtaken(namespace)),
+    let result = if is_fit && view.seq == claim {
+        upload_and_commit(namespace, run, draft, &view).await
+    } else {
+        Err(overtaken_error(namespace))
     };
-    let state = match committed {
+    let state = match result {
         Ok(state) => state,
         Err(error) => {
             maintain::abort_claim(namespace, ClaimKind::Flush, claim).await;
@@ -99,24 +103,28 @@ async fn upload_and_commit(
         base: view.state.flushed_seq,
         up_to: claim,
         segments: vec![maintain::upload_segment(namespace, claim, 0, sealed, FailPoint::F2).await?],
-        deletions: replaced_by(namespace, run, view).await?,
+        deletions: delete_replaced_rows(namespace, run, view).await?,
     };
     let mut guard = namespace.lock_log().await;
     let log = guard.live().await?;
     if log.state.seq != claim {
-        return Err(overtaken(namespace));
+        return Err(overtaken_error(namespace));
     }
     let AppendAttempt::Committed(_, ApplyOutcome::Effective) =
         maintain::append_plain(namespace, &mut guard, entry).await?
     else {
-        return Err(overtaken(namespace));
+        return Err(overtaken_error(namespace));
     };
     let log = guard.get().await?;
     Ok(Arc::clone(&log.state))
 }
 
 /// Marks rows of older segments as deleted if the run contains their ids.
-async fn replaced_by(namespace: &Namespace, run: &Run, view: &View) -> Result<Vec<DeletionUpdate>> {
+async fn delete_replaced_rows(
+    namespace: &Namespace,
+    run: &Run,
+    view: &View,
+) -> Result<Vec<DeletionUpdate>> {
     let ranges = run
         .batches
         .iter()
@@ -127,11 +135,11 @@ async fn replaced_by(namespace: &Namespace, run: &Run, view: &View) -> Result<Ve
         let mut replaced = Vec::new();
         for (batch, range) in run.batches.iter().zip(&ranges) {
             if range.is_some_and(|(min, max)| reader.overlaps(min, max)) {
-                let found = reader
+                let positions = reader
                     .find(&batch.ids)
                     .await
-                    .map_err(|error| of_segment(error, segment))?;
-                replaced.extend(found.into_iter().flatten());
+                    .map_err(|error| with_segment_context(error, segment))?;
+                replaced.extend(positions.into_iter().flatten());
             }
         }
         if replaced.is_empty() {
@@ -140,13 +148,13 @@ async fn replaced_by(namespace: &Namespace, run: &Run, view: &View) -> Result<Ve
         let mut rows = namespace.read_deletions(segment).await?;
         rows.extend(replaced);
         if rows.len() > segment.deletions.rows {
-            let changed = SegmentDeletes {
+            let deletes = SegmentDeletes {
                 segment: segment.id,
                 base: segment.deletions.generation,
                 rows,
             };
             updates.push(
-                maintain::place_deletions(namespace, view.seq, updates.len() as u32, changed)
+                maintain::store_deletions(namespace, view.seq, updates.len() as u32, deletes)
                     .await?,
             );
         }
@@ -154,7 +162,7 @@ async fn replaced_by(namespace: &Namespace, run: &Run, view: &View) -> Result<Ve
     Ok(updates)
 }
 
-fn overtaken(namespace: &Namespace) -> Error {
+fn overtaken_error(namespace: &Namespace) -> Error {
     Error::unavailable(format!(
         "namespace `{}` changed while a segment of the load was written",
         namespace.name

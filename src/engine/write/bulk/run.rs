@@ -80,23 +80,24 @@ impl Run {
             .iter()
             .flat_map(|batch| &batch.ids)
             .is_sorted_by(|a, b| a < b);
-        let (mut later, mut all) = (RowSet::default(), Vec::with_capacity(self.batches.len()));
+        let (mut later_ids, mut batches) =
+            (RowSet::default(), Vec::with_capacity(self.batches.len()));
         for batch in self.batches.iter().rev() {
-            let last = batch
+            let last_rows = batch
                 .ids
                 .iter()
                 .zip(0..)
-                .filter(|(id, _)| are_unique || later.insert(*id));
-            let last: Vec<u32> = last.map(|(_, row)| row).collect();
-            let rows = match last.len() {
+                .filter(|(id, _)| are_unique || later_ids.insert(*id));
+            let last_rows: Vec<u32> = last_rows.map(|(_, row)| row).collect();
+            let rows = match last_rows.len() {
                 0 => continue,
                 n if n == batch.ids.len() => batch.rows.clone(),
-                _ => rows::take_rows(&batch.rows, &last)?,
+                _ => rows::take_rows(&batch.rows, &last_rows)?,
             };
-            all.push(rows);
+            batches.push(rows);
         }
-        all.reverse();
-        Ok(all)
+        batches.reverse();
+        Ok(batches)
     }
 
     /// The outcome of its commit at `seq`.
@@ -137,8 +138,8 @@ impl Run {
     }
 
     /// Turns a batch back into a write, which is checked against the newest schema like any other.
-    pub(crate) fn upserts(&self, at: usize) -> WriteBatch {
-        let batch = &self.batches[at];
+    pub(crate) fn upserts(&self, index: usize) -> WriteBatch {
+        let batch = &self.batches[index];
         let attributes = self.schema.attributes.iter();
         let attributes: Vec<_> = attributes
             .map(|(name, attribute)| (Arc::<str>::from(name.as_str()), attribute.id))

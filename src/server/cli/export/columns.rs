@@ -16,13 +16,13 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 use serde_json::{Map, Value};
 
-use super::broken;
+use super::write_error;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::{AttributeType, ScalarType};
 
 /// Rows per row group.
-const GROUP_ROWS: usize = 50_000;
+const ROW_GROUP_ROWS: usize = 50_000;
 
 /// Writer for a Parquet file.
 pub(super) struct ParquetFile {
@@ -58,18 +58,18 @@ impl ParquetFile {
             let values: Vec<&Value> = rows.iter().map(|row| &row[name]).collect();
             (name.as_str(), column(*kind, &values), true)
         });
-        let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(broken)?;
+        let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(write_error)?;
         if let Some(out) = self.out.take() {
-            let level = ZstdLevel::try_new(3).map_err(broken)?;
+            let level = ZstdLevel::try_new(3).map_err(write_error)?;
             let properties = WriterProperties::builder()
                 .set_compression(Compression::ZSTD(level))
-                .set_max_row_group_row_count(Some(GROUP_ROWS))
+                .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
                 .build();
             let writer = ArrowWriter::try_new(out, batch.schema(), Some(properties));
-            self.writer = Some(writer.map_err(broken)?);
+            self.writer = Some(writer.map_err(write_error)?);
         }
         match &mut self.writer {
-            Some(writer) => writer.write(&batch).map_err(broken),
+            Some(writer) => writer.write(&batch).map_err(write_error),
             None => Ok(()),
         }
     }
@@ -80,7 +80,7 @@ impl ParquetFile {
             self.write(&[])?;
         }
         match self.writer {
-            Some(writer) => writer.close().map(drop).map_err(broken),
+            Some(writer) => writer.close().map(drop).map_err(write_error),
             None => Ok(()),
         }
     }
@@ -108,13 +108,13 @@ fn column(kind: AttributeType, values: &[&Value]) -> ArrayRef {
     }
 }
 
-fn lists(values: &[&Value], of: impl FnOnce(&[&Value]) -> ArrayRef) -> ArrayRef {
+fn lists(values: &[&Value], build_items: impl FnOnce(&[&Value]) -> ArrayRef) -> ArrayRef {
     let items: Vec<&[Value]> = values
         .iter()
         .map(|value| value.as_array().map_or(&[][..], Vec::as_slice))
         .collect();
     let flat: Vec<&Value> = items.iter().flat_map(|items| items.iter()).collect();
-    let inner = of(&flat);
+    let inner = build_items(&flat);
     let field = Field::new("item", inner.data_type().clone(), true);
     let offsets = OffsetBuffer::from_lengths(items.iter().map(|items| items.len()));
     let nulls = NullBuffer::from_iter(values.iter().map(|value| value.is_array()));

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::client::{Client, TargetArgs, with_client};
+use super::client::{Client, NamespaceCall, TargetArgs, with_client};
 use super::import::SCHEMA_SUFFIX;
 use super::output::{Stdout, is_closed};
 use crate::error::{Error, Fact, Result};
@@ -36,13 +36,13 @@ pub(super) struct ExportArgs {
     filter: Option<String>,
 }
 
-type Out = Box<dyn Write + Send>;
+type Output = Box<dyn Write + Send>;
 
 /// Writer for the chosen output format.
 enum ExportWriter {
-    Lines(Out),
+    Lines(Output),
     Table {
-        writer: Box<csv::Writer<Out>>,
+        writer: Box<csv::Writer<Output>>,
         columns: Vec<String>,
     },
     Parquet(Box<ParquetFile>),
@@ -51,10 +51,12 @@ enum ExportWriter {
 /// Writes a namespace to a file. Errors: the server's error; `Unavailable` if the file cannot be written.
 pub(super) fn export(args: &ExportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
-    let n_rows = match with_client(&args.target, async |client| all(client, &name, args).await) {
+    let n_rows = match with_client(&args.target, async |client| {
+        write_rows(client, &name, args).await
+    }) {
         // The reader has all that it wants.
         Err(_) if is_closed() => return Ok(()),
-        exported => exported?,
+        outcome => outcome?,
     };
     if let Some(path) = &args.output {
         eprintln!(
@@ -65,12 +67,10 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
     Ok(())
 }
 
-async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result<u64> {
-    let path = format!("/v1/namespaces/{name}/schema");
-    let schema = client.ask("GET", &path, None).await?;
+async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result<u64> {
+    let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
     let schema = schema.as_object().cloned().unwrap_or_default();
-    let mut output = output(args, &schema)?;
-    let path = format!("/v2/namespaces/{name}/query");
+    let mut output = open_writer(args, &schema)?;
     let mut body = json!({
         "rank_by": ["id", "asc"], "limit": PAGE_ROWS, "include_attributes": true, "cursor": true,
     });
@@ -83,12 +83,17 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
     }
     let mut n_rows = 0;
     loop {
-        let mut page = match client.ask("POST", &path, Some(&body)).await {
+        let outcome = client
+            .call_namespace(name, NamespaceCall::Query(&body))
+            .await;
+        let mut page = match outcome {
             Ok(page) => page,
             // The namespace's quota allows only smaller pages.
             Err(error) => match error.facts() {
-                [Fact::Limit(most)] if (1..body["limit"].as_u64().unwrap_or(0)).contains(most) => {
-                    body["limit"] = json!(most);
+                [Fact::Limit(max_rows)]
+                    if (1..body["limit"].as_u64().unwrap_or(0)).contains(max_rows) =>
+                {
+                    body["limit"] = json!(max_rows);
                     continue;
                 }
                 _ => return Err(error),
@@ -107,20 +112,21 @@ async fn all(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result
     }
     output.finish()?;
     if let Some(path) = &args.output {
-        let beside = format!("{}{SCHEMA_SUFFIX}", path.display());
+        let schema_file = format!("{}{SCHEMA_SUFFIX}", path.display());
         let text = format!("{:#}\n", Value::Object(schema));
-        std::fs::write(&beside, text).map_err(|error| unwritable(Path::new(&beside), error))?;
+        std::fs::write(&schema_file, text)
+            .map_err(|error| unwritable(Path::new(&schema_file), error))?;
     }
     Ok(n_rows)
 }
 
-fn output(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter> {
-    let ending = args
+fn open_writer(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter> {
+    let extension = args
         .output
         .as_ref()
         .and_then(|path| path.extension()?.to_str());
-    let format = args.format.as_deref().or(ending).unwrap_or("ndjson");
-    let open = || -> Result<Out> {
+    let format = args.format.as_deref().or(extension).unwrap_or("ndjson");
+    let open = || -> Result<Output> {
         Ok(match &args.output {
             None => Box::new(Stdout),
             Some(path) => {
@@ -138,7 +144,7 @@ fn output(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter
                 .collect();
             let mut writer = Box::new(csv::Writer::from_writer(open()?));
             let names = columns.iter().map(|name| cell_text(name).into_owned());
-            writer.write_record(names).map_err(broken)?;
+            writer.write_record(names).map_err(write_error)?;
             Ok(ExportWriter::Table { writer, columns })
         }
         "parquet" => Ok(ExportWriter::Parquet(Box::new(ParquetFile::new(
@@ -160,7 +166,7 @@ impl ExportWriter {
                     if let Some(row) = row.as_object_mut() {
                         row.retain(|name, _| name != "$dist");
                     }
-                    writeln!(file, "{row}").map_err(broken)?;
+                    writeln!(file, "{row}").map_err(write_error)?;
                 }
                 Ok(())
             }
@@ -171,7 +177,7 @@ impl ExportWriter {
                         Value::String(text) => cell_text(text).into_owned(),
                         other => other.to_string(),
                     });
-                    writer.write_record(cells).map_err(broken)?;
+                    writer.write_record(cells).map_err(write_error)?;
                 }
                 Ok(())
             }
@@ -181,8 +187,8 @@ impl ExportWriter {
 
     fn finish(self) -> Result<()> {
         match self {
-            Self::Lines(mut file) => file.flush().map_err(broken),
-            Self::Table { mut writer, .. } => writer.flush().map_err(broken),
+            Self::Lines(mut file) => file.flush().map_err(write_error),
+            Self::Table { mut writer, .. } => writer.flush().map_err(write_error),
             Self::Parquet(file) => file.finish(),
         }
     }
@@ -192,6 +198,6 @@ fn unwritable(path: &Path, error: std::io::Error) -> Error {
     Error::unavailable(format!("`{}` cannot be written", path.display())).with_source(error)
 }
 
-fn broken(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+fn write_error(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::unavailable("cannot write the output").with_source(error)
 }

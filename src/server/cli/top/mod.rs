@@ -13,7 +13,7 @@ use console::Term;
 
 use self::scrape::Scrape;
 use super::client::ServerArgs;
-use super::wire;
+use super::startup;
 use crate::error::{Error, Result};
 use crate::runtime::SystemClock;
 use crate::runtime::clock::sleep_ms;
@@ -42,7 +42,7 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
         .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
     let url = args.server.url().trim_end_matches("/metrics").to_owned();
     let clock = SystemClock::new();
-    wire::runtime()?.block_on(async {
+    startup::runtime()?.block_on(async {
         let (mut last, mut last_us) = (fetch(&client, &url).await?, clock.monotonic_us());
         for _ in 0..args.count.unwrap_or(u64::MAX) {
             sleep_ms(args.interval * 1_000).await;
@@ -70,29 +70,29 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
 }
 
 async fn fetch(client: &reqwest::Client, url: &str) -> Result<Scrape> {
-    let failed = |error| {
+    let fetch_error = |error| {
         Error::unavailable(format!("no metrics from {url} (`--url`, ELACSYM_URL)"))
             .with_source(error)
     };
-    let answer = client.get(format!("{url}/metrics")).send().await;
-    let (mut answer, mut page) = (
-        answer
+    let response = client.get(format!("{url}/metrics")).send().await;
+    let (mut response, mut page) = (
+        response
             .and_then(reqwest::Response::error_for_status)
-            .map_err(failed)?,
+            .map_err(fetch_error)?,
         Vec::new(),
     );
     while page.len() < PAGE_BYTES_MAX
-        && let Some(chunk) = answer.chunk().await.map_err(failed)?
+        && let Some(chunk) = response.chunk().await.map_err(fetch_error)?
     {
         page.extend_from_slice(&chunk);
     }
     let scrape = Scrape::parse(&String::from_utf8_lossy(&page));
-    match scrape.has("elacsym_queries_total") {
-        true => Ok(scrape),
-        false => Err(Error::unavailable(format!(
+    if !scrape.has("elacsym_queries_total") {
+        return Err(Error::unavailable(format!(
             "{url}/metrics has no `elacsym_queries_total`: expected an Elacsym server of this version or a later one (`--url`)"
-        ))),
+        )));
     }
+    Ok(scrape)
 }
 
 /// Repaints the terminal, clipped to its size, or appends to a pipe.

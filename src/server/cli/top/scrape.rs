@@ -32,8 +32,8 @@ impl Scrape {
 
     /// The per-second rate of every series. A decrease is treated as a counter reset.
     pub(super) fn rates_since(&self, earlier: &Self, seconds: f64) -> Self {
-        let started = |scrape: &Self| scrape.sum("process_start_time_seconds", &[]);
-        let is_same_process = started(self) == started(earlier);
+        let start_time = |scrape: &Self| scrape.sum("process_start_time_seconds", &[]);
+        let is_same_process = start_time(self) == start_time(earlier);
         let rates = self.0.iter().map(|(series, now)| {
             let before = match earlier.0.get(series) {
                 Some(before) if is_same_process && before <= now => *before,
@@ -50,11 +50,11 @@ impl Scrape {
         let matches = |labels: &Labels| {
             selector
                 .iter()
-                .all(|(label, value)| labels.get(*label).is_some_and(|found| found == value))
+                .all(|(label, value)| labels.get(*label).is_some_and(|actual| actual == value))
         };
         self.0
             .iter()
-            .filter(move |((found, labels), _)| found == name && matches(labels))
+            .filter(move |((actual, labels), _)| actual == name && matches(labels))
             .map(|((_, labels), value)| (labels, *value))
     }
 
@@ -90,7 +90,7 @@ impl Scrape {
             .filter_map(|(bound, count)| Some((bound.parse().ok()?, count)))
             .collect();
         buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let rank = quantile * buckets.last().filter(|(_, all)| *all > 0.0)?.1;
+        let rank = quantile * buckets.last().filter(|(_, total)| *total > 0.0)?.1;
         let at = buckets.iter().position(|(_, count)| *count >= rank)?;
         let ((low, below), (high, within)) = (
             at.checked_sub(1).map_or((0.0, 0.0), |at| buckets[at]),

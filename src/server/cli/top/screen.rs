@@ -32,7 +32,7 @@ fn latencies(rates: &Scrape) -> Vec<String> {
 
 fn server(now: &Scrape, rates: &Scrape) -> Vec<String> {
     let (gauge, rate) = (|name| now.sum(name, &[]), |name| rates.sum(name, &[]));
-    let moved = |operations: [&str; 2]| {
+    let throughput = |operations: [&str; 2]| {
         bytes(
             operations
                 .iter()
@@ -64,8 +64,8 @@ fn server(now: &Scrape, rates: &Scrape) -> Vec<String> {
         ),
         format!(
             "          {} read, {} written",
-            moved(["get", "get_range"]),
-            moved(["create", "put"])
+            throughput(["get", "get_range"]),
+            throughput(["create", "put"])
         ),
         format!(
             "cache     {hit_ratio}, blocks {}, vectors {}",
@@ -104,15 +104,18 @@ fn namespaces(now: &Scrape, rates: &Scrape) -> Vec<String> {
         "{:>9}{:>9}{:>10}{:>13}{:>9}  NAMESPACE",
         "QUERIES/S", "WRITES/S", "MEAN", "ROWS", "SEGMENTS"
     )];
-    for (name, all) in rates.sum_by(REQUESTS, "namespace") {
-        let own = ("namespace", name);
+    for (name, request_rate) in rates.sum_by(REQUESTS, "namespace") {
+        let namespace_label = ("namespace", name);
         let [queries, writes] = ["query", "write"]
-            .map(|operation| rates.sum(REQUESTS, &[own, ("operation", operation)]));
-        let mean = time(
-            (all > 0.0).then(|| rates.sum("elacsym_namespace_request_seconds_total", &[own]) / all),
-        );
+            .map(|operation| rates.sum(REQUESTS, &[namespace_label, ("operation", operation)]));
+        let mean = time((request_rate > 0.0).then(|| {
+            rates.sum(
+                "elacsym_namespace_request_seconds_total",
+                &[namespace_label],
+            ) / request_rate
+        }));
         let [rows, segments] = ["elacsym_namespace_rows", "elacsym_namespace_segments"]
-            .map(|size| count(now.sum(size, &[own])));
+            .map(|size| count(now.sum(size, &[namespace_label])));
         lines.push(format!(
             "{queries:>9.1}{writes:>9.1}{mean:>10}{rows:>13}{segments:>9}  {name}"
         ));

@@ -51,7 +51,7 @@ pub(super) fn serves(path: &str) -> bool {
 
 /// `GET /`: sends browsers to the console, and tells programs where the API is.
 async fn root(State(state): State<AppState>, headers: HeaderMap) -> Response {
-    let is_on = state.settings.console != ConsoleMode::Off;
+    let is_on = state.settings().console != ConsoleMode::Off;
     let vary = [(header::VARY, "accept")];
     if is_on && mentions(&headers, header::ACCEPT, "text/html") {
         return (vary, Redirect::to("console")).into_response();
@@ -90,7 +90,7 @@ async fn file(State(state): State<AppState>, request: Request) -> Result<Respons
 
 /// Names the mode for the page. Errors: `NotFound` if the console is off.
 fn mode(state: &AppState) -> Result<&'static str, Error> {
-    match state.settings.console {
+    match state.settings().console {
         ConsoleMode::On => Ok("on"),
         ConsoleMode::ReadOnly => Ok("read_only"),
         ConsoleMode::Off => Err(Error::new(
@@ -113,9 +113,10 @@ fn respond(request: &HeaderMap, content_type: &str, text: Cow<'static, str>) -> 
         (header::REFERRER_POLICY, "no-referrer"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
-    match mentions(request, header::IF_NONE_MATCH, &tag) {
-        true => (StatusCode::NOT_MODIFIED, headers).into_response(),
-        false => (headers, text).into_response(),
+    if mentions(request, header::IF_NONE_MATCH, &tag) {
+        (StatusCode::NOT_MODIFIED, headers).into_response()
+    } else {
+        (headers, text).into_response()
     }
 }
 

@@ -5,7 +5,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use crate::http::dto::status::ErrorReply;
+use elacsym_api::wire::status::ErrorReply;
 
 /// A document under construction.
 pub(super) struct Builder {

@@ -5,42 +5,44 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::builder::Builder;
-use crate::http::dto::compaction::{
-    CompactionConfig, CompactionReply, CompactionUpdate, FlushReply,
-};
-use crate::http::dto::copy::CopySource;
-use crate::http::dto::documents::{Batch, BatchReply, CommitReply, ExpiryReply, ExpiryUpdate};
-use crate::http::dto::estimate::EstimateReply;
-use crate::http::dto::history::{
-    BackupReply, BackupRestore, Backups, CheckpointView, MergeReply, MergeRequest, NewBackup,
-    NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest, VersionsReply,
-};
-use crate::http::dto::keys::{
-    AuditLog, KeyQuotasUpdate, KeyQuotasView, KeyRequest, KeyView, Keys, Rotation,
-};
-use crate::http::dto::load::LoadReply;
-use crate::http::dto::multi::MultiQuery;
-use crate::http::dto::namespace::{Metadata, Namespaces, SchemaReply};
-use crate::http::dto::operation::{OperationHandle, OperationStatus};
-use crate::http::dto::recall::{RecallQuery, RecallReply};
-use crate::http::dto::reply::{PlanReply, QueryReply};
-use crate::http::dto::schema::SchemaUpdate;
-use crate::http::dto::settings::MetadataUpdate;
-use crate::http::dto::stats::StatsReply;
-use crate::http::dto::status::{Status, WarmReply};
-use crate::http::dto::subquery::SingleQuery;
-use crate::http::dto::tenants::{
-    NewTenant, QuotasUpdate, QuotasView, StatusUpdate, TenantStatsReply, TenantView, Tenants,
-    TotalsReply,
-};
-use crate::http::dto::vecstore::{VecStoreQuery, VecStoreResults};
-use crate::http::dto::views::RowView;
-use crate::http::dto::write::Write;
-use crate::http::dto::written::WriteReply;
-use crate::http::export::Export;
 use crate::http::paths::*;
 use crate::http::process::HealthReply;
 use crate::types::DistanceMetric;
+use elacsym_api::wire::admin::keys::{
+    AuditLog, KeyQuotasUpdate, KeyQuotasView, KeyRequest, KeyView, Keys, Rotation,
+};
+use elacsym_api::wire::admin::tenants::{
+    NewTenant, QuotasUpdate, QuotasView, StatusUpdate, TenantStatsReply, TenantView, Tenants,
+    TotalsReply,
+};
+use elacsym_api::wire::history::copy::CopySource;
+use elacsym_api::wire::history::requests::{
+    BackupReply, BackupRestore, Backups, CheckpointView, MergeReply, MergeRequest, NewBackup,
+    NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest, VersionsReply,
+};
+use elacsym_api::wire::namespace::compaction::{
+    CompactionConfig, CompactionReply, CompactionUpdate, FlushReply,
+};
+use elacsym_api::wire::namespace::metadata::{Metadata, Namespaces, SchemaReply};
+use elacsym_api::wire::namespace::schema::SchemaUpdate;
+use elacsym_api::wire::namespace::settings::MetadataUpdate;
+use elacsym_api::wire::namespace::stats::StatsReply;
+use elacsym_api::wire::operation::{OperationHandle, OperationStatus};
+use elacsym_api::wire::query::estimate::EstimateReply;
+use elacsym_api::wire::query::export::Export;
+use elacsym_api::wire::query::multi::MultiQuery;
+use elacsym_api::wire::query::recall::{RecallQuery, RecallReply};
+use elacsym_api::wire::query::reply::{PlanReply, QueryReply};
+use elacsym_api::wire::query::subquery::SingleQuery;
+use elacsym_api::wire::query::views::RowView;
+use elacsym_api::wire::status::{Status, WarmReply};
+use elacsym_api::wire::vecstore::{VecStoreQuery, VecStoreResults};
+use elacsym_api::wire::write::body::Write;
+use elacsym_api::wire::write::documents::{
+    Batch, BatchReply, CommitReply, ExpiryReply, ExpiryUpdate,
+};
+use elacsym_api::wire::write::load::LoadReply;
+use elacsym_api::wire::write::reply::WriteReply;
 
 /// Builds the OpenAPI document.
 #[rustfmt::skip]

@@ -1,0 +1,214 @@
+//! The keys and tenants after an entry of the access log. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use subtle::ConstantTimeEq;
+
+use super::principal::{Grant, Pattern, Principal, parse_policy};
+use crate::error::{Error, Result};
+use crate::format::access::{AccessChange, AccessCheckpoint, ApiKey, TenantRecord, TenantStatus};
+use crate::types::Timestamp;
+
+/// Hex digits of a digest by which its key is looked up. The rest is compared in constant time.
+const LOOKUP_CHARS: usize = 32;
+
+/// The keys and tenants of a bucket.
+#[derive(Debug, Default)]
+pub struct Directory {
+    seq: u64,
+    /// The keys by name, each with its principal unless this version cannot parse its scope.
+    keys: BTreeMap<String, (ApiKey, Option<Arc<Principal>>)>,
+    /// Key names by the start of their digests.
+    names: BTreeMap<String, String>,
+    tenants: BTreeMap<String, TenantRecord>,
+    pending_deletion: BTreeSet<String>,
+    /// The number of tenants with a quota that servers divide.
+    n_shared_quotas: usize,
+}
+
+/// The outcome of looking up a secret.
+#[derive(Debug)]
+pub(super) enum KeyLookup {
+    Valid(Arc<Principal>),
+    Expired(Timestamp),
+    Unknown,
+}
+
+impl From<AccessCheckpoint> for Directory {
+    fn from(checkpoint: AccessCheckpoint) -> Self {
+        let mut directory = Self::default();
+        let keys = checkpoint.keys.into_iter().map(AccessChange::PutKey);
+        let tenants = checkpoint.tenants.into_iter().map(AccessChange::PutTenant);
+        keys.chain(tenants)
+            .for_each(|change| directory.apply(change));
+        Self {
+            seq: checkpoint.seq,
+            ..directory
+        }
+    }
+}
+
+impl Directory {
+    /// The number of entries that it includes.
+    pub fn seq(&self) -> u64 {
+        self.seq
+    }
+
+    /// The number of keys and tenants.
+    pub(super) fn n_records(&self) -> usize {
+        self.keys.len() + self.tenants.len()
+    }
+
+    /// Applies the next entry.
+    pub(super) fn apply(&mut self, change: AccessChange) {
+        self.seq += 1;
+        match change {
+            AccessChange::PutKey(key) => {
+                self.remove_key(&key.name);
+                self.names.extend(
+                    digests(&key)
+                        .map(|digest| (digest_prefix(digest).to_owned(), key.name.clone())),
+                );
+                let principal = key_principal(&key).ok().map(Arc::new);
+                self.keys.insert(key.name.clone(), (key, principal));
+            }
+            AccessChange::RemoveKey(name) => self.remove_key(&name),
+            AccessChange::PutTenant(tenant) => {
+                self.remove_tenant(&tenant.id);
+                self.n_shared_quotas += usize::from(has_shared_quota(&tenant));
+                self.pending_deletion.extend(
+                    (tenant.status == TenantStatus::PendingDeletion).then(|| tenant.id.clone()),
+                );
+                self.tenants.insert(tenant.id.clone(), tenant);
+            }
+            AccessChange::RemoveTenant(id) => self.remove_tenant(&id),
+        }
+    }
+
+    fn remove_key(&mut self, name: &str) {
+        if let Some((key, _)) = self.keys.remove(name) {
+            digests(&key).for_each(|digest| drop(self.names.remove(digest_prefix(digest))));
+        }
+    }
+
+    fn remove_tenant(&mut self, id: &str) {
+        self.n_shared_quotas -= usize::from(
+            self.tenants
+                .remove(id)
+                .as_ref()
+                .is_some_and(has_shared_quota),
+        );
+        self.pending_deletion.remove(id);
+    }
+
+    pub(super) fn checkpoint(&self) -> AccessCheckpoint {
+        AccessCheckpoint {
+            seq: self.seq,
+            keys: self.keys(None).cloned().collect(),
+            tenants: self.tenants(None).cloned().collect(),
+        }
+    }
+
+    /// Looks up the digest of a secret, given as hex digits.
+    pub(super) fn find(&self, secret_digest: &str, now: Timestamp) -> KeyLookup {
+        let Some((key, Some(principal))) = self
+            .names
+            .get(digest_prefix(secret_digest))
+            .and_then(|name| self.keys.get(name))
+        else {
+            return KeyLookup::Unknown;
+        };
+        let matches_secret =
+            |digest: &str| bool::from(digest.as_bytes().ct_eq(secret_digest.as_bytes()));
+        let is_previous = key
+            .previous
+            .as_ref()
+            .is_some_and(|(digest, until)| matches_secret(digest) && now < *until);
+        match key.expires_at {
+            _ if !matches_secret(&key.digest) && !is_previous => KeyLookup::Unknown,
+            Some(expiry) if expiry <= now => KeyLookup::Expired(expiry),
+            _ => KeyLookup::Valid(Arc::clone(principal)),
+        }
+    }
+
+    /// The key of this name.
+    pub fn key(&self, name: &str) -> Option<&ApiKey> {
+        self.keys.get(name).map(|(key, _)| key)
+    }
+
+    /// The keys whose names sort after `after`.
+    pub fn keys(&self, after: Option<&str>) -> impl Iterator<Item = &ApiKey> {
+        self.keys
+            .range::<str, _>(range_after(after))
+            .map(|(_, (key, _))| key)
+    }
+
+    /// The tenant with this id.
+    pub fn tenant(&self, id: &str) -> Option<&TenantRecord> {
+        self.tenants.get(id)
+    }
+
+    /// The tenants whose ids sort after `after`.
+    pub fn tenants(&self, after: Option<&str>) -> impl Iterator<Item = &TenantRecord> {
+        self.tenants
+            .range::<str, _>(range_after(after))
+            .map(|(_, tenant)| tenant)
+    }
+
+    /// The tenants that are marked for deletion.
+    pub fn pending_deletion(&self) -> impl Iterator<Item = &TenantRecord> {
+        self.pending_deletion
+            .iter()
+            .filter_map(|id| self.tenants.get(id))
+    }
+
+    /// Whether a tenant limits its rate or its concurrent queries.
+    pub fn has_shared_quotas(&self) -> bool {
+        self.n_shared_quotas > 0
+    }
+}
+
+/// The principal of a key. Errors: `Malformed` or `InvalidRequest` for its scope.
+pub(super) fn key_principal(key: &ApiKey) -> Result<Principal> {
+    let grant = |text: &String| {
+        Pattern::parse(text).map(|pattern| Grant {
+            role: key.role,
+            pattern,
+        })
+    };
+    let grants: Result<_> = key.namespaces.iter().map(grant).collect();
+    let filter = key.filter.as_deref().map(serde_json::from_str).transpose();
+    let filter =
+        filter.map_err(|error| Error::invalid("`filter` is not JSON").with_source(error))?;
+    Ok(Principal {
+        name: Some(key.name.as_str().into()),
+        grants: grants.map_err(|error| error.within("`namespaces`"))?,
+        policy: parse_policy(filter.as_ref(), &key.hidden_attributes)?,
+        max_namespaces: None,
+        withheld: None,
+    })
+}
+
+fn digests(key: &ApiKey) -> impl Iterator<Item = &str> {
+    [key.digest.as_str()]
+        .into_iter()
+        .chain(key.previous.as_ref().map(|(digest, _)| digest.as_str()))
+}
+
+fn digest_prefix(digest: &str) -> &str {
+    digest.get(..LOOKUP_CHARS).unwrap_or(digest)
+}
+
+fn has_shared_quota(tenant: &TenantRecord) -> bool {
+    tenant.quotas.max_requests_per_second.is_some()
+        || tenant.quotas.max_concurrent_queries.is_some()
+}
+
+fn range_after(after: Option<&str>) -> (Bound<&str>, Bound<&str>) {
+    (
+        after.map_or(Bound::Unbounded, Bound::Excluded),
+        Bound::Unbounded,
+    )
+}

@@ -1,0 +1,279 @@
+//! The access log: a dense sequence of put-if-absent entries that every server follows.
+//!
+//! A change is decided on the state before its entry, so changes are linearizable. Entries are never deleted, which makes the log
+//! the audit trail as well. Checkpoints only shorten the start.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::directory::Directory;
+use crate::error::{Error, ErrorKind, Fact, Result};
+use crate::format::access::{
+    self, AccessChange, AccessCheckpoint, AccessEntry, CHECKPOINTS, ENTRIES,
+};
+use crate::format::record;
+use crate::store::{Bucket, Ownership, create_once};
+use crate::types::{Clock, Entropy, Timestamp};
+
+/// Keys and tenants of a bucket. Every server holds them all in memory.
+const RECORDS_MAX: usize = 1_000_000;
+/// Records that a checkpoint may rewrite for each entry since the last one.
+const CHECKPOINT_RECORDS_PER_ENTRY: usize = 64;
+/// Entries that a change may lose to other servers.
+const ATTEMPTS_MAX: usize = 50;
+const READ_CONCURRENCY: usize = 32;
+
+/// A server's copy of the access log.
+#[derive(Debug)]
+pub struct AccessLog {
+    bucket: Arc<dyn Bucket>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    directory: RwLock<Directory>,
+    /// Held while reading or appending. Guards the number of the last read that succeeded.
+    io_lock: AsyncMutex<u64>,
+    reads_started: AtomicU64,
+    /// The monotonic time at which the directory was last current.
+    refreshed_at_ms: Mutex<Option<u64>>,
+    checkpoint_seq: AtomicU64,
+}
+
+impl AccessLog {
+    /// Creates an empty copy. Makes no store requests.
+    pub fn new(bucket: Arc<dyn Bucket>, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) -> Self {
+        Self {
+            bucket,
+            clock,
+            entropy,
+            directory: RwLock::default(),
+            io_lock: AsyncMutex::default(),
+            reads_started: AtomicU64::default(),
+            refreshed_at_ms: Mutex::default(),
+            checkpoint_seq: AtomicU64::default(),
+        }
+    }
+
+    /// Looks at the directory as it was last read.
+    pub fn read<T>(&self, inspect: impl FnOnce(&Directory) -> T) -> T {
+        inspect(&self.directory.read())
+    }
+
+    pub(super) fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    pub(super) fn random(&self) -> u128 {
+        self.entropy.next_u128()
+    }
+
+    /// Whether the directory was current within the last `age_ms`.
+    pub(super) fn is_fresh(&self, age_ms: u64) -> bool {
+        self.refreshed_at_ms
+            .lock()
+            .is_some_and(|at_ms| self.clock.monotonic_ms().saturating_sub(at_ms) <= age_ms)
+    }
+
+    /// Applies all changes that were acknowledged before this call. Concurrent calls share one read.
+    ///
+    /// Errors: `Unavailable`; `Corrupted` naming an entry. Cancel safe.
+    pub async fn refresh(&self) -> Result<()> {
+        let reads_before = self.reads_started.load(Ordering::SeqCst);
+        let mut last_read = self.io_lock.lock().await;
+        if *last_read <= reads_before {
+            let number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
+            self.catch_up().await?;
+            *last_read = number;
+        }
+        Ok(())
+    }
+
+    /// Appends the change that `decide` derives from the newest directory.
+    ///
+    /// Errors: those of `decide` and of `refresh`; `OutcomeUnknown`. Cancel safe: the change may still happen.
+    pub async fn commit<T: Send>(
+        &self,
+        (actor, action): (&str, &str),
+        decide: impl Fn(&Directory, Timestamp) -> Result<(AccessChange, T)> + Send + Sync,
+    ) -> Result<T> {
+        let _guard = self.io_lock.lock().await;
+        for _ in 0..ATTEMPTS_MAX {
+            self.catch_up().await?;
+            let at = self.clock.now();
+            let (change, outcome) = self.read(|directory| decide(directory, at))?;
+            self.read(|directory| check_capacity(directory, &change))?;
+            let entry = AccessEntry {
+                nonce: format!("{:032x}", self.random()),
+                at,
+                actor: actor.to_owned(),
+                action: action.to_owned(),
+                change,
+            };
+            let key = access::key(ENTRIES, self.read(Directory::seq) + 1);
+            if create_once(&*self.bucket, &key, record::encode(&entry).into()).await?
+                == Ownership::Ours
+            {
+                self.directory.write().apply(entry.change);
+                if let Err(error) = self.checkpoint_if_due().await {
+                    tracing::warn!(
+                        error = error.chain(),
+                        "cannot write a checkpoint of the access log"
+                    );
+                }
+                return Ok(outcome);
+            }
+        }
+        Err(Error::unavailable(format!(
+            "lost the race for the access log to other servers {ATTEMPTS_MAX} times"
+        ))
+        .with_retry_after_ms(1_000))
+    }
+
+    /// Reads the entries with these numbers, which must exist. Errors: as `refresh`. Cancel safe.
+    pub async fn entries(&self, seqs: Vec<u64>) -> Result<Vec<(u64, AccessEntry)>> {
+        let reads = stream::iter(seqs).map(|seq| async move {
+            Ok((
+                seq,
+                self.entry(seq).await?.ok_or_else(|| missing_entry(seq))?,
+            ))
+        });
+        reads.buffered(READ_CONCURRENCY).try_collect().await
+    }
+
+    async fn entry(&self, seq: u64) -> Result<Option<AccessEntry>> {
+        let key = access::key(ENTRIES, seq);
+        let bytes = self.bucket.get(&key).await?.into_bytes();
+        bytes.map(|bytes| record::decode(&key, &bytes)).transpose()
+    }
+
+    async fn catch_up(&self) -> Result<()> {
+        let started_ms = self.clock.monotonic_ms();
+        if self.refreshed_at_ms.lock().is_none() {
+            self.load().await?;
+        } else {
+            match self.follow().await {
+                // A checkpoint may cover the damaged entry.
+                Err(error) if error.kind() == ErrorKind::Corrupted => self.load().await?,
+                result => result?,
+            }
+        }
+        *self.refreshed_at_ms.lock() = Some(started_ms);
+        Ok(())
+    }
+
+    async fn follow(&self) -> Result<()> {
+        while let Some(entry) = self.entry(self.read(Directory::seq) + 1).await? {
+            self.directory.write().apply(entry.change);
+        }
+        Ok(())
+    }
+
+    /// Reads the newest checkpoint and lists the entries after it. A gap must not pass for the end: it could revive revoked keys.
+    async fn load(&self) -> Result<()> {
+        let mut directory = self
+            .newest_checkpoint()
+            .await?
+            .map(Directory::from)
+            .unwrap_or_default();
+        let base_seq = directory.seq();
+        let objects = self
+            .bucket
+            .list(ENTRIES, Some(&access::key(ENTRIES, base_seq)), None)
+            .await?;
+        let seqs = objects
+            .iter()
+            .filter_map(|object| access::parse_key(ENTRIES, &object.key));
+        let seqs: Vec<u64> = seqs.collect();
+        if let Some((expected, _)) = (base_seq + 1..)
+            .zip(&seqs)
+            .find(|(expected, actual)| expected != *actual)
+        {
+            return Err(missing_entry(expected));
+        }
+        for (_, entry) in self.entries(seqs).await? {
+            directory.apply(entry.change);
+        }
+        self.checkpoint_seq.store(base_seq, Ordering::Relaxed);
+        *self.directory.write() = directory;
+        Ok(())
+    }
+
+    async fn newest_checkpoint(&self) -> Result<Option<AccessCheckpoint>> {
+        for object in self
+            .bucket
+            .list(CHECKPOINTS, None, None)
+            .await?
+            .iter()
+            .rev()
+        {
+            let Some(bytes) = self.bucket.get(&object.key).await?.into_bytes() else {
+                continue;
+            };
+            match record::decode::<AccessCheckpoint>(&object.key, &bytes) {
+                Ok(checkpoint) => return Ok(Some(checkpoint)),
+                Err(error) => tracing::warn!(
+                    error = error.chain(),
+                    "ignoring a checkpoint of the access log"
+                ),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes a checkpoint if one is due, and deletes all but it and the one before.
+    async fn checkpoint_if_due(&self) -> Result<()> {
+        let is_due = |directory: &Directory| {
+            directory.seq() - self.checkpoint_seq.load(Ordering::Relaxed)
+                > (directory.n_records() / CHECKPOINT_RECORDS_PER_ENTRY) as u64
+        };
+        let Some(checkpoint) =
+            self.read(|directory| is_due(directory).then(|| directory.checkpoint()))
+        else {
+            return Ok(());
+        };
+        self.bucket
+            .put(
+                &access::key(CHECKPOINTS, checkpoint.seq),
+                record::encode(&checkpoint).into(),
+            )
+            .await?;
+        self.checkpoint_seq.store(checkpoint.seq, Ordering::Relaxed);
+        for object in self
+            .bucket
+            .list(CHECKPOINTS, None, None)
+            .await?
+            .iter()
+            .rev()
+            .skip(2)
+        {
+            self.bucket.delete(&object.key).await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_capacity(directory: &Directory, change: &AccessChange) -> Result<()> {
+    let is_new = match change {
+        AccessChange::PutKey(key) => directory.key(&key.name).is_none(),
+        AccessChange::PutTenant(tenant) => directory.tenant(&tenant.id).is_none(),
+        AccessChange::RemoveKey(_) | AccessChange::RemoveTenant(_) => false,
+    };
+    if is_new && directory.n_records() >= RECORDS_MAX {
+        Err(Error::invalid(format!(
+            "a bucket holds at most {RECORDS_MAX} keys and tenants: use tokens, or `quota.default_tier`"
+        )))
+    } else {
+        Ok(())
+    }
+}
+
+fn missing_entry(seq: u64) -> Error {
+    let key = access::key(ENTRIES, seq);
+    Error::corrupted(format!(
+        "object `{key}` is missing from the access log: see docs/recovery.md"
+    ))
+    .with_fact(Fact::Object(key))
+}

@@ -1,0 +1,132 @@
+//! Coerces file values to their declared types: strings to numbers, and numbers to dates.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::table;
+use crate::types::document::{Document, RawValue};
+use crate::types::{AttributeType, ScalarType, Timestamp};
+
+/// The attributes whose values are coerced, and their declared types.
+#[derive(Debug, Default)]
+pub struct TypeCoercion {
+    kinds: BTreeMap<String, ScalarType>,
+}
+
+impl TypeCoercion {
+    /// Selects the numeric and datetime attributes of a namespace.
+    pub fn new(types: &BTreeMap<String, AttributeType>) -> Self {
+        let kinds = types.iter().filter_map(|(name, kind)| match kind {
+            AttributeType::Scalar(
+                kind @ (ScalarType::Int
+                | ScalarType::Uint
+                | ScalarType::Float
+                | ScalarType::Datetime),
+            ) => Some((name.clone(), *kind)),
+            _ => None,
+        });
+        Self {
+            kinds: kinds.collect(),
+        }
+    }
+
+    /// Coerces values where possible and leaves the rest to write validation.
+    pub fn apply(&self, documents: &mut [Document]) {
+        if self.kinds.is_empty() {
+            return;
+        }
+        let attributes = documents.iter_mut().flat_map(|row| &mut row.attributes);
+        for (name, value) in attributes {
+            let kind = self.kinds.get(&**name);
+            if let Some(coerced_value) = kind.and_then(|kind| coerce(*kind, value)) {
+                *value = coerced_value;
+            }
+        }
+    }
+}
+
+fn coerce(kind: ScalarType, value: &RawValue) -> Option<RawValue> {
+    let parsed_number = match value {
+        RawValue::String(text) if text.trim().is_empty() => return Some(RawValue::Null),
+        RawValue::String(text) => Some(table::number(text.trim())?),
+        _ => None,
+    };
+    if kind == ScalarType::Datetime {
+        let date = number_to_date(parsed_number.as_ref().unwrap_or(value))?;
+        return Some(RawValue::String(Arc::from(date.to_rfc3339())));
+    }
+    parsed_number
+}
+
+/// Interprets a number as a spreadsheet serial date, or as Unix time in seconds, milliseconds, microseconds or nanoseconds.
+/// `None` if it is out of range for all of them.
+pub(super) fn number_to_date(number: &RawValue) -> Option<Timestamp> {
+    const DAY_MS: f64 = 86_400_000.0;
+    /// 1970-01-01 in a spreadsheet.
+    const EPOCH_DAY: f64 = 25_569.0;
+    let number = match number {
+        RawValue::Int(value) => *value as f64,
+        RawValue::Float(value) => *value,
+        _ => return None,
+    };
+    let ms = match number {
+        // From 1927 to 2201.
+        10_000.0..110_000.0 => (number - EPOCH_DAY) * DAY_MS,
+        1e8..1e10 => number * 1e3,
+        1e11..1e13 => number,
+        1e14..1e16 => number / 1e3,
+        1e17..1e19 => number / 1e6,
+        _ => return None,
+    };
+    Some(Timestamp(ms.round() as i64))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(kind: ScalarType, value: RawValue) -> RawValue {
+        let types = BTreeMap::from([("a".to_owned(), AttributeType::Scalar(kind))]);
+        let mut documents = [Document {
+            id: RawValue::Int(1),
+            attributes: vec![(Arc::from("a"), value)],
+        }];
+        TypeCoercion::new(&types).apply(&mut documents);
+        documents[0].attributes.remove(0).1
+    }
+
+    fn text(text: &str) -> RawValue {
+        RawValue::String(Arc::from(text))
+    }
+
+    #[test]
+    fn serial_dates_and_unix_timestamps_are_coerced_to_datetimes() {
+        let noon = "2024-01-01T12:00:00.000Z";
+        for written in [
+            RawValue::Float(45_292.5),
+            text("45292.5"),
+            RawValue::Int(1_704_110_400),
+            RawValue::Int(1_704_110_400_000),
+            RawValue::Int(1_704_110_400_000_000),
+            RawValue::Int(1_704_110_400_000_000_000),
+        ] {
+            let shown = format!("{written:?}");
+            assert_eq!(read(ScalarType::Datetime, written), text(noon), "{shown}");
+        }
+        // A year is not a serial date, and date strings are left unchanged.
+        for other in [RawValue::Int(2024), text("2024-01-01"), text("soon")] {
+            assert_eq!(read(ScalarType::Datetime, other.clone()), other);
+        }
+    }
+
+    #[test]
+    fn numeric_string_is_coerced_to_the_declared_number_type() {
+        assert_eq!(read(ScalarType::Float, text("12.5")), RawValue::Float(12.5));
+        assert_eq!(read(ScalarType::Int, text(" 7 ")), RawValue::Int(7));
+        assert_eq!(read(ScalarType::Int, text("")), RawValue::Null);
+        for kept in [text("007"), text("12 kg"), RawValue::Float(0.5)] {
+            assert_eq!(read(ScalarType::Int, kept.clone()), kept);
+        }
+        assert_eq!(read(ScalarType::String, text("12.5")), text("12.5"));
+    }
+}

@@ -1,0 +1,93 @@
+//! The ids that `number_rows` makes up. Every file counts from 1, so they may belong to other documents.
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+
+use super::Piece;
+use crate::error::{Error, Fact, Result};
+use crate::rows::{FieldReader, raw};
+use crate::types::document::{Document, RawValue};
+use crate::types::{DocId, NamespaceSchema, Value};
+
+/// The numbers that the rows of a file have been given so far.
+#[derive(Debug, Default)]
+pub(crate) struct RowNumbers {
+    /// A bit for each row.
+    assigned_bits: Vec<u64>,
+    /// The greatest numeric id that the file itself has had.
+    max_explicit_id: u64,
+}
+
+/// The number of a row that had no id. Readers mark it by its type: they give an id of this size as `Int`.
+pub(crate) fn row_number(document: &Document) -> Option<u64> {
+    match document.id {
+        RawValue::Uint(number) if i64::try_from(number).is_ok() => Some(number),
+        _ => None,
+    }
+}
+
+impl RowNumbers {
+    /// Whether an earlier piece may have had one of this piece's numbers as an id.
+    pub(crate) fn may_be_taken(&self, piece: &Piece) -> bool {
+        let first = piece.documents.iter().find_map(row_number);
+        first.is_some_and(|first| first <= self.max_explicit_id)
+    }
+
+    /// Notes the numbers of a piece. Errors: `InvalidRequest` if one of its ids is the number of a row.
+    pub(crate) fn add(&mut self, piece: &Piece) -> Result<()> {
+        for number in piece.documents.iter().filter_map(row_number) {
+            let word = (number / 64) as usize;
+            self.assigned_bits
+                .resize(self.assigned_bits.len().max(word + 1), 0);
+            self.assigned_bits[word] |= 1 << (number % 64);
+        }
+        for (document, line) in piece.documents.iter().zip(&piece.lines) {
+            let (None, Ok(DocId::Uint(id))) =
+                (row_number(document), raw::doc_id(None, &document.id))
+            else {
+                continue;
+            };
+            self.max_explicit_id = self.max_explicit_id.max(id);
+            let word = self.assigned_bits.get((id / 64) as usize);
+            if word.is_some_and(|word| word >> (id % 64) & 1 == 1) {
+                return Err(collision_error(
+                    *line,
+                    format!(
+                        "the id {id} is also the number of a row without an id (`number_rows`): give ids to all rows or to none"
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether the first `row` of a batch has the attributes of a query's row. System attributes, such as the expiry, may differ.
+pub(crate) fn has_attributes(
+    schema: &NamespaceSchema,
+    row: &RecordBatch,
+    stored: &[(Arc<str>, Value)],
+) -> bool {
+    let fields = FieldReader::new(schema).read(row, 0);
+    // Queries leave out the attributes that are derived from lists of objects.
+    let is_compared = |name: &str, value: &Value| {
+        !name.starts_with('$')
+            && schema.nesting.source_list(name).is_none()
+            && *value != Value::Null
+    };
+    let mut stored = stored
+        .iter()
+        .filter(|(name, value)| is_compared(name, value));
+    let n_fields = fields
+        .iter()
+        .filter(|(name, value)| is_compared(name, value))
+        .count();
+    stored.clone().count() == n_fields
+        && stored.all(|(name, value)| fields.get(name) == Some(value))
+}
+
+/// The error for a row whose number is taken.
+pub(crate) fn collision_error(line: u64, message: String) -> Error {
+    Error::invalid(format!("line {line}: {message}")).with_fact(Fact::Line(line))
+}

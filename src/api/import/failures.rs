@@ -1,0 +1,18 @@
+//! The rows that a write rejects, as a load reports them.
+
+use crate::error::Error;
+use crate::files::Failure;
+
+/// Maximum failures listed in the response.
+pub(super) const REPORTED_FAILURES_MAX: usize = 100;
+
+/// Describes a rejected `row` of a batch by its line in the file.
+pub(super) fn row_failure(error: &Error, row: usize, line: u64) -> Failure {
+    let message = error.message();
+    let reason = message.strip_prefix(&format!("upsert row {row}"));
+    let error = reason.unwrap_or(message).trim_start_matches([':', ' ']);
+    Failure {
+        line,
+        error: error.to_owned(),
+    }
+}

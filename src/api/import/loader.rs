@@ -1,0 +1,332 @@
+//! Writes the pieces of an upload, and counts what became of their rows.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::{FutureExt, StreamExt};
+use tokio::sync::oneshot;
+
+use super::batch_size::BatchSizer;
+use super::failures::{REPORTED_FAILURES_MAX, row_failure};
+use super::input::{discard_rest, read_piece};
+use super::options::ImportOptions;
+use super::source::{ParsedPiece, Source};
+use super::target::Target;
+use super::upload::Upload;
+use super::{numbers, preview};
+use crate::engine::{BulkLoad, IdempotencyKey, Widener};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::files::numbers::RowNumbers;
+use crate::files::plan::plan;
+use crate::files::{Failure, Piece};
+use crate::types::document::{Document, WriteBatch};
+use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
+use crate::wire::byte_stream::ByteStream;
+use crate::wire::idempotency::{check_key, short_digest};
+use crate::wire::write::load::{LoadPreview, LoadReply, LoadReport};
+
+/// Eighths of the memory budget that all loads may hold together. They wait for memory, whereas queries are refused.
+const LOAD_EIGHTHS: u32 = 7;
+/// Batch size for a piece with many rejected rows, since each rejection revalidates the batch.
+const SMALL_BATCH_ROWS: usize = 256;
+/// Rejections after which a piece switches to small batches.
+const SMALL_BATCH_AFTER: usize = 8;
+
+/// Loads an upload into a namespace, or previews it in a dry run.
+///
+/// Errors: `InvalidRequest` for the key, the format, the encoding or the content; `TooLarge`; `Unavailable`; those of the target.
+pub(crate) async fn load(
+    target: &dyn Target,
+    options: ImportOptions,
+    upload: Upload,
+) -> Result<LoadReply> {
+    let start_ms = target.clock().monotonic_ms();
+    if let Some(key) = &upload.idempotency_key {
+        check_key(key)?;
+    }
+    let (schema, seq, stored_bytes) = match target.describe().await {
+        Ok(description) => (
+            NamespaceSchema::clone(&description.schema),
+            description.seq,
+            description.bytes,
+        ),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            (NamespaceSchema::default(), WalSeq(0), 0)
+        }
+        Err(error) => return Err(error),
+    };
+    let budget = target.budget().share("bulk loads", LOAD_EIGHTHS);
+    // The stored documents may be those of this file, if the load is resumed.
+    let is_keyed = upload.idempotency_key.is_some();
+    let file = target.spool_file(if is_keyed { 0 } else { stored_bytes });
+    let source = Source::new(&upload, &options, &schema, budget, file)?;
+    let mut loader = Loader {
+        target,
+        writer: BulkLoad::new(target.engine(), target.name()),
+        widener: Widener::new(target.engine(), target.name(), &options.schema),
+        options: &options,
+        batch_sizer: BatchSizer::new(&schema, &options.schema),
+        schema,
+        start_seq: seq,
+        key: upload.idempotency_key,
+        numbers: RowNumbers::default(),
+        n_pieces: 0,
+        report: LoadReport {
+            seq,
+            status: "OK",
+            ..LoadReport::default()
+        },
+    };
+    // A dry run reads on after the end of a short stream.
+    let mut frames = upload.stream.fuse().boxed();
+    if options.is_dry_run {
+        let preview = loader.preview(source, &mut frames).await?;
+        return Ok(LoadReply::Preview(preview));
+    }
+    let outcome = loader.run(source, &mut frames).await;
+    // Keep the pieces that precede an invalid row or a truncated body.
+    let flush_outcome = loader.writer.flush().await;
+    loader.count_commits();
+    let mut report = loader.report;
+    report.notes.extend(loader.widener.notes());
+    report.duration_ms = target.clock().monotonic_ms().saturating_sub(start_ms);
+    match flush_outcome.and(outcome) {
+        Ok(()) => Ok(LoadReply::Report(report)),
+        // A stalled body gets the same error from every operation.
+        Err(error) if error.code() == Code::BodyStalled => Err(error),
+        // Report the committed progress with the error.
+        Err(error) => Err(error
+            .with_fact(Fact::RowsUpserted(report.rows_upserted))
+            .with_fact(Fact::Commits(report.commits))
+            .with_fact(Fact::Seq(report.seq))),
+    }
+}
+
+/// A load in progress.
+struct Loader<'a> {
+    target: &'a dyn Target,
+    writer: BulkLoad,
+    widener: Widener,
+    options: &'a ImportOptions,
+    /// The schema before the load.
+    schema: NamespaceSchema,
+    start_seq: WalSeq,
+    key: Option<Vec<u8>>,
+    numbers: RowNumbers,
+    batch_sizer: BatchSizer,
+    n_pieces: u64,
+    report: LoadReport,
+}
+
+impl Loader<'_> {
+    async fn run(&mut self, source: Source, frames: &mut ByteStream) -> Result<()> {
+        let target = self.target;
+        let (mut source, mut current) = read_piece(target, source, frames).await?;
+        while let Some(mut parsed) = current {
+            // The schema goes with the first documents that are written.
+            let declared = match self.report.rows_upserted + self.report.rows_repeated {
+                0 => self.declarations(&source, &mut parsed.piece),
+                _ => WriteBatch {
+                    distance_metric: self.options.metric,
+                    ..WriteBatch::default()
+                },
+            };
+            source.prefer_small_pieces(self.writer.is_buffering());
+            let (read_signal, read_done) = oneshot::channel::<()>();
+            let writing = async {
+                self.write(parsed, &declared).await?;
+                self.writer.idle(read_done).await
+            };
+            let reading = read_piece(target, source, frames).inspect(|_| drop(read_signal));
+            // A failed write ends the load at once, but a failed read lets the write finish.
+            let ((), next) = futures::try_join!(writing, reading.map(Ok))?;
+            (source, current) = next?;
+        }
+        Ok(())
+    }
+
+    /// Reads and validates the first piece without writing it.
+    async fn preview(&mut self, source: Source, frames: &mut ByteStream) -> Result<LoadPreview> {
+        let first = read_piece(self.target, source, frames).await;
+        discard_rest(frames).await;
+        let (source, mut first) = first?;
+        let mut piece = first
+            .as_mut()
+            .map(|parsed| std::mem::take(&mut parsed.piece))
+            .unwrap_or_default();
+        let declared = self.declarations(&source, &mut piece);
+        let n_rows = self.batch_sizer.max_batch_rows(&piece.documents);
+        piece.documents.truncate(n_rows);
+        piece.lines.truncate(n_rows);
+        let (schema, skips_invalid_rows) = (self.schema.clone(), self.options.skips_invalid_rows);
+        let widener = self.widener.clone();
+        let work = move || preview::validate(schema, declared, piece, skips_invalid_rows, widener);
+        self.target.compute().run(work).await?
+    }
+
+    /// Builds the schema and metric to send with the first documents.
+    fn declarations(&self, source: &Source, first: &mut Piece) -> WriteBatch {
+        let attributes = self.schema.attributes.iter();
+        let existing_types: BTreeMap<_, _> = attributes
+            .map(|(name, attribute)| (name.clone(), attribute.kind))
+            .collect();
+        let inferred_plan = plan(
+            &first.documents,
+            &existing_types,
+            source.schema(),
+            &self.options.schema,
+        );
+        first.notes.extend(inferred_plan.notes);
+        let needs_metric = self.schema.metric.is_none() && inferred_plan.has_vectors;
+        let metric = self.options.metric;
+        WriteBatch {
+            distance_metric: metric.or(needs_metric.then_some(DistanceMetric::Cosine)),
+            schema: Some(inferred_plan.schema),
+            ..WriteBatch::default()
+        }
+    }
+
+    async fn write(&mut self, parsed: ParsedPiece, declared: &WriteBatch) -> Result<()> {
+        // The rest of `parsed` holds the memory of the piece until it is written.
+        let (mut piece, digest) = (parsed.piece, parsed.digest);
+        self.target.confirm().await?;
+        self.n_pieces += 1;
+        self.report.bytes += parsed.bytes as u64;
+        self.report.notes.append(&mut piece.notes);
+        for failure in std::mem::take(&mut piece.failures) {
+            self.reject_row(failure)?;
+        }
+        if self.options.numbers_rows {
+            self.check_numbers(&piece, digest).await?;
+        }
+        self.report.rows_replaced += piece.drop_replaced();
+        let (mut n_rejected, mut rows_max) = (0, self.batch_sizer.max_batch_rows(&piece.documents));
+        while !piece.documents.is_empty() {
+            let n_rows = rows_max.min(piece.documents.len());
+            let key = self.key.as_ref().map(|text| IdempotencyKey {
+                key: self.batch_key(text, &piece.lines[..n_rows], digest),
+                body: digest,
+            });
+            match self
+                .submit(&mut piece.documents, n_rows, parsed.bytes, key, declared)
+                .await
+            {
+                Ok(()) => {
+                    piece.lines.drain(..n_rows);
+                }
+                Err(error)
+                    if error.kind() == ErrorKind::TooLarge && n_rows > limits::WIDE_BATCH_ROWS =>
+                {
+                    rows_max = limits::WIDE_BATCH_ROWS;
+                }
+                Err(error) => {
+                    let row = error.row();
+                    let Some(row) = row.filter(|row: &usize| *row < n_rows) else {
+                        return Err(error);
+                    };
+                    n_rejected += 1;
+                    if n_rejected > SMALL_BATCH_AFTER {
+                        rows_max = SMALL_BATCH_ROWS;
+                    }
+                    piece.documents.remove(row);
+                    self.reject_row(row_failure(&error, row, piece.lines.remove(row)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a piece in which a row's number is the id of another document, even if the load skips invalid rows.
+    async fn check_numbers(&mut self, piece: &Piece, digest: u128) -> Result<()> {
+        if self.numbers.may_be_taken(piece) {
+            self.writer.flush().await?;
+        }
+        self.numbers.add(piece)?;
+        // A piece that an earlier load has committed is skipped, whatever has become of its documents.
+        let is_repeated = self.key.as_ref().is_some_and(|text| {
+            let keys = self.target.engine().remembered_keys(self.target.name());
+            let prefix = self.batch_key(text, &[], digest) >> 64;
+            keys.into_iter().any(|key| key >> 64 == prefix)
+        });
+        if is_repeated {
+            return Ok(());
+        }
+        Box::pin(numbers::check_stored(self.target, piece)).await
+    }
+
+    /// The idempotency key for these lines of the current piece.
+    fn batch_key(&self, load_key: &[u8], lines: &[u64], digest: u128) -> u128 {
+        let key = short_digest(&key_material(load_key, self.n_pieces, lines));
+        if !self.options.numbers_rows {
+            return key;
+        }
+        // The batches of a piece share the upper half, by which `check_numbers` knows them.
+        let mut piece = key_material(load_key, self.n_pieces, &[]);
+        piece.extend(digest.to_le_bytes());
+        short_digest(&piece) << 64 | key >> 64
+    }
+
+    /// Records an invalid row, or aborts the load.
+    fn reject_row(&mut self, failure: Failure) -> Result<()> {
+        if !self.options.skips_invalid_rows {
+            let message = format!("line {}: {}", failure.line, failure.error);
+            return Err(Error::invalid(message).with_fact(Fact::Line(failure.line)));
+        }
+        self.report.rows_failed += 1;
+        if self.report.errors.len() < REPORTED_FAILURES_MAX {
+            self.report.errors.push(failure.into());
+        }
+        Ok(())
+    }
+
+    /// Submits the first `n_rows` documents to the writer. On failure they stay in `documents`.
+    async fn submit(
+        &mut self,
+        documents: &mut Vec<Document>,
+        n_rows: usize,
+        bytes: usize,
+        key: Option<IdempotencyKey>,
+        declared: &WriteBatch,
+    ) -> Result<()> {
+        let batch = Arc::new(WriteBatch {
+            upserts: documents.drain(..n_rows).collect(),
+            has_upserts: true,
+            bytes,
+            ttl_seconds: self.options.ttl_seconds,
+            author: self.target.author(),
+            ..declared.clone()
+        });
+        let outcome = self.widener.write(&mut self.writer, &batch, key).await;
+        self.count_commits();
+        if outcome.is_err() {
+            documents.splice(..0, Arc::unwrap_or_clone(batch).upserts);
+        }
+        outcome
+    }
+
+    fn count_commits(&mut self) {
+        for commit in self.writer.take_commits() {
+            let rows = commit.rows_upserted.unwrap_or_default();
+            if commit.seq <= self.start_seq {
+                self.report.rows_repeated += rows;
+            } else {
+                self.report.rows_upserted += rows;
+                self.report.commits += 1;
+            }
+            self.report.seq = self.report.seq.max(commit.seq);
+        }
+    }
+}
+
+/// The bytes that are hashed for the key of a batch. They cover every line number, so they differ if an earlier load rejected
+/// different rows.
+fn key_material(load_key: &[u8], piece: u64, lines: &[u64]) -> Vec<u8> {
+    let numbers = [piece].into_iter().chain(lines.iter().copied());
+    let numbers = numbers.flat_map(u64::to_le_bytes);
+    load_key
+        .iter()
+        .copied()
+        .chain([b'/'])
+        .chain(numbers)
+        .collect()
+}

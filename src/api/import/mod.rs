@@ -1,0 +1,38 @@
+//! The importer: streams a file of any size into a namespace, piece by piece. A library starts at [`Import`].
+//!
+//! Reading runs at most one piece ahead of writing, which applies backpressure to the sender. Committed pieces survive a later
+//! failure. Must not know: callers, transports. Read `loader.rs` first, then `source.rs` for the path from bytes to documents.
+
+mod batch_size;
+mod decompress;
+mod disk;
+mod failures;
+mod format;
+mod input;
+mod library;
+mod loader;
+mod messages;
+mod numbers;
+mod options;
+mod preview;
+mod reader;
+mod row_groups;
+mod source;
+mod spool;
+mod target;
+#[cfg(test)]
+mod tests;
+mod upload;
+
+pub(crate) use disk::{SpoolFile, SpoolSpace};
+pub use format::format_of_path;
+pub use library::Import;
+pub(crate) use loader::load;
+pub use options::ImportOptions;
+pub(crate) use target::Target;
+pub use upload::Upload;
+
+#[doc(inline)]
+pub use crate::wire::byte_stream::ByteStream;
+#[doc(inline)]
+pub use crate::wire::write::load::{LoadPreview, LoadReply, LoadReport, RowError};

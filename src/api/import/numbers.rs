@@ -1,0 +1,108 @@
+//! Compares numbered rows with the stored documents that they would replace.
+
+use std::sync::Arc;
+
+use super::target::Target;
+use crate::engine::bind::bind;
+use crate::error::{ErrorKind, Result};
+use crate::files::Piece;
+use crate::files::numbers::{collision_error, has_attributes, row_number};
+use crate::query::reply::{Row, SubqueryResult};
+use crate::query::request::{Include, Query, RankBy};
+use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::filter::{CompareOp, Filter};
+use crate::types::{DocId, IdKind, NamespaceSchema, Timestamp};
+
+/// Stored documents that are compared at a time.
+const COMPARISON_PAGE_ROWS: usize = 1_024;
+
+/// Checks that no numbered row would replace a different document. An equal one is from an earlier load of this file.
+///
+/// Errors: `InvalidRequest`; as `Engine::query`.
+pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<()> {
+    let numbers = || piece.documents.iter().filter_map(row_number);
+    let Some((first, last)) = numbers().next().zip(numbers().next_back()) else {
+        return Ok(());
+    };
+    let schema = match target.describe().await {
+        Ok(description) if description.schema.id_kind == Some(IdKind::Uint) => description.schema,
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        _ => return Ok(()),
+    };
+    let mut from = first;
+    let mut rows = Vec::new();
+    for (document, line) in piece.documents.iter().zip(&piece.lines) {
+        rows.extend(row_number(document).map(|number| (number, document, *line)));
+    }
+    loop {
+        let stored = stored_between(target, from, last).await?;
+        let Some(DocId::Uint(end)) = stored.last().map(|row| row.id.clone()) else {
+            return Ok(());
+        };
+        let mut pairs = Vec::new();
+        for stored in stored {
+            if let DocId::Uint(id) = stored.id
+                && let Ok(at) = rows.binary_search_by_key(&id, |(number, ..)| *number)
+            {
+                let (_, document, line) = rows[at];
+                pairs.push((stored, document.clone(), id, line));
+            }
+        }
+        let (schema, now) = (Arc::clone(&schema), target.clock().now());
+        let compare = move || {
+            let mut pairs = pairs.into_iter();
+            pairs.find_map(|(stored, document, id, line)| {
+                (!is_same_document(&schema, &stored, document, now)).then_some((id, line))
+            })
+        };
+        if let Some((id, line)) = target.compute().run(compare).await? {
+            return Err(collision_error(
+                line,
+                format!(
+                    "the row's number, {id}, is the id of another document (`number_rows`): give the rows ids, or load them \
+                     into an empty namespace"
+                ),
+            ));
+        }
+        from = end + 1;
+    }
+}
+
+async fn stored_between(target: &dyn Target, first: u64, last: u64) -> Result<Vec<Row>> {
+    let bound = |op, id| Filter::Compare {
+        attribute: "id".to_owned(),
+        op,
+        value: RawValue::Uint(id),
+    };
+    let query = Query {
+        filter: Some(Filter::And(vec![
+            bound(CompareOp::Gte, first),
+            bound(CompareOp::Lte, last),
+        ])),
+        include: Include::Everything,
+        ..Query::new(RankBy::Id, COMPARISON_PAGE_ROWS)
+    };
+    let mut response = target.query(&mut query.into()).await?;
+    Ok(response
+        .found
+        .pop()
+        .map(SubqueryResult::into_rows)
+        .unwrap_or_default())
+}
+
+/// Whether writing a document would store the attributes of a row.
+fn is_same_document(
+    schema: &NamespaceSchema,
+    stored_row: &Row,
+    document: Document,
+    now: Timestamp,
+) -> bool {
+    let batch = WriteBatch {
+        upserts: vec![document],
+        has_upserts: true,
+        distance_metric: schema.metric,
+        ..WriteBatch::default()
+    };
+    bind(schema, &batch, now)
+        .is_ok_and(|bound| has_attributes(&bound.schema, &bound.rows, &stored_row.attributes))
+}

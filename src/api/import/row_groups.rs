@@ -1,0 +1,213 @@
+//! Reads the batches of a Parquet file. Each row group is read twice: first its pages are measured, then as many rows are
+//! decoded at a time as fit in memory.
+
+use std::fs::File;
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder,
+};
+use parquet::basic::{ConvertedType, Type};
+use parquet::column::page::PageReader;
+use parquet::file::metadata::ColumnChunkMetaData;
+use parquet::file::serialized_reader::SerializedPageReader;
+
+use super::disk::SpoolFile;
+use super::reader::{Next, reserve};
+use crate::error::Result;
+use crate::files::footer::{self, not_parquet};
+use crate::files::pages::{BATCH_SIZES, ChunkMemory, PageHeader, check_codec};
+use crate::runtime::Lease;
+
+pub(super) const MAGIC: &[u8] = b"PAR1";
+/// Bytes after the footer: its length, and the magic.
+const TRAILER_BYTES: u64 = 8;
+/// Bytes in which the header of a page is looked for, in turn. Statistics can make it large.
+const HEADER_BYTES: [u64; 3] = [1 << 10, 64 << 10, 16 << 20];
+/// Memory that a batch may take beyond that of a single row, bytes.
+const BATCH_BYTES: u64 = 32 << 20;
+const SMALLER_PAGES: &str = "write smaller pages and row groups, with fewer values in a row";
+
+/// Reader of row groups.
+pub(super) struct RowGroupReader {
+    metadata: ArrowReaderMetadata,
+    metadata_bytes: u64,
+    /// Index of the current row group.
+    group: usize,
+    /// The number of its columns that have been measured, and their memory for each batch size in bytes.
+    n_measured: usize,
+    memory: [u64; BATCH_SIZES],
+    chunk: Option<ChunkScan>,
+    batches: Option<ParquetRecordBatchReader>,
+    lease: Lease,
+}
+
+/// A column chunk that is being measured.
+struct ChunkScan {
+    pages: SerializedPageReader<File>,
+    /// The bytes of the file that `pages` has not read yet.
+    rest: Range<u64>,
+    memory: ChunkMemory,
+}
+
+impl RowGroupReader {
+    /// Errors: as [`Self::next`].
+    pub(super) fn open(file: &mut SpoolFile, mut lease: Lease) -> Result<Self> {
+        let end = file.bytes().saturating_sub(TRAILER_BYTES);
+        let trailer = file.read(end, TRAILER_BYTES)?;
+        let length = trailer.strip_suffix(MAGIC).and_then(<[u8]>::first_chunk);
+        let length = length.map(|length| u64::from(u32::from_le_bytes(*length)));
+        let length = length
+            .filter(|length| *length <= end)
+            .ok_or_else(|| not_parquet("no footer"))?;
+        let mut reserve =
+            |bytes| reserve(&mut lease, bytes, "the footer", "write fewer row groups");
+        reserve(length)?;
+        let footer = file.read(end - length, length)?;
+        let metadata_bytes = footer::measure(&footer)?;
+        reserve(metadata_bytes)?;
+        Ok(Self {
+            metadata: footer::decode(&footer)?,
+            metadata_bytes,
+            group: 0,
+            n_measured: 0,
+            memory: [0; BATCH_SIZES],
+            chunk: None,
+            batches: None,
+            lease,
+        })
+    }
+
+    /// Whether the file may have text that the library takes for UTF-8 without checking it.
+    pub(super) fn has_unchecked_text(&self) -> bool {
+        let mut columns = self.metadata.parquet_schema().columns().iter();
+        columns.any(|column| {
+            column.physical_type() == Type::BYTE_ARRAY
+                && column.converted_type() != ConvertedType::UTF8
+        })
+    }
+
+    /// Measures a page, or decodes a batch.
+    ///
+    /// Errors: `InvalidRequest`, `TooLarge`; `Unavailable` if memory is short, in which case the call can be repeated.
+    pub(super) fn next(&mut self, file: &mut SpoolFile) -> Result<Next<RecordBatch>> {
+        if let Some(batches) = &mut self.batches {
+            if let Some(batch) = batches.next() {
+                return batch.map(Next::Ready).map_err(not_parquet);
+            }
+            (self.batches, self.group) = (None, self.group + 1);
+            (self.n_measured, self.memory) = (0, [0; BATCH_SIZES]);
+        }
+        let metadata = Arc::clone(self.metadata.metadata());
+        let Some(group) = metadata.row_groups().get(self.group) else {
+            return Ok(Next::NeedInput);
+        };
+        if group.num_columns() != self.metadata.parquet_schema().num_columns() {
+            return Err(not_parquet("a row group has other columns than the schema"));
+        }
+        if let Some(chunk) = group.columns().get(self.n_measured) {
+            // The chunks of an empty row group may point anywhere.
+            if group.num_rows() == 0 && chunk.num_values() == 0 && self.n_measured == 0 {
+                self.group += 1;
+                return Ok(Next::Busy(0));
+            }
+            return self.measure(file, chunk).map(Next::Busy);
+        }
+        let fits = |bytes: &u64| *bytes <= self.memory[0].saturating_add(BATCH_BYTES);
+        let size = self.memory.iter().rposition(fits).unwrap_or(0);
+        self.reserve(self.memory[size])?;
+        let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(
+            file.handle()?,
+            self.metadata.clone(),
+        );
+        let batches = builder
+            .with_row_groups(vec![self.group])
+            .with_batch_size(1 << size)
+            .build();
+        self.batches = Some(batches.map_err(not_parquet)?);
+        Ok(Next::Busy(self.metadata_bytes))
+    }
+
+    /// Measures the next page of a chunk, and returns its bytes.
+    fn measure(&mut self, file: &mut SpoolFile, chunk: &ColumnChunkMetaData) -> Result<u64> {
+        let scan = match &mut self.chunk {
+            Some(scan) => scan,
+            none => none.insert(ChunkScan::new(file, chunk)?),
+        };
+        if scan.rest.is_empty() {
+            for (size, bytes) in self.memory.iter_mut().enumerate() {
+                *bytes = bytes.saturating_add(scan.memory.bytes(size));
+            }
+            (self.chunk, self.n_measured) = (None, self.n_measured + 1);
+            return Ok(0);
+        }
+        let header = scan.header(file)?;
+        let start = scan.rest.start + header.header_bytes;
+        if start + header.stored_bytes > scan.rest.end {
+            return Err(not_parquet("a page ends after its column"));
+        }
+        let bytes = header.stored_bytes + header.plain_bytes;
+        // A chunk that can never fit is refused at the first page that shows it.
+        let needed = scan.memory.bytes(0).saturating_add(self.memory[0]);
+        let needed = if needed > self.lease.capacity() {
+            needed
+        } else {
+            bytes
+        };
+        reserve(
+            &mut self.lease,
+            needed.saturating_add(self.metadata_bytes),
+            "a row group",
+            SMALLER_PAGES,
+        )?;
+        header.check_expansion(chunk.compression(), || {
+            file.read(start, header.stored_bytes)
+        })?;
+        let page = scan.pages.get_next_page().map_err(not_parquet)?;
+        scan.memory.add(
+            &page.ok_or_else(|| not_parquet("a page is missing"))?,
+            self.lease.capacity(),
+        )?;
+        scan.rest.start = start + header.stored_bytes;
+        Ok(bytes)
+    }
+
+    fn reserve(&mut self, bytes: u64) -> Result<()> {
+        reserve(
+            &mut self.lease,
+            bytes.saturating_add(self.metadata_bytes),
+            "a row group",
+            SMALLER_PAGES,
+        )
+    }
+}
+
+impl ChunkScan {
+    fn new(file: &mut SpoolFile, chunk: &ColumnChunkMetaData) -> Result<Self> {
+        check_codec(chunk.compression())?;
+        let start = chunk
+            .dictionary_page_offset()
+            .unwrap_or(chunk.data_page_offset()) as u64;
+        let end = start.saturating_add(chunk.compressed_size() as u64);
+        if end > file.bytes() {
+            return Err(not_parquet("a column lies outside the file"));
+        }
+        let pages = SerializedPageReader::new(Arc::new(file.handle()?), chunk, 0, None);
+        Ok(Self {
+            pages: pages.map_err(not_parquet)?,
+            rest: start..end,
+            memory: ChunkMemory::new(chunk),
+        })
+    }
+
+    fn header(&self, file: &mut SpoolFile) -> Result<PageHeader> {
+        for length in HEADER_BYTES {
+            if let Some(header) = PageHeader::parse(&file.read(self.rest.start, length)?) {
+                return Ok(header);
+            }
+        }
+        Err(not_parquet("invalid page header"))
+    }
+}

@@ -1,0 +1,350 @@
+//! Decodes the body of a bulk load into documents.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::decompress::Decompressor;
+use super::disk::SpoolFile;
+use super::format::Format;
+use super::options::ImportOptions;
+use super::reader::{Next, reserve, reserve_piece};
+use super::spool::Spool;
+use super::upload::Upload;
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::columns::Columns;
+use crate::files::declared::TypeCoercion;
+use crate::files::json::{RawDocuments, Splitter};
+use crate::files::table::{Table, TableOptions};
+use crate::files::text::Text;
+use crate::files::vectors::Vectors;
+use crate::files::{Names, Piece};
+use crate::runtime::{Lease, MemoryBudget, Meter, Permit};
+use crate::types::document::SchemaSpec;
+use crate::types::{AttributeType, IdKind, NamespaceSchema};
+use crate::wire::idempotency::short_digest;
+use crate::wire::write::bulk::parse_texts;
+
+/// Memory limit for the documents of a piece of JSON.
+const PARSED_BYTES_MAX: u64 = 512 << 20;
+/// Bytes that a step decodes before it lets other work run, and the least that any part of the work counts as.
+const STEP_WORK_BYTES: u64 = 16 << 20;
+const PART_WORK_BYTES: u64 = 16 << 10;
+
+/// Source of documents.
+pub(super) struct Source {
+    frames: VecDeque<Bytes>,
+    /// Whether the body has ended.
+    has_ended: bool,
+    /// Whether the entire body has reached the reader.
+    is_input_consumed: bool,
+    decompressor: Decompressor,
+    text: Text,
+    reader: Reader,
+    budget: MemoryBudget,
+    /// Memory of the input that is in no piece yet, and of the next piece.
+    input_lease: Lease,
+    piece_lease: Lease,
+    types: BTreeMap<String, AttributeType>,
+    coercion: TypeCoercion,
+    is_keyed: bool,
+    has_small_pieces: bool,
+    n_notes: usize,
+    has_noted_encoding: bool,
+}
+
+enum Reader {
+    Json {
+        splitter: Splitter,
+        /// Documents waiting for memory to be parsed.
+        texts: Option<RawDocuments>,
+        names: Names,
+        /// The number of the next document, if documents without an id are numbered.
+        next_number: Option<u64>,
+        /// Whether objects are kept instead of flattened.
+        is_nested: bool,
+    },
+    Table(Box<Table>),
+    Vectors(Vectors),
+    /// Arrow and Parquet.
+    Spooled(Box<Spool>),
+}
+
+/// A parsed piece and its memory permits.
+pub(super) struct ParsedPiece {
+    pub(super) piece: Piece,
+    /// Digest of the input, if the load has an idempotency key.
+    pub(super) digest: u128,
+    pub(super) bytes: usize,
+    pub(super) _permits: Vec<Permit>,
+}
+
+/// The outcome of a decoding step.
+pub(super) enum Step {
+    Piece(ParsedPiece),
+    /// More of the body is needed.
+    NeedInput,
+    /// The step has done its share of work without a result.
+    Busy,
+    /// Memory is short; the step can be repeated.
+    Wait(Error),
+    End,
+}
+
+impl Source {
+    /// Creates the source for an upload, without reading any of it.
+    ///
+    /// Errors: `InvalidRequest` for an unsupported format or encoding.
+    pub(super) fn new(
+        upload: &Upload,
+        options: &ImportOptions,
+        schema: &NamespaceSchema,
+        budget: MemoryBudget,
+        file: SpoolFile,
+    ) -> Result<Self> {
+        let is_keyed = upload.idempotency_key.is_some();
+        let mut types: BTreeMap<String, AttributeType> = schema
+            .attributes
+            .iter()
+            .map(|(name, attribute)| (name.clone(), attribute.kind))
+            .collect();
+        let declared = options.schema.attributes.iter();
+        types.extend(declared.map(|(name, spec)| (name.clone(), spec.kind)));
+        let id_kind = options.schema.id_kind.or(schema.id_kind);
+        let reader =
+            match Format::detect(options.format.as_deref(), upload.content_type.as_deref())? {
+                Format::Json => Reader::Json {
+                    splitter: Splitter::default(),
+                    texts: None,
+                    names: options.names.clone(),
+                    next_number: (options.numbers_rows && options.names.id.is_none()).then_some(1),
+                    is_nested: options.is_nested,
+                },
+                Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
+                    names: options.names.clone(),
+                    types: types.clone(),
+                    text_ids: id_kind.map(|kind| kind != IdKind::Uint),
+                    numbered: options.numbers_rows,
+                    decimal: options.decimal,
+                    day_first: options.day_first,
+                }))),
+                Format::Vectors => Reader::Vectors(Vectors::default()),
+                Format::Columns => {
+                    let columns = Columns::new(options.names.clone(), options.numbers_rows);
+                    Reader::Spooled(Box::new(Spool::new(
+                        columns,
+                        file,
+                        budget.clone(),
+                        is_keyed,
+                    )))
+                }
+            };
+        Ok(Self {
+            frames: VecDeque::new(),
+            has_ended: false,
+            is_input_consumed: false,
+            decompressor: Decompressor::new(upload.content_encoding.as_deref())?,
+            text: match &options.encoding {
+                Some(name) => Text::in_encoding(name)?,
+                None => Text::default(),
+            },
+            reader,
+            input_lease: Lease::new(budget.clone()),
+            piece_lease: Lease::new(budget.clone()),
+            budget,
+            coercion: TypeCoercion::new(&types),
+            types,
+            is_keyed,
+            has_small_pieces: false,
+            n_notes: 0,
+            has_noted_encoding: false,
+        })
+    }
+
+    pub(super) fn push(&mut self, bytes: Bytes) {
+        self.frames.push_back(bytes);
+    }
+
+    /// Chooses between small Arrow and Parquet pieces (less memory) and large ones (fewer commits).
+    pub(super) fn prefer_small_pieces(&mut self, are_small: bool) {
+        // A retried load must have the same piece boundaries.
+        self.has_small_pieces = are_small && !self.is_keyed;
+    }
+
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Runs the next decoding step. Call it on a compute thread.
+    ///
+    /// Errors: `InvalidRequest` or `TooLarge` for the input; as `SpoolFile::append`.
+    pub(super) fn step(&mut self) -> Result<Step> {
+        let mut work = 0;
+        while work < STEP_WORK_BYTES {
+            let bytes = match self.next_piece() {
+                Ok(Next::Ready(parsed)) => return Ok(Step::Piece(parsed)),
+                Ok(Next::Busy(bytes)) => bytes,
+                Ok(Next::NeedInput) if self.is_input_consumed => return Ok(Step::End),
+                Ok(Next::NeedInput) if self.frames.is_empty() && !self.has_ended => {
+                    return Ok(Step::NeedInput);
+                }
+                Ok(Next::NeedInput) => self.feed_reader()?,
+                Err(error) if error.kind() == ErrorKind::Unavailable => {
+                    return Ok(Step::Wait(error));
+                }
+                Err(error) => return Err(error),
+            };
+            work += bytes.max(PART_WORK_BYTES);
+        }
+        Ok(Step::Busy)
+    }
+
+    /// Hands the next part of the body to the reader, and returns its bytes.
+    fn feed_reader(&mut self) -> Result<u64> {
+        let plain = match self.frames.front_mut() {
+            Some(compressed) => self.decompressor.decompress(compressed)?,
+            None => {
+                self.is_input_consumed = true;
+                self.decompressor.finish()?
+            }
+        };
+        if self.frames.front().is_some_and(Bytes::is_empty) {
+            self.frames.pop_front();
+        }
+        self.push_plain(&plain, self.is_input_consumed)?;
+        Ok(plain.len() as u64)
+    }
+
+    fn push_plain(&mut self, plain: &[u8], is_last: bool) -> Result<()> {
+        match &mut self.reader {
+            Reader::Vectors(vectors) => {
+                vectors.push(plain);
+                return Ok(());
+            }
+            Reader::Spooled(spool) => {
+                spool.push(plain)?;
+                if is_last {
+                    spool.end();
+                }
+                return Ok(());
+            }
+            Reader::Json { .. } | Reader::Table(_) => {}
+        }
+        let mut text = Vec::with_capacity(plain.len());
+        self.text.push(plain, is_last, &mut text)?;
+        match &mut self.reader {
+            Reader::Json { splitter, .. } => splitter.push(&text),
+            Reader::Table(table) => table.push(&text),
+            Reader::Vectors(_) | Reader::Spooled(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Memory of the input that is in no piece yet, bytes.
+    fn buffered_memory(&self) -> u64 {
+        let pending_bytes = match &self.reader {
+            Reader::Json {
+                splitter, texts, ..
+            } => splitter.buffered_bytes() + texts.as_ref().map_or(0, |texts| texts.list.len()),
+            Reader::Table(table) => table.buffered_bytes(),
+            Reader::Vectors(vectors) => vectors.buffered_bytes(),
+            Reader::Spooled(_) => 0,
+        };
+        (pending_bytes + self.decompressor.memory()) as u64
+    }
+
+    fn next_piece(&mut self) -> Result<Next<ParsedPiece>> {
+        let bytes = self.buffered_memory();
+        reserve(
+            &mut self.input_lease,
+            bytes,
+            "a document or the window of zstd",
+            "send smaller ones",
+        )?;
+        let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
+        let (mut piece, digest, bytes) = match &mut self.reader {
+            Reader::Json {
+                splitter,
+                texts,
+                names,
+                next_number,
+                is_nested,
+            } => {
+                if texts.is_none() {
+                    *texts = splitter.piece(self.is_input_consumed)?;
+                }
+                let Some(documents) = texts.as_ref() else {
+                    return Ok(Next::NeedInput);
+                };
+                let types = &self.types;
+                let keeps_object =
+                    |name: &str| *is_nested || types.get(name) == Some(&AttributeType::Sparse);
+                let piece = parse_texts(documents, names, *next_number, &keeps_object, &meter)?;
+                *next_number = next_number.map(|number| number + documents.lines.len() as u64);
+                let digest = self.is_keyed.then(|| short_digest(&documents.list));
+                let bytes = documents.list.len();
+                *texts = None;
+                (piece, digest, bytes)
+            }
+            Reader::Table(table) => {
+                reserve_piece(
+                    &mut self.piece_lease,
+                    table.next_memory(self.is_input_consumed)?,
+                )?;
+                let Some((mut piece, text)) = table.piece(self.is_input_consumed)? else {
+                    return Ok(Next::NeedInput);
+                };
+                piece.notes = table.notes()[self.n_notes..].to_vec();
+                self.n_notes = table.notes().len();
+                (
+                    piece,
+                    self.is_keyed.then(|| short_digest(&text)),
+                    text.len(),
+                )
+            }
+            Reader::Vectors(vectors) => {
+                reserve_piece(
+                    &mut self.piece_lease,
+                    vectors.next_memory(self.is_input_consumed)?,
+                )?;
+                let Some((piece, bytes)) = vectors.piece(self.is_input_consumed)? else {
+                    return Ok(Next::NeedInput);
+                };
+                (
+                    piece,
+                    self.is_keyed.then(|| short_digest(&bytes)),
+                    bytes.len(),
+                )
+            }
+            Reader::Spooled(spool) => {
+                match spool.piece(self.has_small_pieces, &mut self.piece_lease)? {
+                    Next::Ready((piece, bytes)) => (piece, Some(spool.digest()), bytes),
+                    Next::Busy(bytes) => return Ok(Next::Busy(bytes)),
+                    Next::NeedInput => return Ok(Next::NeedInput),
+                }
+            }
+        };
+        if let Some(encoding) = self.text.guessed().filter(|_| !self.has_noted_encoding) {
+            self.has_noted_encoding = true;
+            piece.notes.push(format!("the text was read as {encoding}"));
+        }
+        self.coercion.apply(&mut piece.documents);
+        let mut permits = meter.into_permits();
+        permits.extend(self.piece_lease.take());
+        Ok(Next::Ready(ParsedPiece {
+            piece,
+            digest: digest.unwrap_or_default(),
+            bytes,
+            _permits: permits,
+        }))
+    }
+
+    /// The attribute types derived from the file's columns.
+    pub(super) fn schema(&self) -> SchemaSpec {
+        match &self.reader {
+            Reader::Json { .. } | Reader::Vectors(_) => SchemaSpec::default(),
+            Reader::Table(table) => table.schema(),
+            Reader::Spooled(spool) => spool.schema(),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The rules of a request to Elacsym, for every protocol: authentication, scopes, row policies, quotas, metering, the JSON format
+//! and the importer.
+//!
+//! An adapter authenticates a [`Caller`], has it admitted to a namespace as a [`Tenant`], and calls one method, which checks its
+//! own [`Action`]:
+//!
+//! ```
+//! use elacsym_api::wire::query::body::parse_query;
+//! use elacsym_api::{Action, Service};
+//! use elacsym_engine::Result;
+//! use elacsym_engine::query::reply::QueryResponse;
+//! use elacsym_engine::types::NamespaceName;
+//!
+//! async fn query(service: &Service, key: &str, name: &str, json: Vec<u8>) -> Result<QueryResponse> {
+//!     let caller = service.authenticate(Some(key)).await?;
+//!     let tenant = caller.admit(NamespaceName::parse(name)?, Action::Read)?;
+//!     let (mut body, _memory) = caller.payload(json.into()).await?.parse(parse_query).await?;
+//!     tenant.run_query(&mut body).await
+//! }
+//! ```
+//!
+//! The engine is private to the [`Service`], so no adapter can skip a rule:
+//!
+//! ```compile_fail,E0624
+//! fn skip_the_rules(service: &elacsym_api::Service) {
+//!     service.engine();
+//! }
+//! ```
+//!
+//! ```compile_fail,E0624
+//! fn skip_the_rules(tenant: &elacsym_api::Tenant) {
+//!     tenant.engine();
+//! }
+//! ```
+
+#[doc(hidden)]
+pub mod access;
+#[doc(hidden)]
+pub mod files;
+pub mod import;
+mod service;
+#[doc(hidden)]
+pub mod tenancy;
+#[doc(hidden)]
+#[expect(
+    missing_debug_implementations,
+    reason = "requests hold keys and documents, which must stay out of logs"
+)]
+pub mod wire;
+
+use elacsym_engine::{
+    config, db, engine, error, filter, format, query, rows, runtime, store, telemetry, text, types,
+};
+
+pub use service::{
+    Action, Body, Caller, Feed, NodeHealth, Operator, Owner, Payload, Reservation, Service,
+    ServiceParts, Tenant,
+};

@@ -1,0 +1,32 @@
+//! The service: every operation that a protocol can offer, behind the rules that guard it.
+//!
+//! Owns: the engine, which nothing outside reaches; the order of checks; the memory of bodies. Must not know: routes, headers,
+//! status codes. Read `caller.rs` first, then `tenant.rs`.
+//!
+//! Operations return boxed futures, so that they are compiled here once and not again in each adapter.
+
+mod action;
+mod admin;
+mod caller;
+mod feed;
+mod history;
+mod import;
+mod namespace;
+mod node;
+mod payload;
+mod queries;
+mod tenant;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+pub use action::Action;
+pub use admin::{Operator, Owner};
+pub use caller::Caller;
+pub use feed::Feed;
+pub use node::{NodeHealth, Service, ServiceParts};
+pub use payload::{Body, Payload, Reservation};
+pub use tenant::Tenant;
+
+/// An operation in progress.
+type Call<'a, T> = futures::future::BoxFuture<'a, crate::error::Result<T>>;

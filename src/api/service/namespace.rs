@@ -1,0 +1,113 @@
+//! A tenant's namespace as a whole: its description, settings, cache and deletion.
+
+use std::sync::Arc;
+
+use super::Call;
+use super::action::Action;
+use super::tenant::Tenant;
+use crate::engine::describe::{Description, Stats};
+use crate::engine::{Operation, WarmProgress, after_commit};
+use crate::error::Result;
+use crate::query::reply::SubqueryResult;
+use crate::query::request::{Aggregate, QueryRequest, Subquery};
+use crate::types::settings::SettingsChange;
+
+impl Tenant {
+    /// Describes the namespace as the caller sees it. Needs [`Action::Read`].
+    pub fn describe(&self) -> Call<'_, Description> {
+        self.perform(Action::Read, self.visible_description())
+    }
+
+    /// Like [`describe`](Self::describe), and starts indexing what is unindexed, since clients poll for that.
+    pub fn metadata(&self) -> Call<'_, Description> {
+        self.perform(Action::Read, async move {
+            let description = self.visible_description().await?;
+            if description.unindexed_rows > 0 {
+                self.engine().bring_up_to_date(self.name());
+            }
+            Ok(description)
+        })
+    }
+
+    /// Returns the storage statistics. Needs [`Action::Inspect`].
+    pub fn stats(&self) -> Call<'_, Stats> {
+        self.perform(Action::Inspect, self.engine().stats(self.name()))
+    }
+
+    /// Changes the settings, and describes the result. Needs [`Action::Manage`].
+    pub fn update_metadata(&self, change: SettingsChange) -> Call<'_, Description> {
+        self.perform(
+            Action::Manage,
+            self.configure(change, self.engine().describe(self.name())),
+        )
+    }
+
+    /// Changes the settings, and returns the statistics, which hold those of compaction. Needs [`Action::Manage`].
+    pub fn update_compaction(&self, change: SettingsChange) -> Call<'_, Stats> {
+        self.perform(
+            Action::Manage,
+            self.configure(change, self.engine().stats(self.name())),
+        )
+    }
+
+    /// Starts warming the cache, and reports the progress. Needs [`Action::Inspect`].
+    pub fn warm(&self) -> Call<'_, WarmProgress> {
+        self.perform(Action::Inspect, self.engine().warm(self.name()))
+    }
+
+    /// Evicts the namespace from the cache. Needs [`Action::Inspect`].
+    pub fn evict(&self) -> Call<'_, ()> {
+        self.perform(Action::Inspect, self.engine().evict(self.name()))
+    }
+
+    /// Deletes the namespace, which can be undeleted for a while. Needs [`Action::Manage`].
+    pub fn delete(&self) -> Call<'_, ()> {
+        self.perform(Action::Manage, self.engine().delete(self.name()))
+    }
+
+    /// Deletes the namespace permanently. Needs [`Action::Manage`].
+    pub fn purge(&self) -> Call<'_, ()> {
+        self.perform(Action::Manage, self.engine().purge(self.name()))
+    }
+
+    /// Restores the most recently deleted namespace with this name. Needs [`Action::Manage`].
+    pub fn undelete(&self) -> Call<'_, ()> {
+        self.perform(Action::Manage, self.engine().undelete(self.name()))
+    }
+
+    /// Finds an operation that this node has started. Needs [`Action::Inspect`].
+    pub fn operation(&self, token: &str) -> Result<Arc<Operation>> {
+        self.check(Action::Inspect)?;
+        self.engine().operation(self.name(), token)
+    }
+
+    pub(super) async fn visible_description(&self) -> Result<Description> {
+        let unrestricted = self.engine().describe(self.name()).await?;
+        let Some(policy) = self.policy() else {
+            return Ok(unrestricted);
+        };
+        let mut count = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);
+        let response = Box::pin(self.run(&mut count)).await?;
+        Ok(Description {
+            schema: Arc::new(policy.restrict(&unrestricted.schema)),
+            rows: response.found.first().map_or(0, SubqueryResult::count),
+            bytes: 0,
+            unindexed_rows: 0,
+            unindexed_bytes: 0,
+            ..unrestricted
+        })
+    }
+
+    /// Commits a change, unless it is empty, and then runs `read`.
+    async fn configure<T>(
+        &self,
+        change: SettingsChange,
+        read: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        if change.is_empty() {
+            return read.await;
+        }
+        self.engine().configure(self.name(), change).await?;
+        read.await.map_err(after_commit)
+    }
+}

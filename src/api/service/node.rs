@@ -1,0 +1,168 @@
+//! The service of one node, and what it tells without a key.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use super::action::Action;
+use crate::config::{ServerSettings, Settings};
+use crate::db::Node;
+use crate::engine::Engine;
+use crate::engine::describe::Health;
+use crate::error::Result;
+use crate::import::SpoolSpace;
+use crate::runtime::{ComputePool, MemoryBudget};
+use crate::telemetry::Metrics;
+use crate::telemetry::metrics::usage;
+use crate::tenancy::Tenancy;
+use crate::types::{Clock, Entropy};
+
+/// Maximum wait for memory to hold a request body.
+const BODY_WAIT_MS: u64 = 2_000;
+
+/// The parts of a [`Service`].
+#[derive(Debug)]
+pub struct ServiceParts {
+    /// The engine.
+    pub engine: Engine,
+    /// Keys, quotas and usage.
+    pub tenancy: Arc<Tenancy>,
+    /// The node's metrics.
+    pub metrics: Arc<Metrics>,
+    /// Memory budget for request bodies, raw and decoded.
+    pub budget: MemoryBudget,
+    /// The pool that decompresses and parses large bodies.
+    pub compute: Arc<ComputePool>,
+    /// The limits and timeouts of requests.
+    pub settings: Arc<ServerSettings>,
+    /// The clock for timing requests.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness for request ids.
+    pub entropy: Arc<dyn Entropy>,
+}
+
+impl ServiceParts {
+    /// Takes the parts from a node, and reads keys and tenants. Errors: `InvalidRequest` for the settings of tokens.
+    pub async fn open(node: &Node, settings: &Settings) -> Result<Self> {
+        let (world, tenancy) = (node.world(), Tenancy::new(node.engine(), settings)?);
+        tenancy.load().await?;
+        Ok(Self {
+            engine: node.engine().clone(),
+            tenancy: Arc::new(tenancy),
+            metrics: Arc::clone(&world.metrics),
+            budget: MemoryBudget::new(
+                "request bodies",
+                settings.server.max_inflight_body_bytes,
+                BODY_WAIT_MS,
+            ),
+            compute: Arc::clone(&world.compute),
+            settings: Arc::new(settings.server.clone()),
+            clock: Arc::clone(&world.clock),
+            entropy: Arc::clone(&world.entropy),
+        })
+    }
+}
+
+/// The entry point of every protocol. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Service(Arc<ServiceState>);
+
+#[derive(Debug)]
+struct ServiceState {
+    parts: ServiceParts,
+    spools: SpoolSpace,
+}
+
+/// The health of a node, as one caller may see it.
+#[derive(Debug)]
+pub struct NodeHealth {
+    /// The diagnostics. They name only the unreadable namespaces that the caller may inspect.
+    pub details: Health,
+    /// Whether any namespace is unreadable.
+    pub has_unreadable_namespaces: bool,
+}
+
+impl Service {
+    /// Creates a service, which keeps its parts to itself.
+    pub fn new(parts: ServiceParts) -> Self {
+        let spools = SpoolSpace::new(parts.settings.max_spool_bytes);
+        Self(Arc::new(ServiceState { parts, spools }))
+    }
+
+    /// The limits and timeouts of requests.
+    pub fn settings(&self) -> &ServerSettings {
+        &self.0.parts.settings
+    }
+
+    /// The node's metrics.
+    pub fn metrics(&self) -> &Metrics {
+        &self.0.parts.metrics
+    }
+
+    /// The clock for timing requests.
+    pub fn clock(&self) -> &dyn Clock {
+        &*self.0.parts.clock
+    }
+
+    /// Randomness for request ids and samples.
+    pub fn entropy(&self) -> &dyn Entropy {
+        &*self.0.parts.entropy
+    }
+
+    /// Whether requests need no key.
+    pub fn is_open(&self) -> bool {
+        self.tenancy().auth.is_open()
+    }
+
+    /// Whether the node accepts requests.
+    pub fn is_ready(&self) -> bool {
+        self.engine().ready()
+    }
+
+    /// Waits until the node begins to shut down. Cancel safe.
+    pub async fn draining(&self) {
+        self.engine().draining().await;
+    }
+
+    /// Checks the store and collects diagnostics. Without a valid key, they name no namespace.
+    pub fn health<'a>(&'a self, bearer: Option<&'a str>) -> BoxFuture<'a, NodeHealth> {
+        async move {
+            let mut details = self.engine().health().await;
+            let has_unreadable_namespaces = !details.unreadable_namespaces.is_empty();
+            if has_unreadable_namespaces {
+                let principal = self.tenancy().auth.authenticate(bearer).await.ok();
+                details.unreadable_namespaces.retain(|(name, _)| {
+                    let principal = principal.as_deref();
+                    principal.is_some_and(|key| Action::Inspect.check(key, Some(name)).is_ok())
+                });
+            }
+            NodeHealth {
+                details,
+                has_unreadable_namespaces,
+            }
+        }
+        .boxed()
+    }
+
+    /// Renders all metrics in the Prometheus text format.
+    pub fn render_metrics(&self) -> Result<String> {
+        Ok(self.metrics().render() + &usage::render(&self.engine().usage())?)
+    }
+
+    pub(super) fn engine(&self) -> &Engine {
+        &self.0.parts.engine
+    }
+
+    pub(super) fn tenancy(&self) -> &Tenancy {
+        &self.0.parts.tenancy
+    }
+
+    pub(super) fn parts(&self) -> &ServiceParts {
+        &self.0.parts
+    }
+
+    pub(super) fn spools(&self) -> &SpoolSpace {
+        &self.0.spools
+    }
+}

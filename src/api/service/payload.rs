@@ -1,0 +1,275 @@
+//! Request and response bodies: size limits, memory reservation and decompression.
+
+use std::fmt;
+use std::io::{Cursor, Read};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flate2::read::MultiGzDecoder;
+use futures::StreamExt;
+
+use super::node::ServiceParts;
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::runtime::clock::within_ms;
+use crate::runtime::{ComputePool, CpuShare, MemoryBudget, Meter, Permit};
+use crate::telemetry::Span;
+use crate::types::limits;
+use crate::wire::byte_stream::{ByteStream, IDLE_MS, stalled, truncated};
+
+/// Largest body parsed on the event loop; larger ones would delay other requests.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// Initial buffer capacity; doubles as needed.
+const GROW_BYTES_MIN: u64 = 64 << 10;
+
+/// Largest response exempt from the memory budget; connection buffers are larger anyway.
+const FREE_RESPONSE_BYTES: usize = 64 << 10;
+
+/// Memory limit for a parsed body: a multiple of its size plus a base for small bodies. Vectors and text expand one to four
+/// times; only bodies of tiny values approach the limit.
+const MAX_EXPANSION: u64 = 8;
+const PARSED_BYTES_BASE: u64 = 64 << 20;
+
+/// A request body that has not been read yet.
+pub struct Body {
+    /// The bytes.
+    pub stream: ByteStream,
+    /// The length that the sender announced.
+    pub length: Option<u64>,
+    /// Whether the bytes are compressed with gzip.
+    pub is_gzip: bool,
+}
+
+impl fmt::Debug for Body {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Body").finish_non_exhaustive()
+    }
+}
+
+/// A complete, decompressed body and its memory permits.
+#[derive(Debug)]
+pub struct Payload {
+    bytes: Bytes,
+    permits: Vec<Permit>,
+    budget: MemoryBudget,
+    compute: Arc<ComputePool>,
+    share: Option<CpuShare>,
+}
+
+/// The memory reserved for a request's body and its parsed form. Hold it until the request completes.
+#[derive(Debug)]
+#[must_use = "the memory is released when this is dropped"]
+pub struct Reservation {
+    _permits: Vec<Permit>,
+}
+
+/// A response body that holds a memory permit until it is sent.
+struct ChargedResponse {
+    bytes: Vec<u8>,
+    _permit: Permit,
+}
+
+impl AsRef<[u8]> for ChargedResponse {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+pub(super) fn charge_response(
+    budget: impl FnOnce() -> MemoryBudget,
+    bytes: Vec<u8>,
+) -> Result<Bytes> {
+    if bytes.len() <= FREE_RESPONSE_BYTES {
+        return Ok(bytes.into());
+    }
+    let permit = budget().try_reserve(bytes.len() as u64, 0)?;
+    Ok(Bytes::from_owner(ChargedResponse {
+        bytes,
+        _permit: permit,
+    }))
+}
+
+impl Payload {
+    pub(super) async fn receive(
+        parts: &ServiceParts,
+        budget: MemoryBudget,
+        share: Option<CpuShare>,
+        body: Body,
+    ) -> Result<Self> {
+        let limit = parts
+            .settings
+            .max_body_bytes
+            .min(limits::REQUEST_BODY_BYTES_MAX as u64);
+        let mut buffer = read(budget, body.stream, body.length, limit).await?;
+        if body.is_gzip {
+            buffer = CpuShare::scope(share.clone(), gunzip(&parts.compute, buffer, limit)).await?;
+        }
+        Ok(Self {
+            bytes: buffer.bytes.into(),
+            permits: buffer.permits,
+            budget: buffer.budget,
+            compute: Arc::clone(&parts.compute),
+            share,
+        })
+    }
+
+    pub(super) async fn whole(
+        parts: &ServiceParts,
+        budget: MemoryBudget,
+        bytes: Bytes,
+    ) -> Result<Self> {
+        let permit = budget.reserve(bytes.len() as u64).await?;
+        Ok(Self {
+            bytes,
+            permits: vec![permit],
+            budget,
+            compute: Arc::clone(&parts.compute),
+            share: None,
+        })
+    }
+
+    /// Runs `parse` over the body: on the compute pool if it is large.
+    ///
+    /// Allocations are charged to the meter. Cancel safe: once started, a parse runs to completion and keeps its permits.
+    pub async fn parse<T: Send + 'static>(
+        self,
+        parse: impl FnOnce(&[u8], &Meter) -> Result<T> + Send + 'static,
+    ) -> Result<(T, Reservation)> {
+        let Self {
+            bytes,
+            mut permits,
+            budget,
+            compute,
+            share,
+        } = self;
+        let span = Span::child("parse");
+        span.number("elacsym.bytes", bytes.len());
+        let held = permits.iter().map(Permit::bytes).sum();
+        let meter = Meter::new(
+            budget,
+            held,
+            PARSED_BYTES_BASE + MAX_EXPANSION * bytes.len() as u64,
+        );
+        let is_small = bytes.len() <= INLINE_BYTES_MAX;
+        let work = move || {
+            let parsed = parse(&bytes, &meter)?;
+            permits.extend(meter.into_permits());
+            Ok((parsed, Reservation { _permits: permits }))
+        };
+        if is_small {
+            return work();
+        }
+        CpuShare::scope(share, async { compute.run(work).await }).await?
+    }
+}
+
+/// Reads a body. Memory is reserved as bytes arrive: announcing a length costs a client nothing.
+async fn read(
+    budget: MemoryBudget,
+    mut frames: ByteStream,
+    length: Option<u64>,
+    limit: u64,
+) -> Result<Buffer> {
+    if let Some(bytes) = length.filter(|bytes| *bytes > limit) {
+        return Err(too_large("the body", limit, &bytes.to_string()));
+    }
+    let mut buffer = Buffer::new(budget);
+    while let Some(frame) = within_ms(IDLE_MS, frames.next())
+        .await
+        .ok_or_else(stalled)?
+    {
+        let frame = frame.map_err(truncated)?;
+        let bytes = (buffer.bytes.len() + frame.len()) as u64;
+        if bytes > limit {
+            return Err(too_large("the body", limit, &format!("at least {bytes}")));
+        }
+        if bytes > buffer.bytes.capacity() as u64 {
+            buffer.grow(bytes, length.unwrap_or(limit)).await?;
+        }
+        buffer.bytes.extend_from_slice(&frame);
+    }
+    Ok(buffer)
+}
+
+/// A receive buffer and the permits for its capacity.
+#[derive(Debug)]
+struct Buffer {
+    bytes: Vec<u8>,
+    permits: Vec<Permit>,
+    budget: MemoryBudget,
+}
+
+impl Buffer {
+    fn new(budget: MemoryBudget) -> Self {
+        Self {
+            bytes: Vec::new(),
+            permits: Vec::new(),
+            budget,
+        }
+    }
+
+    /// Doubles the capacity, up to `limit` and to at least `bytes`.
+    async fn grow(&mut self, bytes: u64, limit: u64) -> Result<()> {
+        let held = self.bytes.capacity() as u64;
+        let budget_bytes = self.budget.total_bytes();
+        if bytes > budget_bytes {
+            return Err(too_large(
+                "the body",
+                budget_bytes,
+                &format!("at least {bytes}"),
+            ));
+        }
+        let capacity = (2 * held)
+            .max(GROW_BYTES_MIN)
+            .min(limit.min(budget_bytes))
+            .max(bytes);
+        let more = self.budget.reserve(capacity.saturating_sub(held)).await?;
+        self.permits.push(more);
+        // Both limits are far below `usize::MAX`.
+        self.bytes
+            .reserve_exact(capacity as usize - self.bytes.len());
+        Ok(())
+    }
+}
+
+/// Decompresses in steps, reserving memory before each, so a decompression bomb hits the limit or the budget before it can
+/// exhaust memory.
+async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result<Buffer> {
+    let mut decoder = MultiGzDecoder::new(Cursor::new(compressed.bytes));
+    let mut decoded = Buffer::new(compressed.budget);
+    loop {
+        // One extra byte distinguishes a body over the limit from one exactly at it.
+        let min_bytes = decoded.bytes.len() as u64 + 1;
+        decoded.grow(min_bytes, limit + 1).await?;
+        let free = decoded.bytes.capacity() - decoded.bytes.len();
+        let work = move || {
+            let step = free as u64;
+            let read = (&mut decoder).take(step).read_to_end(&mut decoded.bytes);
+            (decoder, decoded, read)
+        };
+        let (decoder_back, decoded_back, read) = compute.run(work).await?;
+        (decoder, decoded) = (decoder_back, decoded_back);
+        let read = read.map_err(|error| {
+            Error::new(
+                ErrorKind::InvalidRequest,
+                Code::BadGzip,
+                "the body is not gzip",
+            )
+            .with_source(error)
+        })?;
+        if decoded.bytes.len() as u64 > limit {
+            let found = format!("at least {}", decoded.bytes.len());
+            return Err(too_large("the decoded body", limit, &found));
+        }
+        if read < free {
+            return Ok(decoded);
+        }
+    }
+}
+
+fn too_large(what: &str, limit: u64, found: &str) -> Error {
+    let message = format!("{what} is too large: expected at most {limit} bytes, found {found}");
+    Error::new(ErrorKind::TooLarge, Code::BodyTooLarge, message)
+        .with_fact(Fact::Limit(limit))
+        .with_fact(Fact::Found(found.to_string()))
+}

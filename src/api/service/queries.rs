@@ -1,0 +1,189 @@
+//! The queries of a tenant, under its row policy and its quotas.
+
+use super::Call;
+use super::action::Action;
+use super::tenant::Tenant;
+use crate::engine::Estimate;
+use crate::error::{Code, Error, Result};
+use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
+use crate::query::request::QueryRequest;
+use crate::runtime::Meter;
+use crate::tenancy::{QueryPermit, check_cost, check_results, relative_cost};
+use crate::wire::query::body::QueryBody;
+use crate::wire::query::export::{self, Export};
+
+/// Memory limit for parsing the query of an export.
+const EXPORT_QUERY_BYTES_MAX: u64 = 1 << 20;
+
+impl Tenant {
+    /// Runs a request. Needs [`Action::Read`].
+    pub fn query<'a>(&'a self, request: &'a mut QueryRequest) -> Call<'a, QueryResponse> {
+        self.perform(Action::Read, async move {
+            let _permit = self.begin_query(request).await?;
+            self.run(request).await
+        })
+    }
+
+    /// Runs a query of the JSON format, after evicting the namespace from the cache if it asks for that, which needs
+    /// [`Action::Inspect`].
+    pub fn run_query<'a>(&'a self, body: &'a mut QueryBody) -> Call<'a, QueryResponse> {
+        if !body.disable_cache {
+            return self.query(&mut body.request);
+        }
+        self.perform(Action::Read, async move {
+            self.check(Action::Inspect)
+                .map_err(|error| error.within("`disable_cache`"))?;
+            self.evict().await?;
+            self.query(&mut body.request).await
+        })
+    }
+
+    /// Describes the plan of a request. Needs [`Action::Read`].
+    pub fn explain(&self, mut request: QueryRequest) -> Call<'_, String> {
+        self.perform(Action::Read, async move {
+            request.explain = true;
+            match self.query(&mut request).await?.found.pop() {
+                Some(SubqueryResult::Plan(plan)) => Ok(plan),
+                _ => Err(Error::internal("an explain query returned no plan")),
+            }
+        })
+    }
+
+    /// Predicts the cost of a request. Needs [`Action::Inspect`].
+    pub fn estimate<'a>(&'a self, request: &'a QueryRequest) -> Call<'a, Estimate> {
+        self.perform(
+            Action::Inspect,
+            self.engine().estimate(self.name(), request),
+        )
+    }
+
+    /// Returns a page of all documents in id order, as columns. Needs [`Action::Read`].
+    pub fn export<'a>(&'a self, cursor: Option<&'a str>) -> Call<'a, Export> {
+        self.perform(Action::Read, async move {
+            let mut body = {
+                let budget = self.caller().service().parts().budget.clone();
+                let meter = Meter::new(budget, 0, EXPORT_QUERY_BYTES_MAX);
+                export::page_query(cursor, self.quotas().max_results_per_query, &meter)?
+            };
+            Export::new(&self.query(&mut body.request).await?, body.format)
+        })
+    }
+
+    /// Checks the quotas of a query, which counts as running while the permit is held.
+    pub(super) async fn begin_query(
+        &self,
+        request: &mut QueryRequest,
+    ) -> Result<Option<QueryPermit>> {
+        self.check_query(request).await?;
+        self.count_query()
+    }
+
+    /// Runs a request under the caller's policy, after `begin_query`.
+    pub(super) async fn run(&self, request: &mut QueryRequest) -> Result<QueryResponse> {
+        if self.terms().lock().needs_recheck {
+            Box::pin(self.recheck_query(request)).await?;
+        }
+        request.policy = self.policy();
+        let response = self.engine().query(self.name(), request).await;
+        match request.policy {
+            Some(_) => redact(response),
+            None => response,
+        }
+    }
+
+    /// Counts the query as running, if a quota asks for that.
+    fn count_query(&self) -> Result<Option<QueryPermit>> {
+        let tenancy = self.caller().service().tenancy();
+        let permit = tenancy.begin_query(self.name(), &self.quotas())?;
+        self.terms().lock().is_counted = permit.is_some();
+        Ok(permit)
+    }
+
+    async fn check_query(&self, request: &mut QueryRequest) -> Result<()> {
+        let (engine, quotas) = (self.engine(), self.quotas());
+        if request.allow_degraded {
+            Action::Inspect
+                .check(self.caller().principal(), Some(self.name()))
+                .map_err(|error| error.within("`allow_degraded`"))?;
+        }
+        check_results(&quotas, request)?;
+        if let Some(max_cost) = quotas.max_query_cost {
+            request.policy = self.policy();
+            let estimate = Box::pin(engine.estimate(self.name(), request)).await;
+            // The estimate reads the view as it is cached, which may lack the newest attributes.
+            let estimate = match estimate {
+                Ok(estimate) => estimate,
+                Err(_) => {
+                    Box::pin(engine.describe(self.name())).await?;
+                    Box::pin(engine.estimate(self.name(), request)).await?
+                }
+            };
+            check_cost(max_cost, relative_cost(&estimate), request.policy.is_none())?;
+        }
+        Ok(())
+    }
+
+    /// Subjects a query that is still open to quotas that have changed.
+    async fn recheck_query(&self, request: &mut QueryRequest) -> Result<()> {
+        self.check_query(request).await?;
+        if !self.terms().lock().is_counted {
+            let permit = self.count_query()?;
+            self.terms().lock()._late_permit = permit;
+        }
+        self.terms().lock().needs_recheck = false;
+        Ok(())
+    }
+}
+
+/// Removes the figures that describe segments, which also hold the documents that a policy hides.
+fn redact(response: Result<QueryResponse>) -> Result<QueryResponse> {
+    match response {
+        Ok(response) => {
+            let Coverage {
+                as_of_seq,
+                rows_total,
+                execution_us,
+                ..
+            } = response.coverage;
+            Ok(QueryResponse {
+                coverage: Coverage {
+                    as_of_seq,
+                    rows_total,
+                    execution_us,
+                    ..Coverage::default()
+                },
+                ..response
+            })
+        }
+        Err(error) if error.code() == Code::IndexBuilding => {
+            let redacted = Error::new(
+                error.kind(),
+                error.code(),
+                "an index that the query needs is being built",
+            );
+            Err(redacted.with_retry_after_ms(error.retry_after_ms().unwrap_or_default()))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{ErrorKind, Fact};
+
+    #[test]
+    fn redacted_index_building_error_hides_the_row_count() {
+        let error = Error::new(ErrorKind::Unavailable, Code::IndexBuilding, "7 of 9 rows")
+            .with_fact(Fact::Rows(9));
+        let error = redact(Err(error.with_retry_after_ms(5))).expect_err("still an error");
+        assert_eq!(
+            (
+                error.facts(),
+                error.message().contains('9'),
+                error.retry_after_ms()
+            ),
+            (&[][..], false, Some(5))
+        );
+    }
+}

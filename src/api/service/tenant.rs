@@ -1,0 +1,158 @@
+//! A request that was admitted to a namespace, and the frame around each of its operations.
+
+use std::sync::Arc;
+
+use futures::{FutureExt, future};
+use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Call;
+use super::action::Action;
+use super::caller::Caller;
+use super::payload::{Body, Payload};
+use crate::engine::{Engine, with_creation_guard};
+use crate::error::Result;
+use crate::runtime::CpuShare;
+use crate::tenancy::QueryPermit;
+use crate::types::NamespaceName;
+use crate::types::policy::RowPolicy;
+use crate::types::quota::Quotas;
+
+/// A caller in one namespace, for one request. Cheap to clone.
+///
+/// Each operation checks its own [`Action`], whichever the request was admitted for, and fails with `PermissionDenied` without
+/// it. Its other errors and its cancel safety are those of the engine.
+#[derive(Debug, Clone)]
+pub struct Tenant(Arc<Admission>);
+
+#[derive(Debug)]
+struct Admission {
+    caller: Caller,
+    name: NamespaceName,
+    action: Action,
+    terms: Mutex<Terms>,
+    share: CpuShare,
+}
+
+/// The terms of a request, which `Tenant::confirm` renews.
+#[derive(Debug)]
+pub(super) struct Terms {
+    policy: Option<Arc<RowPolicy>>,
+    quotas: Quotas,
+    /// Whether the quotas have changed since the query was checked.
+    pub(super) needs_recheck: bool,
+    /// Whether the query counts as running.
+    pub(super) is_counted: bool,
+    /// The permit of a query that began before there was a quota of concurrency.
+    pub(super) _late_permit: Option<QueryPermit>,
+}
+
+impl Drop for Admission {
+    /// Counts the request at its end, when its namespace is open if it exists.
+    fn drop(&mut self) {
+        self.caller.service().engine().count_request(&self.name);
+    }
+}
+
+impl Caller {
+    /// Admits one request to a namespace by role, status and rate, without reading the store.
+    ///
+    /// Errors: `PermissionDenied`; `QuotaExceeded` for the rate.
+    pub fn admit(&self, name: NamespaceName, action: Action) -> Result<Tenant> {
+        let quotas = self.allow(action, &name)?;
+        self.take_token(&name, &quotas)?;
+        // A scoped key shares the CPU as one tenant, over however many namespaces it spreads its load.
+        let share_key = if self.principal().is_operator() {
+            xxh3_64_with_seed(name.as_str().as_bytes(), 0)
+        } else {
+            xxh3_64_with_seed(self.name().as_bytes(), 1)
+        };
+        let now_ms = self.service().clock().monotonic_ms();
+        Ok(Tenant(Arc::new(Admission {
+            caller: self.clone(),
+            name,
+            action,
+            terms: Mutex::new(Terms {
+                policy: self.principal().policy.clone(),
+                quotas,
+                needs_recheck: false,
+                is_counted: false,
+                _late_permit: None,
+            }),
+            share: self.service().tenancy().fairness.share(share_key, now_ms),
+        })))
+    }
+}
+
+impl Tenant {
+    /// The sender of the request.
+    pub fn caller(&self) -> &Caller {
+        &self.0.caller
+    }
+
+    /// The name of the namespace.
+    pub fn name(&self) -> &NamespaceName {
+        &self.0.name
+    }
+
+    /// Like [`Caller::receive`], but charges decompression and parsing to the tenant's share of the CPU.
+    pub fn receive(&self, body: Body) -> Call<'_, Payload> {
+        self.caller()
+            .receive_within(Some(self.0.share.clone()), body)
+    }
+
+    /// Runs an operation if its action is allowed, within the tenant's share of the CPU and its limit on new namespaces.
+    pub(super) fn perform<'a, T: Send + 'a>(
+        &'a self,
+        action: Action,
+        work: impl Future<Output = Result<T>> + Send + 'a,
+    ) -> Call<'a, T> {
+        if let Err(error) = self.check(action) {
+            return future::ready(Err(error)).boxed();
+        }
+        let work = CpuShare::scope(Some(self.0.share.clone()), work);
+        with_creation_guard(Some(self.caller().creation_guard()), work).boxed()
+    }
+
+    pub(super) fn check(&self, action: Action) -> Result<()> {
+        if action == self.0.action {
+            return Ok(());
+        }
+        self.caller().allow(action, self.name()).map(drop)
+    }
+
+    /// Checks that the key and the status still allow a long request, which continues under the current policy and quotas.
+    ///
+    /// Errors: `Unauthenticated`, `PermissionDenied`.
+    pub(super) async fn confirm(&self, action: Action) -> Result<()> {
+        let renewed = self.caller().renew().await?;
+        let quotas = renewed.allow(action, self.name())?;
+        let mut terms = self.terms().lock();
+        terms.policy.clone_from(&renewed.principal().policy);
+        terms.needs_recheck |= terms.quotas != quotas;
+        terms.quotas = quotas;
+        Ok(())
+    }
+
+    pub(super) fn engine(&self) -> &Engine {
+        self.caller().service().engine()
+    }
+
+    pub(super) fn terms(&self) -> &Mutex<Terms> {
+        &self.0.terms
+    }
+
+    /// The quotas, as of the last `confirm`.
+    pub(super) fn quotas(&self) -> Quotas {
+        self.terms().lock().quotas
+    }
+
+    pub(super) fn policy(&self) -> Option<Arc<RowPolicy>> {
+        self.terms().lock().policy.clone()
+    }
+
+    /// The name of the caller's key, for the commit log.
+    pub(super) fn author(&self) -> Option<Arc<str>> {
+        self.caller().principal().name.clone()
+    }
+}

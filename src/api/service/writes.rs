@@ -1,0 +1,115 @@
+//! The writes of a tenant, and the maintenance that a writer may ask for. All need [`Action::Write`].
+
+use std::sync::Arc;
+
+use super::Call;
+use super::action::Action;
+use super::tenant::Tenant;
+use crate::engine::{FlushOutcome, IdempotencyKey, Operation};
+use crate::error::Result;
+use crate::tenancy::{check_batch, existing};
+use crate::types::NamespaceSchema;
+use crate::types::document::{RawAttributes, SchemaSpec, WriteBatch, WriteOutcome};
+use crate::types::system::TTL_SECONDS;
+use crate::wire::vecstore::VecStoreCompaction;
+use crate::wire::write::documents::TTL_OPTION;
+
+impl Tenant {
+    /// Commits a write in the caller's name. Needs [`Action::Write`]. Errors: `QuotaExceeded`.
+    pub fn write(
+        &self,
+        mut batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Call<'_, WriteOutcome> {
+        self.perform(Action::Write, async move {
+            self.admit_batch(&mut batch)?;
+            self.engine().write(self.name(), batch, key).await
+        })
+    }
+
+    /// Like [`write`](Self::write), for clients with one type of number: a fraction widens an `int` attribute.
+    pub fn write_widening(
+        &self,
+        mut batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Call<'_, WriteOutcome> {
+        self.perform(Action::Write, async move {
+            // A batch that is refused must not change the schema.
+            self.admit_batch(&mut batch)?;
+            Box::pin(self.engine().widen_for(self.name(), &batch)).await?;
+            self.write(batch, key).await
+        })
+    }
+
+    /// Turns the field `ttl_seconds` of a single document into its lifetime, unless the namespace has an attribute of that name:
+    /// a document that is read and written back must not expire. Needs [`Action::Write`].
+    pub fn resolve_ttl_field<'a>(&'a self, attributes: &'a mut RawAttributes) -> Call<'a, ()> {
+        self.perform(Action::Write, async move {
+            let Some((name, _)) = attributes
+                .iter_mut()
+                .find(|(name, _)| **name == *TTL_OPTION)
+            else {
+                return Ok(());
+            };
+            let description = existing(self.visible_description().await)?;
+            if description.is_none_or(|description| description.schema.get(TTL_OPTION).is_none()) {
+                *name = TTL_SECONDS.into();
+            }
+            Ok(())
+        })
+    }
+
+    /// Changes the schema, and returns all of it. Needs [`Action::Write`].
+    pub fn update_schema(&self, spec: SchemaSpec) -> Call<'_, Arc<NamespaceSchema>> {
+        self.perform(
+            Action::Write,
+            self.engine().update_schema(self.name(), spec),
+        )
+    }
+
+    /// Permanently deletes the expired documents, and returns their number. Needs [`Action::Write`].
+    pub fn expire(&self) -> Call<'_, u64> {
+        self.perform(Action::Write, self.engine().expire(self.name()))
+    }
+
+    /// Moves the tail into segments. Needs [`Action::Write`].
+    pub fn flush(&self) -> Call<'_, FlushOutcome> {
+        self.perform(Action::Write, self.engine().flush(self.name()))
+    }
+
+    /// Starts a compaction: with `if_needed`, only of what is due. Needs [`Action::Write`].
+    pub fn begin_compaction(&self, if_needed: bool) -> Call<'_, Arc<Operation>> {
+        self.perform(
+            Action::Write,
+            self.engine().begin_compaction(self.name(), if_needed),
+        )
+    }
+
+    /// Compacts fully and reports what that freed, which is nothing in a missing namespace. Needs [`Action::Write`].
+    pub fn compact(&self) -> Call<'_, VecStoreCompaction> {
+        self.perform(Action::Write, async move {
+            let bytes_before = self.stored_bytes().await?;
+            let report = existing(self.engine().compact(self.name(), false).await)?;
+            Ok(VecStoreCompaction {
+                freed_bytes: bytes_before.saturating_sub(self.stored_bytes().await?),
+                removed_count: report.map_or(0, |report| report.purged_rows),
+            })
+        })
+    }
+
+    async fn stored_bytes(&self) -> Result<u64> {
+        let stats = existing(self.engine().stats(self.name()).await)?;
+        Ok(stats.map_or(0, |stats| stats.stored_bytes()))
+    }
+
+    /// Checks the size of a batch, and signs it with the caller's name.
+    fn admit_batch(&self, batch: &mut WriteBatch) -> Result<()> {
+        let n_documents = batch.upserts.len()
+            + batch.patches.len()
+            + batch.deletes.len()
+            + batch.operations.as_ref().map_or(0, Vec::len);
+        check_batch(self.quotas(), n_documents as u64)?;
+        batch.author = self.author();
+        Ok(())
+    }
+}

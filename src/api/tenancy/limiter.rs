@@ -1,0 +1,142 @@
+//! The token buckets and counts of running queries on one server. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::types::NamespaceName;
+
+/// Entries below which idle ones are not worth removing.
+const PRUNE_THRESHOLD: usize = 1_024;
+/// The interval of the slowest rate, a year, so that sums cannot overflow.
+const INTERVAL_US_MAX: u64 = 365 * 24 * 3_600 * 1_000_000;
+
+/// The state of a namespace's rate limit after a request.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct RateStatus {
+    /// The quota, in requests per second over all servers.
+    pub limit: f64,
+    /// The requests that this server would admit at once.
+    pub remaining: u64,
+    /// The time until this server's bucket is full, milliseconds.
+    pub reset_ms: u64,
+    /// The time until a request is admitted, if this one was refused.
+    pub retry_after_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct LimitState {
+    /// The time at which the bucket is full, microseconds: the theoretical arrival time of the generic cell rate algorithm.
+    full_at_us: u64,
+    /// The time that one request adds to it.
+    interval_us: u64,
+    running: u64,
+}
+
+/// The limits of the namespaces that have some.
+#[derive(Debug, Default)]
+pub(super) struct Limiter {
+    states: BTreeMap<NamespaceName, LimitState>,
+    /// The number of entries after the last pruning.
+    n_after_prune: usize,
+}
+
+impl Limiter {
+    /// Takes a token from a bucket that gains `limit / servers` a second, and holds as many, but at least one.
+    pub(super) fn take(
+        &mut self,
+        name: &NamespaceName,
+        limit: f64,
+        servers: u64,
+        now_us: u64,
+    ) -> RateStatus {
+        let interval_us = ((1e6 * servers as f64 / limit) as u64).clamp(1, INTERVAL_US_MAX);
+        let capacity_us = interval_us.max(1_000_000);
+        let state = self.state(name, now_us);
+        // A new rate starts with a full bucket, so that a raised quota applies at once.
+        let is_same_rate = std::mem::replace(&mut state.interval_us, interval_us) == interval_us;
+        let mut debt_us = if is_same_rate {
+            state.full_at_us.saturating_sub(now_us)
+        } else {
+            0
+        };
+        let wait_us = (debt_us + interval_us).saturating_sub(capacity_us);
+        if wait_us == 0 {
+            debt_us += interval_us;
+        }
+        state.full_at_us = now_us + debt_us;
+        RateStatus {
+            limit,
+            remaining: capacity_us.saturating_sub(debt_us) / interval_us,
+            reset_ms: debt_us.div_ceil(1_000),
+            retry_after_ms: (wait_us > 0).then(|| wait_us.div_ceil(1_000)),
+        }
+    }
+
+    /// Counts a query as running, unless this server's share of `limit` is.
+    pub(super) fn begin_query(
+        &mut self,
+        name: &NamespaceName,
+        limit: u64,
+        servers: u64,
+        now_us: u64,
+    ) -> bool {
+        let state = self.state(name, now_us);
+        let is_admitted = state.running < (limit / servers).max(limit.min(1));
+        state.running += u64::from(is_admitted);
+        is_admitted
+    }
+
+    pub(super) fn end_query(&mut self, name: &NamespaceName) {
+        if let Some(state) = self.states.get_mut(name) {
+            state.running -= 1;
+        }
+    }
+
+    fn state(&mut self, name: &NamespaceName, now_us: u64) -> &mut LimitState {
+        if self.states.len() >= PRUNE_THRESHOLD.max(2 * self.n_after_prune) {
+            self.states
+                .retain(|_, state| state.running > 0 || state.full_at_us > now_us);
+            self.n_after_prune = self.states.len();
+        }
+        self.states.entry(name.clone()).or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(text: &str) -> NamespaceName {
+        NamespaceName::parse(text).expect("a name")
+    }
+
+    #[test]
+    fn limiter_admits_a_one_second_burst_then_the_configured_rate() {
+        for (limit, servers, expected) in [
+            (10.0, 1, 110),
+            (10.0, 2, 55),
+            (0.5, 1, 6),
+            (1.0, 4, 3),
+            (1e-300, 1, 1),
+        ] {
+            let mut limiter = Limiter::default();
+            let passed = (0..=10_000).filter(|ms| {
+                limiter
+                    .take(&name("a"), limit, servers, 1_000 * ms)
+                    .retry_after_ms
+                    .is_none()
+            });
+            assert_eq!(passed.count(), expected, "{limit} on {servers}");
+        }
+    }
+
+    #[test]
+    fn idle_namespaces_are_forgotten_and_busy_ones_are_not() {
+        let mut limiter = Limiter::default();
+        assert!(limiter.begin_query(&name("busy"), 1, 1, 0));
+        for second in 0..10_000 {
+            limiter.take(&name(&format!("n{second}")), 10.0, 1, second * 1_000_000);
+        }
+        assert!(limiter.states.len() <= PRUNE_THRESHOLD);
+        assert!(!limiter.begin_query(&name("busy"), 1, 1, 0));
+    }
+}

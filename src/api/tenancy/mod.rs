@@ -1,0 +1,204 @@
+//! Tenants: the status, quotas and usage of namespaces, and the background work that keeps them in step over all servers.
+//!
+//! Owns: rate and concurrency limits, limits on new namespaces, usage records, deferred deletion. The engine enforces the quotas of
+//! size. Must not know: HTTP routes, status codes. Read [`Tenancy`] first, then `admission.rs`.
+
+mod admin;
+mod admission;
+mod cost;
+mod creation;
+mod creators;
+mod limiter;
+mod servers;
+mod usage;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use self::creators::Creators;
+use self::limiter::Limiter;
+use self::servers::Servers;
+use self::usage::UsageStore;
+use crate::access::{AccessLog, Authenticator, Directory};
+use crate::config::{Settings, UsageSettings};
+use crate::engine::{Engine, QuotaSource};
+use crate::error::Result;
+use crate::format::access::TenantStatus;
+use crate::runtime::Fairness;
+use crate::runtime::clock::sleep_ms;
+use crate::types::NamespaceName;
+use crate::types::quota::Quotas;
+
+pub use self::admin::{TenantStats, Totals, existing};
+pub use self::admission::{
+    QueryPermit, check_batch, check_cost, check_result_count, check_results, check_status,
+};
+pub(crate) use self::cost::{LARGE_LIMIT, relative_cost};
+pub use self::creation::KeyQuotas;
+pub use self::limiter::RateStatus;
+
+/// The tenants of a bucket, as one server sees them.
+#[derive(Debug)]
+pub struct Tenancy {
+    /// The authenticator.
+    pub auth: Authenticator,
+    /// The log of keys and tenants.
+    pub log: Arc<AccessLog>,
+    /// The tenants' shares of the CPU.
+    pub fairness: Fairness,
+    /// The prices, and the interval of metering.
+    pub metering: UsageSettings,
+    engine: Engine,
+    terms: Arc<Terms>,
+    limiter: Arc<Mutex<Limiter>>,
+    servers: Servers,
+    usage: UsageStore,
+    creators: Creators,
+    default_max_namespaces: Option<u64>,
+    /// The monotonic time until which a creator's names are not looked up again.
+    lookup_pauses: Mutex<BTreeMap<String, u64>>,
+    refresh_ms: u64,
+    deletion_grace_ms: u64,
+}
+
+/// The lookup of a name's status and quotas.
+#[derive(Debug)]
+struct Terms {
+    log: Arc<AccessLog>,
+    default: Quotas,
+}
+
+impl Terms {
+    fn lookup(&self, name: &NamespaceName) -> (TenantStatus, Quotas) {
+        let configured = self.log.read(|directory| {
+            directory
+                .tenant(name.as_str())
+                .map(|tenant| (tenant.status, tenant.quotas))
+        });
+        configured.unwrap_or((TenantStatus::Active, self.default))
+    }
+}
+
+impl QuotaSource for Terms {
+    fn quotas(&self, name: &NamespaceName) -> Quotas {
+        self.lookup(name).1
+    }
+}
+
+impl Tenancy {
+    /// Attaches to an engine that has opened no namespace yet. Reads nothing. Errors: `InvalidRequest` for the settings.
+    pub fn new(engine: &Engine, settings: &Settings) -> Result<Self> {
+        let log = Arc::new(AccessLog::new(
+            Arc::clone(engine.bucket()),
+            Arc::clone(engine.clock()),
+            Arc::clone(engine.entropy()),
+        ));
+        let terms = Arc::new(Terms {
+            log: Arc::clone(&log),
+            default: settings.quota.default_tier.quotas(),
+        });
+        engine.set_quotas(Arc::clone(&terms) as _);
+        if settings.usage.flush_secs > 0 {
+            engine.meter_usage();
+        }
+        Ok(Self {
+            auth: Authenticator::new(settings, Arc::clone(&log), engine.clock())?,
+            log,
+            fairness: Fairness::default(),
+            metering: settings.usage.clone(),
+            engine: engine.clone(),
+            terms,
+            limiter: Arc::default(),
+            servers: Servers::new(engine, settings.quota.servers),
+            usage: UsageStore::new(engine),
+            creators: Creators(Arc::clone(engine.bucket())),
+            default_max_namespaces: settings.quota.default_tier.max_namespaces(),
+            lookup_pauses: Mutex::default(),
+            refresh_ms: settings.auth.refresh_ms,
+            deletion_grace_ms: settings.gc.undelete_grace_ms,
+        })
+    }
+
+    /// Reads keys and tenants before the first request. If the access log is unreadable, only operator keys work.
+    ///
+    /// Errors: `InvalidRequest` for the key set of tokens.
+    pub async fn load(&self) -> Result<()> {
+        warn_on_error("cannot read the access log", self.log.refresh().await);
+        self.auth.load().await
+    }
+
+    /// Takes this server's share of the quotas before its first request.
+    pub async fn join(&self) {
+        warn_on_error("cannot count the servers", self.count_servers().await);
+    }
+
+    /// The status and quotas of a name.
+    pub fn terms(&self, name: &NamespaceName) -> (TenantStatus, Quotas) {
+        self.terms.lookup(name)
+    }
+
+    /// Follows the access log, deletes marked namespaces, counts servers and writes usage, for ever. Cancel safe.
+    pub async fn run(&self) {
+        let flush_ms = self.metering.flush_secs.saturating_mul(1_000);
+        let usage = async {
+            if flush_ms > 0 {
+                repeat(flush_ms, "cannot write usage", || self.flush_usage()).await;
+            }
+        };
+        futures::join!(
+            repeat(self.refresh_ms, "cannot read the access log", || self
+                .log
+                .refresh()),
+            repeat(self.refresh_ms, "cannot delete a marked namespace", || self
+                .delete_due()),
+            repeat(servers::TICK_MS, "cannot count the servers", || self
+                .count_servers()),
+            usage,
+            self.auth.follow_key_set(),
+        );
+    }
+
+    /// Announces this server and counts the others, if a quota is divided among them. Errors: `Unavailable`. Cancel safe.
+    pub async fn count_servers(&self) -> Result<()> {
+        if self.terms.default != Quotas::default() || self.log.read(Directory::has_shared_quotas) {
+            self.servers.tick().await
+        } else {
+            self.servers.leave().await
+        }
+    }
+
+    /// Writes the usage since the last call. Errors: `Unavailable`, `OutcomeUnknown`. Cancellation may lose that usage.
+    pub async fn flush_usage(&self) -> Result<()> {
+        self.usage.flush().await
+    }
+
+    /// Writes the last usage and withdraws this server's heartbeat.
+    pub async fn finish(&self) {
+        warn_on_error("cannot write usage", self.flush_usage().await);
+        warn_on_error("cannot count the servers", self.servers.leave().await);
+    }
+}
+
+/// Runs `work` at an interval, and logs the first of a series of failures.
+async fn repeat<F: Future<Output = Result<()>>>(
+    interval_ms: u64,
+    failure: &'static str,
+    work: impl Fn() -> F,
+) {
+    let mut is_failing = false;
+    loop {
+        sleep_ms(interval_ms).await;
+        let result = work().await;
+        if !std::mem::replace(&mut is_failing, result.is_err()) {
+            warn_on_error(failure, result);
+        }
+    }
+}
+
+fn warn_on_error(failure: &'static str, result: Result<()>) {
+    if let Err(error) = result {
+        tracing::warn!(error = error.chain(), "{failure}");
+    }
+}

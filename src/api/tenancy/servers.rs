@@ -1,0 +1,95 @@
+//! Counts the running servers by their heartbeats in the bucket, so that each can enforce its share of a rate.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::engine::Engine;
+use crate::error::Result;
+use crate::format::usage::{SERVERS, server_key};
+use crate::store::Bucket;
+use crate::types::Entropy;
+
+/// Interval between calls of `tick`, milliseconds. Some stores accept only one write a second for a key.
+pub(super) const TICK_MS: u64 = 1_000;
+/// Ticks between heartbeats. As many first ticks all beat, since other servers often begin at the same time.
+const TICKS_PER_HEARTBEAT: u64 = 5;
+/// Ages of a heartbeat, by the store's clock, after which its server is not counted, and after which it is deleted.
+const LIVENESS_TIMEOUT_MS: i64 = 20_000;
+const HEARTBEAT_RETENTION_MS: i64 = 600_000;
+
+/// This server's membership among those that divide quotas.
+#[derive(Debug)]
+pub(super) struct Servers {
+    bucket: Arc<dyn Bucket>,
+    entropy: Arc<dyn Entropy>,
+    is_fixed: bool,
+    count: AtomicU64,
+    /// The key of the heartbeat and the number of ticks, while this server takes part.
+    member: Mutex<Option<(String, u64)>>,
+}
+
+impl Servers {
+    /// With a `fixed_count` above 0, no heartbeat is written.
+    pub(super) fn new(engine: &Engine, fixed_count: u64) -> Self {
+        Self {
+            bucket: Arc::clone(engine.bucket()),
+            entropy: Arc::clone(engine.entropy()),
+            is_fixed: fixed_count > 0,
+            count: AtomicU64::new(fixed_count.max(1)),
+            member: Mutex::default(),
+        }
+    }
+
+    /// The number of servers, at least 1.
+    pub(super) fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// Writes a heartbeat and counts the recent ones, if that is due. Errors: `Unavailable`; the count then stays.
+    pub(super) async fn tick(&self) -> Result<()> {
+        let Some(key) = self.due_heartbeat_key() else {
+            return Ok(());
+        };
+        self.bucket.put(&key, Bytes::new()).await?;
+        let heartbeats = self.bucket.list(SERVERS, None, None).await?;
+        let newest = heartbeats
+            .iter()
+            .map(|heartbeat| heartbeat.last_modified.0)
+            .max()
+            .unwrap_or(0);
+        let alive = heartbeats
+            .iter()
+            .filter(|heartbeat| newest - heartbeat.last_modified.0 < LIVENESS_TIMEOUT_MS);
+        self.count
+            .store((alive.count() as u64).max(1), Ordering::Relaxed);
+        for heartbeat in &heartbeats {
+            if newest - heartbeat.last_modified.0 > HEARTBEAT_RETENTION_MS {
+                self.bucket.delete(&heartbeat.key).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the heartbeat, if there is one. Errors: `Unavailable`.
+    pub(super) async fn leave(&self) -> Result<()> {
+        let member = self.member.lock().take();
+        match member {
+            Some((key, _)) => Ok(self.bucket.delete(&key).await?),
+            None => Ok(()),
+        }
+    }
+
+    fn due_heartbeat_key(&self) -> Option<String> {
+        if self.is_fixed {
+            return None;
+        }
+        let mut member = self.member.lock();
+        let (key, ticks) = member.get_or_insert_with(|| (server_key(self.entropy.next_u128()), 0));
+        *ticks += 1;
+        (*ticks < TICKS_PER_HEARTBEAT || ticks.is_multiple_of(TICKS_PER_HEARTBEAT))
+            .then(|| key.clone())
+    }
+}

@@ -1,0 +1,5 @@
+//! The admin API: keys, tenants and the audit log.
+
+pub mod keys;
+pub mod page;
+pub mod tenants;

@@ -1,0 +1,299 @@
+//! Diagnoses invalid JSON and suggests a fix. Runs only after the parser has rejected a body.
+
+use std::str;
+
+use encoding_rs::WINDOWS_1252;
+
+use crate::error::{Code, Error, ErrorKind};
+use crate::files::json;
+
+/// Maximum characters of input quoted in a message.
+const QUOTED_CHARS_MAX: usize = 100;
+
+/// Explains a parse failure as `InvalidRequest` with code `not_json`.
+pub(crate) fn not_json(body: &[u8], error: &serde_json::Error) -> Error {
+    let cause = diagnose_encoding(body)
+        .or_else(|| diagnose_invalid_utf8(body))
+        .or_else(|| word(body, error))
+        .unwrap_or_else(|| {
+            format!(
+                "the body is not JSON: {error}{}",
+                quote_unexpected(body, error)
+            )
+        });
+    Error::new(ErrorKind::InvalidRequest, Code::NotJson, cause)
+}
+
+/// Detects UTF-16 and UTF-32 from a byte order mark or the zero bytes in the first character, which is ASCII.
+fn diagnose_encoding(body: &[u8]) -> Option<String> {
+    let name = match body {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => "UTF-32",
+        [0xff, 0xfe, ..] => "UTF-16 (little-endian)",
+        [0xfe, 0xff, ..] => "UTF-16 (big-endian)",
+        [1..=0xff, 0, 0, 0, ..] | [0, 0, 0, 1..=0xff, ..] => "UTF-32",
+        [1..=0xff, 0, ..] => "UTF-16 (little-endian)",
+        [0, 1..=0xff, ..] => "UTF-16 (big-endian)",
+        _ => return None,
+    };
+    Some(format!(
+        "the body is encoded in {name}: expected JSON in UTF-8, save or send it as UTF-8"
+    ))
+}
+
+/// Diagnoses the first invalid UTF-8 byte, which often indicates a single-byte encoding.
+fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
+    let error = str::from_utf8(body).err()?;
+    let (before, rest) = body.split_at(error.valid_up_to());
+    let byte = *rest.first()?;
+    let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
+    let column = 1 + before
+        .iter()
+        .rev()
+        .take_while(|byte| **byte != b'\n')
+        .count();
+    let location = format!("byte 0x{byte:02x} at line {line} column {column}");
+    if error.error_len().is_none() {
+        return Some("the body is truncated: it ends within a character".to_owned());
+    }
+    // Earlier multi-byte characters suggest corrupt UTF-8.
+    if !before.is_ascii() {
+        return Some(format!("the body is not UTF-8: {location} is invalid"));
+    }
+    let byte_alone = [byte];
+    let (character, _) = WINDOWS_1252.decode_without_bom_handling(&byte_alone);
+    Some(format!(
+        "the body is not UTF-8 but looks like Windows-1252 (or another code page), where {location} is `{character}`: save or \
+         send it as UTF-8"
+    ))
+}
+
+/// Byte offsets of the failing line and of the error itself.
+fn stop(body: &[u8], error: &serde_json::Error) -> Option<(usize, usize)> {
+    let line_start = match error.line().checked_sub(2) {
+        None => 0,
+        Some(n) => {
+            let breaks = body.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+            1 + breaks.map(|(at, _)| at).nth(n)?
+        }
+    };
+    Some((line_start, line_start + error.column().saturating_sub(1)))
+}
+
+/// Quotes the text found instead of a value, such as a comment.
+fn quote_unexpected(body: &[u8], error: &serde_json::Error) -> String {
+    let cause = error.to_string();
+    let is_prefix = |start: &&str| cause.starts_with(*start);
+    let has_position = ["expected value", "key must be"].iter().any(is_prefix);
+    let stop = stop(body, error).filter(|_| has_position);
+    let rest = stop.and_then(|(_, at)| body.get(at..)).unwrap_or_default();
+    let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    match String::from_utf8_lossy(line).trim() {
+        "" => String::new(),
+        text => format!(", found `{}`", text.chars().take(20).collect::<String>()),
+    }
+}
+
+/// Diagnoses and locates a non-JSON literal such as `NaN` or `None`.
+fn word(body: &[u8], error: &serde_json::Error) -> Option<String> {
+    let (line_start, at) = stop(body, error)?;
+    let is_word_byte =
+        |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'_');
+    let before = body
+        .get(..at)?
+        .iter()
+        .rev()
+        .take_while(|byte| is_word_byte(byte));
+    let start = at - before.count();
+    let word = body
+        .get(start..)?
+        .split(|byte| !is_word_byte(byte))
+        .next()?;
+    let word = str::from_utf8(word).ok()?;
+    let advice = match word
+        .trim_start_matches(['-', '+'])
+        .to_ascii_lowercase()
+        .as_str()
+    {
+        "nan" | "infinity" | "inf" => {
+            "which JSON does not allow: send null, or leave the attribute out, where a value is missing"
+        }
+        "none" | "undefined" | "nil" => "which JSON does not allow: send null",
+        "true" | "false" if word.starts_with(char::is_uppercase) => {
+            "which JSON writes in lower case"
+        }
+        _ => return None,
+    };
+    let location = JsonPath::locate(body, start).name();
+    Some(format!(
+        "the body is not JSON: {location}found {word}, {advice} (line {} column {})",
+        error.line(),
+        start - line_start + 1
+    ))
+}
+
+/// An array or object that encloses a byte.
+#[derive(Debug, Clone, Copy)]
+struct Container<'a> {
+    /// Offset of the opening bracket.
+    start: usize,
+    /// Key of the child that holds the byte.
+    key: Key<'a>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Key<'a> {
+    /// Name in a map, as written between its quotes.
+    Name(&'a [u8]),
+    /// Index in a list.
+    Index(usize),
+}
+
+/// The path to a byte, derived from brackets, commas and strings alone. The rest of the body may be invalid.
+#[derive(Debug)]
+struct JsonPath<'a> {
+    body: &'a [u8],
+    containers: Vec<Container<'a>>,
+}
+
+impl<'a> JsonPath<'a> {
+    /// Finds the path to the byte at `end`, which must be outside a string.
+    fn locate(body: &'a [u8], end: usize) -> Self {
+        let mut containers: Vec<Container<'a>> = Vec::new();
+        let mut at = 0;
+        while let Some(byte) = body.get(at).filter(|_| at < end) {
+            let mut next = at + 1;
+            match (byte, containers.last_mut()) {
+                (b'{', _) => containers.push(Container {
+                    start: at,
+                    key: Key::Name(b""),
+                }),
+                (b'[', _) => containers.push(Container {
+                    start: at,
+                    key: Key::Index(0),
+                }),
+                (b'}' | b']', _) => {
+                    containers.pop();
+                }
+                (b',', Some(container)) => {
+                    if let Key::Index(idx) = &mut container.key {
+                        *idx += 1;
+                    }
+                }
+                (b'"', container) => {
+                    next = text_end(body, at);
+                    let is_name = body[next..].trim_ascii_start().starts_with(b":");
+                    if let Some(Container { key, .. }) = container
+                        && is_name
+                    {
+                        *key = Key::Name(&body[at + 1..next - 1]);
+                    }
+                }
+                _ => {}
+            }
+            at = next;
+        }
+        Self { body, containers }
+    }
+
+    /// Formats the location, followed by `: `. Documents are identified by row and id, as in other errors; the rest by path.
+    fn name(&self) -> String {
+        let quote = |text: &[u8]| -> String {
+            String::from_utf8_lossy(text)
+                .chars()
+                .take(QUOTED_CHARS_MAX)
+                .collect()
+        };
+        let keys: Vec<Key<'a>> = self
+            .containers
+            .iter()
+            .map(|container| container.key)
+            .collect();
+        let (what, row, attribute, id) = match keys.as_slice() {
+            [Key::Name(field), Key::Index(row), Key::Name(attribute), ..]
+                if field.ends_with(b"_rows") =>
+            {
+                let id = self.child(self.containers[2].start, Key::Name(b"id"));
+                (*field, *row, *attribute, id)
+            }
+            [Key::Name(field), Key::Name(attribute), Key::Index(row), ..]
+                if field.ends_with(b"_columns") =>
+            {
+                let ids = self.child(self.containers[1].start, Key::Name(b"id"));
+                let id = ids.and_then(|ids| self.child(ids, Key::Index(*row)));
+                (*field, *row, *attribute, id)
+            }
+            [] => return String::new(),
+            path => {
+                let steps = path.iter().enumerate().map(|(at, key)| match key {
+                    Key::Name(name) if at == 0 => quote(name),
+                    Key::Name(name) => format!(".{}", quote(name)),
+                    Key::Index(idx) => format!("[{idx}]"),
+                });
+                return format!("`{}`: ", steps.collect::<String>());
+            }
+        };
+        let operation = if what.starts_with(b"patch") {
+            "patch"
+        } else {
+            "upsert"
+        };
+        let id = id.map_or(String::new(), |id| {
+            format!(" (id {})", quote(self.scalar(id)))
+        });
+        format!(
+            "{operation} row {row}{id}: attribute `{}`: ",
+            quote(attribute)
+        )
+    }
+
+    /// Finds the start of a child of the list or map that begins at `start`.
+    fn child(&self, start: usize, target: Key<'_>) -> Option<usize> {
+        let mut depth = 0_usize;
+        let mut current = Key::Index(0);
+        let mut at = start + 1;
+        loop {
+            let byte = *self.body.get(at)?;
+            let mut next = at + 1;
+            let text = if byte == b'"' {
+                next = text_end(self.body, at);
+                self.body.get(at + 1..next - 1)
+            } else {
+                None
+            };
+            let is_name = text.is_some() && self.body[next..].trim_ascii_start().starts_with(b":");
+            match byte {
+                _ if depth > 0 && !matches!(byte, b'{' | b'[' | b'}' | b']') => {}
+                b'"' if is_name => current = Key::Name(text?),
+                b',' => {
+                    if let Key::Index(idx) = &mut current {
+                        *idx += 1;
+                    }
+                }
+                b':' | b' ' | b'\t' | b'\r' | b'\n' => {}
+                b'}' | b']' => depth = depth.checked_sub(1)?,
+                _ if depth == 0 && current == target => return Some(at),
+                b'{' | b'[' => depth += 1,
+                _ => {}
+            }
+            at = next;
+        }
+    }
+
+    /// The number or quoted string at `start`.
+    fn scalar(&self, start: usize) -> &'a [u8] {
+        let rest = &self.body[start..];
+        let end = match rest.first() {
+            Some(b'"') => text_end(self.body, start) - start,
+            _ => rest
+                .iter()
+                .position(|byte| matches!(byte, b',' | b'}' | b']') || byte.is_ascii_whitespace())
+                .unwrap_or(rest.len()),
+        };
+        &rest[..end]
+    }
+}
+
+/// Offset past the string whose opening quote is at `start`, or the end of the body.
+fn text_end(body: &[u8], start: usize) -> usize {
+    json::text_end(body, start).unwrap_or(body.len())
+}

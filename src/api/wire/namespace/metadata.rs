@@ -1,0 +1,328 @@
+//! Namespace responses: schemas, metadata, listings.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::Serialize;
+
+use super::full_text::FullTextConfig;
+use crate::engine::describe::{Description, NamespacePage};
+use crate::error::{Error, Result};
+use crate::types::{
+    AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema, system,
+};
+
+/// Default page size.
+const DEFAULT_PAGE_SIZE: usize = 1_000;
+
+/// Maximum page size.
+const PAGE_SIZE_MAX: usize = 1_000;
+
+/// Format version, the first byte of a cursor.
+const CURSOR_VERSION: u8 = 1;
+
+/// Attribute schemas by name.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct SchemaReply(BTreeMap<String, AttributeConfig>);
+
+/// The type and effective options of an attribute.
+#[derive(Serialize, Default)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct AttributeConfig {
+    /// Present for vectors. Metadata includes the metric.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ann: Option<AnnConfig>,
+    /// Whether queries can filter and sort by the attribute; null or absent where that does not apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
+    filterable: Option<Option<bool>>,
+    /// The options of full-text search; null or absent if it is disabled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
+    full_text_search: Option<Option<FullTextConfig>>,
+    /// Present and true if `Fuzzy` filters are enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    fuzzy: bool,
+    /// Present and true if glob filters are enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    glob: bool,
+    /// Present and true if `Regex` filters are enabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    regex: bool,
+    /// Present for sparse vectors.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sparse_knn: Option<MetricConfig>,
+    /// The type, such as `string` or `[128]f32`.
+    r#type: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(untagged)]
+enum AnnConfig {
+    Flag(bool),
+    Metric(MetricConfig),
+}
+
+/// The metric of a vector index.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct MetricConfig {
+    /// The name of the metric.
+    distance_metric: &'static str,
+}
+
+impl From<DistanceMetric> for MetricConfig {
+    fn from(metric: DistanceMetric) -> Self {
+        Self {
+            distance_metric: metric.name(),
+        }
+    }
+}
+
+impl From<&AttributeSchema> for AttributeConfig {
+    fn from(attribute: &AttributeSchema) -> Self {
+        let is_sparse = attribute.kind == AttributeType::Sparse;
+        Self {
+            ann: attribute.kind.is_vector().then_some(AnnConfig::Flag(true)),
+            filterable: Some(Some(attribute.filterable)),
+            full_text_search: attribute.full_text.as_ref().map(|text| Some(text.into())),
+            fuzzy: attribute.fuzzy,
+            glob: attribute.glob,
+            regex: attribute.regex,
+            sparse_knn: is_sparse.then(|| DistanceMetric::DotProduct.into()),
+            r#type: attribute.kind.to_string(),
+        }
+    }
+}
+
+fn attribute_configs(schema: &NamespaceSchema) -> BTreeMap<String, AttributeConfig> {
+    let id = schema.id_kind.map(|kind| AttributeConfig {
+        r#type: kind.name().to_owned(),
+        ..AttributeConfig::default()
+    });
+    let id = id.map(|config| ("id".to_owned(), config));
+    let attributes = schema
+        .attributes
+        .iter()
+        .filter(|(name, _)| *name != system::DELETED_AT);
+    let attributes = attributes.map(|(name, attribute)| (name.clone(), attribute.into()));
+    id.into_iter().chain(attributes).collect()
+}
+
+/// Renders the schema for the schema endpoint; inapplicable options are null.
+pub fn schema_view(schema: &NamespaceSchema) -> SchemaReply {
+    let mut configs = attribute_configs(schema);
+    for (name, config) in &mut configs {
+        config.full_text_search.get_or_insert(None);
+        // turbopuffer reports `filterable` as null for these two.
+        if name == "id" || (name == "vector" && config.ann.is_some()) {
+            config.filterable = Some(None);
+        }
+    }
+    SchemaReply(configs)
+}
+
+/// Renders the schema for metadata: inapplicable options are omitted, and vectors include their metric.
+fn metadata_schema(schema: &NamespaceSchema) -> SchemaReply {
+    let mut configs = attribute_configs(schema);
+    for vector in configs.values_mut().filter(|config| config.ann.is_some()) {
+        vector.filterable = None;
+        if let Some(metric) = schema.metric {
+            vector.ann = Some(AnnConfig::Metric(metric.into()));
+        }
+    }
+    SchemaReply(configs)
+}
+
+/// The version of the metadata endpoint. The two differ in one field.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MetadataVersion {
+    /// `/v1`, older clients.
+    V1,
+    /// `/v2`.
+    V2,
+}
+
+/// The metadata of a namespace.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Metadata {
+    /// Approximate logical size of all rows.
+    approx_logical_bytes: u64,
+    /// Approximate number of rows.
+    approx_row_count: u64,
+    /// The creation time in RFC 3339 format.
+    created_at: String,
+    encryption: Encryption,
+    index: IndexProgress,
+    /// The time of the last write in RFC 3339 format.
+    last_write_at: String,
+    /// Present if the namespace is pinned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pinning: Option<PinningConfig>,
+    /// Present and true if writes are rejected.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    read_only: bool,
+    schema: SchemaReply,
+    /// An alias for `last_write_at`.
+    updated_at: String,
+}
+
+/// A constant for client compatibility: `{"sse": true}` in v1, `{"mode": "default"}` in v2.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(untagged)]
+enum Encryption {
+    V1 { sse: bool },
+    V2 { mode: &'static str },
+}
+
+/// The progress of indexing.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct IndexProgress {
+    /// Whether all rows are indexed.
+    status: IndexState,
+    /// Bytes left to index, while updating.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unindexed_bytes: Option<u64>,
+    /// Rows left to index, while updating.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unindexed_rows: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "kebab-case")]
+enum IndexState {
+    UpToDate,
+    Updating,
+}
+
+/// The pinning of a namespace.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct PinningConfig {
+    /// Number of replicas requested.
+    replicas: u32,
+}
+
+/// Renders the metadata of a namespace.
+pub fn metadata_view(description: &Description, version: MetadataVersion) -> Metadata {
+    let is_updating = description.unindexed_rows > 0 || description.unindexed_bytes > 0;
+    let settings = &description.settings;
+    Metadata {
+        approx_logical_bytes: description.bytes,
+        approx_row_count: description.rows,
+        created_at: description.created_at.to_rfc3339(),
+        encryption: match version {
+            MetadataVersion::V1 => Encryption::V1 { sse: true },
+            MetadataVersion::V2 => Encryption::V2 { mode: "default" },
+        },
+        index: IndexProgress {
+            status: if is_updating {
+                IndexState::Updating
+            } else {
+                IndexState::UpToDate
+            },
+            unindexed_bytes: is_updating.then_some(description.unindexed_bytes),
+            unindexed_rows: is_updating.then_some(description.unindexed_rows),
+        },
+        last_write_at: description.last_write_at.to_rfc3339(),
+        pinning: settings.pinning.map(|pinning| PinningConfig {
+            replicas: pinning.replicas,
+        }),
+        read_only: settings.read_only,
+        schema: metadata_schema(&description.schema),
+        updated_at: description.last_write_at.to_rfc3339(),
+    }
+}
+
+/// A request to list namespaces.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListRequest {
+    /// Literal prefix of the names.
+    pub prefix: String,
+    /// The name after which the page starts.
+    pub after: Option<NamespaceName>,
+    /// Maximum names on the page.
+    pub page_size: usize,
+}
+
+/// Reads the query string of a listing; other parameters are ignored, as clients add their own.
+///
+/// Errors: `InvalidRequest` for a page size outside 1 to 1,000 or an invalid cursor.
+pub fn parse_list(parameters: &[(String, String)]) -> Result<ListRequest> {
+    let find = |key: &str| {
+        let parameter = parameters.iter().find(|(name, _)| name == key);
+        parameter
+            .map(|(_, value)| value.as_str())
+            .filter(|value| !value.is_empty())
+    };
+    let page_size = match find("page_size") {
+        None => DEFAULT_PAGE_SIZE,
+        Some(text) => text
+            .parse()
+            .ok()
+            .filter(|size| (1..=PAGE_SIZE_MAX).contains(size))
+            .ok_or_else(|| {
+                Error::invalid(format!(
+                    "invalid `page_size`: expected 1 to {PAGE_SIZE_MAX}, found `{}`",
+                    crate::wire::json::reader::clip(text)
+                ))
+            })?,
+    };
+    Ok(ListRequest {
+        prefix: find("prefix").unwrap_or_default().to_owned(),
+        after: find("cursor").map(parse_cursor).transpose()?,
+        page_size,
+    })
+}
+
+fn parse_cursor(text: &str) -> Result<NamespaceName> {
+    let invalid_cursor =
+        || Error::invalid("invalid `cursor`: expected the `next_cursor` of a listing");
+    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| invalid_cursor())?;
+    let name = match bytes.split_first() {
+        Some((&CURSOR_VERSION, name)) => std::str::from_utf8(name).map_err(|_| invalid_cursor())?,
+        Some(_) | None => return Err(invalid_cursor()),
+    };
+    NamespaceName::parse(name).map_err(|_| invalid_cursor())
+}
+
+fn cursor(name: &NamespaceName) -> String {
+    let mut bytes = vec![CURSOR_VERSION];
+    bytes.extend_from_slice(name.as_str().as_bytes());
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// A page of namespaces.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Namespaces {
+    /// The namespaces, sorted by name.
+    namespaces: Vec<NamespaceSummary>,
+    /// The cursor of the next page; absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_cursor: Option<String>,
+}
+
+/// A namespace in a listing.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct NamespaceSummary {
+    /// The name of the namespace.
+    id: String,
+}
+
+/// Renders a page of the listing.
+pub fn list_view(page: &NamespacePage) -> Namespaces {
+    let names = page.names.iter().map(|name| name.as_str().to_owned());
+    Namespaces {
+        namespaces: names.map(|id| NamespaceSummary { id }).collect(),
+        next_cursor: page.next_after.as_ref().map(cursor),
+    }
+}

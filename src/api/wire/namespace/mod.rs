@@ -1,0 +1,8 @@
+//! Schemas, metadata, settings and statistics of a namespace. Read `schema.rs` first.
+
+pub mod compaction;
+pub(crate) mod full_text;
+pub mod metadata;
+pub mod schema;
+pub mod settings;
+pub mod stats;

@@ -1,0 +1,334 @@
+//! Schema syntax in requests: a type name, or an object with a type and options.
+
+use serde_json::Value;
+
+use super::full_text::FullTextOptions;
+use crate::error::{Error, Result};
+use crate::runtime::Meter;
+use crate::types::document::{AttributeSpec, SchemaSpec};
+use crate::types::{AttributeType, DistanceMetric, IdKind, schema, system};
+use crate::wire::json::common::{BoolOr, Keyword};
+use crate::wire::json::fields::{
+    FromJson, Lazy, Object, Optional, as_object, child_path, object, required,
+};
+use crate::wire::json::reader::{
+    clip, invalid, malformed, parse_object, unknown_field, unknown_variant, unsupported,
+};
+
+object! {
+    /// A type and its options.
+    #[schemars(inline)]
+    struct AttributeOptions<'a> {
+        /// The type, such as `string`, `[]int`, `[128]f32` or `{}f16`. Required unless `drop` is true.
+        r#type: Lazy<'a, &'a str>,
+        /// Whether queries can filter and sort by the attribute.
+        filterable: Optional<'a, bool>,
+        /// Configures the index of a vector attribute.
+        ann: Optional<'a, BoolOr<AnnOptions>>,
+        /// Enables full-text search on a text attribute.
+        full_text_search: Optional<'a, BoolOr<FullTextOptions<'a>>>,
+        /// Whether `Regex` filters can use the attribute.
+        regex: Optional<'a, bool>,
+        /// Whether glob filters can use the attribute.
+        glob: Optional<'a, bool>,
+        /// Whether `Fuzzy` filters can use the attribute.
+        fuzzy: Optional<'a, bool>,
+        /// Configures the index of a sparse vector attribute.
+        sparse_knn: Optional<'a, SparseOptions<'a>>,
+        /// Not supported: must be null or false.
+        embed: Option<&'a Value>,
+        /// Removes the attribute. Cannot be combined with other options.
+        drop: Optional<'a, bool>,
+    }
+}
+
+object! {
+    #[schemars(inline)]
+    struct AnnOptions {
+        /// The distance metric of the namespace.
+        distance_metric: Option<Keyword<DistanceMetric>>,
+        /// Not supported: must be null or false.
+        late_interaction: Option<OnlyFalse>,
+    }
+}
+
+object! {
+    #[schemars(inline, extend("required" = ["distance_metric"]))]
+    struct SparseOptions<'a> {
+        /// The metric, which must be `dot_product`.
+        distance_metric: Lazy<'a, &'a str>,
+    }
+}
+
+/// The switch of an unsupported feature.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "bool")
+)]
+struct OnlyFalse;
+
+impl FromJson<'_> for OnlyFalse {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        match value {
+            Value::Bool(false) => Ok(Self),
+            _ => Err(unsupported(format!("`{path}`"))),
+        }
+    }
+}
+
+/// The schema of an attribute: a type name, or a type with options.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(untagged, rename = "AttributeSchema")
+)]
+enum Declaration<'a> {
+    Type(&'a str),
+    Options(Box<AttributeOptions<'a>>),
+}
+
+impl<'a> FromJson<'a> for Declaration<'a> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        if let Value::String(name) = value {
+            return Ok(Self::Type(name));
+        }
+        let entries = as_object(path, value, "a type name or a map")?;
+        // `check_options` rejects unknown options once the type is known.
+        let (options, _) = AttributeOptions::read_known(path, entries)?;
+        Ok(Self::Options(Box::new(options)))
+    }
+}
+
+/// Attribute schemas by name. `id` declares the type of ids: `uint`, `uuid` or `string`.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(
+        rename = "Schema",
+        with = "std::collections::BTreeMap<String, Declaration<'static>>"
+    )
+)]
+pub struct SchemaUpdate(pub(crate) SchemaSpec);
+
+impl FromJson<'_> for SchemaUpdate {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        let mut spec = SchemaSpec::default();
+        for (name, json) in as_object(path, value, "a map")? {
+            let (path, is_id) = (child_path(path, name), name == "id");
+            if !is_id && !system::is_expiry_field(name) {
+                schema::validate_attribute_name(name)?;
+            }
+            let declaration = Declaration::from_json(&path, json)?;
+            match (is_id, is_drop(&path, &declaration, json)?) {
+                (true, true) => return Err(invalid(&path, "`id` cannot be dropped")),
+                (true, false) => spec.id_kind = Some(parse_id_kind(&path, &declaration, json)?),
+                (false, true) => {
+                    spec.drops.insert(name.clone());
+                }
+                (false, false) => {
+                    let attribute = parse_attribute(&path, &declaration, json)?;
+                    spec.attributes.insert(name.clone(), attribute);
+                }
+            }
+        }
+        Ok(Self(spec))
+    }
+}
+
+/// Parses the body of a schema update: the bare map of attributes.
+///
+/// Errors: `Malformed` for wrong shapes and unknown types, `InvalidRequest` for unsupported features.
+pub fn parse_schema_body(body: &[u8], meter: &Meter) -> Result<SchemaSpec> {
+    Ok(SchemaUpdate::from_json("", &Value::Object(parse_object(body, meter)?))?.0)
+}
+
+fn parse_id_kind(path: &str, declaration: &Declaration<'_>, json: &Value) -> Result<IdKind> {
+    let kinds = [IdKind::Uint, IdKind::Uuid, IdKind::String];
+    let name = match declaration {
+        Declaration::Type(name) => *name,
+        Declaration::Options(options) => {
+            let name = required(options.r#type.parse()?, path, "type")?;
+            check_options(path, json, false)?;
+            for (option, field) in [("regex", &options.regex), ("glob", &options.glob)] {
+                if field.get()? == Some(true) {
+                    return Err(invalid(path, format!("`{option}` does not apply to `id`")));
+                }
+            }
+            name
+        }
+    };
+    let id_kind = kinds.into_iter().find(|kind| kind.name() == name);
+    id_kind.ok_or_else(|| {
+        let message = format!(
+            "invalid type of id: expected `uint`, `uuid` or `string`, found `{}`",
+            clip(name)
+        );
+        invalid(path, message)
+    })
+}
+
+fn parse_attribute(
+    path: &str,
+    declaration: &Declaration<'_>,
+    json: &Value,
+) -> Result<AttributeSpec> {
+    match declaration {
+        Declaration::Type(name) => Ok(AttributeSpec {
+            // A bare type name resets the text search options.
+            regex: Some(false),
+            glob: Some(false),
+            fuzzy: Some(false),
+            full_text: Some(None),
+            ..AttributeSpec::plain(parse_type(path, name)?)
+        }),
+        Declaration::Options(options) => parse_options(path, options, json),
+    }
+}
+
+fn parse_options(
+    path: &str,
+    options: &AttributeOptions<'_>,
+    json: &Value,
+) -> Result<AttributeSpec> {
+    let kind = parse_type(path, required(options.r#type.parse()?, path, "type")?)?;
+    check_options(path, json, kind.is_vector())?;
+    let filterable = options.filterable.get()?;
+    if filterable == Some(true) && !kind.may_filter() {
+        return Err(invalid(
+            path,
+            format!("`filterable` does not apply to {kind}"),
+        ));
+    }
+    Ok(AttributeSpec {
+        filterable,
+        regex: options.regex.get()?,
+        glob: options.glob.get()?,
+        metric: parse_ann(path, kind, options)?,
+        fuzzy: options.fuzzy.get()?,
+        full_text: match options.full_text_search.get()? {
+            None => None,
+            Some(BoolOr::Bool(enabled)) => Some(enabled.then(Default::default)),
+            Some(BoolOr::Value(options)) => Some(Some(options.to_change()?)),
+        },
+        sparse_knn: parse_sparse(path, kind, options)?,
+        ..AttributeSpec::plain(kind)
+    })
+}
+
+/// Whether this is `{"drop": true}`. Errors: `Malformed` for a non-boolean, `InvalidRequest` if combined with other options.
+fn is_drop(path: &str, declaration: &Declaration<'_>, json: &Value) -> Result<bool> {
+    let (Declaration::Options(options), Value::Object(entries)) = (declaration, json) else {
+        return Ok(false);
+    };
+    let drops = options.drop.get()? == Some(true);
+    match entries.keys().find(|option| *option != "drop") {
+        Some(other) if drops => Err(invalid(
+            path,
+            format!(
+                "`drop` cannot be combined with other options, found `{}`",
+                clip(other)
+            ),
+        )),
+        _ => Ok(drops),
+    }
+}
+
+/// Rejects unknown and unsupported options.
+fn check_options(path: &str, json: &Value, is_vector: bool) -> Result<()> {
+    let option_names = AttributeOptions::names();
+    for (name, value) in json.as_object().into_iter().flatten() {
+        let is_unsupported = match name.as_str() {
+            "ann" => is_vector && matches!(value, Value::Bool(false)),
+            "embed" => !matches!(value, Value::Null | Value::Bool(false)),
+            name if option_names.contains(&name) => false,
+            _ => return Err(unknown_field(name, &option_names)),
+        };
+        if is_unsupported {
+            return Err(unsupported(format!(
+                "`{path}`: `{name}: {}`",
+                abbreviate(value)
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn abbreviate(value: &Value) -> &'static str {
+    match value {
+        Value::Bool(true) => "true",
+        Value::Bool(false) => "false",
+        Value::Object(_) => "{..}",
+        Value::Null | Value::Number(_) | Value::String(_) | Value::Array(_) => "..",
+    }
+}
+
+fn parse_ann(
+    path: &str,
+    kind: AttributeType,
+    options: &AttributeOptions<'_>,
+) -> Result<Option<DistanceMetric>> {
+    if let Some(Value::Bool(true) | Value::Object(_)) = options.ann.raw()
+        && !kind.is_vector()
+    {
+        let message = format!("expected a vector type such as [128]f32, found `{kind}`");
+        return Err(invalid(&child_path(path, "ann"), message));
+    }
+    Ok(match options.ann.get()? {
+        Some(BoolOr::Value(ann)) => ann.distance_metric.map(|metric| metric.0),
+        None | Some(BoolOr::Bool(_)) => None,
+    })
+}
+
+/// Whether `sparse_knn` is set. Errors: `InvalidRequest` for a non-sparse type, `Malformed` for a wrong shape or a metric other
+/// than dot product.
+fn parse_sparse(path: &str, kind: AttributeType, options: &AttributeOptions<'_>) -> Result<bool> {
+    if options.sparse_knn.raw().is_some_and(Value::is_object) && kind != AttributeType::Sparse {
+        let message = format!("expected type {{}}f16, found `{kind}`");
+        return Err(invalid(&child_path(path, "sparse_knn"), message));
+    }
+    let Some(sparse) = options.sparse_knn.get()? else {
+        return Ok(false);
+    };
+    let metric_path = format!("{path}.sparse_knn.distance_metric");
+    let expected = DistanceMetric::DotProduct.name();
+    match required(
+        sparse.distance_metric.parse()?,
+        &metric_path,
+        "distance_metric",
+    )? {
+        metric if metric == expected => Ok(true),
+        metric => Err(unknown_variant(&metric_path, metric, &[expected])),
+    }
+}
+
+fn parse_type(path: &str, name: &str) -> Result<AttributeType> {
+    if let Some(kind) = AttributeType::parse(name) {
+        return Ok(kind);
+    }
+    if is_unsupported_type(name) {
+        return Err(unsupported(format!("`{path}`: type `{}`", clip(name))));
+    }
+    Err(unknown_type(path, name))
+}
+
+fn is_unsupported_type(name: &str) -> bool {
+    let dense = name.strip_prefix("[]").unwrap_or(name);
+    let element = dense
+        .strip_prefix('[')
+        .and_then(|rest| rest.split_once(']'))
+        .filter(|(dims, _)| dims.parse::<u32>().is_ok())
+        .map(|(_, element)| element);
+    let is_nested = dense.len() != name.len();
+    is_nested && element.is_some()
+}
+
+fn unknown_type(path: &str, name: &str) -> Error {
+    let message = format!(
+        "unknown type `{}`: expected string, int, uint, float, uuid, datetime, bool, one of them after `[]`, bytes, {{}}f16, \
+         or a vector such as [128]f32, [128]f16 or [128]i8 of 1 to {} dimensions",
+        clip(name),
+        crate::types::limits::VECTOR_DIMS_MAX
+    );
+    malformed(path, message)
+}

@@ -1,0 +1,20 @@
+//! A row's `$dist`: its distance or its score.
+
+use serde::{Serialize, Serializer};
+
+use crate::query::reply::Dist;
+
+pub(crate) struct DistView(pub(crate) Dist);
+
+impl Serialize for DistView {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            // Print with `f32` precision if the value is in range.
+            Dist::Distance(distance) if (distance as f32).is_finite() => {
+                out.serialize_f32(distance as f32)
+            }
+            Dist::Distance(distance) => out.serialize_f64(distance),
+            Dist::Score(score) => out.serialize_f64(score),
+        }
+    }
+}

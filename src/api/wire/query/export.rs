@@ -1,0 +1,90 @@
+//! The legacy export: columnar pages of documents, all as of one seq.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::body::{QueryBody, ResponseFormat, parse_query};
+use super::reply::encode_query;
+use crate::error::{Error, Result};
+use crate::query::reply::QueryResponse;
+use crate::runtime::Meter;
+
+/// Documents per page.
+const PAGE_ROWS: u64 = 1_000;
+
+/// A page of documents, as columns of equal length.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Export {
+    /// The values of each attribute; null where a document has none.
+    attributes: BTreeMap<String, Vec<Value>>,
+    /// The document ids, in ascending order.
+    ids: Vec<Value>,
+    /// The cursor of the next page; null on the last page.
+    next_cursor: Option<String>,
+    /// The values of the attribute `vector`.
+    vectors: Vec<Value>,
+}
+
+/// Builds the query for the page at `cursor`, of at most `max_rows` documents.
+pub(crate) fn page_query(
+    cursor: Option<&str>,
+    max_rows: Option<u64>,
+    meter: &Meter,
+) -> Result<QueryBody> {
+    // Clients send an empty cursor for the first page.
+    let cursor = cursor.filter(|cursor| !matches!(*cursor, "" | "None" | "null"));
+    let query = json!({
+        "rank_by": ["id", "asc"],
+        "limit": max_rows.unwrap_or(PAGE_ROWS).clamp(1, PAGE_ROWS),
+        "include_attributes": true,
+        "cursor": cursor.map_or(json!(true), Value::from),
+    });
+    parse_query(query.to_string().as_bytes(), meter)
+}
+
+impl Export {
+    pub(crate) fn new(response: &QueryResponse, format: ResponseFormat) -> Result<Self> {
+        to_columns(&encode_query(response, format, 0)?)
+    }
+}
+
+/// Transposes the rows of a query response into columns.
+fn to_columns(response: &[u8]) -> Result<Export> {
+    let mut response: Value = serde_json::from_slice(response).map_err(|error| {
+        Error::internal("the query response is not valid JSON").with_source(error)
+    })?;
+    let rows = match response["rows"].take() {
+        Value::Array(rows) => rows,
+        _ => Vec::new(),
+    };
+    let n_rows = rows.len();
+    let (mut ids, mut vectors) = (Vec::with_capacity(n_rows), Vec::with_capacity(n_rows));
+    let mut attributes = BTreeMap::new();
+    for (index, row) in rows.into_iter().enumerate() {
+        let Value::Object(row) = row else { continue };
+        let mut vector = Value::Null;
+        for (name, value) in row {
+            match name.as_str() {
+                "id" => ids.push(value),
+                "vector" => vector = value,
+                "$dist" => {}
+                _ => {
+                    let column = attributes.entry(name);
+                    let column = column.or_insert_with(|| vec![Value::Null; n_rows]);
+                    column[index] = value;
+                }
+            }
+        }
+        vectors.push(vector);
+    }
+    let next_cursor = response["next_cursor"].as_str().map(str::to_owned);
+    Ok(Export {
+        attributes,
+        ids,
+        next_cursor,
+        vectors,
+    })
+}

@@ -1,0 +1,254 @@
+//! Multi-query requests: `queries` and the fusion of their results.
+
+use serde_json::{Map, Value};
+
+use super::limit::{CountOr, RowCount};
+use super::options::QueryOptions;
+use super::subquery::{SingleQuery, reject_unknown};
+use crate::error::{Error, Result};
+use crate::query::request::{Consistency, Fuse, FuseBy, Paging, RANK_CONSTANT, RankBy, Subquery};
+use crate::types::limits;
+use crate::wire::json::fields::{
+    FromJson, Lazy, Object, Optional, as_object, non_null, object, required,
+};
+use crate::wire::json::reader::{
+    clip, invalid, malformed, unknown_variant, unsupported, wrong_type,
+};
+
+const QUERIES: &str = "queries";
+const RERANK: &str = "rerank_by";
+const FUSION: &str = "fusion";
+
+object! {
+    /// Several queries that read the same state.
+    #[schemars(extend("required" = ["queries"]))]
+    pub struct MultiQuery<'a> {
+        /// The queries, 1 to 16.
+        queries: Lazy<'a, Queries<'a>>,
+        /// Fuses all results by reciprocal rank: `["RRF"]` or `["RRF", {"rank_constant": 60, "weights": [...]}]`.
+        rerank_by: Optional<'a, RankFusion<'a>>,
+        /// Fuses the results of two queries by their scores.
+        fusion: Optional<'a, ScoreFusion<'a>>,
+        /// Maximum number of fused rows.
+        limit: Optional<'a, CountOr<FusionLimit<'a>>>,
+        /// Number of fused rows to skip.
+        offset: Optional<'a, usize>,
+        ..options: QueryOptions<'a>,
+    }
+}
+
+object! {
+    #[schemars(inline, extend("required" = ["total"]))]
+    struct FusionLimit<'a> {
+        /// Maximum number of rows.
+        total: Lazy<'a, RowCount>,
+    }
+}
+
+object! {
+    #[schemars(inline, extend("required" = ["alpha"]))]
+    struct ScoreFusion<'a> {
+        /// The weight of the first query, 0 to 1. The second gets the rest.
+        alpha: Lazy<'a, f64>,
+    }
+}
+
+object! {
+    struct RrfOptions<'a> {
+        /// The constant added to each rank.
+        rank_constant: Optional<'a, f64>,
+        /// A weight for each query.
+        weights: Optional<'a, &'a Vec<Value>>,
+    }
+}
+
+/// A list of queries.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<SingleQuery<'a>>")
+)]
+struct Queries<'a>(&'a [Value]);
+
+impl<'a> FromJson<'a> for Queries<'a> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        let queries = <&Vec<Value>>::from_json(path, value)?;
+        let (max, count) = (limits::SUBQUERIES_MAX, queries.len());
+        if !(1..=max).contains(&count) {
+            let message = format!("expected 1 to {max}, found {count}");
+            return Err(invalid(path, message));
+        }
+        Ok(Self(queries))
+    }
+}
+
+/// Parses the subqueries in `queries`, which share `consistency` and `allow_degraded`.
+///
+/// Errors: as for a single query; `InvalidRequest` for no subqueries, too many, or fields at the wrong level.
+pub(crate) fn parse_multi(
+    fields: &Map<String, Value>,
+    consistency: Consistency,
+    allow_degraded: bool,
+) -> Result<(Vec<Subquery>, Option<Fuse>)> {
+    let cursor_error = || invalid("cursor", format!("not expected with `{QUERIES}`"));
+    if non_null(fields, "cursor").is_some() {
+        return Err(cursor_error());
+    }
+    let (multi, unknown) = MultiQuery::read_known("", fields)?;
+    if let Some((name, _)) = unknown.iter().find(|(_, value)| !value.is_null()) {
+        let message = format!("`{}` belongs inside each query of `{QUERIES}`", clip(name));
+        return Err(Error::invalid(message));
+    }
+    let Queries(queries) = required(multi.queries.parse()?, "", QUERIES)?;
+    let options = QueryOptions::names();
+    let mut subqueries = Vec::with_capacity(queries.len());
+    for (at, query) in queries.iter().enumerate() {
+        let path = format!("{QUERIES}[{at}]");
+        let query = as_object(&path, query, "a map")?;
+        for name in options.iter().chain(&[QUERIES, RERANK, FUSION]) {
+            if non_null(query, name).is_some() {
+                let message = format!("`{name}` belongs next to `{QUERIES}`, not inside a query");
+                return Err(invalid(&path, message));
+            }
+        }
+        if non_null(query, "cursor").is_some() {
+            return Err(cursor_error().within(&path));
+        }
+        let subquery = SingleQuery::read_known("", query).and_then(|(single, unknown)| {
+            reject_unknown(unknown, query)?;
+            single.to_subquery(consistency, allow_degraded, Paging::Off)
+        });
+        subqueries.push(subquery.map_err(|error| error.within(&path))?);
+    }
+    let fuse = parse_fuse(&multi, &subqueries)?;
+    Ok((subqueries, fuse))
+}
+
+fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<Fuse>> {
+    let limit = match multi.limit.get()? {
+        None => None,
+        Some(CountOr::Count(count)) => Some(count),
+        Some(CountOr::Object(limit)) => Some(required(limit.total.parse()?, "limit", "total")?),
+    };
+    let offset = multi.offset.get()?;
+    if multi.rerank_by.is_set() && multi.fusion.is_set() {
+        let message = format!("`{RERANK}` and `{FUSION}`: expected one of them");
+        return Err(Error::invalid(message));
+    }
+    let by = match (multi.rerank_by.get()?, multi.fusion.get()?) {
+        (Some(RankFusion(options)), _) => Some(parse_rank_fusion(&options, subqueries.len())?),
+        (None, Some(fusion)) => Some(parse_score_fusion(&fusion, subqueries)?),
+        (None, None) => None,
+    };
+    let Some((by, weights)) = by else {
+        return match (limit, offset) {
+            (None, None) => Ok(None),
+            _ => Err(Error::invalid(format!(
+                "`limit` and `offset` next to `{QUERIES}` need `{RERANK}` or `{FUSION}`"
+            ))),
+        };
+    };
+    let rows = subqueries.iter().map(|subquery| match subquery.base() {
+        Subquery::Rows(query) => query.limit,
+        _ => 0,
+    });
+    let largest = rows.max().unwrap_or(0);
+    // Fusion rejects an excessive offset.
+    Ok(Some(Fuse {
+        by,
+        weights,
+        limit: limit.map_or(largest, |limit| limit.0),
+        offset: offset.unwrap_or(0),
+    }))
+}
+
+/// Reciprocal rank fusion.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<Value>")
+)]
+struct RankFusion<'a>(RrfOptions<'a>);
+
+impl<'a> FromJson<'a> for RankFusion<'a> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        let parts = match value {
+            Value::Array(parts) => parts,
+            Value::Object(_) => return Err(unsupported(format!("`{path}` by a model"))),
+            other => return Err(wrong_type(path, other, "a sequence")),
+        };
+        match parts.as_slice() {
+            [Value::String(name), ..] if name != "RRF" => {
+                Err(unknown_variant(path, name, &["RRF"]))
+            }
+            [Value::String(_)] => Ok(Self(RrfOptions::default())),
+            [Value::String(_), Value::Object(options)] => RrfOptions::read(path, options).map(Self),
+            _ => Err(malformed(
+                path,
+                "unknown form: expected [\"RRF\"] or [\"RRF\", options]",
+            )),
+        }
+    }
+}
+
+/// Validates score fusion and returns the weights of its two queries.
+fn parse_score_fusion(
+    fusion: &ScoreFusion<'_>,
+    subqueries: &[Subquery],
+) -> Result<(FuseBy, Vec<f64>)> {
+    let path = "fusion.alpha";
+    let alpha = if fusion.alpha.is_set() {
+        fusion.alpha.parse()?
+    } else {
+        None
+    };
+    let number = required(alpha, FUSION, "alpha")?;
+    if !(0.0..=1.0).contains(&number) {
+        return Err(invalid(path, format!("expected 0 to 1, found {number}")));
+    }
+    let is_scored = |subquery: &Subquery| match subquery.base() {
+        Subquery::Rows(query) => match query.rank_by {
+            RankBy::Vector { .. } | RankBy::Score(_) => true,
+            RankBy::Id => matches!(subquery, Subquery::Search(query) if query.search.is_some()),
+            RankBy::Order(_) => false,
+        },
+        _ => false,
+    };
+    if subqueries.len() != 2 || !subqueries.iter().all(is_scored) {
+        return Err(invalid(
+            FUSION,
+            "expected two queries that rank by a vector or a score",
+        ));
+    }
+    Ok((FuseBy::Scores, vec![number, 1.0 - number]))
+}
+
+/// Validates rank fusion and returns a weight for each query.
+fn parse_rank_fusion(options: &RrfOptions<'_>, n_queries: usize) -> Result<(FuseBy, Vec<f64>)> {
+    let positive = |path: &str, number: f64| {
+        if number > 0.0 {
+            Ok(number)
+        } else {
+            Err(invalid(
+                path,
+                format!("expected a number above 0, found {number}"),
+            ))
+        }
+    };
+    let constant = options.rank_constant.get()?.unwrap_or(RANK_CONSTANT);
+    let constant = positive("rerank_by.rank_constant", constant)?;
+    let path = "rerank_by.weights";
+    let weights = match options.weights.get()? {
+        None => vec![1.0; n_queries],
+        Some(weights) if weights.len() == n_queries => weights
+            .iter()
+            .map(|weight| positive(path, f64::from_json(path, weight)?))
+            .collect::<Result<_>>()?,
+        Some(weights) => {
+            let count = weights.len();
+            let message = format!("expected one per query ({n_queries}), found {count}");
+            return Err(invalid(path, message));
+        }
+    };
+    Ok((FuseBy::Ranks { constant }, weights))
+}

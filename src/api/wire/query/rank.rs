@@ -1,0 +1,171 @@
+//! The forms of `rank_by`; rank expressions are in `score.rs`.
+
+use serde_json::Value;
+
+use super::score::{is_score, parse_score};
+use crate::error::Result;
+use crate::query::request::{OrderKey, RankBy};
+use crate::types::document::RawValue;
+use crate::types::limits;
+use crate::wire::json::fields::FromJson;
+use crate::wire::json::reader::{clip, invalid, malformed, unsupported, wrong_type};
+
+const RANK_BY: &str = "rank_by";
+
+/// An operator that is not supported for ranking.
+const UNSUPPORTED_OPERATOR: &str = "VectorDist";
+
+/// A ranking: `[attribute, "ANN" or "kNN", vector]`, `[attribute, "SparseKNN", weights]`, `[attribute, "asc" or "desc"]`,
+/// a list of such orders, or a score such as `[attribute, "BM25", text]`.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(rename = "RankBy", with = "Vec<Value>")
+)]
+pub(crate) struct Ranking(pub(crate) RankBy);
+
+impl FromJson<'_> for Ranking {
+    fn from_json(_: &str, value: &Value) -> Result<Self> {
+        parse_rank(value).map(Self)
+    }
+}
+
+/// Parses `rank_by`.
+///
+/// Errors: `Malformed` for unknown forms, `InvalidRequest` for unsupported forms and empty or oversized lists.
+fn parse_rank(value: &Value) -> Result<RankBy> {
+    let Value::Array(parts) = value else {
+        return Err(wrong_type(RANK_BY, value, "a sequence"));
+    };
+    match parts.as_slice() {
+        [] => Err(invalid(RANK_BY, "empty list: expected at least one key")),
+        [Value::Array(_), ..] => parse_keys(parts),
+        [Value::String(attribute), Value::String(operator), rest @ ..]
+            if is_attribute_ranking(operator, rest) || !is_score(parts) =>
+        {
+            parse_attribute_ranking(attribute, operator, rest)
+        }
+        parts if is_score(parts) => parse_score(RANK_BY, value).map(RankBy::Score),
+        _ => Err(unknown_form()),
+    }
+}
+
+fn parse_attribute_ranking(attribute: &str, operator: &str, rest: &[Value]) -> Result<RankBy> {
+    match (operator, rest) {
+        ("ANN" | "kNN", [vector]) => Ok(RankBy::Vector {
+            attribute: attribute.to_owned(),
+            vector: parse_vector(RANK_BY, vector)?,
+            exact: operator == "kNN",
+        }),
+        ("asc" | "desc", []) => Ok(RankBy::Order(vec![OrderKey {
+            attribute: attribute.to_owned(),
+            descending: operator == "desc",
+        }])),
+        _ if operator == UNSUPPORTED_OPERATOR => {
+            Err(unsupported(format!("`{RANK_BY}`: `{operator}`")))
+        }
+        ("ANN" | "kNN" | "asc" | "desc", _) => {
+            let message = format!(
+                "invalid length {}, expected {}",
+                rest.len() + 2,
+                expected_form(operator)
+            );
+            Err(malformed(RANK_BY, message))
+        }
+        _ => Err(malformed(
+            RANK_BY,
+            format!(
+                "unknown ranking `{}`, expected `ANN`, `kNN`, `SparseKNN`, `BM25`, `asc` or `desc`",
+                clip(operator)
+            ),
+        )),
+    }
+}
+
+/// Whether this ranks by a single attribute, which may share its name with a function.
+fn is_attribute_ranking(operator: &str, rest: &[Value]) -> bool {
+    match operator {
+        "asc" | "desc" => rest.is_empty(),
+        "ANN" | "kNN" => rest.len() == 1,
+        operator => operator == UNSUPPORTED_OPERATOR,
+    }
+}
+
+fn expected_form(operator: &str) -> &'static str {
+    match operator {
+        "asc" | "desc" => "[attribute, direction]",
+        _ => "[attribute, ranking, vector]",
+    }
+}
+
+fn parse_keys(keys: &[Value]) -> Result<RankBy> {
+    if keys.len() > limits::ORDER_KEYS_MAX {
+        let message = format!(
+            "too many keys: expected at most {}, found {}",
+            limits::ORDER_KEYS_MAX,
+            keys.len()
+        );
+        return Err(invalid(RANK_BY, message));
+    }
+    let parse_key = |key: &Value| match key.as_array().map(Vec::as_slice) {
+        Some([Value::String(attribute), Value::String(direction)])
+            if matches!(direction.as_str(), "asc" | "desc") =>
+        {
+            Ok(OrderKey {
+                attribute: attribute.clone(),
+                descending: direction == "desc",
+            })
+        }
+        _ => Err(malformed(
+            RANK_BY,
+            "invalid sort key: expected [attribute, \"asc\" or \"desc\"]",
+        )),
+    };
+    keys.iter()
+        .map(parse_key)
+        .collect::<Result<_>>()
+        .map(RankBy::Order)
+}
+
+/// Parses a query vector found at `path`: numbers, or base64.
+pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
+    let parts = match value {
+        Value::String(base64) => return Ok(RawValue::String(base64.as_str().into())),
+        Value::Array(parts) => parts,
+        other => return Err(wrong_type(path, other, "a vector")),
+    };
+    match parts.as_slice() {
+        [] => return Err(invalid(path, "the query vector is empty")),
+        [Value::String(name), ..] if name == "Embed" => {
+            return Err(unsupported(format!("`{path}`: `Embed`")));
+        }
+        [Value::Array(_), ..] => {
+            return Err(unsupported(format!("`{path}`: a list of vectors")));
+        }
+        long if long.len() > limits::VECTOR_DIMS_MAX => {
+            let message = format!(
+                "the query vector is too long: expected at most {} dimensions, found {}",
+                limits::VECTOR_DIMS_MAX,
+                long.len()
+            );
+            return Err(invalid(path, message));
+        }
+        _ => {}
+    }
+    let number = |part: &Value| {
+        part.as_f64()
+            .ok_or_else(|| wrong_type(path, part, "a number"))
+    };
+    Ok(RawValue::Numbers {
+        values: parts.iter().map(number).collect::<Result<_>>()?,
+        integers: parts.iter().all(|part| !part.is_f64()),
+    })
+}
+
+fn unknown_form() -> crate::error::Error {
+    malformed(
+        RANK_BY,
+        "unknown form: expected [attribute, \"ANN\" or \"kNN\", vector], [attribute, \"asc\" or \"desc\"] \
+         or a list of such orders",
+    )
+}

@@ -1,0 +1,312 @@
+//! Rank expressions: scores composed of filters, attributes and subexpressions.
+
+use serde_json::{Map, Value};
+
+use crate::error::Result;
+use crate::filter;
+use crate::query::request::{Curve, ScoreExpr};
+use crate::types::limits;
+use crate::wire::json::fields::{FromJson, non_null};
+use crate::wire::json::reader::{clip, invalid, malformed, unknown_field, wrong_type};
+
+/// Functions over subexpressions or an attribute.
+const FUNCTIONS: [&str; 7] = [
+    "Sum",
+    "Max",
+    "Product",
+    "Attribute",
+    "Saturate",
+    "Decay",
+    "Dist",
+];
+
+/// Ranks by a sparse vector.
+const SPARSE: &str = "SparseKNN";
+
+/// Scores text.
+const TEXT: &str = "BM25";
+
+/// Units of a duration and their milliseconds; `ms` before `m` and `s`.
+const UNITS: [(&str, f64); 6] = [
+    ("ms", 1.0),
+    ("s", 1_000.0),
+    ("m", 60_000.0),
+    ("h", 3_600_000.0),
+    ("d", 86_400_000.0),
+    ("w", 604_800_000.0),
+];
+
+/// Whether an array is a rank expression, judging by its first two elements.
+pub(crate) fn is_score(parts: &[Value]) -> bool {
+    match parts {
+        [Value::String(_), Value::String(operator), ..]
+            if operator == SPARSE || operator == TEXT =>
+        {
+            true
+        }
+        [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => true,
+        [Value::String(name), ..] => FUNCTIONS.contains(&name.as_str()) || is_connective(name),
+        _ => false,
+    }
+}
+
+/// Parses a rank expression found at `path`.
+///
+/// Errors: `Malformed` for unknown forms; `InvalidRequest` for numbers out of range or excessive depth or size; any filter error.
+pub(crate) fn parse_score(path: &str, value: &Value) -> Result<ScoreExpr> {
+    let mut parser = Parser { path, clauses: 0 };
+    parser.expr(value, 1)
+}
+
+struct Parser<'a> {
+    path: &'a str,
+    clauses: usize,
+}
+
+impl Parser<'_> {
+    fn expr(&mut self, value: &Value, depth: usize) -> Result<ScoreExpr> {
+        self.clauses += 1;
+        let limit_error = |what: &str, limit: usize| {
+            invalid(
+                self.path,
+                format!("too many {what}: expected at most {limit}"),
+            )
+        };
+        if depth > limits::RANK_DEPTH_MAX {
+            return Err(limit_error("levels", limits::RANK_DEPTH_MAX));
+        }
+        if self.clauses > limits::RANK_CLAUSES_MAX {
+            return Err(limit_error("clauses", limits::RANK_CLAUSES_MAX));
+        }
+        let parts = match value {
+            Value::Array(parts) => parts.as_slice(),
+            Value::Number(number) => {
+                let message = format!("expected a clause, found the number {number}");
+                return Err(invalid(self.path, message));
+            }
+            other => return Err(wrong_type(self.path, other, "a rank expression")),
+        };
+        match parts {
+            [Value::String(attribute), Value::String(operator), rest @ ..] if operator == TEXT => {
+                self.text(attribute, rest)
+            }
+            [Value::String(attribute), Value::String(operator), rest @ ..]
+                if operator == SPARSE =>
+            {
+                self.sparse(attribute, rest)
+            }
+            [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => {
+                Ok(ScoreExpr::Filter(filter::parse_at(self.path, value)?))
+            }
+            [Value::String(name), ..] if is_connective(name) => {
+                Ok(ScoreExpr::Filter(filter::parse_at(self.path, value)?))
+            }
+            [Value::String(name), Value::String(attribute)] if name == "Attribute" => {
+                Ok(ScoreExpr::Attribute(attribute.clone()))
+            }
+            [Value::String(name), Value::Array(clauses)] if name == "Sum" => {
+                Ok(ScoreExpr::Sum(self.exprs(clauses, depth)?))
+            }
+            [Value::String(name), Value::Array(clauses)] if name == "Max" => {
+                self.max(clauses, depth)
+            }
+            [Value::String(name), weight @ Value::Number(_), clause]
+            | [Value::String(name), clause, weight @ Value::Number(_)]
+                if name == "Product" =>
+            {
+                Ok(ScoreExpr::Product {
+                    weight: self.at_least_zero("a weight", weight)?,
+                    clause: Box::new(self.expr(clause, depth + 1)?),
+                })
+            }
+            [Value::String(name), clause, Value::Object(options)] if name == "Saturate" => {
+                Ok(ScoreExpr::Saturate {
+                    clause: Box::new(self.expr(clause, depth + 1)?),
+                    curve: self.curve(options)?,
+                })
+            }
+            [Value::String(name), clause, Value::Object(options)] if name == "Decay" => {
+                Ok(ScoreExpr::Decay {
+                    clause: Box::new(self.expr(clause, depth + 1)?),
+                    curve: self.curve(options)?,
+                })
+            }
+            [Value::String(name), operand, origin] if name == "Dist" => self.dist(operand, origin),
+            [Value::String(name), ..] if FUNCTIONS.contains(&name.as_str()) => {
+                let message = format!("expected {}", expected_form(name));
+                Err(invalid(self.path, message))
+            }
+            _ => Err(malformed(
+                self.path,
+                "unknown clause: expected a filter, or one of BM25, SparseKNN, Sum, Max, Product, Attribute, Saturate, Decay, Dist",
+            )),
+        }
+    }
+
+    fn exprs(&mut self, clauses: &[Value], depth: usize) -> Result<Vec<ScoreExpr>> {
+        let clauses = clauses.iter().map(|clause| self.expr(clause, depth + 1));
+        clauses.collect()
+    }
+
+    fn max(&mut self, parts: &[Value], depth: usize) -> Result<ScoreExpr> {
+        let mut clauses = Vec::new();
+        let mut floor: Option<f64> = None;
+        for part in parts {
+            if part.is_number() {
+                let number = self.at_least_zero("a number in `Max`", part)?;
+                floor = Some(floor.map_or(number, |floor| floor.max(number)));
+            } else {
+                clauses.push(self.expr(part, depth + 1)?);
+            }
+        }
+        Ok(ScoreExpr::Max { clauses, floor })
+    }
+
+    fn sparse(&mut self, attribute: &str, rest: &[Value]) -> Result<ScoreExpr> {
+        match rest {
+            [vector @ Value::Object(_)] => Ok(ScoreExpr::Sparse {
+                attribute: attribute.to_owned(),
+                vector: filter::raw(vector),
+            }),
+            [other] => Err(wrong_type(self.path, other, "a map of numbers")),
+            _ => {
+                let expected = format!("[attribute, \"{SPARSE}\", {{dimension: weight}}]");
+                let message = format!("invalid length {}, expected {expected}", rest.len() + 2);
+                Err(malformed(self.path, message))
+            }
+        }
+    }
+
+    fn text(&self, attribute: &str, rest: &[Value]) -> Result<ScoreExpr> {
+        let (query, options) = match rest {
+            [query] => (query, None),
+            [query, Value::Object(options)] => (query, Some(options)),
+            [_, other] => return Err(wrong_type(self.path, other, "a map of options")),
+            _ => {
+                let expected = format!("[attribute, \"{TEXT}\", text]");
+                let message = format!("invalid length {}, expected {expected}", rest.len() + 2);
+                return Err(malformed(self.path, message));
+            }
+        };
+        let name = "last_as_prefix";
+        if let Some(other) = options.and_then(|entries| entries.keys().find(|other| *other != name))
+        {
+            return Err(unknown_field(other, &[name]));
+        }
+        if !matches!(query, Value::String(_) | Value::Array(_)) {
+            return Err(wrong_type(self.path, query, "text"));
+        }
+        Ok(ScoreExpr::Text {
+            attribute: attribute.to_owned(),
+            query: filter::raw(query),
+            last_as_prefix: match options.and_then(|options| non_null(options, name)) {
+                None => false,
+                Some(flag) => bool::from_json(name, flag)?,
+            },
+        })
+    }
+
+    fn dist(&mut self, operand: &Value, origin: &Value) -> Result<ScoreExpr> {
+        match operand.as_array().map(Vec::as_slice) {
+            Some([Value::String(name), Value::String(attribute)]) if name == "Attribute" => {
+                Ok(ScoreExpr::Dist {
+                    attribute: attribute.clone(),
+                    origin: filter::raw(origin),
+                })
+            }
+            _ => Err(invalid(
+                self.path,
+                format!("expected {}", expected_form("Dist")),
+            )),
+        }
+    }
+
+    fn curve(&self, options: &Map<String, Value>) -> Result<Curve> {
+        for name in options.keys() {
+            if !matches!(name.as_str(), "midpoint" | "exponent") {
+                return Err(unknown_field(name, &["midpoint", "exponent"]));
+            }
+        }
+        let midpoint = non_null(options, "midpoint")
+            .ok_or_else(|| malformed(self.path, "missing field `midpoint`"))?;
+        let (midpoint, is_duration) = match midpoint {
+            Value::String(text) => (self.duration(text)?, true),
+            number => (self.above_zero("`midpoint`", number)?, false),
+        };
+        let exponent = match non_null(options, "exponent") {
+            None => 1.0,
+            Some(number) => self.above_zero("`exponent`", number)?,
+        };
+        Ok(Curve {
+            midpoint,
+            is_duration,
+            exponent,
+        })
+    }
+
+    /// Parses a duration such as `6h` into milliseconds.
+    fn duration(&self, text: &str) -> Result<f64> {
+        let duration_ms = UNITS.iter().find_map(|(unit, ms)| {
+            let number = text.strip_suffix(unit)?;
+            let is_decimal = number
+                .bytes()
+                .all(|byte| byte.is_ascii_digit() || byte == b'.');
+            let number = number.parse::<f64>().ok().filter(|_| is_decimal)?;
+            let duration = number * ms;
+            (duration > 0.0 && duration.is_finite()).then_some(duration)
+        });
+        duration_ms.ok_or_else(|| {
+            let message = format!(
+                "expected a duration such as `6h` (ms, s, m, h, d, w), found `{}`",
+                clip(text)
+            );
+            invalid(self.path, message)
+        })
+    }
+
+    fn above_zero(&self, what: &str, value: &Value) -> Result<f64> {
+        let number = self.number(what, value)?;
+        if number > 0.0 {
+            Ok(number)
+        } else {
+            Err(invalid(
+                self.path,
+                format!("{what}: expected a number above 0, found {number}"),
+            ))
+        }
+    }
+
+    fn at_least_zero(&self, what: &str, value: &Value) -> Result<f64> {
+        let number = self.number(what, value)?;
+        if number >= 0.0 {
+            Ok(number)
+        } else {
+            Err(invalid(
+                self.path,
+                format!("{what}: expected a non-negative number, found {number}"),
+            ))
+        }
+    }
+
+    fn number(&self, what: &str, value: &Value) -> Result<f64> {
+        value
+            .as_f64()
+            .ok_or_else(|| wrong_type(self.path, value, &format!("{what}, a number")))
+    }
+}
+
+fn is_connective(name: &str) -> bool {
+    matches!(name, "And" | "Or" | "Not")
+}
+
+fn expected_form(function: &str) -> &'static str {
+    match function {
+        "Sum" => "[\"Sum\", [clause, ...]]",
+        "Max" => "[\"Max\", [clause or number, ...]]",
+        "Product" => "[\"Product\", weight, clause]",
+        "Attribute" => "[\"Attribute\", attribute]",
+        "Saturate" => "[\"Saturate\", clause, {\"midpoint\": number}]",
+        "Decay" => "[\"Decay\", clause, {\"midpoint\": number}]",
+        _ => "[\"Dist\", [\"Attribute\", attribute], value]",
+    }
+}

@@ -1,0 +1,339 @@
+//! Serializers for borrowed rows, aggregates and values, whose keys depend on the data.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use chrono::{DateTime, SecondsFormat};
+use serde::ser::{SerializeMap, SerializeSeq};
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
+
+use super::distance::DistView;
+use super::explanation::ExplanationView;
+use crate::query::reply::{ComputedValue, Group, Row, Total};
+use crate::text::Fragment;
+use crate::types::nesting::{Container, Containers, is_below};
+use crate::types::{DocId, Timestamp, Value};
+use crate::wire::json::common::VectorEncoding;
+
+/// The presentation of attributes.
+#[derive(Debug, Clone, Copy)]
+pub struct RowFormat<'a> {
+    pub encoding: VectorEncoding,
+    /// The objects to rebuild; `None` returns attributes under their paths.
+    pub nesting: Option<&'a Containers>,
+}
+
+impl<'a> RowFormat<'a> {
+    /// The default format: vectors as numbers, and objects as they were written.
+    pub fn of(nesting: &'a Containers) -> Self {
+        Self {
+            encoding: VectorEncoding::Float,
+            nesting: Some(nesting),
+        }
+    }
+}
+
+/// Rows in order.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<RowView<'a>>")
+)]
+pub(crate) struct Rows<'a> {
+    pub(crate) rows: &'a [Row],
+    pub(crate) format: RowFormat<'a>,
+}
+
+impl Serialize for Rows<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let format = self.format;
+        out.collect_seq(self.rows.iter().map(|row| RowView { row, format }))
+    }
+}
+
+/// A result row: its id, its distance or score in `$dist`, and the requested attributes.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(rename = "Row", with = "serde_json::Map<String, Json>")
+)]
+#[cfg_attr(feature = "schema", schemars(extend(
+    "required" = ["id"],
+    "properties" = {"id": {"$ref": "#/components/schemas/Id"}, "$dist": {"type": "number"}}
+)))]
+pub struct RowView<'a> {
+    pub row: &'a Row,
+    pub format: RowFormat<'a>,
+}
+
+impl Serialize for RowView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(None)?;
+        map.serialize_entry("id", &IdView(&self.row.id))?;
+        if let Some(dist) = self.row.dist {
+            map.serialize_entry("$dist", &DistView(dist))?;
+        }
+        ObjectView::new(&self.row.attributes, self.format).add_to(&mut map)?;
+        for (name, computed) in &self.row.computed {
+            match computed {
+                ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
+                ComputedValue::Change(change) => map.serialize_entry(&**name, change.name())?,
+                ComputedValue::Fragments(fragments) => {
+                    let fragments: Vec<Json> = fragments.iter().map(fragment_view).collect();
+                    map.serialize_entry(&**name, &fragments)?;
+                }
+            }
+        }
+        if !self.row.explained.is_empty() {
+            let explained = self.row.explained.iter().map(ExplanationView::new);
+            map.serialize_entry("$explain", &explained.collect::<Vec<_>>())?;
+        }
+        map.end()
+    }
+}
+
+/// The attributes below one path, as an object.
+#[derive(Clone, Copy)]
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "serde_json::Map<String, Json>")
+)]
+pub(crate) struct ObjectView<'a> {
+    /// Sorted by name, so the attributes of an inner object are adjacent.
+    attributes: &'a [(Arc<str>, Value)],
+    /// The length of the path with its trailing dot.
+    prefix_len: usize,
+    format: RowFormat<'a>,
+}
+
+impl<'a> ObjectView<'a> {
+    pub(crate) fn new(attributes: &'a [(Arc<str>, Value)], format: RowFormat<'a>) -> Self {
+        Self {
+            attributes,
+            prefix_len: 0,
+            format,
+        }
+    }
+
+    fn add_to<M: SerializeMap>(self, map: &mut M) -> Result<(), M::Error> {
+        let RowFormat { encoding, nesting } = self.format;
+        let nesting = nesting.filter(|nesting| !nesting.is_empty());
+        let key = |path: &'a str| path.get(self.prefix_len..).unwrap_or_default();
+        let inner = |name: &'a str| {
+            nesting?
+                .ancestors(name, Container::Object)
+                .find(|path| path.len() >= self.prefix_len)
+        };
+        let mut rest = self.attributes;
+        while let [(name, value), later @ ..] = rest {
+            if let Some(path) = inner(name) {
+                let n_inside = rest
+                    .iter()
+                    .take_while(|(other, _)| is_below(other, path))
+                    .count();
+                let attributes = rest.split_off(..n_inside).unwrap_or_default();
+                map.serialize_entry(
+                    key(path),
+                    &Self {
+                        attributes,
+                        prefix_len: path.len() + 1,
+                        ..self
+                    },
+                )?;
+                continue;
+            }
+            let is_list = nesting.is_some_and(|nesting| nesting.get(name) == Some(Container::List));
+            match is_list.then(|| stored_objects(value)).flatten() {
+                Some(objects) => map.serialize_entry(key(name), &objects)?,
+                // The API leaves missing attributes out.
+                None if *value == Value::Null => {}
+                None => map.serialize_entry(key(name), &ValueView { value, encoding })?,
+            }
+            rest = later;
+        }
+        Ok(())
+    }
+}
+
+impl Serialize for ObjectView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(None)?;
+        self.add_to(&mut map)?;
+        map.end()
+    }
+}
+
+/// The elements of a list of objects; `None` for plain strings that were written before the first object.
+fn stored_objects(value: &Value) -> Option<Vec<&RawValue>> {
+    let Value::Array(items) = value else {
+        return None;
+    };
+    let objects = items.iter().map(|item| match item {
+        Value::String(text) if text.starts_with('{') => serde_json::from_str(text).ok(),
+        _ => None,
+    });
+    objects.collect()
+}
+
+fn fragment_view(fragment: &Fragment) -> Json {
+    let mut view = json!({"text": fragment.text});
+    if let Some(location) = &fragment.place {
+        let ends = |range: &Range<usize>| [range.start, range.end];
+        view["fragment_range"] = json!(ends(&location.range));
+        view["match_ranges"] = location
+            .matches
+            .iter()
+            .map(|range| json!(ends(range)))
+            .collect();
+        if let Some(element) = location.element {
+            view["array_index"] = json!(element);
+        }
+    }
+    view
+}
+
+/// Aggregates by label.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "serde_json::Map<String, Json>")
+)]
+pub(crate) struct TotalsView<'a>(pub(crate) &'a [(Arc<str>, Total)]);
+
+impl Serialize for TotalsView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let totals = self.0.iter();
+        out.collect_map(totals.map(|(label, total)| (&**label, TotalView(*total))))
+    }
+}
+
+struct TotalView(Total);
+
+impl Serialize for TotalView {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Total::Integer(total) => out.serialize_i128(total),
+            Total::Float(total) => out.serialize_f64(total),
+            Total::Datetime(time) => out.serialize_str(&format_datetime(time)),
+            Total::Missing => out.serialize_unit(),
+        }
+    }
+}
+
+/// Groups with their keys and aggregates.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Vec<serde_json::Map<String, Json>>")
+)]
+pub(crate) struct GroupsView<'a> {
+    pub(crate) keys: &'a [Arc<str>],
+    pub(crate) labels: &'a [Arc<str>],
+    pub(crate) groups: &'a [Group],
+}
+
+impl Serialize for GroupsView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_seq(self.groups.iter().map(|group| GroupView {
+            keys: self.keys,
+            labels: self.labels,
+            group,
+        }))
+    }
+}
+
+pub(crate) struct GroupView<'a> {
+    pub(crate) keys: &'a [Arc<str>],
+    pub(crate) labels: &'a [Arc<str>],
+    pub(crate) group: &'a Group,
+}
+
+impl Serialize for GroupView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut map = out.serialize_map(None)?;
+        for (name, value) in self.keys.iter().zip(&self.group.key) {
+            let encoding = VectorEncoding::Float;
+            map.serialize_entry(&**name, &ValueView { value, encoding })?;
+        }
+        for (label, total) in self.labels.iter().zip(&self.group.totals) {
+            map.serialize_entry(&**label, &TotalView(*total))?;
+        }
+        map.end()
+    }
+}
+
+/// A document id: an unsigned 64-bit integer, a UUID, or a string of at most 64 bytes.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(rename = "Id", with = "u64")
+)]
+#[cfg_attr(feature = "schema", schemars(extend("type" = ["integer", "string"])))]
+pub(crate) struct IdView<'a>(pub(crate) &'a DocId);
+
+impl Serialize for IdView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            DocId::Uint(id) => out.serialize_u64(*id),
+            DocId::Uuid(id) => out.collect_str(&id.as_hyphenated()),
+            DocId::String(id) => out.serialize_str(id),
+        }
+    }
+}
+
+pub(crate) struct ValueView<'a> {
+    pub(crate) value: &'a Value,
+    pub(crate) encoding: VectorEncoding,
+}
+
+impl Serialize for ValueView<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match self.value {
+            Value::Null => out.serialize_unit(),
+            Value::Bool(value) => out.serialize_bool(*value),
+            Value::Int(value) => out.serialize_i64(*value),
+            Value::Uint(value) => out.serialize_u64(*value),
+            Value::Float(value) => out.serialize_f64(*value),
+            Value::Datetime(time) => out.serialize_str(&format_datetime(*time)),
+            Value::Uuid(id) => out.collect_str(&id.as_hyphenated()),
+            Value::String(text) => out.serialize_str(text),
+            Value::Bytes(bytes) => out.serialize_str(&STANDARD.encode(bytes)),
+            Value::Sparse(entries) => {
+                out.collect_map(entries.iter().map(|(dim, weight)| (&**dim, weight)))
+            }
+            Value::Array(values) => {
+                let encoding = self.encoding;
+                out.collect_seq(values.iter().map(|value| ValueView { value, encoding }))
+            }
+            Value::Vector(numbers) => match self.encoding {
+                VectorEncoding::Float => {
+                    let mut list = out.serialize_seq(Some(numbers.len()))?;
+                    for number in numbers.iter() {
+                        list.serialize_element(number)?;
+                    }
+                    list.end()
+                }
+                VectorEncoding::Base64 => {
+                    let bytes: Vec<u8> = numbers
+                        .iter()
+                        .flat_map(|number| number.to_le_bytes())
+                        .collect();
+                    out.serialize_str(&STANDARD.encode(bytes))
+                }
+            },
+        }
+    }
+}
+
+/// Formats as `2024-03-02T00:00:00.000000000Z`, or as raw milliseconds if out of calendar range.
+fn format_datetime(time: Timestamp) -> String {
+    DateTime::from_timestamp_millis(time.0).map_or_else(
+        || time.0.to_string(),
+        |time| time.to_rfc3339_opts(SecondsFormat::Nanos, true),
+    )
+}

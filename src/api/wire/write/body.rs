@@ -1,0 +1,321 @@
+//! The body of a write.
+
+use std::fmt;
+
+use serde::Deserializer;
+use serde::de::{DeserializeSeed, MapAccess, Visitor};
+use serde_json::Value;
+
+use super::by_filter::FilterPatch;
+use super::condition::ConditionExpr;
+use super::rows::{Cells, Columns, Rows};
+use crate::error::{Error, Result};
+use crate::runtime::Meter;
+use crate::types::DistanceMetric;
+use crate::types::document::{DeleteByFilter, Document, PatchByFilter, RawValue, WriteBatch};
+use crate::wire::history::copy::{BranchSource, CopySource, Fork, NameOr};
+use crate::wire::json::common::{FilterExpr, Keyword, Ttl};
+use crate::wire::json::fields::{Object, object};
+use crate::wire::json::other_names;
+use crate::wire::json::reader as json;
+use crate::wire::json::reader::{
+    KeySet, Name, Scope, Step, unknown_field, unknown_field_suggesting, unsupported,
+};
+use crate::wire::json::value::Names;
+use crate::wire::namespace::schema::SchemaUpdate;
+
+object! {
+    /// An atomic write: all of its operations apply, or none.
+    pub struct Write {
+        /// Deletes matching documents, before all other operations.
+        delete_by_filter: Option<FilterExpr>,
+        /// Whether to delete up to the limit, instead of failing, if too many documents match.
+        delete_by_filter_allow_partial: Option<bool>,
+        /// Patches matching documents, after `delete_by_filter`.
+        patch_by_filter: Option<FilterPatch>,
+        /// Whether to patch up to the limit, instead of failing, if too many documents match.
+        patch_by_filter_allow_partial: Option<bool>,
+        /// Types and options of attributes.
+        schema: Option<SchemaUpdate>,
+        /// The distance metric: required with the first vectors, and fixed afterwards.
+        distance_metric: Option<Keyword<DistanceMetric>>,
+        /// Restricts upserts to documents that match or do not exist.
+        upsert_condition: Option<ConditionExpr>,
+        /// Restricts patches by id to documents that match.
+        patch_condition: Option<ConditionExpr>,
+        /// Restricts deletes by id to documents that match.
+        delete_condition: Option<ConditionExpr>,
+        /// Creates the namespace even without documents if true, and never if false.
+        create_namespace: Option<bool>,
+        /// Whether to return the upserted, patched and deleted ids.
+        return_affected_ids: Option<bool>,
+        /// The lifetime of upserted and patched documents without `$ttl_seconds` or `$expires_at` (extension).
+        ttl_seconds: Option<Ttl>,
+        /// Creates the namespace as a copy of another. Excludes all other fields.
+        copy_from_namespace: Option<NameOr<CopySource>>,
+        /// Creates the namespace as a branch of another, without copying data. Excludes all other fields.
+        branch_from_namespace: Option<NameOr<BranchSource>>,
+        /// Has no effect: backpressure always applies.
+        disable_backpressure: Option<bool>,
+        @streamed {
+            /// Documents to insert or replace.
+            #[schemars(with = "Option<Vec<super::rows::Row<'static>>>")]
+            upsert_rows: Option<Vec<Document>>,
+            /// Documents to insert or replace, as columns.
+            #[schemars(with = "Option<Columns<'static>>")]
+            upsert_columns: Option<Vec<Document>>,
+            /// Partial updates of existing documents.
+            #[schemars(with = "Option<Vec<super::rows::Row<'static>>>")]
+            patch_rows: Option<Vec<Document>>,
+            /// Partial updates of existing documents, as columns.
+            #[schemars(with = "Option<Columns<'static>>")]
+            patch_columns: Option<Vec<Document>>,
+            /// Ids of documents to delete.
+            #[schemars(with = "Option<Vec<crate::wire::query::views::IdView<'static>>>")]
+            deletes: Option<Vec<RawValue>>,
+        }
+    }
+}
+
+const COPY: &str = "copy_from_namespace";
+const BRANCH: &str = "branch_from_namespace";
+
+/// API fields that this version rejects as unsupported.
+const UNSUPPORTED: [&str; 2] = ["encryption", "sharding"];
+
+/// The request in the body of a write.
+#[derive(Debug)]
+pub enum WriteBody {
+    Batch(Box<WriteBatch>),
+    Fork(Fork),
+}
+
+type ParseResult<T, E> = std::result::Result<T, E>;
+
+/// Parses the body of a write.
+///
+/// Rows bypass the JSON tree, so vectors are parsed into their final buffers. Errors: `InvalidRequest` for invalid JSON, invalid
+/// values or unsupported features; `Malformed` for a wrong shape; the meter's error if memory is short.
+pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
+    let scope = Scope::new(meter);
+    // Separate interners: duplicate names are detected by row index, which restarts for each operation.
+    let (upsert_names, patch_names) = (Names::default(), Names::default());
+    let rows = |names| Rows {
+        scope: &scope,
+        names,
+        id: "id",
+        first_number: None,
+    };
+    let reader = Body {
+        upserts: rows(&upsert_names),
+        patches: rows(&patch_names),
+    };
+    let mut fields = json::parse(body, &scope, reader)?;
+    let (name, fork) = match (
+        fields.copy_from_namespace.take(),
+        fields.branch_from_namespace.take(),
+    ) {
+        (None, None) => return Ok(WriteBody::Batch(Box::new(into_batch(fields, body.len())?))),
+        (Some(copy), None) => (COPY, Fork::Copy(copy.into_copy(COPY)?)),
+        (None, Some(branch)) => (BRANCH, Fork::Branch(branch.into_name(BRANCH)?)),
+        (Some(_), Some(_)) => {
+            return Err(Error::invalid(format!(
+                "expected `{COPY}` or `{BRANCH}`, found both"
+            )));
+        }
+    };
+    if fields.changes_anything() {
+        Err(Error::invalid(format!(
+            "`{name}` cannot be combined with documents or a schema: send them in a second write"
+        )))
+    } else {
+        Ok(WriteBody::Fork(fork))
+    }
+}
+
+impl Write {
+    fn changes_anything(&self) -> bool {
+        let documents = [
+            &self.upsert_rows,
+            &self.upsert_columns,
+            &self.patch_rows,
+            &self.patch_columns,
+        ];
+        documents.iter().any(|documents| documents.is_some())
+            || self.deletes.is_some()
+            || self.delete_by_filter.is_some()
+            || self.patch_by_filter.is_some()
+            || self.schema.is_some()
+            || self.distance_metric.is_some()
+            || self.ttl_seconds.is_some()
+    }
+}
+
+/// Builds the batch and validates constraints across fields.
+fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
+    let upserts = rows_or_columns("upsert", fields.upsert_rows, fields.upsert_columns)?;
+    let patches = rows_or_columns("patch", fields.patch_rows, fields.patch_columns)?;
+    let batch = WriteBatch {
+        has_upserts: upserts.is_some(),
+        upserts: upserts.unwrap_or_default(),
+        has_patches: patches.is_some(),
+        patches: patches.unwrap_or_default(),
+        has_deletes: fields.deletes.is_some(),
+        deletes: fields.deletes.unwrap_or_default(),
+        delete_by_filter: fields.delete_by_filter.map(|filter| DeleteByFilter {
+            filter: filter.0,
+            allow_partial: fields.delete_by_filter_allow_partial.unwrap_or(false),
+        }),
+        patch_by_filter: fields.patch_by_filter.map(|patch| PatchByFilter {
+            allow_partial: fields.patch_by_filter_allow_partial.unwrap_or(false),
+            ..patch.0
+        }),
+        schema: fields.schema.map(|schema| schema.0),
+        distance_metric: fields.distance_metric.map(|metric| metric.0),
+        upsert_condition: fields.upsert_condition.map(|condition| condition.0),
+        patch_condition: fields.patch_condition.map(|condition| condition.0),
+        delete_condition: fields.delete_condition.map(|condition| condition.0),
+        create_namespace: fields.create_namespace,
+        return_affected_ids: fields.return_affected_ids.unwrap_or(false),
+        bytes: body_bytes,
+        ttl_seconds: fields.ttl_seconds.map(|ttl| ttl.0),
+        ..WriteBatch::default()
+    };
+    for (condition, has_operation, name, required_fields) in [
+        (
+            &batch.upsert_condition,
+            batch.has_upserts,
+            "upsert_condition",
+            "`upsert_rows` or `upsert_columns`",
+        ),
+        (
+            &batch.patch_condition,
+            batch.has_patches,
+            "patch_condition",
+            "`patch_rows` or `patch_columns`",
+        ),
+        (
+            &batch.delete_condition,
+            batch.has_deletes,
+            "delete_condition",
+            "`deletes`",
+        ),
+    ] {
+        if condition.is_some() && !has_operation {
+            return Err(Error::invalid(format!(
+                "`{name}` without {required_fields}"
+            )));
+        }
+    }
+    let has_changes = batch.is_upserting() || batch.is_patching() || batch.is_deleting();
+    if !has_changes && batch.schema.is_none() {
+        return Err(Error::invalid(
+            "the write does nothing: expected `upsert_rows`, `patch_rows`, `deletes`, `schema` or another operation",
+        ));
+    }
+    Ok(batch)
+}
+
+/// The documents of an operation, which come as rows or as columns.
+fn rows_or_columns(
+    operation: &str,
+    rows: Option<Vec<Document>>,
+    columns: Option<Vec<Document>>,
+) -> Result<Option<Vec<Document>>> {
+    match (rows, columns) {
+        (Some(_), Some(_)) => Err(Error::invalid(format!(
+            "expected `{operation}_rows` or `{operation}_columns`, found both"
+        ))),
+        (rows, columns) => Ok(rows.or(columns)),
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Body<'a> {
+    upserts: Rows<'a>,
+    patches: Rows<'a>,
+}
+
+impl<'de> DeserializeSeed<'de> for Body<'_> {
+    type Value = Write;
+
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<Write, D::Error> {
+        reader.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Body<'_> {
+    type Value = Write;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map such as {\"upsert_rows\": [{\"id\": 1}]}")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Write, A::Error> {
+        let scope = self.upserts.scope;
+        let mut fields = Write::default();
+        let mut seen = KeySet::default();
+        while let Some(name) = map.next_key::<String>()? {
+            seen.insert_unique(scope, &name)?;
+            match name.as_str() {
+                "upsert_rows" => fields.upsert_rows = rows(&name, self.upserts, &mut map)?,
+                "patch_rows" => fields.patch_rows = rows(&name, self.patches, &mut map)?,
+                "upsert_columns" => {
+                    fields.upsert_columns = columns(&name, self.upserts, &mut map)?;
+                }
+                "patch_columns" => fields.patch_columns = columns(&name, self.patches, &mut map)?,
+                "deletes" => {
+                    let step = Step::Field(Name::from("deletes"));
+                    let cells = Cells { scope, ids: true };
+                    fields.deletes = scope.within(step, || map.next_value_seed(cells))?;
+                }
+                field if Write::names().contains(&field) => {
+                    let value = json::next_tree(scope, &mut map)?;
+                    scope.lift(fields.set("", field, &value))?;
+                }
+                field if UNSUPPORTED.contains(&field) => {
+                    let value = json::next_tree(scope, &mut map)?;
+                    scope.lift(reject_unsupported(field, &value))?;
+                }
+                _ => return Err(scope.refuse(unknown_write_field(&name))),
+            }
+        }
+        Ok(fields)
+    }
+}
+
+fn rows<'de, A: MapAccess<'de>>(
+    name: &str,
+    rows: Rows<'_>,
+    map: &mut A,
+) -> ParseResult<Option<Vec<Document>>, A::Error> {
+    let step = Step::Field(Name::from(name));
+    rows.scope.within(step, || map.next_value_seed(rows))
+}
+
+fn columns<'de, A: MapAccess<'de>>(
+    name: &str,
+    rows: Rows<'_>,
+    map: &mut A,
+) -> ParseResult<Option<Vec<Document>>, A::Error> {
+    let step = Step::Field(Name::from(name));
+    rows.scope
+        .within(step, || map.next_value_seed(Columns(rows)))
+}
+
+fn unknown_write_field(name: &str) -> Error {
+    if let Some(form) = other_names::suggest_for_write(name) {
+        return unknown_field_suggesting(name, form);
+    }
+    let field_names: Vec<&str> = Write::names().into_iter().chain(UNSUPPORTED).collect();
+    unknown_field(name, &field_names)
+}
+
+/// Rejects an unsupported field unless it asks for the default.
+fn reject_unsupported(name: &str, value: &Value) -> Result<()> {
+    match name {
+        _ if value.is_null() => Ok(()),
+        "encryption" if *value == serde_json::json!({"mode": "default"}) => Ok(()),
+        _ => Err(unsupported(format!("`{name}`"))),
+    }
+}

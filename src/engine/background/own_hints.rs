@@ -1,0 +1,148 @@
+//! This node's own dirty hints: the namespaces to publish next, and the hints that are obsolete. Pure.
+
+use std::collections::BTreeMap;
+
+use crate::engine::{DirtyNote, OpenTail};
+use crate::format::dirty::{DirtyHint, DirtyNamespace};
+use crate::types::{NamespaceId, limits};
+
+type Notes = BTreeMap<NamespaceId, DirtyNote>;
+
+/// This node's published and pending dirty notes.
+#[derive(Debug, Default)]
+pub(super) struct OwnHints {
+    /// Not in the bucket yet.
+    pending: Notes,
+    /// Published hints by number, with their keys. A hint without notes can be deleted.
+    published: BTreeMap<u64, (String, Notes)>,
+    /// Hints created by this process.
+    next_number: u64,
+}
+
+/// A hint to put.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Draft {
+    /// The hint's number.
+    pub(super) n: u64,
+    /// The hint's contents.
+    pub(super) hint: DirtyHint,
+    notes: Notes,
+}
+
+impl OwnHints {
+    /// Adds a note. The namespace may already be in a hint for an earlier flush.
+    pub(super) fn add_note(&mut self, id: NamespaceId, note: DirtyNote) {
+        if self.pending.len() < limits::DIRTY_NOTES_MAX {
+            self.pending.insert(id, note);
+        }
+    }
+
+    /// Whether a namespace has been noted.
+    pub(super) fn contains(&self, id: NamespaceId) -> bool {
+        let mut published = self.published.values();
+        self.pending.contains_key(&id) || published.any(|(_, notes)| notes.contains_key(&id))
+    }
+
+    /// Whether any note is unpublished.
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Whether there is nothing to do until a commit adds unflushed rows.
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty() && self.published.is_empty()
+    }
+
+    /// Removes notes that a flush made obsolete. Rows still unflushed get a new note, since the old hint overstates their age.
+    /// Notes for namespaces that are not open here stay, for other nodes to check.
+    pub(super) fn reconcile(&mut self, tails: &BTreeMap<NamespaceId, OpenTail>) {
+        let is_obsolete = |id: &NamespaceId, note: &DirtyNote| {
+            let tail = tails.get(id);
+            tail.is_some_and(|tail| tail.flushed > note.flushed)
+        };
+        self.pending.retain(|id, note| !is_obsolete(id, note));
+        for (_, notes) in self.published.values_mut() {
+            let obsolete_ids: Vec<NamespaceId> = notes
+                .iter()
+                .filter(|(id, note)| is_obsolete(id, note))
+                .map(|(id, _)| *id)
+                .collect();
+            for id in obsolete_ids {
+                notes.remove(&id);
+                let Some(tail) = tails.get(&id) else { continue };
+                if let Some(since_ms) = tail.waits_since_ms {
+                    self.pending.entry(id).or_insert_with(|| DirtyNote {
+                        name: tail.name.clone(),
+                        since_ms: i64::try_from(since_ms).unwrap_or(i64::MAX),
+                        flushed: tail.flushed,
+                    });
+                }
+            }
+        }
+    }
+
+    /// Drafts the next hint if any note is pending. Includes the newest hint's notes if they fit, so that it replaces that hint.
+    pub(super) fn draft(&self, now_ms: u64) -> Option<Draft> {
+        if self.pending.is_empty() {
+            return None;
+        }
+        let max_namespaces = limits::DIRTY_NAMESPACES_MAX;
+        let pending = self.pending.iter().take(max_namespaces);
+        let mut notes: Notes = pending.map(|(id, note)| (*id, note.clone())).collect();
+        if let Some((_, (_, newest))) = self.published.last_key_value()
+            && newest.len() + notes.len() <= max_namespaces
+        {
+            for (id, note) in newest {
+                notes.entry(*id).or_insert_with(|| note.clone());
+            }
+        }
+        let now = i64::try_from(now_ms).unwrap_or(i64::MAX);
+        let namespaces = notes.iter().map(|(id, note)| DirtyNamespace {
+            namespace: *id,
+            name: note.name.clone(),
+            waited_ms: u64::try_from(now.saturating_sub(note.since_ms)).unwrap_or(0),
+        });
+        Some(Draft {
+            n: self.next_number,
+            hint: DirtyHint {
+                namespaces: namespaces.collect(),
+            },
+            notes,
+        })
+    }
+
+    /// Records that a hint was sent and may have been stored, so that its number is not reused.
+    pub(super) fn record_sent(&mut self, draft: &Draft) {
+        self.next_number = self.next_number.max(draft.n.saturating_add(1));
+    }
+
+    /// Records that a hint was stored, and removes its namespaces from older hints.
+    pub(super) fn record_stored(&mut self, draft: Draft, key: String) {
+        for id in draft.notes.keys() {
+            self.pending.remove(id);
+            for (_, notes) in self.published.values_mut() {
+                notes.remove(id);
+            }
+        }
+        self.published.insert(draft.n, (key, draft.notes));
+    }
+
+    /// Returns the keys of a bounded number of obsolete hints. Empty while notes are pending: an old hint may be their only
+    /// durable record.
+    pub(super) fn obsolete_keys(&self) -> Vec<String> {
+        if self.has_pending() {
+            return Vec::new();
+        }
+        let obsolete = self
+            .published
+            .values()
+            .filter(|(_, notes)| notes.is_empty());
+        let obsolete = obsolete.map(|(key, _)| key.clone());
+        obsolete.take(limits::HINTS_READ_MAX).collect()
+    }
+
+    /// Forgets hints that were deleted, by this node or by another that processed them.
+    pub(super) fn forget_deleted(&mut self, is_deleted: impl Fn(&str) -> bool) {
+        self.published.retain(|_, (key, _)| !is_deleted(key));
+    }
+}

@@ -1,0 +1,77 @@
+//! The queries of a namespace.
+
+use super::aggregation::Aggregation;
+use super::filter::Filter;
+use super::handle::Namespace;
+use super::hit::Hit;
+use super::page::{Groups, Page};
+use super::query::Query;
+use super::validate::check_request;
+use crate::engine::Estimate;
+use crate::error::{Error, Result};
+use crate::query::reply::{QueryResponse, SubqueryResult};
+use crate::query::request::{Aggregate, QueryRequest, Subquery};
+
+impl Namespace {
+    /// Runs a query and returns the hits, best first.
+    pub async fn query(&self, query: Query) -> Result<Vec<Hit>> {
+        Ok(self.page(query).await?.hits)
+    }
+
+    /// Runs a query and returns the hits with their facets, cursor and cost.
+    ///
+    /// Errors: `Gone` if the state of `as_of`, `since` or the cursor is no longer retained.
+    pub async fn page(&self, query: Query) -> Result<Page> {
+        let request = query.into_request()?;
+        Ok(Page::new(&request, self.run(&request).await?))
+    }
+
+    /// Counts the documents that match a filter, or all with `None`.
+    pub async fn count(&self, filter: impl Into<Option<Filter>>) -> Result<u64> {
+        let filter = filter.into().map(Filter::into_tree).transpose()?;
+        let request = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(filter))]);
+        match self.run(&request).await?.found.first() {
+            Some(totals @ SubqueryResult::Totals(_)) => Ok(totals.count()),
+            _ => Err(Error::internal("a count query returned no count")),
+        }
+    }
+
+    /// Runs an aggregation. Errors: as [`page`](Self::page).
+    pub async fn aggregate(&self, aggregation: Aggregation) -> Result<Groups> {
+        let request = aggregation.into_request()?;
+        Groups::new(&request, self.run(&request).await?)
+    }
+
+    /// Runs any request that the server can: several subqueries on one state, scores, highlights, measurements of recall.
+    ///
+    /// [`Query::into_request`] gives a request to start from, and [`request`](crate::request) has its parts.
+    pub async fn execute(&self, request: &QueryRequest) -> Result<QueryResponse> {
+        check_request(request)?;
+        self.run(request).await
+    }
+
+    /// Predicts the cost of a request without running it, from the state that this process last read.
+    pub async fn estimate(&self, request: &QueryRequest) -> Result<Estimate> {
+        check_request(request)?;
+        let (engine, name) = self.target()?;
+        engine.estimate(&name, request).await
+    }
+
+    /// Describes the plan of a request, for people to read.
+    pub async fn explain(&self, request: &QueryRequest) -> Result<String> {
+        check_request(request)?;
+        let request = QueryRequest {
+            explain: true,
+            ..request.clone()
+        };
+        match self.run(&request).await?.found.pop() {
+            Some(SubqueryResult::Plan(plan)) => Ok(plan),
+            _ => Err(Error::internal("an explain query returned no plan")),
+        }
+    }
+
+    async fn run(&self, request: &QueryRequest) -> Result<QueryResponse> {
+        let (engine, name) = self.target()?;
+        engine.query(&name, request).await
+    }
+}

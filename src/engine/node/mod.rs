@@ -1,0 +1,154 @@
+//! The assembly of an engine from its settings, shared by embedders, the server and the command line.
+//!
+//! Owns: the layers of the store, its checks, start and shutdown. Must not know: HTTP, the command line, the builders of `db`.
+//! Read [`Node`] first, then `parts.rs` and `preflight.rs`.
+
+mod options;
+mod parts;
+pub mod preflight;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use self::options::{background_options, engine_options};
+use crate::background::Background;
+use crate::config::Settings;
+use crate::engine::{Engine, World};
+use crate::error::Result;
+use crate::runtime::ComputePool;
+use crate::runtime::tasks::Tasks;
+use crate::store;
+use crate::store::cache::Disk;
+
+pub use self::parts::Parts;
+
+/// An engine with its dependencies and background work. Dropping it stops that work without waiting.
+///
+/// `Elacsym::open` starts one in a single call; a server has steps of its own in between.
+#[derive(Debug)]
+pub struct Node {
+    engine: Engine,
+    world: World,
+    background: Option<Background>,
+    sweeper: Tasks,
+}
+
+impl Node {
+    /// Builds a long-lived node, with the disk cache if one is configured.
+    pub async fn open(settings: &Settings, parts: &Parts) -> Result<Self> {
+        let disk = match &settings.cache.disk_path {
+            Some(path) => disk_cache(Path::new(path), settings.cache.disk_bytes).await?,
+            None => None,
+        };
+        Self::new(settings, parts, disk)
+    }
+
+    /// Builds a node for a short command, which leaves the disk cache to the server.
+    pub fn without_disk_cache(settings: &Settings, parts: &Parts) -> Result<Self> {
+        Self::new(settings, parts, None)
+    }
+
+    fn new(settings: &Settings, parts: &Parts, disk: Option<Arc<dyn Disk>>) -> Result<Self> {
+        let compute = ComputePool::new(settings.compute.threads)?;
+        let compute = compute.with_background(settings.compute.background_threads)?;
+        let compute = if settings.compute.fairness {
+            compute.with_fairness()?
+        } else {
+            compute
+        };
+        let world = World {
+            bucket: Arc::clone(&parts.bucket),
+            disk,
+            clock: Arc::clone(&parts.clock),
+            entropy: Arc::clone(&parts.entropy),
+            compute: Arc::new(compute),
+            metrics: Arc::clone(&parts.metrics),
+        };
+        Ok(Self {
+            engine: Engine::new(world.clone(), engine_options(settings)),
+            world,
+            background: None,
+            sweeper: Tasks::default(),
+        })
+    }
+
+    /// Starts the background loop and the removal of files left by crashes.
+    pub fn start_background(&mut self, settings: &Settings) {
+        let (engine, world) = (self.engine.clone(), self.world.clone());
+        self.background = Some(Background::start(
+            engine,
+            world,
+            background_options(settings),
+        ));
+        self.sweeper.spawn(sweep(settings.storage.url.clone()));
+    }
+
+    /// The engine.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// The engine's dependencies.
+    pub fn world(&self) -> &World {
+        &self.world
+    }
+
+    /// Waits for the engine's work, then for the last dirty hint, then for the writes to the disk cache.
+    pub async fn finish(&self) {
+        self.engine.finish().await;
+        if let Some(background) = &self.background {
+            background.finish().await;
+        }
+        if let Some(disk) = &self.world.disk {
+            disk.written().await;
+        }
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // The engine's tasks keep it alive until they are told to stop.
+        self.engine.drain();
+    }
+}
+
+/// Opens the disk cache. If its directory is unusable, the node runs without it.
+#[cfg(feature = "disk-cache")]
+async fn disk_cache(path: &Path, bytes: u64) -> Result<Option<Arc<dyn Disk>>> {
+    match store::cache::CacheFolder::open(path, bytes).await {
+        Ok(folder) => Ok(Some(Arc::new(folder))),
+        Err(error) => {
+            tracing::warn!(error = error.chain(), "serving without a cache on disk");
+            Ok(None)
+        }
+    }
+}
+
+#[cfg(not(feature = "disk-cache"))]
+async fn disk_cache(_: &Path, _: u64) -> Result<Option<Arc<dyn Disk>>> {
+    use crate::error::{Code, Error, ErrorKind};
+
+    let message = "`cache.disk_path` needs the `disk-cache` feature of elacsym-engine";
+    Err(Error::new(
+        ErrorKind::InvalidRequest,
+        Code::InvalidConfig,
+        message,
+    ))
+}
+
+/// Removes files that crashed writers left in a local directory. Runs in the background.
+async fn sweep(url: String) {
+    match store::open::sweep(&url).await {
+        Ok(Some(report)) if report.removed > 0 || report.failed > 0 => {
+            let (removed, bytes, failed) = (report.removed, report.bytes, report.failed);
+            tracing::info!(
+                removed,
+                bytes,
+                failed,
+                "unfinished files of crashed writers were removed"
+            );
+        }
+        Ok(_) => {}
+        Err(error) => tracing::warn!(error = error.chain(), "cannot scan for unfinished files"),
+    }
+}

@@ -1,0 +1,70 @@
+//! The parts below an engine: the store with its layers, time, randomness and metrics.
+
+use std::sync::Arc;
+
+use super::options::store_options;
+use crate::config::{AUTO, Settings};
+use crate::error::Result;
+use crate::runtime::{OsEntropy, SystemClock};
+use crate::store::hedge::HedgeLayer;
+use crate::store::instrument::{StoreMetrics, TelemetryLayer};
+use crate::store::retry::{RetryLayer, RetryPolicy};
+use crate::store::{Bucket, StoreKind, count::CountingLayer, open};
+use crate::telemetry::Metrics;
+use crate::types::{Clock, Entropy};
+use crate::vector::kernel;
+
+/// The parts below the engine.
+#[derive(Debug, Clone)]
+pub struct Parts {
+    /// The store with all its layers.
+    pub bucket: Arc<dyn Bucket>,
+    /// The bucket's URL and endpoint.
+    pub location: String,
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness.
+    pub entropy: Arc<dyn Entropy>,
+    /// The metrics registry.
+    pub metrics: Arc<Metrics>,
+}
+
+impl Parts {
+    /// Opens the store without a request to it. From the inside out: backend, metrics, hedging, retries, per-request counts.
+    pub async fn open_unchecked(settings: &Settings) -> Result<Self> {
+        if settings.compute.instructions != AUTO {
+            kernel::choose(&settings.compute.instructions)
+                .map_err(|error| error.within("`compute.instructions`"))?;
+        }
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+        let entropy: Arc<dyn Entropy> = Arc::new(OsEntropy);
+        let metrics = Arc::new(Metrics::new()?);
+        let storage = &settings.storage;
+        let options = store_options(settings);
+        let backend = open(&storage.url, &options).await?;
+        let location = open::location(backend.url(), &options);
+        let store_metrics = StoreMetrics::register(metrics.registry())?;
+        let instrumented = Arc::new(TelemetryLayer::new(
+            backend,
+            store_metrics,
+            Arc::clone(&clock),
+        ));
+        let policy = RetryPolicy {
+            tries_max: storage.retry_max_tries,
+            total_ms_max: storage.retry_budget_ms,
+            ..RetryPolicy::default()
+        };
+        let hedged: Arc<dyn Bucket> = match instrumented.kind() {
+            StoreKind::Http => Arc::new(HedgeLayer::new(instrumented, Arc::clone(&clock))),
+            StoreKind::Local | StoreKind::Memory => instrumented,
+        };
+        let retrying = RetryLayer::new(hedged, policy, Arc::clone(&clock), Arc::clone(&entropy));
+        Ok(Self {
+            bucket: Arc::new(CountingLayer::new(Arc::new(retrying))),
+            location,
+            clock,
+            entropy,
+            metrics,
+        })
+    }
+}

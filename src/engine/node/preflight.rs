@@ -1,0 +1,193 @@
+//! Store checks that run before the first write.
+//!
+//! A new store gets all conformance checks. Over HTTP they run once per location and leave a certificate in the bucket; a copied
+//! bucket has a different location. Each later start tries to create the certificate again, which the store must reject.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::parts::Parts;
+use crate::config::{Settings, StorageSettings};
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::path;
+use crate::format::record::{self, StoreRecord};
+use crate::store::gate::Gate;
+use crate::store::local::network_file_system;
+use crate::store::{
+    Attempts, CreateOutcome, StoreError, StoreKind, conformance, create_once, probe,
+};
+use crate::types::NamespaceId;
+
+/// Version of the conformance suite.
+const CONFORMANCE_VERSION: u32 = 2;
+/// Maximum attempts for a write whose response is lost.
+const WRITE_ATTEMPTS_MAX: u32 = 4;
+
+impl Parts {
+    /// Opens the store and checks that it is safe to write to. Errors: `Unavailable` naming the store and the failed check.
+    pub async fn open(settings: &Settings) -> Result<Self> {
+        let mut parts = Self::open_unchecked(settings).await?;
+        check(&mut parts, &settings.storage).await?;
+        Ok(parts)
+    }
+}
+
+/// Checks the store's conformance. An existing store that rejects writes still serves queries, and is checked before its first
+/// write.
+///
+/// Errors: `Unavailable` naming the store and the failed check.
+async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
+    let bucket = &*parts.bucket;
+    let record = bucket.get(path::STORE).await?.into_bytes();
+    let is_in_use = record
+        .map(|bytes| record::decode::<StoreRecord>(path::STORE, &bytes))
+        .transpose()?
+        .is_some();
+    match check_file_system(parts, storage) {
+        Err(error) if is_in_use => tracing::warn!(
+            error = error.message(),
+            "store is served on an unsafe file system"
+        ),
+        outcome => outcome?,
+    }
+    // In a directory, put-if-absent is `link(2)`, which works or fails but is never ignored.
+    let needs_certificate = bucket.kind() == StoreKind::Http;
+    if is_in_use && !needs_certificate {
+        return Ok(());
+    }
+    let certificate = path::certificate(CONFORMANCE_VERSION, &parts.location);
+    let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
+    let outcome = if is_certified {
+        check_put_if_absent(parts, &certificate).await
+    } else {
+        check_conformance(parts).await
+    };
+    // Outages are transient, so an uncertified store fails this start and is checked on the next.
+    let may_serve = |error: &Error| match error.code() {
+        Code::StoreUnavailable => is_in_use,
+        Code::Unavailable => is_certified,
+        _ => false,
+    };
+    match outcome {
+        Err(error) if may_serve(&error) => {
+            tracing::warn!(
+                error = error.message(),
+                "store was not checked; it will be checked once it accepts writes"
+            );
+            let probe_key = path::probe(parts.entropy.next_u128());
+            parts.bucket = Arc::new(Gate::new(
+                Arc::clone(&parts.bucket),
+                Arc::clone(&parts.entropy),
+                probe_key,
+            ));
+            return Ok(());
+        }
+        outcome => outcome?,
+    }
+    if !is_in_use {
+        let record = StoreRecord {
+            store: NamespaceId(Uuid::from_u128(parts.entropy.next_u128())),
+            conformance: CONFORMANCE_VERSION,
+        };
+        // Another node may pass the same test at the same time: either record will do.
+        create_once(bucket, path::STORE, Bytes::from(record::encode(&record))).await?;
+    }
+    if needs_certificate && !is_certified {
+        create_once(bucket, &certificate, Bytes::new()).await?;
+    }
+    Ok(())
+}
+
+/// Refuses a directory on a network file system, unless the settings allow it.
+pub fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()> {
+    let directory = parts
+        .bucket
+        .url()
+        .strip_prefix("file://")
+        .filter(|_| !storage.allow_network_fs);
+    match directory.and_then(|directory| network_file_system(Path::new(directory))) {
+        None => Ok(()),
+        Some(kind) => Err(unfit_error(
+            parts,
+            &format!(
+                "expected a local file system, found {kind}, where one machine can miss the writes of another; if only one machine \
+             uses the directory, set `storage.allow_network_fs = true`"
+            ),
+        )),
+    }
+}
+
+/// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.
+pub async fn check_conformance(parts: &Parts) -> Result<()> {
+    let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
+    retry_write(parts, || async {
+        probe(
+            bucket,
+            &path::probe(entropy.next_u128()),
+            conformance::PROBE_BYTES,
+        )
+        .await
+    })
+    .await?;
+    conformance::check(bucket, entropy)
+        .await
+        .map_err(|violation| unfit_error(parts, &violation))
+}
+
+async fn check_put_if_absent(parts: &Parts, existing: &str) -> Result<()> {
+    let overwrites = || async {
+        match parts.bucket.create(existing, Bytes::new()).await? {
+            CreateOutcome::Created { .. } => Ok(true),
+            CreateOutcome::Exists => Ok(false),
+            CreateOutcome::Unknown(error) => Err(error),
+        }
+    };
+    if retry_write(parts, overwrites).await? {
+        return Err(unfit_error(
+            parts,
+            &"no put-if-absent: expected a conditional write to an existing key to fail, found it accepted",
+        ));
+    }
+    Ok(())
+}
+
+/// Retries a write until its outcome is known.
+async fn retry_write<T: Send, F>(parts: &Parts, attempt: impl Fn() -> F + Send) -> Result<T>
+where
+    F: Future<Output = Result<T, StoreError>> + Send,
+{
+    let (mut attempts, mut attempts_left) = (Attempts::default(), WRITE_ATTEMPTS_MAX);
+    loop {
+        let error = match attempt().await {
+            Ok(outcome) => return Ok(outcome),
+            Err(error) if error.lacks_put_if_absent() => return Err(unfit_error(parts, &error)),
+            Err(error) => error,
+        };
+        attempts_left -= 1;
+        if attempts_left == 0
+            || !error.is_transient()
+            || !parts
+                .bucket
+                .back_off(&mut attempts, error.retry_after_ms())
+                .await
+        {
+            let message = format!("store {} does not accept writes: {error}", parts.location);
+            return Err(if error.is_transient() {
+                Error::unavailable(message)
+            } else {
+                Error::new(ErrorKind::Unavailable, Code::StoreUnavailable, message)
+            });
+        }
+    }
+}
+
+fn unfit_error(parts: &Parts, reason: &dyn std::fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        Code::StoreUnfit,
+        format!("store {} cannot be used: {reason}", parts.location),
+    )
+}

@@ -1,0 +1,71 @@
+//! The checksum over all documents of a view, invariant under flushes and merges.
+
+use std::sync::Arc;
+
+use futures::stream::TryStreamExt;
+
+use crate::error::{Error, Result};
+use crate::namespace::{Namespace, View, Visibility, with_segment_context};
+use crate::read::scan::chunks::matching_in_chunk;
+use crate::read::scan::filter::rows_if_sparse;
+use crate::read::source::{Part, Source};
+use crate::rows::RowSum;
+use crate::segment::SegmentBatch;
+use crate::types::AttrId;
+
+/// Reads and checksums all documents of a view, hidden ones included. Errors: from the readers. Cancel safe.
+pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<RowSum> {
+    let live = namespace.live_rows(view).await?;
+    let source = Source::new(view, Visibility::of(live), &namespace.shared);
+    let attributes = view.schema.attributes.values();
+    let mut attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
+    attrs.sort_unstable();
+    let attrs: Arc<[AttrId]> = attrs.into();
+    let mut total = in_tail(&source, &attrs).await?;
+    for part in source.parts() {
+        let segment = Arc::clone(part.reader.segment());
+        let sum = in_segment(&part, &attrs).await;
+        total.add(sum.map_err(|error| with_segment_context(error, &segment))?);
+    }
+    Ok(total)
+}
+
+async fn in_tail(source: &Source, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
+    let (scanned, attrs) = (source.clone(), Arc::clone(attrs));
+    let work = move || {
+        let mut sum = RowSum::default();
+        for chunk in scanned.tail.chunks.iter() {
+            for row in matching_in_chunk(chunk, &scanned, None)?.iter() {
+                sum.add_row(chunk.rows(), &attrs, row);
+            }
+        }
+        Ok::<_, Error>(sum)
+    };
+    source.compute.run(work).await?
+}
+
+async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
+    let (live, summed_attrs) = (Arc::clone(&part.live), Arc::clone(attrs));
+    let sum_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
+        let mut sum = RowSum::default();
+        for at in 0..batch.num_rows() {
+            if rows
+                .number(at)
+                .is_some_and(|row| live.contains(row as usize))
+            {
+                sum.add_row(&batch, &summed_attrs, at);
+            }
+        }
+        Ok(sum)
+    };
+    let rows = rows_if_sparse(&part.live);
+    let read = part
+        .reader
+        .columns(attrs, true, rows, &part.scan, sum_batch);
+    let mut sums = read.await?;
+    let mut total = RowSum::default();
+    while let Some(sum) = sums.try_next().await? {
+        total.add(sum);
+    }
+    Ok(total)
+}

@@ -1,0 +1,251 @@
+//! Binds the subqueries of a request to a schema.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::recall::measure::BoundRecall;
+use crate::error::{Error, Result};
+use crate::filter::{BoundFilter, Columns};
+use crate::lsm::indexing;
+use crate::namespace::View;
+use crate::query::order::OrderBy;
+use crate::query::request::{QueryRequest, Subquery};
+use crate::query::search::Translation;
+use crate::query::search::typos::Correction;
+use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
+use crate::types::{NamespaceSchema, limits};
+
+/// A subquery with its search box and facets, bound to the schema of a view.
+pub(super) struct PreparedSubquery<'a> {
+    /// The subquery after its search box was applied.
+    pub(super) plain: Cow<'a, Subquery>,
+    pub(super) bound: BoundSubquery,
+    pub(super) translation: Option<Box<Translation>>,
+    /// The aggregations behind the facets.
+    pub(super) facets: Vec<Arc<BoundTotals>>,
+}
+
+impl<'a> PreparedSubquery<'a> {
+    /// Binds a subquery, with `corrections` for the words of its search box. Errors: `InvalidRequest`.
+    pub(super) fn bind(
+        subquery: &'a Subquery,
+        schema: &NamespaceSchema,
+        corrections: &[Correction],
+    ) -> Result<Self> {
+        let (search, facets) = match subquery {
+            Subquery::Search(query) => (query.search.as_ref(), query.facets.as_ref()),
+            _ => (None, None),
+        };
+        let translation = search
+            .map(|search| search.translate(schema, corrections).map(Box::new))
+            .transpose()?;
+        let plain = match &translation {
+            Some(translation) => Cow::Owned(translation.apply(subquery.base())),
+            None => Cow::Borrowed(subquery.base()),
+        };
+        let bound = BoundSubquery::bind(&plain, schema)?;
+        let facets = facets
+            .map(|facets| query::facets::bind(facets, &plain, schema))
+            .transpose()?;
+        Ok(Self {
+            bound,
+            facets: facets.unwrap_or_default(),
+            plain,
+            translation,
+        })
+    }
+}
+
+/// A subquery bound to the schema of a view.
+pub(super) enum BoundSubquery {
+    Rows(Arc<BoundQuery>),
+    Totals(Arc<BoundTotals>),
+    Recall(Arc<BoundRecall>),
+}
+
+impl BoundSubquery {
+    fn bind(subquery: &Subquery, schema: &NamespaceSchema) -> Result<Self> {
+        Ok(match subquery {
+            Subquery::Rows(query) => Self::Rows(Arc::new(query::bind(query, schema)?)),
+            Subquery::Totals(request) => {
+                Self::Totals(Arc::new(BoundTotals::bind(request, schema)?))
+            }
+            Subquery::Recall(request) => {
+                Self::Recall(Arc::new(BoundRecall::bind(request, schema)?))
+            }
+            Subquery::Search(_) => return Err(Error::internal("a search box was not applied")),
+        })
+    }
+
+    /// The attributes whose indexes the subquery uses if segments have them: filter, sort and group keys. Sums, scores and
+    /// per-group limits read every matching row regardless.
+    fn indexed_attributes(&self) -> Columns {
+        let (filter, mut needed) = match self {
+            Self::Rows(query) => {
+                let mut columns = Columns::default();
+                if let BoundRank::Order(order) = &query.rank
+                    && order.per.is_none()
+                    && let OrderBy::Keys(keys) = &order.by
+                {
+                    keys.iter().for_each(|key| columns.add(key.target));
+                }
+                columns
+                    .texts
+                    .extend(query.texts.iter().map(|text| text.attr));
+                (query.filter.as_ref(), columns)
+            }
+            Self::Totals(totals) => {
+                let mut columns = Columns::default();
+                columns.attrs.extend(totals.group_attributes());
+                (totals.filter.as_ref(), columns)
+            }
+            Self::Recall(measurement) => (measurement.filter(), Columns::default()),
+        };
+        if let Some(filter) = filter {
+            filter.columns(&mut needed);
+        }
+        needed
+    }
+
+    /// The filter that selects rows; a recall measurement has its own searches.
+    pub(super) fn filter(&self) -> Option<&BoundFilter> {
+        match self {
+            Self::Rows(query) => query.filter.as_ref(),
+            Self::Totals(totals) => totals.filter.as_ref(),
+            Self::Recall(_) => None,
+        }
+    }
+
+    /// The metric label for this kind of subquery.
+    pub(super) fn kind(&self) -> &'static str {
+        match self {
+            Self::Rows(query) => match &query.rank {
+                BoundRank::Vector { .. } => "vector",
+                BoundRank::Order(order) => match order.by {
+                    OrderBy::Keys(_) => "order",
+                    OrderBy::Score(_) => "score",
+                },
+            },
+            Self::Totals(_) => "aggregate",
+            Self::Recall(_) => "recall",
+        }
+    }
+}
+
+/// Checks that each subquery may scan the segments that lack an index it needs.
+///
+/// Errors: `Unavailable` with code `index_building`, for the first that may not.
+pub(super) fn check_unindexed_scan(subqueries: &[PreparedSubquery<'_>], view: &View) -> Result<()> {
+    if !view.lacks_index() {
+        return Ok(());
+    }
+    let check = |bound: &BoundSubquery| {
+        let needed = bound.indexed_attributes();
+        indexing::check_unindexed_scan(&view.state, &view.schema, &needed.attrs, &needed.texts)
+    };
+    subqueries.iter().try_for_each(|subquery| {
+        check(&subquery.bound)?;
+        subquery
+            .facets
+            .iter()
+            .try_for_each(|facet| check(&BoundSubquery::Totals(Arc::clone(facet))))
+    })
+}
+
+/// Binds all subqueries of a request.
+///
+/// Errors: `InvalidRequest` for no or too many subqueries, for more patterns in total than one filter may have, and for any
+/// invalid subquery.
+pub(super) fn bind_all<'a>(
+    request: &'a QueryRequest,
+    schema: &NamespaceSchema,
+) -> Result<Vec<PreparedSubquery<'a>>> {
+    let check_range = |what: &str, min: usize, max: usize, count: usize| match count {
+        count if (min..=max).contains(&count) => Ok(()),
+        _ => Err(Error::invalid(format!(
+            "{what}: expected {min} to {max}, found {count}"
+        ))),
+    };
+    check_range("`queries`", 1, limits::SUBQUERIES_MAX, request.asks.len())?;
+    let patterns = request.asks.iter().map(Subquery::patterns).sum();
+    let max = limits::FILTER_PATTERNS_MAX;
+    check_range("patterns of one request", 0, max, patterns)?;
+    let clauses = request.asks.iter().map(Subquery::clauses).sum();
+    let max = limits::REQUEST_CLAUSES_MAX;
+    check_range("clauses of scores in one request", 0, max, clauses)?;
+    if let Some(fuse) = &request.fuse {
+        query::fuse::check(fuse, request.asks.len())?;
+        if !request
+            .asks
+            .iter()
+            .all(|subquery| matches!(subquery.base(), Subquery::Rows(_)))
+        {
+            return Err(Error::invalid(
+                "`rerank_by`: `aggregate_by` returns no rows",
+            ));
+        }
+    }
+    if request.asks.len() > 1
+        && request
+            .asks
+            .iter()
+            .any(|subquery| subquery.paging().is_on())
+    {
+        return Err(Error::invalid(
+            "`cursor` needs a single query: not allowed in `queries`",
+        ));
+    }
+    let bound = request.asks.iter().enumerate().map(|(at, subquery)| {
+        let bound = PreparedSubquery::bind(subquery, schema, &[]);
+        bound.map_err(|error| match request.asks.len() {
+            1 => error,
+            _ => error.within(&format!("queries[{at}]")),
+        })
+    });
+    bound.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bind_all;
+    use crate::query::request::{
+        Compute, Consistency, Include, Paging, Query, QueryRequest, RankBy, ScoreExpr,
+    };
+    use crate::types::{AttributeType, NamespaceSchema, ScalarType};
+
+    /// A query that computes sums with the given clause counts, each including the sum itself.
+    fn computing(clauses: &[usize]) -> Query {
+        let sum = |clauses: &usize| {
+            let one = ScoreExpr::Attribute("u".to_owned());
+            Compute::Score(ScoreExpr::Sum(vec![one; clauses - 1]))
+        };
+        let sums = clauses.iter().map(sum);
+        Query {
+            rank_by: RankBy::Id,
+            limit: 1,
+            per: None,
+            offset: 0,
+            paging: Paging::Off,
+            filter: None,
+            include: Include::Nothing,
+            compute: (0..).map(|n: u32| format!("c{n}")).zip(sums).collect(),
+            distance_metric: None,
+            consistency: Consistency::Strong,
+            allow_degraded: false,
+        }
+    }
+
+    #[test]
+    fn score_clause_limit_applies_to_the_whole_request() {
+        let mut schema = NamespaceSchema::default();
+        let kind = AttributeType::Scalar(ScalarType::Uint);
+        schema.add("u", kind, true).expect("legal");
+        let most = QueryRequest::from(computing(&[256; 4]));
+        assert_eq!(bind_all(&most, &schema).expect("binds").len(), 1);
+        let too_many = QueryRequest::from(computing(&[205; 5]));
+        let found = bind_all(&too_many, &schema);
+        let error = found.err().expect("refused");
+        let expected = "clauses of scores in one request: expected 0 to 1024, found 1025";
+        assert!(error.message().contains(expected), "{error}");
+    }
+}

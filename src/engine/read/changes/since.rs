@@ -1,0 +1,477 @@
+//! Queries with `since`: the difference between the results at two states.
+//!
+//! The rule: applying the rows to the earlier result gives the later one. The earlier state is read under its own schema, and at
+//! the time of its own last entry. A document that expires later is thus reported until a commit follows its expiry, and never
+//! missed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::diff::{Diff, Difference};
+use super::documents::{Documents, ids_at_once};
+use super::evolution::{Evolution, complete_schema, selects_alike};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::filter;
+use crate::namespace::{Namespace, ReportDue, View};
+use crate::query::cursor::{Cursor, id_of_place, place_of_id};
+use crate::query::reply::{Change, ComputedValue, QueryResponse, Row, SubqueryResult};
+use crate::query::request::{
+    AsOf, Include, LimitPer, Paging, Query, QueryRequest, RankBy, Subquery,
+};
+use crate::read::bind::bind_all;
+use crate::read::scan::policy;
+use crate::read::view::run_view;
+use crate::rows::raw;
+use crate::types::filter::Filter;
+use crate::types::system::Cutoffs;
+use crate::types::{DocId, NamespaceName, NamespaceSchema, Timestamp, WalSeq, limits};
+
+/// The two states of a request.
+struct Comparison<'a> {
+    request: &'a QueryRequest,
+    report: ReportDue,
+    namespace: &'a Arc<Namespace>,
+    old: Documents,
+    new: Documents,
+    /// The earlier view, under a schema to which the request binds; `None` if it shows the reader nothing.
+    query_view: Option<Arc<View>>,
+    evolution: Evolution,
+    /// The time at which the later state is read.
+    now: Timestamp,
+}
+
+/// Runs a request on `new`, and keeps the rows that differ from its result on `old`.
+///
+/// Errors: `Gone` if the request has no meaning on `old`; as `QueryRunner::run`. Cancel safe.
+pub(in crate::read) async fn run(
+    request: &QueryRequest,
+    report: ReportDue,
+    namespace: &Arc<Namespace>,
+    old: &Arc<View>,
+    new: &Arc<View>,
+) -> Result<QueryResponse> {
+    check_request(request, old, new)?;
+    let plain = match request.feed() {
+        Some(query) => restrict_to_ids(request, query, &[]),
+        None => QueryRequest {
+            since: None,
+            as_of: None,
+            ..request.clone()
+        },
+    };
+    let visible_schema = |view: &View| policy::visible_schema(request, &view.schema);
+    bind_all(&plain, &visible_schema(new))?;
+    let query_view = earlier_view(&namespace.name, &only_ids(plain.clone()), old, new)?;
+    // The next request takes what had expired by the writer's clock for reported, even if this node's is behind.
+    let now = namespace.shared.clock.now().max(new.state.written_at);
+    let side = |view: &Arc<View>, time| {
+        Documents::visible(namespace, Arc::clone(view), Cutoffs::at(&view.schema, time))
+    };
+    let comparison = Comparison {
+        request,
+        report,
+        namespace,
+        old: side(old, earliest_read(namespace, old)).await?,
+        new: side(new, now).await?,
+        query_view,
+        evolution: Evolution::new(visible_schema(old), visible_schema(new)),
+        now,
+    };
+    let mut response = match request.feed() {
+        Some(query) => comparison.feed(query, &plain).await?,
+        None => comparison.compare_ranked(plain).await?,
+    };
+    let resume = AsOf {
+        seq: new.seq,
+        namespace: Some(namespace.id()),
+    };
+    response.next_since = response.next.is_none().then_some(resume);
+    response.coverage.is_cached = false;
+    // The next request begins here.
+    namespace.cache_past_view(new);
+    Ok(response)
+}
+
+/// The earliest time at which a state may have been read.
+fn earliest_read(namespace: &Namespace, view: &View) -> Timestamp {
+    let newest = namespace.view();
+    let mut snapshots = newest.state.snapshots.values();
+    // A snapshot that was taken beside writes has the time of a later entry. Repeating an expiry is better than missing one.
+    if snapshots.any(|snapshot| snapshot.seq == view.seq && snapshot.manifest != view.seq) {
+        return Timestamp(0);
+    }
+    view.state.written_at
+}
+
+/// Rewords the error for a state that is no longer retained: to go on from the newest one would skip changes.
+pub(in crate::read) fn reword_retention_error(name: &NamespaceName, error: Error) -> Error {
+    let facts = error.facts();
+    let is_behind = error.code() == Code::StateNotRetained
+        && facts.iter().any(|fact| matches!(fact, Fact::NewestSeq(_)))
+        && !facts
+            .iter()
+            .any(|fact| matches!(fact, Fact::Seq(WalSeq(0))));
+    if !is_behind {
+        return error;
+    }
+    let reworded = start_over_error(name, "a state to compare is no longer retained");
+    facts.iter().cloned().fold(reworded, Error::with_fact)
+}
+
+fn start_over_error(name: &NamespaceName, why: &str) -> Error {
+    let message = format!(
+        "the changes of namespace `{name}` cannot be listed, as {why}: clear the copy, and send `since` {{\"seq\": 0}}"
+    );
+    Error::new(ErrorKind::Gone, Code::StateNotRetained, message)
+}
+
+/// Chooses the view on which to find the earlier result. Attributes that did not exist yet count as missing values.
+fn earlier_view(
+    name: &NamespaceName,
+    request: &QueryRequest,
+    old: &Arc<View>,
+    new: &View,
+) -> Result<Option<Arc<View>>> {
+    // The policy never gets a completed schema, under which it could show documents that it hid.
+    let hides_all =
+        policy_filter(request).is_some_and(|filter| filter::bind(filter, &old.schema).is_err());
+    let Some(id_kind) = old.schema.id_kind.filter(|_| !hides_all) else {
+        return Ok(None);
+    };
+    if new.schema.id_kind.is_some_and(|kind| kind != id_kind) {
+        return Err(start_over_error(
+            name,
+            "a restore changed the type of its ids",
+        ));
+    }
+    let bind = |schema: &Arc<NamespaceSchema>| {
+        bind_all(request, &policy::visible_schema(request, schema)).map(drop)
+    };
+    if bind(&old.schema).is_ok() {
+        return Ok(Some(Arc::clone(old)));
+    }
+    let schema = Arc::new(complete_schema(&old.schema, &new.schema));
+    bind(&schema).map_err(|error| {
+        let why = format!(
+            "the query does not fit the schema at `since` ({})",
+            error.message()
+        );
+        start_over_error(name, &why)
+    })?;
+    Ok(Some(Arc::new(old.with_schema(schema))))
+}
+
+fn policy_filter(request: &QueryRequest) -> Option<&Filter> {
+    request.policy.as_ref()?.filter.as_ref()
+}
+
+fn check_request(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
+    let refuse = |why: &str| Err(Error::invalid(format!("`since` {why}")));
+    if old.seq > new.seq {
+        return refuse(&format!(
+            "lies after the state that is read: expected at most {}, found {}",
+            new.seq, old.seq
+        ));
+    }
+    if request.explain || request.allow_degraded {
+        return refuse("cannot be combined with `allow_degraded` or a query plan");
+    }
+    if request
+        .asks
+        .iter()
+        .any(|subquery| !matches!(subquery.base(), Subquery::Rows(_)))
+    {
+        return refuse("needs a query for rows, not aggregates");
+    }
+    match request.feed() {
+        Some(query) if query.offset > 0 || query.per.is_some() => {
+            refuse("without `rank_by` pages by `cursor`: remove `offset` and `limit.per`")
+        }
+        None if request
+            .asks
+            .iter()
+            .any(|subquery| subquery.paging().is_on()) =>
+        {
+            refuse("takes a `cursor` only without `rank_by` and `search`")
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Comparison<'_> {
+    async fn run_on(
+        &self,
+        view: &Arc<View>,
+        cutoffs: Cutoffs,
+        request: &QueryRequest,
+    ) -> Result<QueryResponse> {
+        run_view(
+            request,
+            self.report,
+            self.namespace,
+            view,
+            cutoffs,
+            &BTreeSet::new(),
+        )
+        .boxed()
+        .await
+    }
+
+    async fn run_on_new(&self, request: &QueryRequest) -> Result<QueryResponse> {
+        self.run_on(&self.new.view, self.new.cutoffs, request).await
+    }
+
+    /// The ids in each result on the earlier state.
+    async fn old_ids(&self, cutoffs: Cutoffs, request: &QueryRequest) -> Result<Vec<Vec<DocId>>> {
+        let Some(view) = &self.query_view else {
+            return Ok(Vec::new());
+        };
+        let ids =
+            |result: SubqueryResult| result.into_rows().into_iter().map(|row| row.id).collect();
+        let response = self.run_on(view, cutoffs, request).await?;
+        Ok(response.found.into_iter().map(ids).collect())
+    }
+
+    /// Compares ranked results. Rows that left follow the others.
+    async fn compare_ranked(&self, request: QueryRequest) -> Result<QueryResponse> {
+        let mut response = self.run_on_new(&request).await?;
+        let request = only_ids(request);
+        // The earlier state may have been read at any time since its last entry, and each expiry lets another row move up.
+        let first = self.old_ids(self.old.cutoffs, &request).await?;
+        let (mut last, mut between) = (first.clone(), Vec::new());
+        let cutoffs = Cutoffs::at(&self.old.view.schema, self.now);
+        let visibility = self.namespace.visibility(&self.old.view, cutoffs).await?;
+        let n_expired = visibility.expired.saturating_sub(self.old.n_expired) as usize;
+        if n_expired > 0 {
+            last = self.old_ids(cutoffs, &request).await?;
+        }
+        if last != first {
+            let request = raise_limits(request, n_expired);
+            between = self.old_ids(self.old.cutoffs, &request).await?;
+        }
+        for (at, result) in response.found.iter_mut().enumerate() {
+            let SubqueryResult::Rows(rows) = result else {
+                continue;
+            };
+            let [first, between, last] =
+                [&first, &between, &last].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
+            let old_ids: BTreeSet<&DocId> = first.iter().collect();
+            let mut listed_ids: BTreeSet<DocId> = rows.iter().map(|row| row.id.clone()).collect();
+            let mut retained = last.to_vec();
+            retained.retain(|id| old_ids.contains(id) && listed_ids.contains(id));
+            retained.sort_unstable();
+            let unchanged = self.unchanged(&retained).await?;
+            rows.retain(|row| !unchanged.contains(&row.id));
+            rows.iter_mut()
+                .for_each(|row| mark_change(row, old_ids.contains(&row.id)));
+            let earlier = first.iter().chain(between).chain(last).cloned();
+            rows.extend(
+                earlier
+                    .filter(|id| listed_ids.insert(id.clone()))
+                    .map(left_row),
+            );
+        }
+        Ok(response)
+    }
+
+    async fn unchanged(&self, ids: &[DocId]) -> Result<BTreeSet<DocId>> {
+        let mut unchanged = BTreeSet::new();
+        for ids in ids.chunks(ids_at_once(&self.new.view)) {
+            let (old, new) = (self.old.get(ids).await?, self.new.get(ids).await?);
+            for ((id, old), new) in ids.iter().zip(old).zip(new) {
+                if let Some((old, new)) = old.zip(new)
+                    && self.evolution.is_same(&old, &new)
+                {
+                    unchanged.insert(id.clone());
+                }
+            }
+        }
+        Ok(unchanged)
+    }
+
+    /// Whether a document that nobody wrote passes the filters at both states or at neither.
+    fn selects_alike(&self, query: &Query) -> bool {
+        let (old, new) = (&self.old.view, &self.new.view.schema);
+        let query_view = self.query_view.as_ref().unwrap_or(old);
+        selects_alike(query.filter.as_ref(), &query_view.schema, new)
+            && selects_alike(policy_filter(self.request), &old.schema, new)
+    }
+
+    /// The rows of a feed for some documents, in id order.
+    async fn feed_rows(
+        &self,
+        query: &Query,
+        candidates: Vec<Difference>,
+        selects_alike: bool,
+    ) -> Result<Vec<Row>> {
+        let request = self.request;
+        let is_filtered = query.filter.is_some() || policy_filter(request).is_some();
+        let (mut old_ids, mut new_ids, mut unchanged_ids) =
+            (Vec::new(), Vec::new(), BTreeSet::new());
+        for Difference { id, old, new } in candidates {
+            if let (Some(old), Some(new)) = (&old, &new)
+                && self.evolution.is_same(old, new)
+            {
+                // A hidden attribute or a schema change may still have moved it across a filter.
+                if !is_filtered || (selects_alike && old == new) {
+                    continue;
+                }
+                unchanged_ids.insert(id.clone());
+            }
+            old_ids.extend(old.map(|_| id.clone()));
+            new_ids.extend(new.map(|_| id));
+        }
+        if is_filtered && !old_ids.is_empty() {
+            let earlier = only_ids(restrict_to_ids(request, query, &old_ids));
+            old_ids = self.old_ids(self.old.cutoffs, &earlier).await?.concat();
+        }
+        let mut old_ids: BTreeSet<DocId> = old_ids.into_iter().collect();
+        let mut rows = Vec::new();
+        if !new_ids.is_empty() {
+            let result = self
+                .run_on_new(&restrict_to_ids(request, query, &new_ids))
+                .await?
+                .found;
+            rows.extend(result.into_iter().flat_map(SubqueryResult::into_rows));
+        }
+        rows.retain_mut(|row| {
+            let was_there = old_ids.remove(&row.id);
+            mark_change(row, was_there);
+            !(was_there && unchanged_ids.contains(&row.id))
+        });
+        rows.extend(old_ids.into_iter().map(left_row));
+        rows.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        Ok(rows)
+    }
+
+    /// Returns a page of all changes that pass the filter before or after, in id order. `empty` is the query among no ids.
+    async fn feed(&self, query: &Query, empty: &QueryRequest) -> Result<QueryResponse> {
+        let after = match &query.paging {
+            Paging::After(place) => Some(id_of_place(place)?),
+            Paging::Off | Paging::First => None,
+        };
+        let mut response = self.run_on_new(empty).await?;
+        let (old, new) = (self.old.clone(), self.new.clone());
+        let selects_alike = self.selects_alike(query);
+        let has_earlier = old.view.schema.id_kind.is_some();
+        // One row more than the limit tells whether another page follows.
+        let (mut diff, batch_size) =
+            if has_earlier && (!selects_alike || self.evolution.alters_documents()) {
+                (
+                    Diff::including_unwritten(old, new, after).await?,
+                    usize::MAX,
+                )
+            } else {
+                (
+                    Diff::new(old, new, after).await?,
+                    query.limit.saturating_add(1),
+                )
+            };
+        let mut rows = Vec::new();
+        while rows.len() <= query.limit
+            && let Some(candidates) = diff.next_candidates(batch_size).await?
+        {
+            rows.extend(self.feed_rows(query, candidates, selects_alike).await?);
+        }
+        if rows.len() > query.limit {
+            rows.truncate(query.limit);
+            response.next = rows.last().map(|last| Cursor {
+                namespace: self.namespace.id(),
+                seq: self.new.view.seq,
+                place: place_of_id(&last.id),
+            });
+        }
+        self.namespace
+            .shared
+            .metrics
+            .history
+            .changes_total
+            .inc_by(rows.len() as u64);
+        response.found = vec![SubqueryResult::Rows(rows)];
+        Ok(response)
+    }
+}
+
+/// Restricts the query of a feed to some ids.
+fn restrict_to_ids(request: &QueryRequest, query: &Query, ids: &[DocId]) -> QueryRequest {
+    let id_filter = Filter::In {
+        attribute: "id".to_owned(),
+        values: ids.iter().map(raw::of_id).collect(),
+        negated: false,
+    };
+    let query = Query {
+        filter: Some(Filter::And(
+            [id_filter]
+                .into_iter()
+                .chain(query.filter.clone())
+                .collect(),
+        )),
+        include: query.include.clone(),
+        compute: query.compute.clone(),
+        ..Query::new(RankBy::Id, ids.len().max(1))
+    };
+    QueryRequest {
+        policy: request.policy.clone(),
+        ..query.into()
+    }
+}
+
+fn row_query(subquery: &mut Subquery) -> Option<&mut Query> {
+    match subquery {
+        Subquery::Rows(query) => Some(query),
+        Subquery::Search(search) => row_query(&mut search.base),
+        Subquery::Totals(_) | Subquery::Recall(_) => None,
+    }
+}
+
+/// Removes all that does not decide which rows a request returns.
+fn only_ids(mut request: QueryRequest) -> QueryRequest {
+    for subquery in &mut request.asks {
+        if let Subquery::Search(search) = subquery {
+            search.facets = None;
+        }
+        if let Some(query) = row_query(subquery) {
+            let needed = |per: &LimitPer| Include::Only(per.attributes.clone());
+            query.include = query.per.as_ref().map_or(Include::Nothing, needed);
+            query.compute.clear();
+        }
+    }
+    request
+}
+
+/// Raises the limits of a request by `n_rows`, as far as allowed.
+fn raise_limits(mut request: QueryRequest, n_rows: usize) -> QueryRequest {
+    let raised = |limit: usize, offset| (limit + n_rows).min(limits::QUERY_LIMIT_MAX - offset);
+    for query in request.asks.iter_mut().filter_map(row_query) {
+        query.limit = raised(query.limit, query.offset);
+        if let Some(per) = &mut query.per {
+            per.limit = raised(per.limit, query.offset);
+        }
+    }
+    if let Some(fuse) = &mut request.fuse {
+        fuse.limit = raised(fuse.limit, fuse.offset);
+    }
+    request
+}
+
+fn mark_change(row: &mut Row, was_there: bool) {
+    let change = if was_there {
+        Change::Changed
+    } else {
+        Change::Added
+    };
+    row.computed
+        .push((Change::FIELD.into(), ComputedValue::Change(change)));
+}
+
+fn left_row(id: DocId) -> Row {
+    Row {
+        id,
+        dist: None,
+        attributes: Vec::new(),
+        computed: vec![(Change::FIELD.into(), ComputedValue::Change(Change::Left))],
+        explained: Vec::new(),
+    }
+}

@@ -1,0 +1,125 @@
+//! The query-level fields of a row's explanation.
+
+use std::sync::Arc;
+
+use crate::error::Result;
+use crate::filter::describe::{conditions, describe};
+use crate::query::reply::{ComputedValue, Dist, Profile, Row, SubqueryResult};
+use crate::query::request::{Aggregate, Compute, Query, RankBy, ScoreExpr, Subquery};
+use crate::query::{self, BoundTotals};
+use crate::read::aggregate::totals;
+use crate::read::search;
+use crate::read::source::Source;
+use crate::rows::raw;
+use crate::types::filter::Filter;
+use crate::types::{DocId, RowMap};
+
+/// Conditions of a filter that an explanation lists.
+const CONDITIONS_MAX: usize = 32;
+
+/// Completes the explanations of a subquery's rows. A filter takes a count query, and one with `OR` a read of the rows.
+/// Errors: as for a query. Cancel safe.
+pub(in crate::read) async fn complete(
+    source: &Source,
+    at: usize,
+    subquery: &Subquery,
+    result: &mut SubqueryResult,
+) -> Result<()> {
+    let (Subquery::Rows(query), SubqueryResult::Rows(rows)) = (subquery, result) else {
+        return Ok(());
+    };
+    let work = source
+        .work
+        .as_ref()
+        // The codes and clusters that a search passes include those of hidden rows.
+        .filter(|_| !source.is_restricted)
+        .map(|work| *work.lock())
+        .unwrap_or_default();
+    let matching = match &query.filter {
+        None => source.live_rows(),
+        Some(filter) => {
+            let count = BoundTotals::bind(&Aggregate::count(Some(filter.clone())), &source.schema)?;
+            totals::run(source, &Arc::new(count)).await?.result.count()
+        }
+    };
+    let conditions: Vec<_> = query
+        .filter
+        .iter()
+        .flat_map(conditions)
+        .take(CONDITIONS_MAX)
+        .collect();
+    let uncertain = conditions.iter().filter(|(_, is_implied)| !is_implied);
+    let tested = test_rows(
+        source,
+        rows,
+        uncertain
+            .map(|(condition, _)| (*condition).clone())
+            .collect(),
+    )
+    .await?;
+    let is_vector = matches!(query.rank_by, RankBy::Vector { .. });
+    let profile = Arc::new(Profile {
+        metric: source.schema.metric.filter(|_| is_vector),
+        filter: query.filter.as_ref().map(describe),
+        conditions: conditions
+            .iter()
+            .map(|(condition, _)| describe(condition))
+            .collect(),
+        filtered_out: source.live_rows().saturating_sub(matching),
+        candidates: if is_vector && !source.is_restricted {
+            work.distances().min(matching)
+        } else {
+            matching
+        },
+        work,
+    });
+    for row in rows {
+        let mut results = tested.get(&row.id).into_iter().flatten();
+        let satisfies: Vec<bool> = conditions
+            .iter()
+            .map(|(_, is_implied)| *is_implied || results.next() == Some(&true))
+            .collect();
+        for explained in &mut row.explained {
+            (explained.query, explained.profile) = (at, Arc::clone(&profile));
+            explained.satisfies.clone_from(&satisfies);
+        }
+    }
+    Ok(())
+}
+
+/// Evaluates each condition on each row.
+async fn test_rows(
+    source: &Source,
+    rows: &[Row],
+    conditions: Vec<Filter>,
+) -> Result<RowMap<DocId, Vec<bool>>> {
+    if rows.is_empty() || conditions.is_empty() {
+        return Ok(RowMap::default());
+    }
+    let ids = rows.iter().map(|row| raw::of_id(&row.id)).collect();
+    let by_id = Query {
+        filter: Some(Filter::In {
+            attribute: "id".to_owned(),
+            values: ids,
+            negated: false,
+        }),
+        ..Query::new(RankBy::Id, rows.len())
+    };
+    let is_free = |name: &String| {
+        source.schema.get(name).is_none() && source.schema.nesting.get(name).is_none()
+    };
+    let names = (0..)
+        .map(|number: usize| format!("condition {number}"))
+        .filter(is_free);
+    let compute = names
+        .zip(conditions)
+        .map(|(name, filter)| (name, Compute::Score(ScoreExpr::Filter(filter))))
+        .collect();
+    let bound = Arc::new(query::bind(&Query { compute, ..by_id }, &source.schema)?);
+    let holds =
+        |(_, value): &(Arc<str>, ComputedValue)| *value == ComputedValue::Dist(Dist::Score(1.0));
+    let tested = search::run(source, &bound).await?.result.into_iter();
+    Ok(tested
+        .map(|row| (row.id, row.computed.iter().map(holds).collect()))
+        .collect())
+}

@@ -1,0 +1,151 @@
+//! Fallback for unreadable index files: the documents are scanned instead.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::lsm::{Segment, SegmentId};
+use crate::namespace::{DueOnRead, Namespace, ReportDue, is_missing};
+use crate::types::limits;
+
+/// The segments whose index a read found at least partly unreadable.
+#[derive(Debug, Default)]
+pub(crate) struct UnreadableIndexes(Mutex<IndexFailures>);
+
+#[derive(Debug, Default)]
+struct IndexFailures {
+    /// The first error per segment.
+    errors: BTreeMap<SegmentId, Error>,
+    /// Total live rows of these segments.
+    rows: u64,
+}
+
+impl UnreadableIndexes {
+    /// Unwraps a read of a segment's index file; `None` if the file is corrupt or missing and the documents may be scanned
+    /// instead. The row limit is the same as for segments that have no index yet.
+    ///
+    /// Errors: the read's, if it concerns another object or there are too many rows.
+    pub(super) fn or_fall_back<T>(
+        &self,
+        segment: &Segment,
+        outcome: Result<T>,
+    ) -> Result<Option<T>> {
+        let error = match outcome {
+            Ok(value) => return Ok(Some(value)),
+            Err(error) => error,
+        };
+        let is_lost = error.kind() == ErrorKind::Corrupted || is_missing(&error);
+        if !is_lost || error.object() != Some(segment.index.path.as_str()) {
+            return Err(error);
+        }
+        let mut failures = self.0.lock();
+        if failures.errors.contains_key(&segment.id) {
+            return Ok(None);
+        }
+        let rows = failures.rows.saturating_add(segment.live_rows());
+        if rows > limits::UNINDEXED_ROWS_MAX {
+            return Err(error);
+        }
+        failures.rows = rows;
+        failures.errors.insert(segment.id, error);
+        Ok(None)
+    }
+
+    /// Takes the recorded errors, one per segment.
+    fn take(&self) -> Vec<Error> {
+        let failures = std::mem::take(&mut *self.0.lock());
+        failures.errors.into_values().collect()
+    }
+
+    /// Reports the recorded indexes as due for repair. Returns whether there were any.
+    pub(super) fn report_for_repair(&self, namespace: &Arc<Namespace>, report: ReportDue) -> bool {
+        let errors = self.take();
+        for error in &errors {
+            namespace.shared.report_damage(error);
+            report(namespace, DueOnRead::Repair(error));
+        }
+        !errors.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Fact;
+    use crate::types::{Bound, FooterRef, ObjectRef, Stats, WalSeq};
+
+    fn damaged(object: &str) -> Result<u8> {
+        Err(Error::corrupted("damaged").with_fact(Fact::Object(object.into())))
+    }
+
+    fn of(claim: u64, rows: u64) -> Segment {
+        let object = |path| ObjectRef {
+            path,
+            bytes: 1,
+            hash: 1,
+        };
+        Segment {
+            id: SegmentId {
+                claim: WalSeq(claim),
+                n: 0,
+            },
+            parquet: object("p".to_owned()),
+            index: object(claim.to_string()),
+            footer: FooterRef {
+                offset: 0,
+                bytes: 1,
+                hash: 1,
+                lead: 0,
+            },
+            rows,
+            logical_bytes: 80,
+            stats: Stats {
+                id_min: Bound::Uint(1),
+                id_max: Bound::Uint(10),
+                attributes: Vec::new(),
+            },
+            unindexed: Vec::new(),
+            texts: None,
+            deletions: Default::default(),
+        }
+    }
+
+    #[test]
+    fn corrupt_index_falls_back_to_scan_up_to_row_limit() {
+        let unreadable = UnreadableIndexes::default();
+        let (large, small) = (of(1, limits::UNINDEXED_ROWS_MAX), of(2, 1));
+        assert_eq!(
+            unreadable.or_fall_back(&large, Ok(7)).expect("read"),
+            Some(7)
+        );
+        for _ in 0..2 {
+            let done = unreadable.or_fall_back(&large, damaged(&large.index.path));
+            assert_eq!(done.expect("as many as may be"), None);
+        }
+        let error = unreadable.or_fall_back(&small, damaged(&small.index.path));
+        assert_eq!(error.expect_err("one too many").message(), "damaged");
+        assert_eq!(unreadable.take().len(), 1);
+        assert_eq!(unreadable.take().len(), 0);
+        let gone = crate::segment::missing(&small.index.path);
+        let done = unreadable.or_fall_back::<u8>(&small, Err(gone));
+        assert_eq!(done.expect("another read"), None);
+    }
+
+    #[test]
+    fn errors_other_than_index_corruption_do_not_fall_back_to_scan() {
+        let unreadable = UnreadableIndexes::default();
+        let one = of(1, 1);
+        let others = [
+            damaged("p"),
+            damaged("other"),
+            Err(Error::unavailable("busy").with_fact(Fact::Object(one.index.path.clone()))),
+            Err(Error::corrupted("unnamed")),
+        ];
+        for other in others {
+            unreadable.or_fall_back(&one, other).expect_err("an error");
+        }
+        assert_eq!(unreadable.take().len(), 0);
+    }
+}

@@ -1,0 +1,93 @@
+//! Recall of live traffic: a sample of approximate searches is rerun exactly in the background.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::measure::recall_ratio;
+use crate::error::Result;
+use crate::namespace::Namespace;
+use crate::query::bind::{BoundQuery, BoundRank};
+use crate::query::reply::Row;
+use crate::read::search;
+use crate::read::source::Source;
+use crate::types::{AttrId, DocId};
+use crate::vector::ivf::DEFAULT_MISS_RATE;
+
+/// Measures the recall of an approximate search if it is sampled. Returns immediately.
+pub(in crate::read) fn sample_recall(
+    namespace: &Namespace,
+    source: &Source,
+    query: &BoundQuery,
+    returned: &[Row],
+) {
+    let shared = Arc::clone(&namespace.shared);
+    let BoundRank::Vector { attribute, .. } = query.rank else {
+        return;
+    };
+    // A query that lowers its recall target says nothing about index quality.
+    if shared.shutdown.is_triggered() || source.miss_rate > DEFAULT_MISS_RATE {
+        return;
+    }
+    let Some(permit) = shared.recall_sample.permit(source.live_bytes()) else {
+        return;
+    };
+    let mut exact = BoundQuery {
+        include: Vec::new(),
+        compute: Vec::new(),
+        ..query.clone()
+    };
+    if let BoundRank::Vector { exact, .. } = &mut exact.rank {
+        *exact = true;
+    }
+    let (source, exact, returned) = (source.in_background(), Arc::new(exact), returned.to_vec());
+    namespace.shared.tasks.spawn(async move {
+        let _permit = permit;
+        let truth = tokio::select! {
+            biased;
+            truth = search::run(&source, &exact) => truth.ok(),
+            () = shared.shutdown.triggered() => None,
+        };
+        // A failed search says nothing about recall. The next query will surface the error.
+        if let Some(truth) = truth {
+            let ratio = recall_ratio(&returned, &truth.result);
+            shared.metrics.query.recall_ratio.observe(ratio);
+            let counted = tally_segments(&source, attribute, (&returned, &truth.result));
+            // The next query that needs the data will surface a read error.
+            let _ = counted.await;
+        }
+    });
+}
+
+/// Records per segment how many of the `nearest` rows a search on `attr` found. Errors: from the readers.
+async fn tally_segments(
+    source: &Source,
+    attr: AttrId,
+    (returned, nearest): (&[Row], &[Row]),
+) -> Result<()> {
+    let returned: BTreeSet<&DocId> = returned.iter().map(|row| &row.id).collect();
+    let nearest: Vec<DocId> = nearest.iter().map(|row| row.id.clone()).collect();
+    for part in source.parts() {
+        let rows = part.reader.find(&nearest).await?;
+        let rows = nearest.iter().zip(rows);
+        let in_segment =
+            rows.filter(|(_, row)| row.is_some_and(|row| part.live.contains(row as usize)));
+        let (mut n_found, mut n_nearest) = (0, 0);
+        for (id, _) in in_segment {
+            n_found += u64::from(returned.contains(id));
+            n_nearest += 1;
+        }
+        let segment = part.reader.segment();
+        if let Some(recall) =
+            source
+                .recall_floor
+                .count((segment.index.hash, attr), n_found, n_nearest)
+        {
+            tracing::warn!(
+                object = %segment.index.path,
+                recall,
+                "recall below target, probing more clusters of this segment"
+            );
+        }
+    }
+    Ok(())
+}

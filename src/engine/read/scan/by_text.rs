@@ -1,0 +1,272 @@
+//! Ranking by text score: posting lists yield a part's candidates, then any other sort keys are read.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::stream::TryStreamExt;
+
+use super::chunks::matching_in_chunk;
+use super::filter::matching_rows;
+use super::top::{SortedRow, top_of_batch};
+use crate::error::{Error, Result};
+use crate::filter::{BoundFilter, Columns, RowMask};
+use crate::index::ScoredRow;
+use crate::lsm::Chunk;
+use crate::query::bind::BoundQuery;
+use crate::query::order::{BoundOrder, OrderTop, cut};
+use crate::query::score::BoundScore;
+use crate::read::source::{Clause, Part, PartId, ScoreColumns, Source, Texts};
+use crate::rows;
+use crate::segment::{BatchRows, SegmentBatch};
+use crate::types::{AttrId, DocId, IdKind, limits};
+
+/// Candidate rows of a part, ascending, and their scores.
+struct Candidates {
+    rows: Arc<[u32]>,
+    score_columns: ScoreColumns,
+}
+
+impl Candidates {
+    /// Collects the matches of a single clause.
+    fn from_clause(clause: &Clause, matches: &[ScoredRow]) -> Self {
+        let scores = matches.iter().map(|one| one.score).collect();
+        Self {
+            rows: matches.iter().map(|one| one.row).collect(),
+            score_columns: vec![(clause.column, scores)],
+        }
+    }
+}
+
+/// Returns the top `k` live, matching rows of a segment by a score that involves text. Errors: from the reader.
+pub(in crate::read) async fn top_in_segment(
+    part: &Part,
+    filter: Option<&BoundFilter>,
+    order: &Arc<BoundOrder>,
+    score: &BoundScore,
+    k: usize,
+) -> Result<Vec<SortedRow>> {
+    let live = match filter {
+        None => Arc::clone(&part.live),
+        Some(filter) => Arc::new(matching_rows(part, filter).await?),
+    };
+    let texts = part.texts.clone();
+    let texts = texts.ok_or_else(not_looked_up)?;
+    let is_text_only = order.is_by_text_alone();
+    let (number, score, by) = (part.number, score.clone(), Arc::clone(order));
+    let find = move || {
+        if is_text_only {
+            top_candidates(&texts, number, &live, (&score, &by), k)
+        } else {
+            candidates(&texts, PartId::Segment(number), &live, &score)
+        }
+    };
+    let n_bytes = part.live.len() as u64 / 8;
+    let Candidates {
+        rows,
+        score_columns,
+    } = part.compute.run_sized(n_bytes, find).await??;
+    let order = Arc::clone(order);
+    if is_text_only
+        && let Some(ids) = part
+            .or_fall_back(part.reader.ids_of(&rows).await)?
+            .flatten()
+    {
+        let best = Candidates {
+            rows,
+            score_columns,
+        };
+        return rank_candidates(PartId::Segment(number), best, &ids, &order, k);
+    }
+    let mut columns = Columns::default();
+    order.columns(&mut columns);
+    let score_columns = Arc::new(score_columns);
+    let candidate_rows = Arc::clone(&rows);
+    let rank_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
+        let start = rows.number(0).map_or(0, |first| {
+            candidate_rows.partition_point(|row| *row < first)
+        });
+        let part = start..start + batch.num_rows();
+        let score_columns = score_columns.iter().map(|(column, scores)| {
+            let scores = scores.get(part.clone()).unwrap_or_default();
+            (*column, scores.to_vec())
+        });
+        let batch = rows::with_numbers(&batch, score_columns.collect())?;
+        let all_rows = RowMask::all(batch.num_rows());
+        Ok(top_of_batch(
+            PartId::Segment(number),
+            &SegmentBatch { rows, batch },
+            &all_rows,
+            &order,
+            k,
+        ))
+    };
+    let attrs = columns.attrs();
+    let batches = part
+        .reader
+        .columns(&attrs, true, Some(rows), &part.scan, rank_batch);
+    let best: Vec<Vec<SortedRow>> = batches.await?.try_collect().await?;
+    Ok(best.into_iter().flatten().collect())
+}
+
+fn not_looked_up() -> Error {
+    Error::internal("a query's text was not looked up")
+}
+
+/// Returns the top rows of a range of tail chunks, ranked by text score alone.
+pub(in crate::read) fn top_in_tail(
+    source: &Source,
+    query: &BoundQuery,
+    part: Range<usize>,
+    order: &Arc<BoundOrder>,
+) -> Result<Vec<SortedRow>> {
+    let (k, mut best) = (query.wanted(), Vec::new());
+    let cut = |best: &mut Vec<SortedRow>| cut(best, k, order.per.as_ref(), SortedRow::group_key);
+    for number in part {
+        let chunk = &source.tail.chunks[number];
+        let live = matching_in_chunk(chunk, source, query.filter.as_ref())?;
+        best.extend(top_in_chunk(source, (number, chunk), &live, order, k)?);
+        // Bounds memory by `k`, however many rows match.
+        if best.len() > 2 * k.max(limits::CHUNK_ROWS_MAX) {
+            cut(&mut best);
+        }
+    }
+    cut(&mut best);
+    Ok(best)
+}
+
+/// Returns the top `k` rows of a chunk, ranked by text score alone.
+fn top_in_chunk(
+    source: &Source,
+    (number, chunk): (usize, &Chunk),
+    live: &RowMask,
+    order: &Arc<BoundOrder>,
+    k: usize,
+) -> Result<Vec<SortedRow>> {
+    let looked_up = source.texts.as_deref().zip(order.by_text());
+    let (texts, score) = looked_up.ok_or_else(not_looked_up)?;
+    let part = PartId::Tail(number);
+    let matches = match texts.only_clause(score) {
+        Some(clause) => top_with_ties(clause, part, live, k)?,
+        None => candidates(texts, part, live, score)?,
+    };
+    if matches.rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = rows::id_column(chunk.rows());
+    let ids = matches
+        .rows
+        .iter()
+        .map(|row| rows::id_at(ids, *row as usize));
+    let ids: Vec<DocId> = ids.collect();
+    rank_candidates(part, matches, &ids, order, k)
+}
+
+/// Returns the rows of a part that score at least as high as the `k`-th. Ties are broken later, by id.
+fn top_with_ties(clause: &Clause, part: PartId, live: &RowMask, k: usize) -> Result<Candidates> {
+    let floor = clause.floor();
+    let mut matches = clause.postings(part)?.all(&clause.scorer, live)?;
+    matches.retain(|one| one.score >= floor);
+    if let Some(before) = k.checked_sub(1).filter(|before| *before < matches.len()) {
+        let mut scores: Vec<f64> = matches.iter().map(|one| one.score).collect();
+        let (_, last, _) = scores.select_nth_unstable_by(before, |a, b| b.total_cmp(a));
+        clause.raise_floor(*last);
+        matches.retain(|one| one.score >= *last);
+    }
+    Ok(Candidates::from_clause(clause, &matches))
+}
+
+/// Returns the top `k` candidates, ranked by text score alone.
+fn rank_candidates(
+    part: PartId,
+    Candidates {
+        rows,
+        score_columns,
+    }: Candidates,
+    ids: &[DocId],
+    order: &Arc<BoundOrder>,
+    k: usize,
+) -> Result<Vec<SortedRow>> {
+    let kind = ids.first().map_or(IdKind::Uint, DocId::kind);
+    let batch = rows::with_numbers(&rows::of_ids(kind, ids)?, score_columns)?;
+    let rows = BatchRows::all(&rows);
+    let all = RowMask::all(batch.num_rows());
+    let read = SegmentBatch { rows, batch };
+    Ok(top_of_batch(part, &read, &all, order, k))
+}
+
+/// Returns the rows that a score expression can match, with their text scores.
+fn candidates(
+    texts: &Texts,
+    part: PartId,
+    live: &RowMask,
+    score: &BoundScore,
+) -> Result<Candidates> {
+    let mut scored: Vec<(AttrId, Vec<ScoredRow>)> = Vec::new();
+    let mut matches = RowMask::none(live.len());
+    for clause in texts.clauses(&score.texts()) {
+        let postings = clause.postings(part)?;
+        let clause_matches = postings.all(&clause.scorer, live)?;
+        clause_matches
+            .iter()
+            .for_each(|one| matches.set(one.row as usize, true));
+        scored.push((clause.column, clause_matches));
+    }
+    let matches = if score.is_found_by_text() {
+        &matches
+    } else {
+        live
+    };
+    // A segment's row count fits in a u32.
+    let rows: Vec<u32> = matches.iter().map(|row| row as u32).collect();
+    let score_columns = scored.into_iter().map(|(column, scored)| {
+        let mut scored = scored.into_iter().peekable();
+        let score = |row: &u32| {
+            let scored = scored.next_if(|scored| scored.row == *row);
+            scored.map_or(0.0, |scored| scored.score)
+        };
+        (column, rows.iter().map(score).collect())
+    });
+    Ok(Candidates {
+        score_columns: score_columns.collect(),
+        rows: rows.into(),
+    })
+}
+
+/// Returns the top `k` rows of a segment, ranked by text score alone.
+fn top_candidates(
+    texts: &Texts,
+    number: usize,
+    live: &RowMask,
+    (score, order): (&BoundScore, &Arc<BoundOrder>),
+    k: usize,
+) -> Result<Candidates> {
+    let part = PartId::Segment(number);
+    if let Some(clause) = texts.only_clause(score) {
+        let postings = clause.postings(part)?;
+        let mut best = postings.best(&clause.scorer, live, k, clause.floor())?;
+        if let Some(last) = best.last().filter(|_| best.len() == k) {
+            clause.raise_floor(last.score);
+        }
+        best.sort_unstable_by_key(|scored| scored.row);
+        return Ok(Candidates::from_clause(clause, &best));
+    }
+    let Candidates {
+        rows,
+        score_columns,
+    } = candidates(texts, part, live, score)?;
+    // Rows are sorted by id, so row numbers can break ties.
+    let ids: Vec<DocId> = rows.iter().map(|row| DocId::Uint((*row).into())).collect();
+    let batch = rows::with_numbers(&rows::of_ids(IdKind::Uint, &ids)?, score_columns.clone())?;
+    let mut top = OrderTop::new(Arc::clone(order), k);
+    top.offer_rows(0, &batch, &RowMask::all(rows.len()));
+    let mut chosen: Vec<usize> = top.into_sorted().iter().map(|ranked| ranked.row).collect();
+    chosen.sort_unstable();
+    let of_chosen = |scores: &Vec<f64>| chosen.iter().map(|at| scores[*at]).collect();
+    Ok(Candidates {
+        rows: chosen.iter().map(|at| rows[*at]).collect(),
+        score_columns: score_columns
+            .iter()
+            .map(|(column, scores)| (*column, of_chosen(scores)))
+            .collect(),
+    })
+}

@@ -1,0 +1,66 @@
+//! The chunks of the tail: their visible rows, and their division among threads.
+
+use crate::error::Result;
+use crate::filter::{self, BoundFilter, RowMask};
+use crate::lsm::{Chunk, TailView};
+use crate::read::source::Source;
+use crate::rows;
+
+/// Minimum rows per thread that justify splitting a scan.
+const THREAD_ROWS_MIN: usize = 8_192;
+
+/// Splits the chunks into ranges of about equal row count, one per thread.
+pub(in crate::read) fn split_among_threads(
+    tail: &TailView,
+    n_threads: usize,
+) -> Vec<std::ops::Range<usize>> {
+    let n_rows: usize = tail.chunks.iter().map(|chunk| chunk.len()).sum();
+    let n_parts = (n_rows / THREAD_ROWS_MIN).clamp(1, n_threads.max(1));
+    let rows_per_part = n_rows.div_ceil(n_parts).max(1);
+    let mut parts = Vec::with_capacity(n_parts);
+    let (mut start, mut rows) = (0, 0);
+    for (chunk, next) in tail.chunks.iter().zip(1..) {
+        rows += chunk.len();
+        if rows >= rows_per_part {
+            parts.push(start..next);
+            (start, rows) = (next, 0);
+        }
+    }
+    if start < tail.chunks.len() || parts.is_empty() {
+        parts.push(start..tail.chunks.len());
+    }
+    parts
+}
+
+/// The mask of a chunk's rows that are visible and match the filter, computed before ranking.
+pub(in crate::read) fn matching_in_chunk(
+    chunk: &Chunk,
+    source: &Source,
+    filter: Option<&BoundFilter>,
+) -> Result<RowMask> {
+    let mut mask = live_in_chunk(chunk, source);
+    if let Some(filter) = filter {
+        mask.and(&filter::eval(
+            filter,
+            &rows::align(chunk.rows(), &source.schema)?,
+        ));
+    }
+    Ok(mask)
+}
+
+/// The visible rows of a chunk.
+pub(in crate::read) fn live_in_chunk(chunk: &Chunk, source: &Source) -> RowMask {
+    if let Some(rows) = &source.tail_rows {
+        return rows.mask(chunk);
+    }
+    let seq = source.tail.seq;
+    let mut mask = if chunk.is_all_visible(seq) {
+        RowMask::all(chunk.len())
+    } else {
+        RowMask::from_fn(chunk.len(), |row| chunk.is_visible(row, seq))
+    };
+    for cutoff in source.cutoffs.iter() {
+        rows::due(chunk.rows(), cutoff).for_each(|row| mask.set(row, false));
+    }
+    mask
+}

@@ -1,0 +1,120 @@
+//! Applies a filter to a segment: by its indexes first, then to batches of the remaining rows.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use futures::future;
+use futures::stream::TryStreamExt;
+
+use crate::error::Result;
+use crate::filter::{self, BoundFilter, Columns, RowMask, Verdict};
+use crate::query::bind::BoundQuery;
+use crate::read::source::Part;
+use crate::segment::{BatchRows, SegmentBatch};
+
+/// Rows are read individually if fewer than one in this many is needed.
+const SPARSE_DIVISOR: usize = 8;
+
+/// Narrows the rows by index while prefetching `ahead`, and returns the residual filter: the whole filter if the indexes are
+/// unreadable. Errors: from the reader. Cancel safe.
+pub(in crate::read) async fn narrow(
+    part: &mut Part,
+    filter: &BoundFilter,
+    ahead: &[Range<u64>],
+) -> Result<Option<BoundFilter>> {
+    let (reader, scan) = (&part.reader, &part.scan);
+    let fetch = async {
+        match ahead {
+            [] => Ok(()),
+            ahead => Box::pin(reader.fetch_ahead(ahead, scan)).await,
+        }
+    };
+    let read = future::try_join(reader.select(filter, scan), fetch).await;
+    let Some((selected, ())) = part.or_fall_back(read)? else {
+        return Ok(Some(filter.clone()));
+    };
+    part.live = selected.among(&part.live);
+    Ok(selected.rest.clone())
+}
+
+/// Restricts a segment to the rows that match the filter of a vector search. Errors: from the reader.
+pub(in crate::read) async fn matching_part(
+    mut part: Part,
+    verdict: Verdict,
+    query: &BoundQuery,
+) -> Result<Part> {
+    let Some(filter) = query.filter.as_ref().filter(|_| verdict != Verdict::Always) else {
+        return Ok(part);
+    };
+    if let Some(rest) = narrow(&mut part, filter, &[]).await? {
+        part.live = Arc::new(Box::pin(matching_rows(&part, &rest)).await?);
+    }
+    Ok(part)
+}
+
+/// The live rows that match a filter.
+pub(in crate::read) async fn matching_rows(part: &Part, filter: &BoundFilter) -> Result<RowMask> {
+    let columns = filter_columns(Some(filter));
+    let live = Arc::clone(&part.live);
+    let filter = filter.clone();
+    let filter_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
+        let matches = filter::eval(&filter, &batch);
+        let matches = matches.iter().filter_map(|at| rows.number(at));
+        Ok(matches
+            .filter(|row| live.contains(*row as usize))
+            .collect::<Vec<u32>>())
+    };
+    let mut mask = RowMask::none(part.live.len());
+    let rows = rows_if_sparse(&part.live);
+    let (reader, attrs) = (&part.reader, columns.attrs());
+    let batches = reader.columns(&attrs, columns.id, rows, &part.scan, filter_batch);
+    let mut matches = batches.await?;
+    while let Some(rows) = matches.try_next().await? {
+        for row in rows {
+            mask.set(row as usize, true);
+        }
+    }
+    Ok(mask)
+}
+
+/// The live rows of a batch that match a filter.
+pub(in crate::read) fn matching_in_batch(
+    rows: &BatchRows,
+    batch: &RecordBatch,
+    live: &RowMask,
+    filter: Option<&BoundFilter>,
+) -> RowMask {
+    let is_live = |at| {
+        rows.number(at)
+            .is_some_and(|row| live.contains(row as usize))
+    };
+    let mut mask = RowMask::from_fn(batch.num_rows(), is_live);
+    if let Some(filter) = filter {
+        mask.and(&filter::eval(filter, batch));
+    }
+    mask
+}
+
+/// Whether so few rows are needed that they should be read individually.
+pub(in crate::read) fn is_sparse(n_needed: usize, n_rows: usize) -> bool {
+    n_needed.saturating_mul(SPARSE_DIVISOR) < n_rows
+}
+
+/// The rows of a mask, if they are few enough to read individually.
+pub(in crate::read) fn rows_if_sparse(mask: &RowMask) -> Option<Arc<[u32]>> {
+    is_sparse(mask.count(), mask.len()).then(|| {
+        mask.iter()
+            .filter_map(|row| u32::try_from(row).ok())
+            .collect()
+    })
+}
+
+/// The columns that a filter reads.
+pub(in crate::read) fn filter_columns(filter: Option<&BoundFilter>) -> Columns {
+    let mut columns = Columns::default();
+    if let Some(filter) = filter {
+        filter.columns(&mut columns);
+    }
+    columns
+}

@@ -1,0 +1,87 @@
+//! Row-level security: narrows the visible rows and the schema of a source.
+//!
+//! The policy is not joined to the query's filter. Text statistics, spelling corrections, counts and explanations are all computed
+//! from the visible rows, so they reveal nothing about the others.
+
+use std::sync::Arc;
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::chunks::matching_in_chunk;
+use super::filter::{matching_rows, narrow};
+use crate::error::{Error, Result};
+use crate::filter::{self, BoundFilter, RowMask, Verdict};
+use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::query::request::QueryRequest;
+use crate::read::source::{Part, Source, TailRows};
+use crate::types::NamespaceSchema;
+use crate::types::policy::RowPolicy;
+
+/// The schema that a request may see.
+pub(in crate::read) fn visible_schema(
+    request: &QueryRequest,
+    schema: &Arc<NamespaceSchema>,
+) -> Arc<NamespaceSchema> {
+    match &request.policy {
+        Some(policy) if !policy.hidden.is_empty() => Arc::new(policy.restrict(schema)),
+        _ => Arc::clone(schema),
+    }
+}
+
+/// Hides the rows that fail the policy's filter, then replaces the schema. Errors: from the readers. Cancel safe.
+pub(in crate::read) async fn restrict(
+    mut source: Source,
+    policy: &RowPolicy,
+    schema: Arc<NamespaceSchema>,
+) -> Result<Source> {
+    if let Some(filter) = &policy.filter {
+        // A filter that does not fit this namespace shows nothing: its error would describe hidden attributes.
+        let filter = filter::bind(filter, &source.schema).unwrap_or(BoundFilter::Constant(false));
+        let parts: Vec<_> = source
+            .parts()
+            .into_iter()
+            .map(|part| in_segment(part, &filter))
+            .collect();
+        let live: Vec<_> = stream::iter(parts)
+            .buffered(SEGMENT_CONCURRENCY)
+            .try_collect()
+            .await?;
+        let rows = in_tail(&source, filter).await?;
+        source.tail.live_rows = rows.count();
+        (source.live, source.tail_rows) = (live.into(), Some(Arc::new(rows)));
+    }
+    source.schema = schema;
+    source.is_restricted = true;
+    Ok(source)
+}
+
+async fn in_tail(source: &Source, filter: BoundFilter) -> Result<TailRows> {
+    if source.tail.chunks.is_empty() {
+        return Ok(TailRows::default());
+    }
+    let scanned = source.clone();
+    let scan = move || {
+        let mut rows = TailRows::default();
+        for chunk in scanned.tail.chunks.iter() {
+            rows.insert(chunk, matching_in_chunk(chunk, &scanned, Some(&filter))?);
+        }
+        Ok::<_, Error>(rows)
+    };
+    source.compute.run(scan).await?
+}
+
+async fn in_segment(mut part: Part, filter: &BoundFilter) -> Result<Arc<RowMask>> {
+    let segment = Arc::clone(part.reader.segment());
+    let rows = async {
+        Ok::<_, Error>(match filter::prune(filter, &segment.stats) {
+            Verdict::Always => part.live,
+            Verdict::Never => Arc::new(RowMask::none(part.live.len())),
+            Verdict::Maybe => match narrow(&mut part, filter, &[]).await? {
+                Some(rest) => Arc::new(matching_rows(&part, &rest).await?),
+                None => part.live,
+            },
+        })
+    };
+    rows.await
+        .map_err(|error| with_segment_context(error, &segment))
+}

@@ -1,0 +1,221 @@
+//! Exact scan of one segment: filters by index, evaluates the residual filter in batches, then ranks the matches.
+
+use std::sync::Arc;
+
+use futures::stream::TryStreamExt;
+
+use super::by_text;
+use super::filter::{filter_columns, matching_in_batch, narrow, rows_if_sparse};
+use super::plan::{Choice, FilterUse, choose};
+use super::top::{SegmentTop, SortedRow, top_of_batch};
+use crate::error::Result;
+use crate::filter::{BoundFilter, RowMask, Verdict};
+use crate::format::segment::{Footer, RowOrder};
+use crate::index::{ColumnTop, IndexCoverage, SparseTop, TopKey};
+use crate::namespace::with_segment_context;
+use crate::query::bind::BoundQuery;
+use crate::query::order::{BoundOrder, cut};
+use crate::query::plan::{HEADROOM, Plan};
+use crate::read::source::{Part, PartId};
+use crate::rows::sparse::Entry;
+use crate::segment::SegmentBatch;
+use crate::store::cache::Purpose;
+use crate::types::AttrId;
+
+/// Rounds of a scan-first plan, and their growth factor, before it falls back to filtering first.
+const SCANS_MAX: usize = 3;
+const SCAN_GROWTH: usize = 8;
+
+/// Scans a segment for its top rows; `verdict` is the result of pruning by stats. Errors: from the reader, naming the segment.
+/// Cancel safe.
+pub(in crate::read) async fn scan(
+    part: Part,
+    verdict: Verdict,
+    query: &BoundQuery,
+    order: &Arc<BoundOrder>,
+) -> Result<SegmentTop> {
+    let segment = Arc::clone(part.reader.segment());
+    let scanned = part
+        .span()
+        .scope(scan_part(part, verdict, query, order))
+        .await;
+    scanned.map_err(|error| with_segment_context(error, &segment))
+}
+
+async fn scan_part(
+    mut part: Part,
+    verdict: Verdict,
+    query: &BoundQuery,
+    order: &Arc<BoundOrder>,
+) -> Result<SegmentTop> {
+    let filter = query.filter.as_ref().filter(|_| verdict != Verdict::Always);
+    let filter = match filter {
+        None => None,
+        Some(filter) => {
+            let choice = choose(&part, filter, FilterUse::Rows(query), part.plan).await?;
+            if choice.plan == Plan::ScanFirst
+                && let Some(best) =
+                    scan_first(&part, filter, order, &choice, query.wanted()).await?
+            {
+                return Ok(SegmentTop::Ordered(best));
+            }
+            narrow(&mut part, filter, choice.ahead()).await?
+        }
+    };
+    let (filter, k) = (filter.as_ref(), query.wanted());
+    let best = match order.by_text() {
+        Some(score) => by_text::top_in_segment(&part, filter, order, score, k).await?,
+        None => top_rows(&part, filter, order, k).await?,
+    };
+    Ok(SegmentTop::Ordered(best))
+}
+
+/// Returns the top `k` live rows that match the filter.
+async fn top_rows(
+    part: &Part,
+    filter: Option<&BoundFilter>,
+    order: &Arc<BoundOrder>,
+    k: usize,
+) -> Result<Vec<SortedRow>> {
+    let first = match filter {
+        None => first_rows(part, order, k).await?,
+        Some(_) => None,
+    };
+    // Only the result rows are read, however large the segment.
+    let purpose = match first {
+        Some(_) => &Purpose::Rows,
+        None => &part.scan,
+    };
+    let rows = first.or_else(|| rows_if_sparse(&part.live));
+    read_ordered(part, filter, order, k, rows, purpose).await
+}
+
+/// Scans growing prefixes of the sort order until enough rows match; `None` if columns do not determine the order or too few rows
+/// match.
+async fn scan_first(
+    part: &Part,
+    filter: &BoundFilter,
+    order: &Arc<BoundOrder>,
+    choice: &Choice,
+    k: usize,
+) -> Result<Option<Vec<SortedRow>>> {
+    let n_rows = part.live.count();
+    let expected = k as f64 * HEADROOM / choice.costs.share.max(f64::MIN_POSITIVE);
+    // The cast saturates: a filter expected to match nothing starts with all rows.
+    let mut count = (expected as usize).clamp(k, n_rows.max(k));
+    for _ in 0..SCANS_MAX {
+        let Some(rows) = first_rows(part, order, count).await? else {
+            return Ok(None);
+        };
+        let best = read_ordered(part, Some(filter), order, k, Some(rows), &part.scan).await?;
+        if best.len() == k || count >= n_rows {
+            return Ok(Some(best));
+        }
+        count = count.saturating_mul(SCAN_GROWTH).min(n_rows);
+    }
+    Ok(None)
+}
+
+/// Reads `rows`, or all rows, and returns the top `k` live matches.
+async fn read_ordered(
+    part: &Part,
+    filter: Option<&BoundFilter>,
+    order: &Arc<BoundOrder>,
+    k: usize,
+    rows: Option<Arc<[u32]>>,
+    purpose: &Purpose,
+) -> Result<Vec<SortedRow>> {
+    let by_id = order.by_id();
+    let mut columns = filter_columns(filter);
+    order.columns(&mut columns);
+    let (live, filter) = (Arc::clone(&part.live), filter.cloned());
+    let (number, per) = (part.number, order.per.clone());
+    let order = Arc::clone(order);
+    let rank_batch = move |read: SegmentBatch| {
+        let mask = matching_in_batch(&read.rows, &read.batch, &live, filter.as_ref());
+        Ok(top_of_batch(
+            PartId::Segment(number),
+            &read,
+            &mask,
+            &order,
+            k,
+        ))
+    };
+    let mut best: Vec<SortedRow> = Vec::new();
+    let (reader, attrs) = (&part.reader, columns.attrs());
+    let batches = reader.columns(&attrs, true, rows, purpose, rank_batch);
+    let mut batches = batches.await?;
+    while let Some(more) = batches.try_next().await? {
+        best.extend(more);
+        cut(&mut best, k, per.as_ref(), SortedRow::group_key);
+        // The remaining batches have larger ids.
+        if by_id == Some(false) && best.len() == k {
+            break;
+        }
+    }
+    Ok(best)
+}
+
+/// Returns the numbers of the top `k` live rows, ascending, if they can be determined without reading the rows.
+async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<Arc<[u32]>>> {
+    let footer = part.reader.footer().await?;
+    // Rows are sorted by id, so an order that begins with the id needs no keys.
+    let RowOrder::Ids = footer.row_order();
+    let by_id = |descending| Ok(Some(first_or_last_rows(&part.live, k, descending)));
+    if let Some(descending) = order.by_id() {
+        return by_id(descending);
+    }
+    if let Some((attr, query)) = order.by_sparse() {
+        return first_by_posting_lists(part, &footer, (attr, query), k).await;
+    }
+    let Some(keys) = order.by_columns(&|attr| footer.indexed(attr)) else {
+        return Ok(None);
+    };
+    match keys.first() {
+        None => return by_id(false),
+        Some(TopKey::Row { descending }) => return by_id(*descending),
+        Some(TopKey::Column { .. }) => {}
+    }
+    let Some(top) = ColumnTop::new(keys, Arc::clone(&part.live), k) else {
+        return Ok(None);
+    };
+    let read = part.reader.run_rounds(top, &part.scan).await;
+    let Some(mut rows) = part.or_fall_back(read)? else {
+        return Ok(None);
+    };
+    rows.sort_unstable();
+    Ok(Some(rows.into()))
+}
+
+/// Returns the numbers, ascending, of the top `k` live rows by sparse dot product, if posting lists are available.
+async fn first_by_posting_lists(
+    part: &Part,
+    footer: &Footer,
+    (attr, query): (AttrId, &Arc<[Entry]>),
+    k: usize,
+) -> Result<Option<Arc<[u32]>>> {
+    let Some(index) = footer.sparse(attr) else {
+        let absent = matches!(footer.indexed(attr), IndexCoverage::Absent);
+        return Ok(absent.then(|| Arc::from([])));
+    };
+    let (index, query) = (Arc::clone(index), Arc::clone(query));
+    let top = SparseTop::new(index, query, Arc::clone(&part.live), k);
+    let read = part.reader.run_rounds(top, &part.scan).await;
+    let Some(scored) = part.or_fall_back(read)? else {
+        return Ok(None);
+    };
+    let mut rows: Vec<u32> = scored.iter().map(|scored| scored.row).collect();
+    rows.sort_unstable();
+    Ok(Some(rows.into()))
+}
+
+/// The first `k` rows of a mask, or the last.
+fn first_or_last_rows(mask: &RowMask, k: usize, from_end: bool) -> Arc<[u32]> {
+    let skipped = if from_end {
+        mask.count().saturating_sub(k)
+    } else {
+        0
+    };
+    let rows = mask.iter().filter_map(|row| u32::try_from(row).ok());
+    rows.skip(skipped).take(k).collect()
+}

@@ -1,0 +1,78 @@
+//! Runs a bound query: scans the tail and the segments concurrently, merges their top rows, and fetches the winners' attributes.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::future;
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::fetch::{self, Winners};
+use super::merge::{merge_nearest_with_ids, merge_ordered};
+use super::output::SubqueryOutput;
+use super::scan::prune::prune_segments;
+use super::scan::top::SegmentTop;
+use super::scan::{segment, tail};
+use super::source::{Part, Source};
+use super::text::postings::with_texts;
+use super::vector::{self, inputs::NearestQuery};
+use crate::error::Result;
+use crate::filter::Verdict;
+use crate::namespace::SEGMENT_CONCURRENCY;
+use crate::query::bind::{BoundQuery, BoundRank};
+use crate::query::reply::Row;
+
+/// Runs a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the store,
+/// with code `object_missing` if an object is gone. Cancel safe.
+pub(super) async fn run(
+    source: &Source,
+    query: &Arc<BoundQuery>,
+) -> Result<SubqueryOutput<Vec<Row>>> {
+    let source = &with_texts(source, query).await?;
+    let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
+    let (tail, segments) = future::try_join(
+        pin!(tail::scan(source, query)),
+        pin!(scan_segments(parts, query)),
+    )
+    .await?;
+    stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
+    let (ranked, next) = match (tail, segments) {
+        (tail::TailTop::Nearest(tail), segments) => {
+            let ranked = merge_nearest_with_ids(source, query, tail, segments).await?;
+            (ranked, None)
+        }
+        (tail::TailTop::Ordered { best, order, .. }, segments) => {
+            let (winners, next) = merge_ordered(query, &order, best, segments);
+            (Winners::Ranked(winners), next)
+        }
+    };
+    Ok(SubqueryOutput {
+        result: fetch::rows(source, query, ranked).await?,
+        next,
+        stats,
+    })
+}
+
+async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Result<Vec<SegmentTop>> {
+    match &query.rank {
+        BoundRank::Vector {
+            attribute,
+            metric,
+            vector,
+            exact,
+        } => {
+            let nearest = NearestQuery {
+                attribute: *attribute,
+                metric: *metric,
+                vector,
+                count: query.wanted(),
+                exact: *exact,
+            };
+            vector::segments::scan(parts, query, nearest).await
+        }
+        BoundRank::Order(order) => {
+            let scanned = stream::iter(parts)
+                .map(|(part, verdict)| segment::scan(part, verdict, query, order));
+            scanned.buffered(SEGMENT_CONCURRENCY).try_collect().await
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The input of a query: the tail, the segments and their visible rows, all from one state.
+//!
+//! Owns: the data that the steps of a read share. Must not know: how any of it is loaded or searched. Read `Source` first, then
+//! `part.rs`.
+
+mod address;
+mod part;
+mod tail_rows;
+mod texts;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use self::part::add_work;
+use super::index_fallback::UnreadableIndexes;
+use super::warm::queue::WarmupQueue;
+use crate::filter::RowMask;
+use crate::lsm::TailView;
+use crate::namespace::{NodeState, RecallFloor, View, Visibility};
+use crate::query::plan::Plan;
+use crate::runtime::ComputePool;
+use crate::segment::SegmentReader;
+use crate::store::cache::{BlockCache, Purpose, ScanShare};
+use crate::types::NamespaceSchema;
+use crate::types::system::Cutoffs;
+use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
+
+pub(super) use self::address::{PartId, RowAddress};
+pub(super) use self::part::{Part, divide_cache_budget};
+pub(super) use self::tail_rows::TailRows;
+pub(super) use self::texts::{Clause, ScoreColumns, Texts};
+
+/// A state to read from. Clones share the data.
+#[derive(Debug, Clone)]
+pub(crate) struct Source {
+    pub(crate) schema: Arc<NamespaceSchema>,
+    pub(crate) tail: TailView,
+    /// The predicates that hide rows of the tail.
+    pub(crate) cutoffs: Cutoffs,
+    /// The visible rows of the tail, if a row security policy has a filter.
+    pub(super) tail_rows: Option<Arc<TailRows>>,
+    /// Whether a row security policy applies, so that the response must not describe segments.
+    pub(super) is_restricted: bool,
+    pub(crate) segments: Arc<[SegmentReader]>,
+    /// The visible rows of each segment.
+    pub(crate) live: Arc<[Arc<RowMask>]>,
+    pub(crate) compute: Arc<ComputePool>,
+    pub(crate) cache: Arc<BlockCache>,
+    /// The requested plan, used if applicable.
+    pub(crate) plan: Option<Plan>,
+    /// The share of the nearest rows that searches by codes may miss.
+    pub(super) miss_rate: f64,
+    pub(super) recall_floor: Arc<RecallFloor>,
+    /// Indexes that this read found unreadable.
+    pub(crate) unreadable: Arc<UnreadableIndexes>,
+    /// Warm-up jobs for frequently searched vectors.
+    pub(super) warmup: Arc<WarmupQueue>,
+    /// Posting lists and scorers of text clauses, once loaded.
+    pub(super) texts: Option<Arc<Texts>>,
+    /// Bytes that its scans may bring into the cache.
+    pub(super) scan_bytes: u64,
+    /// The work of vector searches; set if result rows carry explanations.
+    pub(super) work: Option<Arc<Mutex<SearchWork>>>,
+}
+
+impl Source {
+    pub(crate) fn new(view: &View, visibility: Visibility, shared: &NodeState) -> Self {
+        Self {
+            schema: Arc::clone(&view.schema),
+            tail: TailView {
+                live_rows: view.tail.live_rows - visibility.hidden_in_tail,
+                ..view.tail.clone()
+            },
+            cutoffs: visibility.period.cutoffs,
+            tail_rows: None,
+            is_restricted: false,
+            segments: Arc::clone(&view.segments),
+            live: visibility.segments,
+            compute: Arc::clone(&shared.compute),
+            cache: Arc::clone(&shared.cache),
+            plan: None,
+            miss_rate: DEFAULT_MISS_RATE,
+            recall_floor: Arc::clone(&shared.recall_floor),
+            unreadable: Arc::default(),
+            warmup: Arc::default(),
+            texts: None,
+            scan_bytes: shared.cache.scan_bytes(),
+            work: None,
+        }
+    }
+
+    /// Sets the plan to use if applicable.
+    pub(super) fn with_plan(mut self, plan: Option<Plan>) -> Self {
+        self.plan = plan;
+        self
+    }
+
+    /// Sets the average recall that vector searches aim for.
+    pub(super) fn with_target_recall(mut self, target: Option<f64>) -> Self {
+        self.miss_rate = target.map_or(DEFAULT_MISS_RATE, |target| 1.0 - target);
+        self
+    }
+
+    /// Sets whether result rows carry explanations, and restarts the count of work.
+    pub(super) fn with_explanations(mut self, explains: bool) -> Self {
+        self.work = explains.then(Arc::default);
+        self
+    }
+
+    /// Returns a copy that reads at low priority and bypasses the cache: no query needs the blocks of a sampled exact search.
+    pub(super) fn in_background(&self) -> Self {
+        let segments = self.segments.iter().map(SegmentReader::in_background);
+        Self {
+            segments: segments.collect(),
+            scan_bytes: 0,
+            work: None,
+            ..self.clone()
+        }
+    }
+
+    /// The segments with their numbers and visible rows. Each gets the scan's full cache budget.
+    pub(super) fn parts(&self) -> Vec<Part> {
+        let parts = self.segments.iter().zip(self.live.iter()).enumerate();
+        parts
+            .map(|(number, (reader, live))| Part {
+                number,
+                reader: reader.clone(),
+                live: Arc::clone(live),
+                scan: Purpose::Scan(ScanShare::new(self.scan_bytes)),
+                plan: self.plan,
+                miss_rate: self.miss_rate,
+                recall_floor: Arc::clone(&self.recall_floor),
+                unreadable: Arc::clone(&self.unreadable),
+                warmup: Arc::clone(&self.warmup),
+                texts: self.texts.clone(),
+                work: self.work.clone(),
+                compute: Arc::clone(&self.compute),
+            })
+            .collect()
+    }
+
+    /// Counts the work of a vector search in the tail, for explanations.
+    pub(super) fn count_work(&self, work: SearchWork) {
+        add_work(self.work.as_ref(), work);
+    }
+
+    /// Rows that are visible, in the tail and in segments.
+    pub(super) fn live_rows(&self) -> u64 {
+        let segments = self.live.iter().map(|live| live.count() as u64);
+        self.tail.live_rows + segments.sum::<u64>()
+    }
+
+    /// Logical bytes of the visible rows, prorated for segments with deletions.
+    pub(super) fn live_bytes(&self) -> u64 {
+        let segments = self.segments.iter().zip(self.live.iter());
+        let bytes = segments.map(|(reader, live)| {
+            let segment = reader.segment();
+            let bytes = u128::from(segment.logical_bytes) * live.count() as u128;
+            // Cannot overflow, as live rows never exceed total rows.
+            u64::try_from(bytes / u128::from(segment.rows.max(1))).unwrap_or(u64::MAX)
+        });
+        self.tail.live_bytes.saturating_add(bytes.sum())
+    }
+}

@@ -1,0 +1,87 @@
+//! A segment of a source, with the state of its scan.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::texts::Texts;
+use crate::error::Result;
+use crate::filter::RowMask;
+use crate::namespace::RecallFloor;
+use crate::query::plan::Plan;
+use crate::read::index_fallback::UnreadableIndexes;
+use crate::read::warm::queue::WarmupQueue;
+use crate::runtime::ComputePool;
+use crate::segment::SegmentReader;
+use crate::store::cache::{Purpose, ScanShare};
+use crate::telemetry::Span;
+use crate::types::AttrId;
+use crate::vector::ivf::SearchWork;
+
+/// A segment of a source.
+#[derive(Debug, Clone)]
+pub(in crate::read) struct Part {
+    pub(in crate::read) number: usize,
+    pub(in crate::read) reader: SegmentReader,
+    /// The rows to scan: initially the live rows, later narrowed by the filter.
+    pub(in crate::read) live: Arc<RowMask>,
+    pub(in crate::read) scan: Purpose,
+    /// The requested plan, used if applicable.
+    pub(in crate::read) plan: Option<Plan>,
+    /// The share of the nearest rows that a search by codes may miss.
+    pub(super) miss_rate: f64,
+    pub(super) recall_floor: Arc<RecallFloor>,
+    pub(in crate::read) unreadable: Arc<UnreadableIndexes>,
+    pub(in crate::read) warmup: Arc<WarmupQueue>,
+    pub(in crate::read) texts: Option<Arc<Texts>>,
+    pub(super) work: Option<Arc<Mutex<SearchWork>>>,
+    pub(in crate::read) compute: Arc<ComputePool>,
+}
+
+/// Adds `work` to the total, if one is kept.
+pub(super) fn add_work(total: Option<&Arc<Mutex<SearchWork>>>, work: SearchWork) {
+    if let Some(total) = total {
+        total.lock().add(work);
+    }
+}
+
+impl Part {
+    /// Counts the work of a vector search, for explanations.
+    pub(in crate::read) fn count_work(&self, work: SearchWork) {
+        add_work(self.work.as_ref(), work);
+    }
+
+    /// Starts the span of a search in this segment.
+    pub(in crate::read) fn span(&self) -> Span {
+        let span = Span::child("search.segment");
+        span.text("elacsym.key", &self.reader.segment().parquet.path);
+        span
+    }
+
+    /// The target miss rate for an approximate search on `attr`.
+    pub(in crate::read) fn miss_rate(&self, attr: AttrId) -> f64 {
+        let index = self.reader.segment().index.hash;
+        self.recall_floor.aim((index, attr), self.miss_rate)
+    }
+
+    /// Unwraps a read of the index file; `None` if the file is unreadable and the caller should scan the documents instead.
+    /// Errors: the read's, if the documents are no substitute or are too many.
+    pub(in crate::read) fn or_fall_back<T>(&self, read: Result<T>) -> Result<Option<T>> {
+        self.unreadable.or_fall_back(self.reader.segment(), read)
+    }
+}
+
+/// Divides a scan's cache budget among its segments in proportion to their sizes.
+pub(in crate::read) fn divide_cache_budget<'a>(
+    scan_bytes: u64,
+    parts: impl Iterator<Item = &'a mut Part>,
+) {
+    let parts: Vec<&mut Part> = parts.collect();
+    let file_bytes = |part: &Part| part.reader.segment().parquet.bytes;
+    let total_bytes = parts.iter().map(|part| file_bytes(part));
+    let total_bytes = total_bytes.fold(0, u64::saturating_add);
+    for part in parts {
+        let share = ScanShare::for_file(scan_bytes, file_bytes(part), total_bytes);
+        part.scan = Purpose::Scan(share);
+    }
+}

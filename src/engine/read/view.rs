@@ -1,0 +1,137 @@
+//! Runs a request on one view: tries the result cache, binds the request, finds the visible rows and reports the coverage.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::bind::{bind_all, check_unindexed_scan};
+use super::output::{ScanStats, SubqueryOutput};
+use super::scan::policy;
+use super::source::Source;
+use super::warm::queue::spawn_warmup;
+use super::{execute, explain};
+use crate::error::Result;
+use crate::lsm::SegmentId;
+use crate::lsm::state::Lifecycle;
+use crate::namespace::{Namespace, ReportDue, View, degraded, not_found};
+use crate::query::cursor::Cursor;
+use crate::query::reply::{Coverage, QueryResponse};
+use crate::query::request::QueryRequest;
+use crate::telemetry::Span;
+use crate::types::system::Cutoffs;
+
+/// Runs a request on one view, without the `skipped` segments, unless the result cache has its result.
+pub(super) async fn run_view(
+    request: &QueryRequest,
+    report: ReportDue,
+    namespace: &Arc<Namespace>,
+    view: &Arc<View>,
+    cutoffs: Cutoffs,
+    skipped: &BTreeSet<SegmentId>,
+) -> Result<QueryResponse> {
+    let shared = &namespace.shared;
+    if view.state.life != Lifecycle::Live {
+        return Err(not_found(&namespace.name));
+    }
+    let key = shared
+        .results
+        .key(namespace.id(), request)
+        .filter(|_| skipped.is_empty());
+    if let Some(response) = key
+        .as_ref()
+        .and_then(|key| shared.results.get(key, request, view, cutoffs))
+    {
+        if response.next.is_some() {
+            namespace.cache_past_view(view);
+        }
+        return Ok(response);
+    }
+    let began_ms = shared.clock.monotonic_ms();
+    let planning = Span::child("plan");
+    let schema = policy::visible_schema(request, &view.schema);
+    let subqueries = bind_all(request, &schema)?;
+    if !request.explain {
+        check_unindexed_scan(&subqueries, view)?;
+    }
+    drop(planning);
+    let visibility = if skipped.is_empty() {
+        namespace.visibility(view, cutoffs).await?
+    } else {
+        let live = Box::pin(namespace.live_rows_without(view, skipped)).await?;
+        Box::pin(namespace.hide(view, live, cutoffs)).await?
+    };
+    let degraded = degraded(view, skipped);
+    let n_skipped = degraded
+        .as_ref()
+        .map_or(0, |lost| lost.segments.len() as u64);
+    let period = visibility.period;
+    let mut source = Source::new(view, visibility, shared)
+        .with_plan(request.plan)
+        .with_target_recall(request.target_recall)
+        .with_explanations(request.explain_rows);
+    if let Some(row_policy) = &request.policy {
+        source = Box::pin(policy::restrict(source, row_policy, schema)).await?;
+    }
+    let SubqueryOutput {
+        result: (found, reports),
+        next,
+        stats,
+    } = if request.explain {
+        let plan = Box::pin(explain::plan::describe(
+            &source,
+            view.seq,
+            request,
+            &subqueries,
+        ))
+        .await?;
+        SubqueryOutput {
+            result: (vec![plan], Vec::new()),
+            next: None,
+            stats: ScanStats::default(),
+        }
+    } else {
+        execute::run(namespace, &source, request, subqueries).await?
+    };
+    let next = next.map(|place| {
+        namespace.cache_past_view(view);
+        Cursor {
+            namespace: namespace.id(),
+            seq: view.seq,
+            place,
+        }
+    });
+    let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+    if source.unreadable.report_for_repair(namespace, report) {
+        shared.metrics.damage.unindexed_queries_total.inc();
+    }
+    spawn_warmup(namespace, &source.warmup);
+    if degraded.is_some() {
+        shared.metrics.damage.degraded_queries_total.inc();
+    }
+    let n_skipped = n_skipped * request.asks.len() as u64;
+    let coverage = Coverage {
+        as_of_seq: view.seq,
+        rows_total: source.live_rows(),
+        unindexed_rows: source.tail.live_rows,
+        bytes_total: source.live_bytes(),
+        segments_searched: stats.segments_searched,
+        // Skipped segments are reported separately.
+        segments_pruned: stats.segments_pruned.saturating_sub(n_skipped),
+        execution_us: elapsed_ms * 1_000,
+        // Costs are filled in when the request completes.
+        ..Coverage::default()
+    };
+    let response = QueryResponse {
+        found,
+        reports,
+        coverage,
+        degraded,
+        next,
+        nesting: source.schema.nesting.clone(),
+        metric: view.schema.metric,
+        next_since: None,
+    };
+    if let Some(key) = key {
+        shared.results.put(key, request, view, period, &response);
+    }
+    Ok(response)
+}

@@ -1,0 +1,471 @@
+//! Segments with a vector index: rows are found by their codes and returned with exact distances.
+
+use bytes::Bytes;
+use serde_json::json;
+
+use super::json::{ask, everything, schema, upsert_json};
+use super::tools::view;
+use super::vectors::distance;
+use super::*;
+use crate::engine::Compaction;
+use crate::format::joined;
+use crate::lsm::Policy;
+use crate::query::reply::Row;
+use crate::read::joined_index;
+use crate::vector::ivf::{Assignment, DEFAULT_MISS_RATE};
+
+const DIMS: u64 = 64;
+const ROWS: u64 = 3_000;
+
+fn mixed(at: u64) -> i64 {
+    (at.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33) as i64
+}
+
+/// A vector near one of fifty points.
+fn vector(id: u64, version: u64) -> Vec<i64> {
+    let clump = mixed(id) % 50;
+    let at = |dim| mixed(clump as u64 * 64 + dim) % 100 + mixed(id * 64 + dim + version) % 30;
+    (0..DIMS).map(at).collect()
+}
+
+fn batch(ids: std::ops::Range<u64>, version: u64) -> WriteBatch {
+    let rows = ids.map(|id| json!({"id": id, "year": id % 100, "vector": vector(id, version)}));
+    let kind = format!("[{DIMS}]f32");
+    WriteBatch {
+        schema: Some(schema(&[("vector", &kind)])),
+        ..upsert_json(&rows.collect(), Some(DistanceMetric::EuclideanSquared))
+    }
+}
+
+fn numbers(values: impl IntoIterator<Item = f64>) -> RawValue {
+    RawValue::Numbers {
+        values: values.into_iter().collect(),
+        integers: false,
+    }
+}
+
+fn nearest(vector: RawValue, exact: bool, filter: Filter) -> Query {
+    Query {
+        rank_by: RankBy::Vector {
+            attribute: "vector".to_owned(),
+            vector,
+            exact,
+        },
+        limit: 20,
+        filter: Some(filter),
+        include: Include::Nothing,
+        ..all()
+    }
+}
+
+/// Measures recall, asserting that every returned row matches the exact search's result for it.
+async fn recall(
+    engine: &Engine,
+    vectors: impl Iterator<Item = RawValue>,
+    filter: &Filter,
+    matching: usize,
+) -> f64 {
+    let (mut hits, mut all) = (0, 0);
+    for vector in vectors {
+        let exact = ask(engine, nearest(vector.clone(), true, filter.clone())).await;
+        let found = ask(engine, nearest(vector, false, filter.clone())).await;
+        assert_eq!(exact.len(), matching.min(20));
+        assert_eq!(found.len(), exact.len(), "as many as match");
+        assert!(found.is_sorted_by(|a, b| (distance(a), &a.id) < (distance(b), &b.id)));
+        let is_exact = |row: &&Row| {
+            exact
+                .iter()
+                .any(|other| other.id == row.id && other.dist == row.dist)
+        };
+        hits += found.iter().filter(is_exact).count();
+        all += exact.len();
+    }
+    hits as f64 / all as f64
+}
+
+#[tokio::test]
+async fn vector_index_keeps_its_recall_through_updates_deletes_and_compaction() {
+    let bucket = memory();
+    let engine = engine_on(Arc::clone(&bucket), 1);
+    for part in 0..3 {
+        let ids = part * ROWS / 3..(part + 1) * ROWS / 3;
+        tools::write(&engine, batch(ids, 0)).await;
+    }
+    tools::flush(&engine).await;
+    for reader in view(&engine).await.segments.iter() {
+        let attribute = view(&engine).await.schema.vectors()[0].1.id;
+        let clusters = reader.clusters(attribute, DistanceMetric::EuclideanSquared);
+        assert!(clusters.await.expect("it is whole").is_some(), "an index");
+    }
+    let tenth = tools::from(90).filter.expect("a filter");
+    let check = async |engine: &Engine, rows: usize, when: &str| {
+        for (filter, matching) in [(everything(), rows), (tenth.clone(), rows / 10)] {
+            let near = |id| numbers(vector(id, 7).into_iter().map(|x| x as f64));
+            let vectors = (0..ROWS).step_by(150).map(near);
+            let recall = recall(engine, vectors, &filter, matching).await;
+            assert!(recall >= 0.97, "{when}: {recall}");
+        }
+    };
+    check(&engine, 3_000, "one segment").await;
+    // Replaced documents are found only at their new vectors.
+    tools::write(&engine, batch(0..1_000, 5)).await;
+    let gone: Vec<i64> = (2_000..2_500).collect();
+    tools::write(&engine, delete(&gone)).await;
+    check(&engine, 2_500, "a tail over it").await;
+    tools::flush(&engine).await;
+    check(&engine, 2_500, "two segments").await;
+    engine.compact(&name(), false).await.expect("a merge");
+    check(&engine_on(bucket, 2), 2_500, "merged, cold").await;
+}
+
+#[tokio::test]
+async fn hot_codes_become_resident_if_they_fit_and_results_are_unchanged() {
+    for (cache_bytes, fit) in [(64 << 20, true), (256 << 10, false)] {
+        let options = EngineOptions {
+            cache_bytes,
+            ..EngineOptions::default()
+        };
+        let engine = engine_with(memory(), 1, options);
+        tools::write(&engine, batch(0..ROWS, 0)).await;
+        tools::flush(&engine).await;
+        let view = view(&engine).await;
+        let attribute = view.schema.vectors()[0].1.id;
+        let is_whole = || view.segments[0].resident_codes(attribute).is_whole();
+        // Filters matching all, many and few rows cover both cluster probes and per-row code lookups.
+        let filters = [0, 50, 97].map(|year| tools::from(year).filter.expect("a filter"));
+        let answers = async || {
+            let mut found = Vec::new();
+            for id in (0..ROWS).step_by(200) {
+                let near = numbers(vector(id, 7).into_iter().map(|x| x as f64));
+                for filter in &filters {
+                    found.push(ask(&engine, nearest(near.clone(), false, filter.clone())).await);
+                }
+            }
+            found
+        };
+        // This happens in the background.
+        let becomes_whole = async || {
+            for _ in 0..30_000 {
+                if is_whole() == fit {
+                    break;
+                }
+                crate::runtime::clock::sleep_ms(1).await;
+            }
+            is_whole()
+        };
+        assert!(!is_whole(), "nobody has asked");
+        let first = answers().await;
+        assert_eq!(becomes_whole().await, fit, "{cache_bytes}");
+        assert_eq!(answers().await, first);
+        engine.evict(&name()).await.expect("it is there");
+        assert!(!is_whole());
+        assert_eq!(answers().await, first);
+        assert_eq!(becomes_whole().await, fit, "again");
+    }
+}
+
+#[tokio::test]
+async fn compaction_outputs_keep_their_recall_before_and_after_they_are_joined() {
+    let compaction = Compaction {
+        enabled: false,
+        policy: Policy {
+            target_rows: 4_000,
+            ..Policy::default()
+        },
+        ..Compaction::default()
+    };
+    let options = EngineOptions {
+        compaction,
+        ..EngineOptions::default()
+    };
+    let engine = engine_with(memory(), 1, options);
+    let bare = (9_000..9_050).map(|id| json!({"id": id, "year": 1}));
+    tools::write(&engine, upsert_json(&bare.collect(), None)).await;
+    for start in [0, 3_000, 6_000] {
+        tools::write(&engine, batch(start..start + ROWS, 0)).await;
+        tools::flush(&engine).await;
+    }
+    tools::write(&engine, delete(&[7, 3_007, 6_007])).await;
+    engine.compact(&name(), false).await.expect("a merge");
+    let view = view(&engine).await;
+    assert_eq!(view.segments.len(), 3);
+    let attribute = view.schema.vectors()[0].1.id;
+    let mut clusters = Vec::new();
+    for reader in view.segments.iter() {
+        let found = reader.clusters(attribute, DistanceMetric::EuclideanSquared);
+        clusters.push(found.await.expect("it is whole").expect("an index"));
+    }
+    let counts: Vec<usize> = clusters.iter().map(|one| one.clusters.len()).collect();
+    let space = &clusters[0].space;
+    let is_shared = clusters.iter().all(|one| one.space.mean() == space.mean());
+    assert!(is_shared, "{counts:?}");
+
+    let is_joined = || {
+        let mut segments = view.segments.iter();
+        segments.all(|reader| joined_index(reader, attribute).is_some())
+    };
+    let near = |id: u64| numbers(vector(id, 7).into_iter().map(|x| x as f64));
+    let of_one_segment = crate::filter::parse(&json!(["id", "Lt", 2_000])).expect("a filter");
+    // Filters matching all, many and few rows cover both cluster probes and per-row code lookups.
+    let filters = [
+        (everything(), 8_997),
+        (tools::from(50).filter.expect("a filter"), 4_497),
+    ];
+    let filters = [
+        &filters[..],
+        &[
+            (tools::from(97).filter.expect("a filter"), 270),
+            // Rows of one segment alone are searched by its own clusters.
+            (of_one_segment, 1_999),
+        ],
+    ]
+    .concat();
+    for expects_joined in [false, true] {
+        assert_eq!(is_joined(), expects_joined);
+        for (filter, matching) in &filters {
+            let vectors = (0..9_000).step_by(300).map(near);
+            let recall = recall(&engine, vectors, filter, *matching).await;
+            assert!(
+                recall >= 0.97,
+                "joined: {expects_joined}, {matching}: {recall}"
+            );
+        }
+        join(&engine).await;
+    }
+    // Rows without a vector do not offset deleted ones, and a repeated filter does not reuse stale matches.
+    let has = async |id: u64, filter: &Filter| {
+        let vector = numbers(vector(id, 0).into_iter().map(|x| x as f64));
+        let found = ask(&engine, nearest(vector, false, filter.clone())).await;
+        found.iter().any(|row| row.id == DocId::Uint(id))
+    };
+    for (id, filter) in [(5, &everything()), (99, &filters[2].0)] {
+        for _ in 0..3 {
+            assert!(has(id, filter).await, "{id}");
+        }
+        tools::write(&engine, delete(&[id as i64])).await;
+        for _ in 0..3 {
+            assert!(!has(id, filter).await, "{id} was deleted");
+        }
+    }
+}
+
+#[tokio::test]
+async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() {
+    for (element, rows) in [("f32", 3_000), ("f16", 5_000), ("i8", 9_000)] {
+        let bucket = memory();
+        let engine = engine_on(Arc::new(CountingLayer::new(Arc::clone(&bucket))), 1);
+        // Rows without a vector come first, so that rows and vectors are numbered differently.
+        tools::write(
+            &engine,
+            upsert_json(&(0..70).map(|id| json!({"id": id})).collect(), None),
+        )
+        .await;
+        let halved = |id, version| vector(id, version).into_iter().map(|x| x / 2);
+        let documents =
+            (70..rows).map(|id| json!({"id": id, "vector": halved(id, 0).collect::<Vec<_>>()}));
+        let mut batch = upsert_json(&documents.collect(), Some(DistanceMetric::EuclideanSquared));
+        batch.schema = Some(schema(&[("vector", &format!("[{DIMS}]{element}"))]));
+        tools::write(&engine, batch).await;
+        tools::flush(&engine).await;
+        let view = view(&engine).await;
+        let (reader, attribute) = (&view.segments[0], view.schema.vectors()[0].1.id);
+        let clusters = reader
+            .clusters(attribute, DistanceMetric::EuclideanSquared)
+            .await;
+        let clusters = clusters.expect("it is whole").expect("an index");
+        reader
+            .load_codes(attribute, &clusters)
+            .await
+            .expect("codes");
+        reader.load_ids().await.expect("ids");
+        reader.load_vectors(attribute).await.expect("vectors");
+        let cold = engine_on(bucket, 2);
+        for id in [100, 1_234, rows - 1] {
+            let mut query = nearest(
+                numbers(halved(id, 7).map(|x| x as f64)),
+                false,
+                everything(),
+            );
+            query.consistency = Consistency::Eventual {
+                max_staleness_seconds: 60,
+            };
+            let reply = engine
+                .query_one(&name(), query.clone())
+                .await
+                .expect("a reply");
+            assert_eq!(reply.rows, ask(&cold, query).await, "{element}");
+            assert_eq!(reply.coverage.store_gets, 0, "{element}");
+        }
+        engine.evict(&name()).await.expect("evicted");
+        assert!(reader.resident_vectors(attribute).is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broad_filter_gets_a_partial_index_only_if_correlated_with_the_vectors() {
+    let world = World {
+        compute: Arc::new(ComputePool::inline()),
+        ..world_on(memory(), 1)
+    };
+    let engine = Engine::new(world, EngineOptions::default());
+    let (mut batch, groups) = (batch(0..9_000, 0), |id| {
+        [("random", id as i64 % 50), ("clump", mixed(id) % 50)]
+    });
+    for (document, id) in batch.upserts.iter_mut().zip(0..) {
+        document
+            .attributes
+            .extend(groups(id).map(|(name, group)| (name.into(), RawValue::Int(group))));
+    }
+    tools::write(&engine, batch).await;
+    tools::flush(&engine).await;
+    join(&engine).await;
+    let near = |id| numbers(vector(id, 7).into_iter().map(|x| x as f64));
+    for (at, is_indexed) in [false, true].into_iter().enumerate() {
+        let ids: Vec<u64> = (0..9_000).filter(|id| groups(*id)[at].1 < 20).collect();
+        let filter = crate::filter::parse(&json!([groups(0)[at].0, "Lt", 20])).expect("a filter");
+        let spare = engine.shared.cache.spare_bytes();
+        for _ in 0..3 {
+            let recall = recall(&engine, (0..30).map(near), &filter, ids.len()).await;
+            assert!(recall >= 0.97, "{recall}");
+            crate::runtime::clock::sleep_ms(1).await;
+        }
+        assert_eq!(engine.shared.cache.spare_bytes() < spare, is_indexed);
+        tools::write(&engine, delete(&[ids[9] as i64])).await;
+        let found = ask(&engine, nearest(near(ids[9]), false, filter)).await;
+        assert!(found.iter().all(|row| row.id != DocId::Uint(ids[9])));
+    }
+}
+
+/// Searches until all segments are joined, which happens in the background once their codes are cached.
+async fn join(engine: &Engine) {
+    let view = view(engine).await;
+    let attribute = view.schema.vectors()[0].1.id;
+    let near = || numbers(vector(5, 7).into_iter().map(|x| x as f64));
+    for _ in 0..30_000 {
+        let mut segments = view.segments.iter();
+        if segments.all(|reader| joined_index(reader, attribute).is_some()) {
+            return;
+        }
+        ask(engine, nearest(near(), false, everything())).await;
+        crate::runtime::clock::sleep_ms(1).await;
+    }
+    panic!("never joined");
+}
+
+#[tokio::test]
+async fn stored_joined_clusters_are_reused_after_a_restart_or_rebuilt_if_corrupt() {
+    let bucket = memory();
+    let engine = engine_on(Arc::clone(&bucket), 1);
+    for start in [0, 3_000] {
+        tools::write(&engine, batch(start..start + ROWS, 0)).await;
+        tools::flush(&engine).await;
+    }
+    join(&engine).await;
+    // It is written once the joined codes are in use.
+    let written = async |wanted: Option<&Bytes>| {
+        for _ in 0..30_000 {
+            let all = bucket.list(path::NAMESPACES, None, None).await;
+            let all = all.expect("a memory").into_iter().map(|object| object.key);
+            if let Some(key) = { all }.find(|key| key.contains("/joined/")) {
+                let found = bucket.get(&key).await.expect("a memory").into_bytes();
+                let found = found.expect("it was listed");
+                if wanted.is_none_or(|wanted| *wanted == found) {
+                    return (key, found);
+                }
+            }
+            crate::runtime::clock::sleep_ms(1).await;
+        }
+        panic!("never written");
+    };
+    let (key, found) = written(None).await;
+    drop(engine);
+
+    // Only the unassigned rows are clustered again.
+    let mut partly = joined::decode(&key, &found).expect("it is whole");
+    partly.assignment.clusters[..10].fill(Assignment::NONE);
+    let partly = Bytes::from(joined::encode(&partly));
+    let mut damaged = found.to_vec();
+    damaged[1_000] ^= 1;
+    for (put, left) in [(partly.clone(), partly), (damaged.into(), found)] {
+        bucket.put(&key, put).await.expect("a memory");
+        let engine = engine_on(Arc::clone(&bucket), 2);
+        join(&engine).await;
+        let vectors = (0..6_000).step_by(300).map(|id| vector(id, 7));
+        let vectors = vectors.map(|vector| numbers(vector.into_iter().map(|x| x as f64)));
+        let recall = recall(&engine, vectors, &everything(), 6_000).await;
+        assert!(recall >= 0.97, "{recall}");
+        written(Some(&left)).await;
+    }
+}
+
+/// A point on a curved 3-dimensional manifold in a high-dimensional space, which leaves no gaps between clusters.
+fn on_a_sheet(id: u64, dims: usize) -> RawValue {
+    let mix = |x: u64| (x ^ (x >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let place =
+        [1, 2, 3].map(|axis| (mix(mix(mix(id * 4 + axis))) >> 40) as f64 / (1 << 24) as f64);
+    numbers((0..dims).map(|dim| {
+        let wave = 1.0 + (dim / 3 % 2) as f64;
+        (wave * place[dim % 3] + dim as f64).sin()
+    }))
+}
+
+#[tokio::test]
+async fn search_of_a_multi_cluster_segment_meets_the_recall_target() {
+    // The fewest rows that make more than one cluster.
+    const DIMS: usize = 1_024;
+    const ROWS: u64 = 4_200;
+    let engine = engine_on(memory(), 1);
+    for start in (0..ROWS).step_by(700) {
+        let documents = (start..start + 700).map(|id| Document {
+            id: RawValue::Uint(id),
+            attributes: vec![
+                (Arc::from("vector"), on_a_sheet(id, DIMS)),
+                (Arc::from("year"), RawValue::Int((id % 40) as i64)),
+            ],
+        });
+        let batch = WriteBatch {
+            upserts: documents.collect(),
+            has_upserts: true,
+            distance_metric: Some(DistanceMetric::EuclideanSquared),
+            schema: Some(schema(&[("vector", &format!("[{DIMS}]f32"))])),
+            ..WriteBatch::default()
+        };
+        tools::write(&engine, batch).await;
+    }
+    tools::flush(&engine).await;
+    let view = view(&engine).await;
+    let [reader] = &view.segments[..] else {
+        panic!("one segment");
+    };
+    let attribute = view.schema.vectors()[0].1.id;
+    let clusters = reader.clusters(attribute, DistanceMetric::EuclideanSquared);
+    let clusters = clusters.await.expect("it is whole").expect("an index");
+    let looked_into = clusters.clusters.clusters_near(20.0, DEFAULT_MISS_RATE);
+    let n_clusters = clusters.clusters.len();
+    assert!(
+        (3..n_clusters).contains(&looked_into),
+        "{looked_into} of {n_clusters}"
+    );
+
+    // A batched read of clusters loses no rows. Recall alone would hardly detect that.
+    let all: Vec<usize> = (0..n_clusters).collect();
+    let codes = reader.cluster_codes(&clusters, &all).await.expect("codes");
+    let rows = codes
+        .iter()
+        .map(|codes| codes.rows.len() / clusters.clusters.row_bytes());
+    assert_eq!(rows.sum::<usize>(), ROWS as usize);
+    for (cluster, together) in all.iter().zip(&codes) {
+        let alone = reader.cluster_codes(&clusters, &[*cluster]).await;
+        let alone = alone.expect("codes").remove(0);
+        assert_eq!((&alone.scan, &alone.rows), (&together.scan, &together.rows));
+    }
+
+    // Enough matches for per-row code lookups, but too few for probing clusters.
+    let fortieth = tools::from(39).filter.expect("a filter");
+    assert!(clusters.clusters.is_few(105, 20));
+    for (filter, matching) in [(everything(), ROWS as usize), (fortieth, 105)] {
+        let vectors = (0..40).map(|id| on_a_sheet(1_000_000 + id, DIMS));
+        let recall = recall(&engine, vectors, &filter, matching).await;
+        assert!(recall >= 0.97, "{matching}: {recall}");
+    }
+}

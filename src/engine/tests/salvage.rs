@@ -1,0 +1,190 @@
+//! Logs with a slot that cannot be read: the namespace can be deleted, or serves again without that slot's documents.
+
+use super::tools::{flush, write};
+use super::*;
+use crate::error::Code;
+use crate::format::path;
+use crate::lsm::Rotation;
+use crate::types::limits;
+
+/// Documents 1 to 5, one per slot. The first two are flushed.
+async fn five(engine: &Engine) {
+    for id in 1..=5 {
+        write(engine, upsert([(id, id * 10)])).await;
+        if id == 2 {
+            flush(engine).await;
+        }
+    }
+}
+
+/// The slots with unflushed documents, oldest first.
+async fn slots(bucket: &Arc<dyn Bucket>) -> Vec<String> {
+    let listed = bucket.list(path::NAMESPACES, None, None).await;
+    let keys = listed
+        .expect("a listing")
+        .into_iter()
+        .map(|object| object.key);
+    let mut slots: Vec<String> = keys.filter(|key| key.contains("/wal/")).collect();
+    slots.split_off(slots.len() - 3)
+}
+
+async fn damage(bucket: &Arc<dyn Bucket>, key: &str, at: impl Fn(usize) -> usize) {
+    let bytes = bucket.get(key).await.expect("it answers").into_bytes();
+    let mut bytes = bytes.expect("it is there").to_vec();
+    let at = at(bytes.len());
+    bytes[at] ^= 1;
+    bucket.put(key, bytes.into()).await.expect("a put");
+}
+
+/// Offsets to corrupt: in the header, in the entry, at the end of the rows.
+const PLACES: [fn(usize) -> usize; 3] = [|_| 20, |_| 170, |length| length - 1];
+
+#[tokio::test]
+async fn namespace_with_a_damaged_slot_can_be_deleted() {
+    for place in PLACES {
+        for at in 0..3 {
+            let bucket = memory();
+            five(&engine_on(Arc::clone(&bucket), 1)).await;
+            damage(&bucket, &slots(&bucket).await[at], place).await;
+            let other = engine_on(Arc::clone(&bucket), 2);
+            let error = other
+                .query_one(&name(), all())
+                .await
+                .expect_err("it is damaged");
+            assert_eq!(error.code(), Code::DataCorrupt, "{error}");
+            other.delete(&name()).await.expect("it goes all the same");
+            let error = other.query_one(&name(), all()).await.expect_err("gone");
+            assert_eq!(error.code(), Code::NamespaceNotFound);
+            write(&other, upsert([(9, 90)])).await;
+            assert_eq!(rows(&other).await, [(9, 90)]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn accept_loss_restores_service_without_the_corrupt_slots_documents() {
+    for place in PLACES {
+        for at in 0..3 {
+            let bucket = memory();
+            five(&engine_on(Arc::clone(&bucket), 1)).await;
+            let key = slots(&bucket).await.swap_remove(at);
+            damage(&bucket, &key, place).await;
+            let other = engine_on(Arc::clone(&bucket), 2);
+            let lost = other.accept_loss(&name()).await.expect("it reads on");
+            assert_eq!(lost, [key]);
+            let lost = at as u64 + 3;
+            let mut expected: Vec<(u64, i64)> = (1..=5).map(|id| (id, id as i64 * 10)).collect();
+            expected.retain(|(id, _)| *id != lost);
+            assert_eq!(rows(&other).await, expected);
+            write(&other, upsert([(lost as i64, 7)])).await;
+            flush(&other).await;
+            assert_eq!(rows(&engine_on(Arc::clone(&bucket), 3)).await.len(), 5);
+            let nothing = other.accept_loss(&name()).await.expect("it is whole");
+            assert!(nothing.is_empty());
+        }
+    }
+}
+
+#[tokio::test]
+async fn namespace_with_a_damaged_name_can_be_deleted() {
+    let bucket = memory();
+    let engine = engine_on(Arc::clone(&bucket), 1);
+    five(&engine).await;
+    engine.finish().await;
+    damage(&bucket, &path::name_record(&name(), 1), |length| length / 2).await;
+    let other = engine_on(Arc::clone(&bucket), 2);
+    let error = other.query_one(&name(), all()).await.expect_err("damaged");
+    assert_eq!(error.code(), Code::DataCorrupt, "{error}");
+    other.delete(&name()).await.expect("it goes all the same");
+    let error = other.query_one(&name(), all()).await.expect_err("gone");
+    assert_eq!(error.code(), Code::NamespaceNotFound);
+    other.undelete(&name()).await.expect("it comes back whole");
+    assert_eq!(rows(&other).await.len(), 5);
+}
+
+/// A store with five documents, in log blocks that rotate at `bytes_max`.
+async fn store(bytes_max: u64) -> (Arc<dyn Bucket>, Vec<String>) {
+    let bucket = memory();
+    let rotation = Rotation {
+        bytes_max,
+        ..Rotation::default()
+    };
+    let options = EngineOptions {
+        rotation,
+        ..EngineOptions::default()
+    };
+    let engine = engine_with(Arc::clone(&bucket), 1, options);
+    five(&engine).await;
+    engine.finish().await;
+    let listed = bucket.list("", None, None).await.expect("a listing");
+    let keys = listed.into_iter().map(|object| object.key);
+    (bucket, keys.collect())
+}
+
+const BLOCKS: [u64; 2] = [limits::BLOCK_BYTES_MAX, 1_000];
+
+async fn spoil(bucket: &Arc<dyn Bucket>, key: &str, missing: bool) {
+    if missing {
+        bucket.delete(key).await.expect("it goes")
+    } else {
+        damage(bucket, key, |length| length / 2).await
+    }
+}
+
+#[tokio::test]
+async fn namespace_can_be_deleted_whichever_object_is_damaged_or_missing() {
+    for bytes_max in BLOCKS {
+        for at in 0..store(bytes_max).await.1.len() {
+            for missing in [false, true] {
+                let (bucket, keys) = store(bytes_max).await;
+                let key = &keys[at];
+                spoil(&bucket, key, missing).await;
+                let other = engine_on(Arc::clone(&bucket), 2);
+                match other.delete(&name()).await {
+                    // Without its only record the name is unbound.
+                    Err(error) if missing && *key == path::name_record(&name(), 1) => {
+                        assert_eq!(error.code(), Code::NamespaceNotFound);
+                    }
+                    deleted => deleted.unwrap_or_else(|error| panic!("{key} {missing}: {error}")),
+                }
+                write(&other, upsert([(9, 90)])).await;
+                assert_eq!(rows(&other).await, [(9, 90)], "{key} {missing}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn losing_any_slot_loses_at_most_one_slots_documents() {
+    for bytes_max in BLOCKS {
+        let keys = store(bytes_max).await.1;
+        let slots: Vec<String> = keys
+            .into_iter()
+            .filter(|key| key.contains("/wal/"))
+            .collect();
+        let blocks = slots.iter().filter(|key| key.ends_with("/000")).count();
+        assert_eq!(blocks > 1, bytes_max < limits::BLOCK_BYTES_MAX);
+        for key in &slots {
+            for missing in [false, true] {
+                let case = format!("{key} {missing}");
+                let (bucket, _) = store(bytes_max).await;
+                spoil(&bucket, key, missing).await;
+                let other = engine_on(Arc::clone(&bucket), 2);
+                let lost = other.accept_loss(&name()).await;
+                let lost = lost.unwrap_or_else(|error| panic!("{case}: {error}"));
+                let left = rows(&other).await.len();
+                // The loss of the last slot is undetectable.
+                let is_unseen = missing && Some(key) == slots.last();
+                match lost.as_slice() {
+                    [] => assert_eq!(left, if is_unseen { 4 } else { 5 }, "{case}"),
+                    [slot] => assert!(slot == key && left >= 4, "{case}: {left}"),
+                    more => panic!("{case}: {more:?}"),
+                }
+                write(&other, upsert([(9, 90)])).await;
+                flush(&other).await;
+                let third = engine_on(Arc::clone(&bucket), 3);
+                assert_eq!(rows(&third).await.len(), left + 1, "{case}");
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The check of a write to a missing namespace, which runs first so that an invalid write creates nothing.
+
+use super::bind::bind;
+use super::group::check_level;
+use super::operations::fold;
+use crate::error::Result;
+use crate::namespace::{NodeState, not_found};
+use crate::rows;
+use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::operation::OperationKind;
+use crate::types::quota::Footprint;
+use crate::types::{NamespaceName, NamespaceSchema};
+
+/// Checks that a write may create its namespace: it is valid, and says so or has documents. Returns the outcome instead if
+/// all of its operations fail.
+pub(crate) fn check_first_write(
+    shared: &NodeState,
+    name: &NamespaceName,
+    batch: &WriteBatch,
+) -> Result<Option<WriteOutcome>> {
+    let mut operations = batch.operations.iter().flatten();
+    let has_documents = !batch.upserts.is_empty()
+        || operations.any(|operation| operation.kind == OperationKind::Upsert);
+    if !batch.create_namespace.unwrap_or(has_documents) {
+        return Err(not_found(name));
+    }
+    let (empty, now) = (NamespaceSchema::default(), shared.clock.now());
+    let bound = if batch.operations.is_none() {
+        bind(&empty, batch, now)?
+    } else {
+        let net = fold(&empty, batch, now, |_| Ok(None))?;
+        match net.schema() {
+            Some(schema) => bind(schema, &net.batch, now)?,
+            None => return Ok(Some(net.outcome)),
+        }
+    };
+    let footprint = Footprint {
+        rows: bound.ids.len() as u64,
+        bytes: rows::logical_bytes(&bound.rows),
+    };
+    let quotas = shared.quotas.of(name);
+    quotas.check_dimensions(&bound.schema)?;
+    quotas.check_growth(Footprint::default(), footprint)?;
+    check_level(&bound.schema, shared.options.format_level).map(|()| None)
+}

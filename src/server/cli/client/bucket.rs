@@ -1,0 +1,343 @@
+//! Makes calls on a service in this process, over a bucket.
+
+use elacsym_api::import::{ImportOptions, Upload};
+use elacsym_api::wire::admin::keys::{parse_key, parse_key_quotas, parse_rotation};
+use elacsym_api::wire::admin::page::Page;
+use elacsym_api::wire::admin::tenants::{parse_quotas, parse_status, parse_tenant, tiers};
+use elacsym_api::wire::history::copy::parse_branch;
+use elacsym_api::wire::history::requests::{
+    Backups, CheckpointView, RestoreReply, Snapshots, parse_backup, parse_backup_restore,
+    parse_snapshot, parse_snapshot_restore,
+};
+use elacsym_api::wire::namespace::metadata::{
+    MetadataVersion, list_view, metadata_view, parse_list, schema_view,
+};
+use elacsym_api::wire::namespace::stats::StatsReply;
+use elacsym_api::wire::operation::ReportView;
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_api::wire::query::body::parse_query;
+use elacsym_api::wire::query::reply::encode_query;
+use elacsym_api::wire::status::{ErrorReply, Status};
+use elacsym_api::wire::write::reply::copy_reply;
+use elacsym_api::{Action, Caller, Service, ServiceParts, Tenant};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::call::{Call, ImportCall, NamespaceCall, OperatorCall};
+use super::refusal::refusal;
+use super::retry::while_rate_limited;
+use crate::config::{AuthSettings, JwtSettings, Settings};
+use crate::db::{Node, Parts};
+use crate::engine::Operation;
+use crate::error::{Error, Result};
+use crate::http::status_code;
+use crate::runtime::Meter;
+use crate::runtime::clock::within_ms;
+use crate::types::NamespaceName;
+
+/// The client of a bucket.
+pub(in crate::cli) struct BucketClient {
+    service: Service,
+    node: Node,
+}
+
+impl BucketClient {
+    /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
+    pub(super) async fn open(mut settings: Settings) -> Result<Self> {
+        // The command has only its user's own access to other buckets.
+        settings.remote.allowed_urls.push("*".to_owned());
+        // Direct access to the bucket needs no API key, and is not metered.
+        (settings.auth, settings.jwt, settings.usage.flush_secs) =
+            (AuthSettings::default(), JwtSettings::default(), 0);
+        let parts = Parts::open(&settings).await?;
+        let node = Node::without_disk_cache(&settings, &parts)?;
+        let service = Service::new(ServiceParts::open(&node, &settings).await?);
+        Ok(Self { service, node })
+    }
+
+    /// Shuts down the engine.
+    pub(super) async fn close(self) {
+        self.node.finish().await;
+    }
+
+    pub(super) async fn call(&self, call: Call<'_>) -> Result<Value> {
+        while_rate_limited(|| async move { self.run_with_timeout(call).await.map_err(to_refusal) })
+            .await
+    }
+
+    pub(super) async fn import(&self, import: ImportCall<'_>) -> Result<Value> {
+        self.run_import(import).await.map_err(to_refusal)
+    }
+
+    async fn run_with_timeout(&self, call: Call<'_>) -> Result<Value> {
+        if matches!(call, Call::Namespace(_, call) if call.starts_operation()) {
+            return self.run(call).await;
+        }
+        let limit_ms = self.service.settings().request_timeout_ms;
+        match within_ms(limit_ms, self.run(call)).await {
+            Some(outcome) => outcome,
+            None if call.is_read_only() => Err(Error::unavailable(format!(
+                "the request timed out after {limit_ms} ms"
+            ))),
+            None => Err(Error::outcome_unknown(format!(
+                "the write was not confirmed within {limit_ms} ms: it may have happened"
+            ))),
+        }
+    }
+
+    async fn run(&self, call: Call<'_>) -> Result<Value> {
+        let caller = self.service.authenticate(None).await?;
+        match call {
+            Call::ListNamespaces { prefix, cursor } => {
+                let parameters = Parameters::from_iter([
+                    ("prefix", prefix),
+                    ("cursor", cursor.unwrap_or_default()),
+                ]);
+                let request = parse_list(parameters.pairs())?;
+                to_json(list_view(&caller.list_namespaces(&request).await?))
+            }
+            Call::Tiers => to_json(tiers()),
+            Call::Tenant { name } => {
+                let owner = caller.owner(NamespaceName::parse(name)?)?;
+                to_json(owner.tenant().await?)
+            }
+            Call::TenantUsage { name } => {
+                let owner = caller.owner(NamespaceName::parse(name)?)?;
+                to_json(owner.usage().await?)
+            }
+            Call::Namespace(name, call) => {
+                let tenant = caller.admit(name.clone(), required_action(call))?;
+                run_as_tenant(&tenant, call).await
+            }
+            Call::Operator(call) => run_as_operator(&caller, call).await,
+        }
+    }
+
+    async fn run_import(&self, import: ImportCall<'_>) -> Result<Value> {
+        let caller = self.service.authenticate(None).await?;
+        let tenant = caller.admit(import.namespace.clone(), Action::Write)?;
+        let options = ImportOptions::parse(import.parameters)?;
+        let upload = Upload {
+            stream: import.stream,
+            content_type: None,
+            content_encoding: import.compression.map(str::to_owned),
+            idempotency_key: import.idempotency_key.map(|key| key.as_bytes().to_vec()),
+        };
+        to_json(tenant.import(options, upload).await?)
+    }
+}
+
+fn required_action(call: NamespaceCall<'_>) -> Action {
+    match call {
+        NamespaceCall::Schema | NamespaceCall::Metadata | NamespaceCall::Query(_) => Action::Read,
+        NamespaceCall::Stats | NamespaceCall::ListSnapshots => Action::Inspect,
+        NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => Action::Write,
+        NamespaceCall::RestoreSnapshot { .. }
+        | NamespaceCall::ListBackups { .. }
+        | NamespaceCall::CreateBackup(_)
+        | NamespaceCall::VerifyBackup { .. }
+        | NamespaceCall::RestoreBackup { .. } => Action::Maintain,
+        NamespaceCall::Delete
+        | NamespaceCall::Undelete
+        | NamespaceCall::DeleteSnapshot { .. }
+        | NamespaceCall::DeleteBackup { .. } => Action::Manage,
+    }
+}
+
+async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value> {
+    let caller = tenant.caller();
+    let clock = caller.service().clock();
+    let started_ms = clock.monotonic_ms();
+    let elapsed_ms = || clock.monotonic_ms().saturating_sub(started_ms);
+    match call {
+        NamespaceCall::Schema => to_json(schema_view(&tenant.describe().await?.schema)),
+        NamespaceCall::Metadata => to_json(metadata_view(
+            &tenant.metadata().await?,
+            MetadataVersion::V2,
+        )),
+        NamespaceCall::Stats => to_json(StatsReply::from(&tenant.stats().await?)),
+        NamespaceCall::Query(body) => {
+            let mut query = parse(caller, body, parse_query).await?;
+            let response = tenant.run_query(&mut query).await?;
+            decode(&encode_query(&response, query.format, elapsed_ms())?)
+        }
+        NamespaceCall::Branch(body) => {
+            let source = parse(caller, body, parse_branch).await?;
+            let report = tenant.branch_from(&source).await?;
+            to_json(copy_reply(&report, elapsed_ms()))
+        }
+        NamespaceCall::Delete => to_status(tenant.delete().await),
+        NamespaceCall::Undelete => to_status(tenant.undelete().await),
+        NamespaceCall::ListSnapshots => {
+            let snapshots = tenant
+                .snapshots()
+                .await?
+                .into_iter()
+                .map(Into::into)
+                .collect();
+            to_json(Snapshots { snapshots })
+        }
+        NamespaceCall::CreateSnapshot(body) => {
+            let name = parse(caller, body, parse_snapshot).await?;
+            let snapshot = tenant.create_snapshot(&name).await?;
+            to_json(CheckpointView::from((name, snapshot)))
+        }
+        NamespaceCall::DeleteSnapshot { name } => to_status(tenant.delete_snapshot(name).await),
+        NamespaceCall::RestoreSnapshot { name, body } => {
+            let target = parse(caller, body, parse_snapshot_restore).await?;
+            let report = tenant.restore_snapshot(name, target.as_ref()).await?;
+            to_json(RestoreReply::new(&report, elapsed_ms()))
+        }
+        NamespaceCall::ListBackups { url } => {
+            let list = tenant.backups(url).await?;
+            to_json(Backups {
+                backups: list.backups.into_iter().map(Into::into).collect(),
+                unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
+            })
+        }
+        NamespaceCall::CreateBackup(body) => {
+            let (name, url, is_full) = parse(caller, body, parse_backup).await?;
+            let operation = tenant.begin_backup(name, url, is_full).await?;
+            wait_for(&operation).await
+        }
+        NamespaceCall::VerifyBackup { name, url } => {
+            let operation = tenant
+                .begin_verification(name.to_owned(), url.map(str::to_owned))
+                .await?;
+            wait_for(&operation).await
+        }
+        NamespaceCall::DeleteBackup { name, url } => {
+            to_status(tenant.delete_backup(name, url).await)
+        }
+        NamespaceCall::RestoreBackup { name, body } => {
+            let (url, target) = parse(caller, body, parse_backup_restore).await?;
+            let operation = tenant.begin_restore(name.to_owned(), url, target).await?;
+            wait_for(&operation).await
+        }
+    }
+}
+
+async fn run_as_operator(caller: &Caller, call: OperatorCall<'_>) -> Result<Value> {
+    let operator = caller.operator()?;
+    let page = |cursor: &str| Page::parse(&Parameters::from_iter([("cursor", cursor)]));
+    match call {
+        OperatorCall::ListKeys { cursor } => to_json(operator.keys(page(cursor)?).await?),
+        OperatorCall::CreateKey(body) => {
+            let (spec, limit) = parse(caller, body, parse_key).await?;
+            to_json(operator.create_key(spec, limit).await?)
+        }
+        OperatorCall::KeyQuotas { name } => to_json(operator.key_quotas(name).await?),
+        OperatorCall::SetKeyQuotas { name, body } => {
+            let limit = parse(caller, body, parse_key_quotas).await?;
+            to_json(operator.set_key_quotas(name, limit).await?)
+        }
+        OperatorCall::RotateKey { name, body } => {
+            let grace_seconds = parse(caller, body, parse_rotation).await?;
+            to_json(operator.rotate_key(name, grace_seconds).await?)
+        }
+        OperatorCall::RevokeKey { name } => to_status(operator.revoke_key(name).await),
+        OperatorCall::ListTenants { cursor } => to_json(operator.tenants(page(cursor)?).await?),
+        OperatorCall::CreateTenant(body) => {
+            let (name, display_name, quotas) = parse(caller, body, parse_tenant).await?;
+            to_json(operator.create_tenant(name, display_name, quotas).await?)
+        }
+        OperatorCall::SetQuotas { name, body } => {
+            let name = NamespaceName::parse(name)?;
+            let update = parse(caller, body, parse_quotas).await?;
+            to_json(operator.set_quotas(&name, update).await?)
+        }
+        OperatorCall::SetStatus { name, body } => {
+            let name = NamespaceName::parse(name)?;
+            let status = parse(caller, body, parse_status).await?;
+            to_json(operator.set_status(&name, status).await?)
+        }
+        OperatorCall::DeleteTenant { name } => {
+            let name = NamespaceName::parse(name)?;
+            to_status(operator.delete_tenant(&name).await)
+        }
+        OperatorCall::Totals => to_json(operator.totals().await?),
+        OperatorCall::AuditLog { cursor } => to_json(operator.audit_log(page(cursor)?).await?),
+    }
+}
+
+/// Parses a body as a server would. Its memory is released at once, since no other request competes for it.
+async fn parse<T: Send + 'static>(
+    caller: &Caller,
+    body: &Value,
+    parser: fn(&[u8], &Meter) -> Result<T>,
+) -> Result<T> {
+    let payload = caller.payload(body.to_string().into()).await?;
+    let (request, _reservation) = payload.parse(parser).await?;
+    Ok(request)
+}
+
+async fn wait_for(operation: &Operation) -> Result<Value> {
+    let outcome = operation.ended().await;
+    to_json(ReportView::from_outcome(operation, &outcome)?)
+}
+
+fn to_status(outcome: Result<()>) -> Result<Value> {
+    outcome.and_then(|()| to_json(Status::OK))
+}
+
+/// Goes through text, since `to_value` would widen an `f32` to digits that no server sends.
+fn to_json(reply: impl Serialize) -> Result<Value> {
+    decode(&serde_json::to_vec(&reply).map_err(invalid_response)?)
+}
+
+fn decode(bytes: &[u8]) -> Result<Value> {
+    serde_json::from_slice(bytes).map_err(invalid_response)
+}
+
+fn invalid_response(error: serde_json::Error) -> Error {
+    Error::internal("cannot render the response as JSON").with_source(error)
+}
+
+/// Converts an error of the service to the one that a command would get from a server.
+fn to_refusal(error: Error) -> Error {
+    let body = to_json(ErrorReply::new(&error, "")).unwrap_or_default();
+    refusal(status_code(&error), &body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::{Code, ErrorKind, Fact};
+
+    #[test]
+    fn service_errors_get_the_kind_and_code_of_a_server_refusal() {
+        use ErrorKind::{InvalidRequest, NotFound, OutcomeUnknown, QuotaExceeded, Unavailable};
+        for (kind, code, expected) in [
+            (
+                InvalidRequest,
+                Code::InvalidNamespaceName,
+                (InvalidRequest, Code::ServerRefused),
+            ),
+            (
+                NotFound,
+                Code::NamespaceNotFound,
+                (NotFound, Code::ServerRefused),
+            ),
+            (
+                OutcomeUnknown,
+                Code::ServerRefused,
+                (Unavailable, Code::ServerRefused),
+            ),
+            (
+                QuotaExceeded,
+                Code::RateLimited,
+                (Unavailable, Code::RateLimited),
+            ),
+            (
+                QuotaExceeded,
+                Code::QuotaExceeded,
+                (QuotaExceeded, Code::QuotaExceeded),
+            ),
+        ] {
+            let error = to_refusal(Error::new(kind, code, "refused").with_fact(Fact::Limit(7)));
+            assert_eq!((error.kind(), error.code()), expected);
+            assert_eq!(error.message(), "refused");
+            assert_eq!(error.facts(), [Fact::Limit(7)]);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The calls that commands make. A `Value` is the body of the request in the JSON format.
+
+use elacsym_api::wire::byte_stream::ByteStream;
+use elacsym_api::wire::parameters::Parameters;
+use serde_json::Value;
+
+use crate::types::NamespaceName;
+
+/// A call that can be sent again.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum Call<'a> {
+    ListNamespaces {
+        prefix: &'a str,
+        cursor: Option<&'a str>,
+    },
+    Tiers,
+    Tenant {
+        name: &'a str,
+    },
+    TenantUsage {
+        name: &'a str,
+    },
+    Namespace(&'a NamespaceName, NamespaceCall<'a>),
+    Operator(OperatorCall<'a>),
+}
+
+/// A call on one namespace. A `url` is that of the backups.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum NamespaceCall<'a> {
+    Schema,
+    Metadata,
+    Stats,
+    Query(&'a Value),
+    Branch(&'a Value),
+    Delete,
+    Undelete,
+    ListSnapshots,
+    CreateSnapshot(&'a Value),
+    DeleteSnapshot { name: &'a str },
+    RestoreSnapshot { name: &'a str, body: &'a Value },
+    ListBackups { url: Option<&'a str> },
+    CreateBackup(&'a Value),
+    VerifyBackup { name: &'a str, url: Option<&'a str> },
+    DeleteBackup { name: &'a str, url: Option<&'a str> },
+    RestoreBackup { name: &'a str, body: &'a Value },
+}
+
+/// A call that only an operator may make. The `cursor` of a first page is empty.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum OperatorCall<'a> {
+    ListKeys { cursor: &'a str },
+    CreateKey(&'a Value),
+    KeyQuotas { name: &'a str },
+    SetKeyQuotas { name: &'a str, body: &'a Value },
+    RotateKey { name: &'a str, body: &'a Value },
+    RevokeKey { name: &'a str },
+    ListTenants { cursor: &'a str },
+    CreateTenant(&'a Value),
+    SetQuotas { name: &'a str, body: &'a Value },
+    SetStatus { name: &'a str, body: &'a Value },
+    DeleteTenant { name: &'a str },
+    Totals,
+    AuditLog { cursor: &'a str },
+}
+
+/// An import. It is no [`Call`], since sending consumes its stream.
+pub(in crate::cli) struct ImportCall<'a> {
+    pub(in crate::cli) namespace: &'a NamespaceName,
+    pub(in crate::cli) parameters: &'a Parameters,
+    pub(in crate::cli) compression: Option<&'a str>,
+    pub(in crate::cli) idempotency_key: Option<&'a str>,
+    pub(in crate::cli) stream: ByteStream,
+}
+
+impl NamespaceCall<'_> {
+    /// Whether the work may outlast a request.
+    pub(super) fn starts_operation(self) -> bool {
+        matches!(
+            self,
+            Self::CreateBackup(_) | Self::VerifyBackup { .. } | Self::RestoreBackup { .. }
+        )
+    }
+}
+
+impl Call<'_> {
+    /// Whether the call leaves the store as it is.
+    pub(super) fn is_read_only(self) -> bool {
+        match self {
+            Self::ListNamespaces { .. }
+            | Self::Tiers
+            | Self::Tenant { .. }
+            | Self::TenantUsage { .. } => true,
+            Self::Namespace(_, call) => matches!(
+                call,
+                NamespaceCall::Schema
+                    | NamespaceCall::Metadata
+                    | NamespaceCall::Stats
+                    | NamespaceCall::Query(_)
+                    | NamespaceCall::ListSnapshots
+                    | NamespaceCall::ListBackups { .. }
+                    | NamespaceCall::VerifyBackup { .. }
+            ),
+            Self::Operator(call) => matches!(
+                call,
+                OperatorCall::ListKeys { .. }
+                    | OperatorCall::KeyQuotas { .. }
+                    | OperatorCall::ListTenants { .. }
+                    | OperatorCall::Totals
+                    | OperatorCall::AuditLog { .. }
+            ),
+        }
+    }
+}

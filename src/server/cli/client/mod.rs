@@ -1,0 +1,88 @@
+//! The client of the commands: makes the same calls on a server or on a bucket, and returns the same JSON and errors.
+//!
+//! Owns: the choice of the target, retries under a rate limit, waiting for operations. Must not know: what commands print. Read
+//! `call.rs` first.
+
+mod bucket;
+mod call;
+mod refusal;
+mod retry;
+mod server;
+mod target;
+
+use serde_json::Value;
+
+use self::bucket::BucketClient;
+pub(super) use self::call::{Call, ImportCall, NamespaceCall, OperatorCall};
+pub(super) use self::retry::sleep;
+use self::server::ServerClient;
+pub(super) use self::server::import_path;
+pub(super) use self::target::{ServerArgs, TargetArgs};
+use super::startup;
+use crate::error::Result;
+use crate::types::NamespaceName;
+
+/// Client of one server or bucket.
+pub(super) enum Client {
+    Server(ServerClient),
+    Bucket(BucketClient),
+}
+
+impl Client {
+    /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
+    async fn open(target: &TargetArgs) -> Result<Self> {
+        if !target.settings.is_any_set() {
+            return ServerClient::new(target).map(Self::Server);
+        }
+        BucketClient::open(target.settings.load(&[])?)
+            .await
+            .map(Self::Bucket)
+    }
+
+    /// Shuts down the in-process engine, if any.
+    async fn close(self) {
+        if let Self::Bucket(bucket) = self {
+            bucket.close().await;
+        }
+    }
+
+    /// Makes a call, again while a rate limit refuses it, and waits for the operation that it may start.
+    ///
+    /// Errors: the service's error, with a kind derived from its HTTP status.
+    pub(super) async fn call(&self, call: Call<'_>) -> Result<Value> {
+        match self {
+            Self::Server(server) => server.call(call).await,
+            Self::Bucket(bucket) => bucket.call(call).await,
+        }
+    }
+
+    /// Like [`call`](Self::call), on one namespace.
+    pub(super) async fn call_namespace(
+        &self,
+        name: &NamespaceName,
+        call: NamespaceCall<'_>,
+    ) -> Result<Value> {
+        self.call(Call::Namespace(name, call)).await
+    }
+
+    /// Sends an import, once. Errors: as [`call`](Self::call).
+    pub(super) async fn import(&self, import: ImportCall<'_>) -> Result<Value> {
+        match self {
+            Self::Server(server) => server.import(import).await,
+            Self::Bucket(bucket) => bucket.import(import).await,
+        }
+    }
+}
+
+/// Runs a command with a client for its target. Errors: from opening the client or from the command.
+pub(super) fn with_client<T>(
+    target: &TargetArgs,
+    command: impl AsyncFnOnce(&Client) -> Result<T>,
+) -> Result<T> {
+    startup::runtime()?.block_on(async {
+        let client = Client::open(target).await?;
+        let outcome = command(&client).await;
+        client.close().await;
+        outcome
+    })
+}

@@ -1,0 +1,92 @@
+//! The flags that choose a server or a bucket.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::cli::SettingsArgs;
+use crate::error::{Error, Result};
+use crate::store;
+
+/// Address of a server.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ServerArgs {
+    /// Address of the server
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "ELACSYM_URL",
+        default_value = "http://127.0.0.1:3000"
+    )]
+    url: String,
+    /// PEM file of an authority to trust for https://, besides the system's
+    #[arg(long, value_name = "PATH")]
+    ca_cert: Option<PathBuf>,
+    /// PEM file of the client certificate, for mutual TLS
+    #[arg(long, value_name = "PATH")]
+    client_cert: Option<PathBuf>,
+    /// PEM file of its private key, unless that is in the same file
+    #[arg(long, value_name = "PATH", requires = "client_cert")]
+    client_key: Option<PathBuf>,
+}
+
+impl ServerArgs {
+    /// Begins an HTTP client with the certificates of the flags. Errors: `InvalidRequest` naming a file.
+    pub(in crate::cli) fn http(&self) -> Result<reqwest::ClientBuilder> {
+        store::cloud::provide_tls();
+        let read = |path: &Path| {
+            std::fs::read(path).map_err(|error| {
+                Error::invalid(format!("cannot read `{}`", path.display())).with_source(error)
+            })
+        };
+        let mut http = reqwest::Client::builder();
+        if let Some(path) = &self.ca_cert {
+            let authorities = reqwest::Certificate::from_pem_bundle(&read(path)?)
+                .ok()
+                .filter(|certificates| !certificates.is_empty());
+            http = http.tls_certs_merge(
+                authorities
+                    .ok_or_else(|| Error::invalid("--ca-cert: expected PEM certificates"))?,
+            );
+        }
+        if self.client_cert.is_some() {
+            let files = self
+                .client_cert
+                .iter()
+                .chain(&self.client_key)
+                .map(|path| read(path));
+            let identity =
+                reqwest::Identity::from_pem(&files.collect::<Result<Vec<_>>>()?.join(&b'\n'));
+            http = http.identity(identity.map_err(|_| Error::invalid("--client-cert and --client-key: expected a PEM certificate and its private key"))?);
+        }
+        Ok(http)
+    }
+
+    /// The URL with a scheme and no trailing slash.
+    pub(in crate::cli) fn url(&self) -> String {
+        let scheme = if self.url.contains("://") {
+            ""
+        } else {
+            "http://"
+        };
+        format!("{scheme}{}", self.url.trim_end_matches('/'))
+    }
+}
+
+/// Target of a command: the namespaces of a server, or of a bucket.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct TargetArgs {
+    #[command(flatten)]
+    pub(super) server: ServerArgs,
+    /// API key for the server
+    #[arg(
+        long,
+        value_name = "KEY",
+        env = "ELACSYM_API_KEY",
+        hide_env_values = true
+    )]
+    pub(super) api_key: Option<String>,
+    /// With --storage-url, the bucket is opened directly, without a server
+    #[command(flatten)]
+    pub(super) settings: SettingsArgs,
+}

@@ -1,0 +1,77 @@
+//! Elacsym's own operations on a namespace: flushes, compactions, undeletes and statistics.
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::IntoResponse;
+use elacsym_api::wire::namespace::compaction::{CompactionConfig, FlushReply, parse_compaction};
+use elacsym_api::wire::namespace::stats::StatsReply;
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_api::wire::status::Status;
+use elacsym_api::{Payload, Tenant};
+
+use super::AppState;
+use super::error::Reply;
+use super::extract::StartTime;
+use super::operations::{WAIT_MS_MAX, respond};
+use crate::engine::FlushOutcome;
+
+/// `POST /v1/namespaces/{ns}/flush`: moves the tail into segments and waits for it.
+pub(super) async fn flush(
+    State(state): State<AppState>,
+    started: StartTime,
+    tenant: Tenant,
+) -> Reply<Json<FlushReply>> {
+    let (triggered, seq) = match tenant.flush().await? {
+        FlushOutcome::Done(seq) => (true, seq),
+        FlushOutcome::Nothing(seq) => (false, seq),
+    };
+    Ok(Json(FlushReply {
+        duration_ms: started.elapsed_ms(&state),
+        flushed_seq: seq.0,
+        status: "OK",
+        triggered,
+    }))
+}
+
+/// `POST /v1/namespaces/{ns}/compact`: starts a compaction and waits up to `wait_ms` for it.
+pub(super) async fn compact(tenant: Tenant, parameters: Parameters) -> Reply {
+    let if_needed = parameters
+        .only(&["if_needed", "wait_ms"])?
+        .flag("if_needed")?;
+    let wait_ms = parameters.number("wait_ms", 0..=WAIT_MS_MAX)?;
+    let operation = tenant.begin_compaction(if_needed).await?;
+    respond(&tenant, &operation, wait_ms.unwrap_or(WAIT_MS_MAX)).await
+}
+
+/// `POST /v1/namespaces/{ns}/undelete`: restores the most recently dropped namespace with this name.
+pub(super) async fn undelete(tenant: Tenant) -> Reply<Json<Status>> {
+    tenant.undelete().await?;
+    Ok(Json(Status::OK))
+}
+
+/// `GET /v1/namespaces/{ns}/config/compaction`: the compaction settings.
+pub(super) async fn compaction(tenant: Tenant) -> Reply<Json<CompactionConfig>> {
+    let stats = tenant.stats().await?;
+    Ok(Json(CompactionConfig::new(
+        &stats.compaction,
+        stats.purges_soft_deleted,
+    )))
+}
+
+/// `PUT /v1/namespaces/{ns}/config/compaction`: updates the settings and returns them in full.
+pub(super) async fn update_compaction(
+    tenant: Tenant,
+    payload: Payload,
+) -> Reply<Json<CompactionConfig>> {
+    let (change, _reservation) = payload.parse(parse_compaction).await?;
+    let stats = tenant.update_compaction(change).await?;
+    Ok(Json(CompactionConfig::new(
+        &stats.compaction,
+        stats.purges_soft_deleted,
+    )))
+}
+
+/// `GET /v1/namespaces/{ns}/stats`: storage statistics.
+pub(super) async fn stats(tenant: Tenant) -> Reply {
+    Ok(Json(StatsReply::from(&tenant.stats().await?)).into_response())
+}

@@ -1,0 +1,214 @@
+//! The key table that the file, the environment and flags are checked against.
+
+use super::Settings;
+use super::source::RawValue;
+use super::units::Unit;
+use super::values::Value;
+
+/// A configuration key.
+pub(super) struct Key {
+    /// `section.field`.
+    pub(super) name: &'static str,
+    /// The name of a duration or size without its unit, under which the value must have one.
+    pub(super) unitless_name: Option<&'static str>,
+    field: Field,
+}
+
+/// The way to a key's field.
+enum Field {
+    /// A function that parses a value by the field's type and stores it.
+    Plain(fn(&mut Settings, &RawValue) -> Result<(), Mismatch>),
+    /// A duration or size, counted in this unit.
+    Quantity(Unit, fn(&mut Settings) -> &mut u64),
+}
+
+/// A value of the wrong type.
+pub(super) struct Mismatch {
+    pub(super) expected: String,
+    pub(super) found: String,
+}
+
+impl Key {
+    /// Sets the field to a value given under `name`, one of this key's names. Errors: a type mismatch.
+    pub(super) fn set(
+        &self,
+        settings: &mut Settings,
+        name: &str,
+        value: &RawValue,
+    ) -> Result<(), Mismatch> {
+        match self.field {
+            Field::Plain(set) => set(settings, value),
+            Field::Quantity(unit, field) => {
+                let allows_bare_number = name == self.name;
+                let quantity = u64::read(value)
+                    .filter(|_| allows_bare_number)
+                    .or_else(|| unit.parse(value.text()?));
+                *field(settings) = quantity.ok_or_else(|| Mismatch {
+                    expected: unit.describe(allows_bare_number),
+                    found: value.describe(true),
+                })?;
+                Ok(())
+            }
+        }
+    }
+
+    fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.unitless_name.into_iter().chain([self.name])
+    }
+}
+
+fn assign<T: Value>(field: &mut T, value: &RawValue) -> Result<(), Mismatch> {
+    *field = T::read(value).ok_or_else(|| Mismatch {
+        expected: T::EXPECTED.to_owned(),
+        found: value.describe(T::IS_PRINTABLE),
+    })?;
+    Ok(())
+}
+
+macro_rules! keys {
+    (@unitless $section:ident) => { None };
+    (@unitless $section:ident $name:ident) => {
+        Some(concat!(stringify!($section), ".", stringify!($name)))
+    };
+    (@field $section:ident $field:ident) => {
+        Field::Plain(|settings, value| assign(&mut settings.$section.$field, value))
+    };
+    (@field $section:ident $field:ident $unit:ident) => {
+        Field::Quantity(Unit::$unit, |settings| &mut settings.$section.$field)
+    };
+    ($($section:ident . $field:ident $(: $unit:ident $(as $unitless:ident)?)?),* $(,)?) => {
+        &[$(Key {
+            name: concat!(stringify!($section), ".", stringify!($field)),
+            unitless_name: keys!(@unitless $section $($($unitless)?)?),
+            field: keys!(@field $section $field $($unit)?),
+        }),*]
+    };
+}
+
+/// All keys, in file order. A duration or size has the unit of its field and, after `as`, its name without the unit.
+pub(super) const KEYS: &[Key] = keys![
+    server.listen,
+    server.max_body_bytes: Bytes as max_body_size,
+    server.max_inflight_body_bytes: Bytes as max_inflight_body_size,
+    server.max_spool_bytes: Bytes as max_spool_size,
+    server.request_timeout_ms: Milliseconds as request_timeout,
+    server.shutdown_grace_ms: Milliseconds as shutdown_grace,
+    server.slow_request_ms: Milliseconds as slow_request,
+    server.max_connections,
+    server.idle_timeout_ms: Milliseconds as idle_timeout,
+    server.console,
+    server.allowed_origins,
+    server.allowed_hosts,
+    storage.url,
+    storage.endpoint,
+    storage.region,
+    storage.access_key_id,
+    storage.secret_access_key,
+    storage.allow_http,
+    storage.instance_metadata,
+    storage.allow_network_fs,
+    storage.request_timeout_ms: Milliseconds as request_timeout,
+    storage.retry_max_tries,
+    storage.retry_budget_ms: Milliseconds as retry_budget,
+    auth.key_digests,
+    auth.required,
+    auth.refresh_ms: Milliseconds as refresh,
+    jwt.jwks,
+    jwt.issuer,
+    jwt.audience,
+    jwt.other_issuers,
+    jwt.other_audiences,
+    jwt.audience_claim,
+    jwt.leeway_secs: Seconds as leeway,
+    jwt.scope_claim,
+    jwt.scope_map,
+    jwt.filter,
+    jwt.require_filter,
+    jwt.refresh_secs: Seconds as refresh,
+    tls.cert,
+    tls.key,
+    tls.client_ca,
+    quota.default_tier,
+    quota.servers,
+    usage.flush_secs: Seconds as flush,
+    usage.read_price,
+    usage.write_price,
+    usage.transfer_price,
+    usage.storage_price,
+    log.level,
+    log.format,
+    metrics.per_namespace,
+    compute.threads,
+    compute.background_threads,
+    compute.instructions,
+    compute.fairness,
+    wal.freshness,
+    wal.format_level,
+    tail.slow_bytes: Bytes as slow_size,
+    tail.max_bytes: Bytes as max_size,
+    tail.node_bytes: Bytes as node_size,
+    flush.bytes: Bytes as size,
+    flush.slots,
+    flush.age_ms: Milliseconds as age,
+    flush.keep_blocks,
+    flush.claim_patience_ms: Milliseconds as claim_patience,
+    bulk.memory_bytes: Bytes as memory,
+    retention.history_ms: Milliseconds as history,
+    backup.url,
+    backup.interval_secs: Seconds as interval,
+    backup.keep,
+    backup.prefix,
+    remote.allowed_urls,
+    remote.regions,
+    remote.endpoint,
+    remote.region,
+    remote.access_key_id,
+    remote.secret_access_key,
+    compaction.enabled,
+    compaction.fan_in,
+    compaction.max_segments,
+    compaction.target_bytes: Bytes as target_size,
+    compaction.target_rows,
+    compaction.dead_percent,
+    compaction.dead_rows,
+    compaction.bytes_per_second: Bytes,
+    gc.enabled,
+    gc.interval_ms: Milliseconds as interval,
+    gc.claim_grace_ms: Milliseconds as claim_grace,
+    gc.undelete_grace_ms: Milliseconds as undelete_grace,
+    background.find,
+    background.interval_ms: Milliseconds as interval,
+    background.sweep_ms: Milliseconds as sweep,
+    background.idle_ms: Milliseconds as idle,
+    background.open_namespaces_max,
+    maintenance.interval_secs: Seconds as interval,
+    maintenance.expiry_grace_secs: Seconds as expiry_grace,
+    cache.memory_bytes: Bytes as memory,
+    cache.disk_path,
+    cache.disk_bytes: Bytes as disk_size,
+    cache.result_bytes: Bytes as result_size,
+    query.max_concurrent,
+    query.max_queue_ms: Milliseconds as max_queue,
+    query.memory_bytes: Bytes as memory,
+];
+
+/// Finds a key by either of its dotted names.
+pub(super) fn find(name: &str) -> Option<&'static Key> {
+    KEYS.iter()
+        .find(|key| key.name == name || key.unitless_name == Some(name))
+}
+
+/// Returns the known name closest to `unknown`, ignoring case. Known names are formatted with `spell`.
+pub(super) fn nearest(unknown: &str, spell: impl Fn(&str) -> String) -> String {
+    let unknown = lowercase_prefix(unknown);
+    KEYS.iter()
+        .flat_map(Key::names)
+        .map(spell)
+        .min_by_key(|name| strsim::damerau_levenshtein(&name.to_lowercase(), &unknown))
+        .unwrap_or_default()
+}
+
+/// Truncates and lowercases a name, bounding the quadratic cost of the edit distance.
+fn lowercase_prefix(name: &str) -> String {
+    name.chars().take(100).collect::<String>().to_lowercase()
+}

@@ -1,0 +1,97 @@
+//! Node settings: resolved once at startup, then immutable.
+//!
+//! Owns: keys and their defaults, source precedence (defaults, file, environment, flags), cross-key validation.
+//! Must not know: what the settings are used for, async, HTTP. Only `load.rs` touches a file or the environment.
+//! Read `sections.rs` first, then `load::load`.
+
+mod access;
+mod environment;
+mod keys;
+pub mod load;
+pub mod sections;
+mod source;
+mod units;
+pub mod validate;
+pub mod values;
+
+#[cfg(test)]
+mod tests;
+
+use serde::Serialize;
+
+pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
+pub use environment::Environment;
+pub use load::{from_options, load, resolve};
+pub use sections::{
+    AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
+    ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
+    QuerySettings, RemoteSettings, RetentionSettings, ServerSettings, StorageSettings,
+    TailSettings, WalSettings,
+};
+pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Price, Secret};
+
+/// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct Settings {
+    /// The HTTP server.
+    pub server: ServerSettings,
+    /// The bucket.
+    pub storage: StorageSettings,
+    /// API keys.
+    pub auth: AuthSettings,
+    /// JSON Web Tokens.
+    pub jwt: JwtSettings,
+    /// HTTPS.
+    pub tls: TlsSettings,
+    /// Quotas.
+    pub quota: QuotaSettings,
+    /// Usage metering.
+    pub usage: UsageSettings,
+    /// Logging.
+    pub log: LogSettings,
+    /// The `/metrics` endpoint.
+    pub metrics: MetricsSettings,
+    /// CPU work.
+    pub compute: ComputeSettings,
+    /// The commit log.
+    pub wal: WalSettings,
+    /// Committed, unflushed rows.
+    pub tail: TailSettings,
+    /// Flush triggers.
+    pub flush: FlushSettings,
+    /// Bulk loads.
+    pub bulk: BulkSettings,
+    /// Retention of historical states.
+    pub retention: RetentionSettings,
+    /// Backups.
+    pub backup: BackupSettings,
+    /// Other buckets.
+    pub remote: RemoteSettings,
+    /// Segment merging.
+    pub compaction: CompactionSettings,
+    /// Garbage collection.
+    pub gc: GcSettings,
+    /// Background maintenance.
+    pub background: BackgroundSettings,
+    /// Purges of hidden documents.
+    pub maintenance: MaintenanceSettings,
+    /// The segment cache.
+    pub cache: CacheSettings,
+    /// Query admission.
+    pub query: QuerySettings,
+    /// Cloud provider and OpenTelemetry variables.
+    #[serde(skip)]
+    pub environment: Environment,
+}
+
+impl Settings {
+    /// Whether a request needs no key.
+    pub fn is_open(&self) -> bool {
+        self.auth.key_digests.is_empty() && !self.auth.required && self.jwt.jwks.is_none()
+    }
+}
+
+/// The names of all keys as `section.key`, in file order. Durations and sizes are named as their fields, with the unit.
+pub fn key_names() -> impl Iterator<Item = &'static str> {
+    keys::KEYS.iter().map(|key| key.name)
+}

@@ -1,0 +1,223 @@
+use std::ffi::OsString;
+
+use super::super::keys::{self, KEYS};
+use super::super::source::RawValue;
+use super::super::{Settings, from_options, resolve};
+use super::{from_environment, from_file, from_flag, refused};
+
+#[test]
+fn every_key_with_a_unit_reads_numbers_and_text_alike() {
+    for key in KEYS {
+        let (text, number) = match key.name {
+            name if name.ends_with("_ms") => ("7m", "420000"),
+            name if name.ends_with("_secs") => ("7m", "420"),
+            name if name.contains("bytes") => ("7MiB", "7340032"),
+            name => {
+                assert_eq!(key.unitless_name, None, "{name}");
+                continue;
+            }
+        };
+        let set = |name: &str, value: &str| {
+            let mut settings = Settings::default();
+            let key = keys::find(name).expect("a known name");
+            let outcome = key.set(&mut settings, name, &RawValue::Untyped(value.to_owned()));
+            outcome.is_ok().then_some(settings)
+        };
+        let expected = set(key.name, number).expect("a number is accepted");
+        assert_ne!(expected, Settings::default(), "{}", key.name);
+        assert_eq!(
+            set(key.name, text).as_ref(),
+            Some(&expected),
+            "{}",
+            key.name
+        );
+        let Some(name) = key.unitless_name else {
+            assert_eq!(key.name, "compaction.bytes_per_second");
+            continue;
+        };
+        assert_eq!(set(name, text), Some(expected), "{name}");
+        assert_eq!(set(name, number), None, "{name}");
+    }
+}
+
+#[test]
+fn every_source_accepts_durations_and_sizes() {
+    let pairs = [("background.sweep", "2h"), ("cache.memory", "512MiB")];
+    let flags = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    for result in [
+        from_file("[background]\nsweep = \"2h\"\n[cache]\nmemory = \"512MiB\""),
+        from_file("[background]\nsweep_ms = \"2h\"\n[cache]\nmemory_bytes = \"512MiB\""),
+        from_environment(&[
+            ("ELACSYM_BACKGROUND__SWEEP", "2h"),
+            ("ELACSYM_CACHE__MEMORY", "512MiB"),
+        ]),
+        resolve(None, [], &flags),
+        from_options(pairs),
+    ] {
+        let settings = result.expect("valid");
+        assert_eq!(settings.background.sweep_ms, 7_200_000);
+        assert_eq!(settings.cache.memory_bytes, 512 << 20);
+    }
+}
+
+#[test]
+fn durations_are_converted_exactly() {
+    for (text, ms) in [
+        ("0s", 0),
+        ("500ms", 500),
+        ("1.05s", 1_050),
+        (" 15 min ", 900_000),
+        ("1h30m", 5_400_000),
+        ("1h 30m", 5_400_000),
+        ("1.5d", 129_600_000),
+        ("2w", 1_209_600_000),
+    ] {
+        let settings = from_flag("background.sweep", text).expect(text);
+        assert_eq!(settings.background.sweep_ms, ms, "{text}");
+    }
+}
+
+#[test]
+fn sizes_are_converted_exactly() {
+    for (text, bytes) in [
+        ("0B", 0),
+        ("2kB", 2_000),
+        ("2KiB", 2_048),
+        ("512MB", 512_000_000),
+        ("512 MiB", 512 << 20),
+        ("1.5GiB", 3 << 29),
+        ("4.35GB", 4_350_000_000),
+        ("18446744073709551615B", u64::MAX),
+    ] {
+        let settings = from_flag("cache.result_size", text).expect(text);
+        assert_eq!(settings.cache.result_bytes, bytes, "{text}");
+    }
+}
+
+#[test]
+fn bare_number_under_a_unitless_name_is_refused() {
+    refused(
+        from_file("[background]\nsweep = 24"),
+        &[
+            "`background.sweep`",
+            "line 2",
+            "expected a duration with a unit",
+            "number `24`",
+        ],
+    );
+    refused(
+        from_environment(&[("ELACSYM_CACHE__MEMORY", "512")]),
+        &[
+            "`ELACSYM_CACHE__MEMORY`",
+            "expected a size with a unit",
+            "`512`",
+        ],
+    );
+}
+
+#[test]
+fn ambiguous_inexact_negative_and_overflowing_durations_are_refused() {
+    for name in ["background.sweep", "background.sweep_ms"] {
+        for text in [
+            "",
+            "h",
+            "5M",
+            "1 5s",
+            "1h30",
+            "1,5h",
+            "-5s",
+            "1500us",
+            "0.5ms",
+            "512MiB",
+            "18446744073709552s",
+            "18446744073709551615s 1000ms",
+        ] {
+            let (key, value) = (format!("`{name}`"), format!("found text `{text}`"));
+            refused(
+                from_flag(name, text),
+                &[&key, "whole number of milliseconds", &value],
+            );
+        }
+    }
+    refused(
+        from_flag("backup.interval", "1500ms"),
+        &["`backup.interval`", "whole number of seconds", "`1500ms`"],
+    );
+}
+
+#[test]
+fn ambiguous_inexact_negative_and_overflowing_sizes_are_refused() {
+    for name in ["cache.result_size", "cache.result_bytes"] {
+        for text in [
+            "",
+            "MiB",
+            "512m",
+            "512M",
+            "512Mb",
+            "512mb",
+            "-1MiB",
+            "0.5B",
+            "0.1KiB",
+            ".5GiB",
+            "1.2.3GB",
+            "1GiB 1MiB",
+            "24h",
+            "16777216TiB",
+            "18446744073709551616B",
+        ] {
+            let (key, value) = (format!("`{name}`"), format!("found text `{text}`"));
+            refused(
+                from_flag(name, text),
+                &[&key, "whole number of bytes", &value],
+            );
+        }
+    }
+}
+
+#[test]
+fn both_names_in_one_source_are_refused() {
+    refused(
+        from_file("[flush]\nage = \"1s\"\nage_ms = 1000"),
+        &[
+            "`flush.age`",
+            "line 2",
+            "`flush.age_ms`",
+            "line 3",
+            "found both",
+        ],
+    );
+    refused(
+        from_environment(&[("ELACSYM_FLUSH__AGE", "1s"), ("ELACSYM_FLUSH__AGE_MS", "5")]),
+        &[
+            "`ELACSYM_FLUSH__AGE`",
+            "`ELACSYM_FLUSH__AGE_MS`",
+            "found both",
+        ],
+    );
+    let pairs = [("flush.bytes", "5"), ("flush.size", "1MiB")];
+    let flags = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    for result in [resolve(None, [], &flags), from_options(pairs)] {
+        refused(result, &["`flush.size`", "`flush.bytes`", "found both"]);
+    }
+}
+
+#[test]
+fn later_source_wins_under_either_name() {
+    let file = "[flush]\nage = \"1s\"\nbytes = 1\n[gc]\ninterval = \"1s\"";
+    let environment = [
+        ("ELACSYM_FLUSH__AGE_MS", "2"),
+        ("ELACSYM_FLUSH__SIZE", "2KiB"),
+        ("ELACSYM_GC__INTERVAL_MS", "2"),
+    ]
+    .map(|(name, value)| (OsString::from(name), OsString::from(value)));
+    let flags = [("gc.interval".to_owned(), "3s".to_owned())];
+    let settings = resolve(Some(("node.toml", file)), environment, &flags).expect("valid");
+    assert_eq!(settings.flush.age_ms, 2);
+    assert_eq!(settings.flush.bytes, 2_048);
+    assert_eq!(settings.gc.interval_ms, 3_000);
+}
+
+#[test]
+fn misspelt_unitless_name_gets_a_unitless_suggestion() {
+    refused(from_flag("cache.memroy", "1GiB"), &["`cache.memory`"]);
+}

@@ -1,0 +1,308 @@
+//! Cross-key validation. Reports all violations at once.
+
+use super::{
+    AuthSettings, CacheSettings, CompactionSettings, RemoteSettings, ServerSettings, Settings,
+    StorageSettings, TailSettings,
+};
+use crate::types::limits;
+
+/// Sanity limit on thread counts, above any machine's core count.
+const THREADS_MAX: usize = 4_096;
+
+/// Returns one message per violated rule.
+pub fn violations(settings: &Settings) -> Vec<String> {
+    let mut problems = Vec::new();
+    check_positive(settings, &mut problems);
+    check_access(settings, &mut problems);
+    check_browsers(settings, &mut problems);
+    check_digests(&settings.auth, &mut problems);
+    check_bodies(&settings.server, &mut problems);
+    check_storage(&settings.storage, &mut problems);
+    if !matches!(settings.wal.format_level, 2..=5) {
+        problems.push(format!(
+            "`wal.format_level` is unknown: expected 2 to 5, found {}",
+            settings.wal.format_level
+        ));
+    }
+    check_tail(&settings.tail, &mut problems);
+    check_compaction(&settings.compaction, &mut problems);
+    check_pace(&settings.compaction, &mut problems);
+    check_cache(&settings.cache, &mut problems);
+    check_remote(&settings.remote, &mut problems);
+    let compute = &settings.compute;
+    for (key, threads) in [
+        ("compute.threads", compute.threads),
+        ("compute.background_threads", compute.background_threads),
+    ] {
+        if threads > THREADS_MAX {
+            problems.push(format!(
+                "`{key}` is too large: expected 0 to {THREADS_MAX}, found {threads}"
+            ));
+        }
+    }
+    problems
+}
+
+fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
+    let positive = [
+        ("server.max_body_bytes", settings.server.max_body_bytes),
+        (
+            "server.request_timeout_ms",
+            settings.server.request_timeout_ms,
+        ),
+        (
+            "storage.request_timeout_ms",
+            settings.storage.request_timeout_ms,
+        ),
+        (
+            "storage.retry_max_tries",
+            u64::from(settings.storage.retry_max_tries),
+        ),
+        (
+            "server.max_connections",
+            settings.server.max_connections as u64,
+        ),
+        ("server.idle_timeout_ms", settings.server.idle_timeout_ms),
+        ("auth.refresh_ms", settings.auth.refresh_ms),
+        ("jwt.refresh_secs", settings.jwt.refresh_secs),
+        ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
+        ("tail.slow_bytes", settings.tail.slow_bytes),
+        ("flush.bytes", settings.flush.bytes),
+        ("bulk.memory_bytes", settings.bulk.memory_bytes),
+        ("flush.age_ms", settings.flush.age_ms),
+        ("backup.keep", settings.backup.keep as u64),
+        ("flush.claim_patience_ms", settings.flush.claim_patience_ms),
+        ("background.interval_ms", settings.background.interval_ms),
+        (
+            "background.open_namespaces_max",
+            settings.background.open_namespaces_max as u64,
+        ),
+        ("query.max_concurrent", settings.query.max_concurrent as u64),
+    ];
+    for (name, value) in positive {
+        if value == 0 {
+            problems.push(format!("`{name}` is 0: expected at least 1"));
+        }
+    }
+}
+
+fn check_remote(remote: &RemoteSettings, problems: &mut Vec<String>) {
+    let is_pair = |entry: &&String| {
+        entry
+            .split_once('=')
+            .is_some_and(|(region, url)| !region.is_empty() && !url.is_empty())
+    };
+    for entry in remote.regions.iter().filter(|entry| !is_pair(entry)) {
+        problems.push(format!(
+            "`remote.regions`: expected `region=URL`, found `{entry}`"
+        ));
+    }
+    if remote.allowed_urls.iter().any(|url| url.trim().is_empty()) {
+        problems.push(
+            "`remote.allowed_urls` has an empty entry: expected a URL, a path or `*`".to_owned(),
+        );
+    }
+    if remote.access_key_id.is_some() != remote.secret_access_key.is_some() {
+        problems.push(
+            "`remote.access_key_id` and `remote.secret_access_key`: expected both or neither"
+                .to_owned(),
+        );
+    }
+}
+
+fn check_access(settings: &Settings, problems: &mut Vec<String>) {
+    let Settings {
+        server, jwt, tls, ..
+    } = settings;
+    let is_set = [&jwt.jwks, &jwt.issuer, &jwt.audience].map(Option::is_some);
+    if is_set.contains(&true) && is_set.contains(&false) {
+        problems
+            .push("`jwt.jwks`, `jwt.issuer` and `jwt.audience`: expected all or none".to_owned());
+    }
+    if jwt.jwks.is_none() && (jwt.filter.is_some() || jwt.require_filter) {
+        problems.push("`jwt.filter` and `jwt.require_filter` need `jwt.jwks`".to_owned());
+    }
+    if tls.cert.is_some() != tls.key.is_some() {
+        problems.push("`tls.cert` and `tls.key`: expected both or neither".to_owned());
+    }
+    if tls.client_ca.is_some() && tls.cert.is_none() {
+        problems.push("`tls.client_ca` needs `tls.cert` and `tls.key`".to_owned());
+    }
+    if settings.is_open() && !server.listen.ip().is_loopback() {
+        problems.push(format!(
+            "`server.listen` is `{}`, open to the network, but `auth.key_digests` is empty: listen on \
+             127.0.0.1, or make a digest with `printf %s KEY | sha256sum` and add its 64 hex digits",
+            server.listen
+        ));
+    }
+}
+
+fn check_browsers(settings: &Settings, problems: &mut Vec<String>) {
+    for origin in &settings.server.allowed_origins {
+        if origin == "*" && settings.is_open() {
+            problems.push(
+                "`server.allowed_origins` has `*`, so any web page could read and change a server without keys: list the origins, \
+                 or set `auth.key_digests`"
+                    .to_owned(),
+            );
+        } else if origin != "*" && !is_origin(origin) {
+            problems.push(format!(
+                "`server.allowed_origins`: expected an origin as browsers send it, such as `https://app.example.com` or \
+                 `http://localhost:5173`, without a path, a wildcard or the default port, found `{origin}`"
+            ));
+        }
+    }
+    for host in &settings.server.allowed_hosts {
+        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if host != "*" && (host.is_empty() || !host.bytes().all(is_legal)) {
+            problems.push(format!(
+                "`server.allowed_hosts`: expected a name such as `search.internal`, without a scheme or port, found `{host}`"
+            ));
+        }
+    }
+}
+
+/// Whether a browser could send this text as `Origin`. Other schemes than HTTP are those of extensions and desktop applications.
+fn is_origin(text: &str) -> bool {
+    let is_serialized = |url: url::Url| {
+        let port = url
+            .port()
+            .map(|port| format!(":{port}"))
+            .unwrap_or_default();
+        url.host_str().is_some_and(|host| {
+            text.eq_ignore_ascii_case(&format!("{}://{host}{port}", url.scheme()))
+        })
+    };
+    !text.contains('*') && url::Url::parse(text).is_ok_and(is_serialized)
+}
+
+fn check_digests(auth: &AuthSettings, problems: &mut Vec<String>) {
+    for (idx, digest) in auth.key_digests.iter().enumerate() {
+        let earlier = auth.key_digests.iter().take(idx);
+        let mut earlier = earlier.filter(|other| {
+            other.sha256 == digest.sha256 || (other.name.is_some() && other.name == digest.name)
+        });
+        if earlier.next().is_some() {
+            problems.push(format!(
+                "`auth.key_digests` entry {} (`{}`) repeats the digest or the name of an earlier one",
+                idx + 1,
+                digest.name.as_deref().unwrap_or("no name")
+            ));
+        }
+    }
+}
+
+fn check_bodies(server: &ServerSettings, problems: &mut Vec<String>) {
+    let hard_limit = limits::REQUEST_BODY_BYTES_MAX as u64;
+    if server.max_body_bytes > hard_limit {
+        problems.push(format!(
+            "`server.max_body_bytes` is above the hard limit: expected at most {hard_limit}, found {}",
+            server.max_body_bytes
+        ));
+    }
+    if server.max_inflight_body_bytes < server.max_body_bytes {
+        problems.push(format!(
+            "`server.max_inflight_body_bytes` is too small for one body: expected at least \
+             `server.max_body_bytes` = {}, found {}",
+            server.max_body_bytes, server.max_inflight_body_bytes
+        ));
+    }
+}
+
+fn check_storage(storage: &StorageSettings, problems: &mut Vec<String>) {
+    let authority = storage.url.split_once("://").map_or("", |(_, rest)| rest);
+    if authority
+        .split('/')
+        .next()
+        .is_some_and(|host| host.contains('@'))
+    {
+        problems.push(
+            "`storage.url` holds credentials: use `storage.access_key_id` and \
+             `storage.secret_access_key`, which are never printed"
+                .to_owned(),
+        );
+    }
+    if storage.access_key_id.is_some() != storage.secret_access_key.is_some() {
+        problems.push(
+            "`storage.access_key_id` and `storage.secret_access_key` must be set together: found only one"
+                .to_owned(),
+        );
+    }
+    let Some(endpoint) = &storage.endpoint else {
+        return;
+    };
+    if endpoint.starts_with("http://") && !storage.allow_http {
+        problems.push(
+            "`storage.endpoint` is not encrypted: use https, or set `storage.allow_http = true`"
+                .to_owned(),
+        );
+    } else if !endpoint.starts_with("http://") && !endpoint.starts_with("https://") {
+        problems.push(
+            "`storage.endpoint` is not a URL: expected `https://HOST` or `http://HOST`".to_owned(),
+        );
+    }
+}
+
+fn check_tail(tail: &TailSettings, problems: &mut Vec<String>) {
+    if tail.slow_bytes > tail.max_bytes {
+        problems.push(format!(
+            "`tail.slow_bytes` is above `tail.max_bytes`: expected at most {}, found {}",
+            tail.max_bytes, tail.slow_bytes
+        ));
+    }
+    if tail.node_bytes != 0 && tail.node_bytes < tail.max_bytes {
+        problems.push(format!(
+            "`tail.node_bytes` is too small for one full tail: expected 0 or at least \
+             `tail.max_bytes` = {}, found {}",
+            tail.max_bytes, tail.node_bytes
+        ));
+    }
+}
+
+fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>) {
+    let ranges = [
+        ("fan_in", compaction.fan_in as u64, 2, 64),
+        ("max_segments", compaction.max_segments as u64, 2, 1_000),
+        ("target_bytes", compaction.target_bytes, 1 << 20, 1 << 32),
+        (
+            "target_rows",
+            compaction.target_rows,
+            1_000,
+            limits::SEGMENT_ROWS_MAX / 2,
+        ),
+        ("dead_percent", compaction.dead_percent, 1, 100),
+    ];
+    for (name, value, min, max) in ranges {
+        if value < min || value > max {
+            problems.push(format!(
+                "`compaction.{name}` is out of range: expected {min} to {max}, found {value}"
+            ));
+        }
+    }
+}
+
+fn check_pace(compaction: &CompactionSettings, problems: &mut Vec<String>) {
+    let (rate, min) = (compaction.bytes_per_second, limits::COMPACTION_RATE_MIN);
+    if rate != 0 && rate < min {
+        problems.push(format!(
+            "`compaction.bytes_per_second` is too small: expected 0 or at least {min}, found {rate}"
+        ));
+    }
+}
+
+fn check_cache(cache: &CacheSettings, problems: &mut Vec<String>) {
+    let min = limits::CACHE_BYTES_MIN;
+    if cache.memory_bytes != 0 && cache.memory_bytes < min {
+        problems.push(format!(
+            "`cache.memory_bytes` is too small: expected 0 or at least {min}, found {}",
+            cache.memory_bytes
+        ));
+    }
+    let min = limits::CACHE_DISK_BYTES_MIN;
+    if cache.disk_bytes < min {
+        problems.push(format!(
+            "`cache.disk_bytes` is too small: expected at least {min}, found {}",
+            cache.disk_bytes
+        ));
+    }
+}

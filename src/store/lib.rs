@@ -1,0 +1,10 @@
+//! The effects of Elacsym: object stores and their cache, clocks and threads, metrics and spans, and the settings.
+//!
+//! Programs that embed Elacsym depend on `elacsym-engine`. Read the `Bucket` trait in `store/mod.rs` first.
+
+pub mod config;
+pub mod runtime;
+pub mod store;
+pub mod telemetry;
+
+use elacsym_types::{error, types};

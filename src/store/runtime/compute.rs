@@ -1,0 +1,478 @@
+//! The CPU pool, to which futures offload long computations.
+
+use std::any::Any;
+use std::collections::VecDeque;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use futures::future::try_join_all;
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+use super::fairness::CpuShare;
+use super::scheduler;
+use crate::error::{Error, Result};
+
+/// Queue capacity per thread: keeps threads busy while bounding memory. Further callers wait asynchronously.
+const QUEUE_JOBS_PER_THREAD: usize = 16;
+
+/// Input size up to which running inline is faster than a round trip to another thread.
+const INLINE_BYTES_MAX: u64 = 64 << 10;
+
+/// The `nice` value of background threads: under contention they get a tenth of a normal thread's CPU time.
+#[cfg(target_os = "linux")]
+const BACKGROUND_NICENESS: i32 = 10;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// A fixed-size thread pool that runs closures in FIFO order.
+///
+/// Dropping the pool drains the queue, then joins the threads.
+pub struct ComputePool {
+    shared: Arc<PoolState>,
+    threads: Vec<JoinHandle<()>>,
+    /// Whether jobs run on the calling task, without threads.
+    inline: bool,
+    /// A separate pool for background work.
+    background: Option<Box<ComputePool>>,
+    /// A separate pool for demoted tenants.
+    demoted: Option<Box<ComputePool>>,
+}
+
+struct PoolState {
+    queue: Mutex<Queue>,
+    /// Wakes one thread per job, and all threads on close.
+    wake: Condvar,
+    /// Queue capacity. A permit is released when its job starts.
+    queue_capacity: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct Queue {
+    jobs: VecDeque<Job>,
+    is_closed: bool,
+}
+
+impl ComputePool {
+    /// Starts `n_threads` threads; 0 means one per core. Errors: `Internal` if a thread cannot start.
+    pub fn new(n_threads: usize) -> Result<Self> {
+        let n_threads = match n_threads {
+            0 => n_cores(),
+            n => n,
+        };
+        Self::start(n_threads, "compute", || {})
+    }
+
+    /// Adds `n_threads` low-priority background threads; 0 means half the cores, at least one. Errors: `Internal` if a
+    /// thread cannot start.
+    pub fn with_background(mut self, n_threads: usize) -> Result<Self> {
+        let n_threads = match n_threads {
+            0 => (n_cores() / 2).max(1),
+            n => n,
+        };
+        let pool = Self::start(n_threads, "background", lower_priority)?;
+        self.background = Some(Box::new(pool));
+        Ok(self)
+    }
+
+    /// Adds as many threads again for demoted tenants, which run only on idle cores. Errors: `Internal` if a thread cannot start.
+    pub fn with_fairness(mut self) -> Result<Self> {
+        self.demoted = Some(Box::new(Self::start(
+            self.n_threads(),
+            "demoted",
+            scheduler::run_when_idle,
+        )?));
+        Ok(self)
+    }
+
+    /// Starts threads, each of which runs `on_start` first.
+    fn start(n_threads: usize, name: &str, on_start: fn()) -> Result<Self> {
+        let shared = Arc::new(PoolState {
+            queue: Mutex::default(),
+            wake: Condvar::new(),
+            queue_capacity: Arc::new(Semaphore::new(
+                n_threads.saturating_mul(QUEUE_JOBS_PER_THREAD),
+            )),
+        });
+        // Built first so that, if a thread fails to start, dropping the pool stops the others.
+        let mut pool = Self {
+            shared,
+            threads: Vec::new(),
+            inline: false,
+            background: None,
+            demoted: None,
+        };
+        for idx in 0..n_threads {
+            let shared = Arc::clone(&pool.shared);
+            let thread = std::thread::Builder::new()
+                .name(format!("{name}-{idx}"))
+                .spawn(move || {
+                    on_start();
+                    shared.work();
+                })
+                .map_err(|error| {
+                    Error::internal(format!("cannot start compute thread {idx} of {n_threads}"))
+                        .with_source(error)
+                })?;
+            pool.threads.push(thread);
+        }
+        Ok(pool)
+    }
+
+    /// Creates a pool that runs each job on the calling task after one yield. For deterministic simulation.
+    pub fn inline() -> Self {
+        Self {
+            shared: Arc::new(PoolState {
+                queue: Mutex::default(),
+                wake: Condvar::new(),
+                queue_capacity: Arc::new(Semaphore::new(QUEUE_JOBS_PER_THREAD)),
+            }),
+            threads: Vec::new(),
+            inline: true,
+            background: None,
+            demoted: None,
+        }
+    }
+
+    /// The number of threads, and so the useful degree of parallelism.
+    pub fn n_threads(&self) -> usize {
+        self.threads.len().max(1)
+    }
+
+    /// Runs `work` on a pool thread and returns its result.
+    ///
+    /// Errors: `Internal` if `work` panics; the thread survives. Cancel safe: queued work is skipped; running work
+    /// completes and its result is dropped.
+    pub async fn run<T, F>(&self, work: F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        if self.inline {
+            // Let other tasks run first, as they could while a job is queued.
+            tokio::task::yield_now().await;
+            return catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic));
+        }
+        let share = CpuShare::current();
+        let pool = self.demoted_pool(share.as_ref()).unwrap_or(self);
+        let queue_capacity = Arc::clone(&pool.shared.queue_capacity);
+        let queue_permit = queue_capacity
+            .acquire_owned()
+            .await
+            .map_err(|_| Error::internal("the compute pool is closed"))?;
+        let (sender, receiver) = oneshot::channel();
+        pool.shared.push(queue_permit, move || {
+            if !sender.is_closed() {
+                let cpu_start = share.map(|share| (share, scheduler::thread_cpu_us()));
+                let outcome =
+                    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic));
+                if let Some((share, start_us)) = cpu_start {
+                    share.charge(scheduler::thread_cpu_us().saturating_sub(start_us));
+                }
+                // The caller may have been cancelled.
+                let _ = sender.send(outcome);
+            }
+        });
+        receiver
+            .await
+            .unwrap_or_else(|_| Err(Error::internal("the compute pool dropped a job")))
+    }
+
+    /// The pool for demoted tenants, if the share is of one.
+    fn demoted_pool(&self, share: Option<&CpuShare>) -> Option<&Self> {
+        self.demoted
+            .as_deref()
+            .filter(|_| share.is_some_and(CpuShare::is_demoted))
+    }
+
+    /// Runs `work`, such as a flush, on the background threads if there are any, keeping the others free for queries.
+    ///
+    /// Errors and cancel safety: as `run`.
+    pub async fn run_background<T, F>(&self, work: F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        self.background.as_deref().unwrap_or(self).run(work).await
+    }
+
+    /// Runs `work` over about `bytes` bytes: inline if the input is small and the tenant is not demoted, otherwise as `run`.
+    ///
+    /// Errors and cancel safety: as `run`.
+    pub async fn run_sized<T, F>(&self, bytes: u64, work: F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        if bytes > INLINE_BYTES_MAX || self.demoted_pool(CpuShare::current().as_ref()).is_some() {
+            // Boxed to keep the future small on the inline path.
+            return Box::pin(self.run(work)).await;
+        }
+        catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic))
+    }
+
+    /// Runs all `parts` in parallel and returns their results in the same order.
+    ///
+    /// Errors: the first panic; parts not yet started are skipped. Cancel safe: as `run`. The caller bounds the number of parts.
+    pub async fn run_many<T, F>(&self, parts: Vec<F>) -> Result<Vec<T>>
+    where
+        T: Send + 'static,
+        F: FnOnce() -> T + Send + 'static,
+    {
+        try_join_all(parts.into_iter().map(|part| self.run(part))).await
+    }
+}
+
+impl Drop for ComputePool {
+    fn drop(&mut self) {
+        self.shared.queue.lock().is_closed = true;
+        self.shared.wake.notify_all();
+        for thread in self.threads.drain(..) {
+            // A job may drop the last handle, and a thread cannot join itself.
+            if thread.thread().id() != std::thread::current().id() {
+                // Cannot fail: panics in jobs are caught.
+                let _ = thread.join();
+            }
+        }
+    }
+}
+
+impl fmt::Debug for ComputePool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ComputePool")
+            .field("n_threads", &self.threads.len())
+            .finish_non_exhaustive()
+    }
+}
+
+impl PoolState {
+    fn push(&self, queue_permit: OwnedSemaphorePermit, job: impl FnOnce() + Send + 'static) {
+        let job = Box::new(move || {
+            drop(queue_permit);
+            job();
+        });
+        self.queue.lock().jobs.push_back(job);
+        self.wake.notify_one();
+    }
+
+    fn work(&self) {
+        while let Some(job) = self.next() {
+            job();
+        }
+    }
+
+    /// Waits for a job; `None` once the pool is closed and the queue is empty.
+    fn next(&self) -> Option<Job> {
+        let mut queue = self.queue.lock();
+        loop {
+            if let Some(job) = queue.jobs.pop_front() {
+                return Some(job);
+            }
+            if queue.is_closed {
+                return None;
+            }
+            self.wake.wait(&mut queue);
+        }
+    }
+}
+
+pub(super) fn n_cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Lowers the current thread's scheduling priority. Best effort.
+fn lower_priority() {
+    // Only Linux has per-thread priorities; elsewhere this would affect the whole process.
+    #[cfg(target_os = "linux")]
+    // A privileged process that was started with a lower priority would otherwise raise it.
+    if rustix::process::getpriority_process(None)
+        .is_ok_and(|niceness| niceness < BACKGROUND_NICENESS)
+    {
+        let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+    }
+}
+
+fn panic_error(panic: &(dyn Any + Send)) -> Error {
+    let text = panic
+        .downcast_ref::<&'static str>()
+        .copied()
+        .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("no message");
+    Error::internal(format!("a computation panicked: {text}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::error::ErrorKind;
+
+    fn pool(n_threads: usize) -> ComputePool {
+        ComputePool::new(n_threads).expect("threads start")
+    }
+
+    #[tokio::test]
+    async fn run_returns_result_from_another_thread() {
+        let name = pool(1)
+            .run(|| std::thread::current().name().map(str::to_owned))
+            .await;
+        assert_eq!(name.expect("no panic").as_deref(), Some("compute-0"));
+    }
+
+    #[tokio::test]
+    async fn run_on_inline_pool_stays_on_the_calling_thread_and_catches_panics() {
+        let pool = ComputePool::inline();
+        let here = std::thread::current().id();
+        let ran_on = pool.run(|| std::thread::current().id()).await;
+        assert_eq!(ran_on.expect("no panic"), here);
+        assert_eq!(pool.n_threads(), 1);
+        let error = pool
+            .run(|| assert_eq!(1, 2, "planted"))
+            .await
+            .expect_err("a panic");
+        assert_eq!(error.kind(), ErrorKind::Internal);
+    }
+
+    #[tokio::test]
+    async fn background_jobs_use_dedicated_threads_if_configured() {
+        let name = || std::thread::current().name().unwrap_or_default().to_owned();
+        let alone = pool(1);
+        assert_eq!(
+            alone.run_background(name).await.ok().as_deref(),
+            Some("compute-0")
+        );
+        let both = pool(1).with_background(1).expect("threads start");
+        assert_eq!(both.run(name).await.ok().as_deref(), Some("compute-0"));
+        assert_eq!(
+            both.run_background(name).await.ok().as_deref(),
+            Some("background-0")
+        );
+        assert_eq!(both.n_threads(), 1);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn only_background_threads_run_at_lower_priority() {
+        let niceness = || rustix::process::getpriority_process(None).unwrap_or(-1);
+        let before = niceness();
+        let both = pool(1).with_background(1).expect("threads start");
+        assert_eq!(both.run(niceness).await.ok(), Some(before));
+        assert_eq!(
+            both.run_background(niceness).await.ok(),
+            Some(before.max(BACKGROUND_NICENESS))
+        );
+    }
+
+    #[tokio::test]
+    async fn small_job_runs_on_the_calling_thread() {
+        let pool = pool(1);
+        let here = std::thread::current().id();
+        for (bytes, stays) in [
+            (0, true),
+            (INLINE_BYTES_MAX, true),
+            (INLINE_BYTES_MAX + 1, false),
+        ] {
+            let ran_on = pool.run_sized(bytes, || std::thread::current().id()).await;
+            assert_eq!(ran_on.expect("no panic") == here, stays, "{bytes}");
+        }
+        let error = pool.run_sized(0, || assert_eq!(1, 2, "planted")).await;
+        assert_eq!(error.expect_err("a panic").kind(), ErrorKind::Internal);
+    }
+
+    #[tokio::test]
+    async fn run_that_panics_is_internal_and_thread_survives() {
+        let pool = pool(1);
+        let error = pool
+            .run(|| assert_eq!(1, 2, "planted"))
+            .await
+            .expect_err("a panic");
+        assert_eq!(error.kind(), ErrorKind::Internal);
+        assert!(error.message().contains("planted"), "{}", error.message());
+        assert_eq!(pool.run(|| 7).await.expect("no panic"), 7);
+    }
+
+    #[tokio::test]
+    async fn run_many_beyond_queue_keeps_order() {
+        let n_parts = 4 * QUEUE_JOBS_PER_THREAD;
+        let parts: Vec<_> = (0..n_parts).map(|idx| move || idx).collect();
+        let results = pool(2).run_many(parts).await.expect("no panic");
+        assert_eq!(results, (0..n_parts).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn run_many_uses_threads_in_parallel() {
+        let barrier = Arc::new(std::sync::Barrier::new(2));
+        let part = || {
+            let barrier = Arc::clone(&barrier);
+            move || barrier.wait().is_leader()
+        };
+        let leaders = pool(2)
+            .run_many(vec![part(), part()])
+            .await
+            .expect("no panic");
+        assert_eq!(leaders.iter().filter(|leader| **leader).count(), 1);
+    }
+
+    #[tokio::test]
+    async fn run_dropped_before_it_begins_is_never_run() {
+        let pool = pool(1);
+        let ran = Arc::new(AtomicUsize::new(0));
+        let (release, held) = mpsc::channel::<()>();
+        let mut blocker = Box::pin(pool.run(move || held.recv()));
+        assert!(futures::poll!(blocker.as_mut()).is_pending());
+        {
+            let ran = Arc::clone(&ran);
+            let mut dropped = Box::pin(pool.run(move || ran.fetch_add(1, Ordering::SeqCst)));
+            assert!(futures::poll!(dropped.as_mut()).is_pending());
+        }
+        release.send(()).expect("the blocker listens");
+        blocker.await.expect("no panic").expect("released");
+        pool.run(|| ()).await.expect("no panic");
+        assert_eq!(ran.load(Ordering::SeqCst), 0);
+    }
+
+    #[tokio::test]
+    async fn queue_is_bounded() {
+        let pool = pool(1);
+        let (release, held) = mpsc::channel::<()>();
+        let mut blocker = Box::pin(pool.run(move || held.recv()));
+        assert!(futures::poll!(blocker.as_mut()).is_pending());
+        let mut waiting: Vec<_> = (0..3 * QUEUE_JOBS_PER_THREAD)
+            .map(|idx| Box::pin(pool.run(move || idx)))
+            .collect();
+        for future in &mut waiting {
+            assert!(futures::poll!(future.as_mut()).is_pending());
+        }
+        let n_queued = pool.shared.queue.lock().jobs.len();
+        assert!(n_queued <= QUEUE_JOBS_PER_THREAD, "{n_queued} jobs queued");
+        release.send(()).expect("the blocker listens");
+        let results = try_join_all(waiting).await.expect("no panic");
+        assert_eq!(results.len(), 3 * QUEUE_JOBS_PER_THREAD);
+    }
+
+    #[tokio::test]
+    async fn pool_dropped_by_its_own_job_does_not_hang() {
+        let pool = Arc::new(pool(2));
+        let (ended, end) = mpsc::channel();
+        let (start, started) = mpsc::channel::<()>();
+        let (begin, begun) = mpsc::channel();
+        let last = Arc::clone(&pool);
+        let mut job = Box::pin(pool.run(move || {
+            // Wait for the caller to drop its handle, so that this one is the last.
+            let _ = begin.send(());
+            let _ = started.recv();
+            drop(last);
+            let _ = ended.send(());
+        }));
+        assert!(futures::poll!(job.as_mut()).is_pending());
+        begun.recv().expect("the job begins");
+        drop(job);
+        drop(pool);
+        start.send(()).expect("the job listens");
+        end.recv().expect("the job ends");
+    }
+}

@@ -1,0 +1,164 @@
+//! Fair shares of the CPU: a tenant that uses far more than others computes only on cores that they leave idle.
+//!
+//! A tenant that is alone is never demoted. A demoted one that gets little CPU soon counts as light, so it does not starve.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+/// Interval between reviews of all tenants, milliseconds.
+const REVIEW_MS: u64 = 100;
+/// Time constant of the moving average of a tenant's load.
+const AVERAGE_MS: f64 = 500.0;
+/// Time after its last request for which a tenant is protected.
+const ACTIVE_MS: u64 = 30_000;
+/// The load, in cores, below which no tenant is demoted.
+const HEAVY_CORES: f64 = 0.25;
+/// The CPU time charged for a request's work on the event loop, microseconds.
+const REQUEST_US: u64 = 100;
+
+tokio::task_local! {
+    static CURRENT: Option<CpuShare>;
+}
+
+/// A tenant's account of CPU time, shared by its requests.
+#[derive(Debug, Clone, Default)]
+pub struct CpuShare(Arc<ShareState>);
+
+#[derive(Debug, Default)]
+struct ShareState {
+    /// CPU time since the last review.
+    used_us: AtomicU64,
+    is_demoted: AtomicBool,
+}
+
+impl CpuShare {
+    /// Runs a future so that its jobs on the compute pool are charged to `share`.
+    pub fn scope<F: Future>(share: Option<Self>, future: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(share, future)
+    }
+
+    /// Passes the current share on to a future that will run on another task.
+    pub fn inherit<F: Future>(future: F) -> impl Future<Output = F::Output> {
+        Self::scope(Self::current(), future)
+    }
+
+    pub(super) fn current() -> Option<Self> {
+        CURRENT.try_with(Clone::clone).ok().flatten()
+    }
+
+    pub(super) fn is_demoted(&self) -> bool {
+        self.0.is_demoted.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn charge(&self, cpu_us: u64) {
+        self.0.used_us.fetch_add(cpu_us, Ordering::Relaxed);
+    }
+}
+
+/// The shares of the tenants that are active on a node.
+#[derive(Debug, Default)]
+pub struct Fairness(Mutex<Tenants>);
+
+#[derive(Debug, Default)]
+struct Tenants {
+    by_key: BTreeMap<u64, Tenant>,
+    reviewed_ms: u64,
+}
+
+#[derive(Debug, Default)]
+struct Tenant {
+    share: CpuShare,
+    /// The moving average of its load.
+    cores: f64,
+    seen_ms: u64,
+}
+
+impl Fairness {
+    /// Returns the share for a request of the tenant `key`, at the monotonic time `now_ms`.
+    pub fn share(&self, key: u64, now_ms: u64) -> CpuShare {
+        let mut tenants = self.0.lock();
+        let tenant = tenants.by_key.entry(key).or_default();
+        tenant.seen_ms = now_ms;
+        let share = tenant.share.clone();
+        if now_ms >= tenants.reviewed_ms + REVIEW_MS {
+            tenants.review(now_ms);
+        }
+        share.charge(REQUEST_US);
+        share
+    }
+}
+
+impl Tenants {
+    fn review(&mut self, now_ms: u64) {
+        let elapsed_ms = (now_ms - std::mem::replace(&mut self.reviewed_ms, now_ms)) as f64;
+        let decay = (-elapsed_ms / AVERAGE_MS).exp();
+        let (mut least, mut most) = (f64::MAX, 0.0_f64);
+        self.by_key.retain(|_, tenant| {
+            let is_running = Arc::strong_count(&tenant.share.0) > 1;
+            if !is_running && now_ms >= tenant.seen_ms + ACTIVE_MS {
+                return false;
+            }
+            let used_ms = tenant.share.0.used_us.swap(0, Ordering::Relaxed) as f64 / 1e3;
+            tenant.cores = decay * tenant.cores + (1.0 - decay) * used_ms / elapsed_ms;
+            (least, most) = (least.min(tenant.cores), most.max(tenant.cores));
+            true
+        });
+        let threshold = HEAVY_CORES.max(2.0 * least).max(most / 2.0);
+        for tenant in self.by_key.values() {
+            tenant
+                .share
+                .0
+                .is_demoted
+                .store(tenant.cores > threshold, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lets each tenant use its number of cores for `seconds`, and tells which are demoted.
+    fn run(fairness: &Fairness, now_ms: &mut u64, seconds: u64, cores: &[f64]) -> Vec<bool> {
+        for _ in 0..10 * seconds {
+            *now_ms += 100;
+            for (key, cores) in (0..).zip(cores) {
+                fairness.share(key, *now_ms).charge((cores * 1e5) as u64);
+            }
+        }
+        (0..cores.len() as u64)
+            .map(|key| fairness.share(key, *now_ms).is_demoted())
+            .collect()
+    }
+
+    #[test]
+    fn only_the_heaviest_tenants_are_demoted_and_only_beside_a_lighter_one() {
+        for (cores, expected) in [
+            (&[2.0][..], &[false][..]),
+            (&[2.0, 0.0], &[true, false]),
+            (&[1.0, 0.9], &[false, false]),
+            (&[0.2, 0.0], &[false, false]),
+            (&[1.6, 0.4, 0.0], &[true, false, false]),
+            (&[1.0, 0.9, 0.0], &[true, true, false]),
+        ] {
+            assert_eq!(
+                run(&Fairness::default(), &mut 0, 2, cores),
+                expected,
+                "{cores:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn demotion_ends_when_the_tenant_starves_or_the_others_leave() {
+        let (fairness, now_ms) = (Fairness::default(), &mut 0);
+        assert_eq!(run(&fairness, now_ms, 1, &[2.0, 0.0]), [true, false]);
+        assert_eq!(run(&fairness, now_ms, 2, &[0.01, 0.0]), [false, false]);
+        assert_eq!(run(&fairness, now_ms, 29, &[2.0]), [true]);
+        assert_eq!(run(&fairness, now_ms, 2, &[2.0]), [false]);
+        assert_eq!(fairness.0.lock().by_key.len(), 1);
+    }
+}

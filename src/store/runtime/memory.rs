@@ -1,0 +1,139 @@
+//! Detects the memory size, from which settings left at 0 are derived.
+
+use std::path::Path;
+use std::sync::OnceLock;
+
+use super::allocator;
+
+/// Assumed if the operating system reports no size, bytes.
+const FALLBACK_BYTES: u64 = 4 << 30;
+
+/// Returns the memory this process may use, bytes: the machine's, or the least limit of its control groups. Logs it once.
+pub fn memory_bytes() -> u64 {
+    static BYTES: OnceLock<u64> = OnceLock::new();
+    *BYTES.get_or_init(|| {
+        let (bytes, source) = detect(Path::new("/"), allocator::physical_bytes());
+        tracing::info!(bytes, source, "memory size for default settings");
+        bytes
+    })
+}
+
+/// Returns the size and its source. `physical` is the machine's, for systems without `/proc`.
+fn detect(root: &Path, physical: Option<u64>) -> (u64, &'static str) {
+    let read = |path: &Path| std::fs::read_to_string(root.join(path)).ok();
+    let machine = read("proc/meminfo".as_ref()).and_then(|text| parse_meminfo(&text));
+    let groups = read("proc/self/cgroup".as_ref()).unwrap_or_default();
+    // Versions 2 and 1. A limit binds all groups below it, and a container may see its own group as the root.
+    let hierarchies = [
+        ("", "sys/fs/cgroup", "memory.max"),
+        ("memory", "sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    ];
+    let files = hierarchies
+        .into_iter()
+        .flat_map(|(controller, mount, file)| {
+            let own_group = Path::new(cgroup_path(&groups, controller).unwrap_or_default());
+            own_group
+                .ancestors()
+                .map(move |group| Path::new(mount).join(group).join(file))
+        });
+    let limits = files.filter_map(|file| read(&file)?.trim().parse().ok());
+    let limits = limits.map(|bytes| (bytes, "cgroup"));
+    let machine = machine.or(physical).map(|bytes| (bytes, "machine"));
+    limits
+        .chain(machine)
+        .min()
+        .unwrap_or((FALLBACK_BYTES, "assumed"))
+}
+
+/// The relative path of the group for a controller, from lines such as `4:cpu,memory:/a/b`.
+fn cgroup_path<'a>(groups: &'a str, controller: &str) -> Option<&'a str> {
+    groups.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        let has_controller = controllers.split(',').any(|name| name == controller);
+        has_controller.then(|| path.trim_start_matches('/'))
+    })
+}
+
+fn parse_meminfo(text: &str) -> Option<u64> {
+    let rest = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = rest.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    kib.checked_mul(1_024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(files: &[(&str, &str)], expected: u64) {
+        let root = tempfile::tempdir().expect("a temporary folder");
+        for (path, text) in files {
+            let path = root.path().join(path);
+            let folder = path.parent().expect("below the root");
+            std::fs::create_dir_all(folder).expect("folders");
+            std::fs::write(path, text).expect("written");
+        }
+        assert_eq!(detect(root.path(), None).0, expected, "{files:?}");
+    }
+
+    #[test]
+    fn memory_is_the_smaller_of_machine_and_container() {
+        let machine = ("proc/meminfo", "MemFree:  1 kB\nMemTotal:       2048 kB\n");
+        let max = "sys/fs/cgroup/memory.max";
+        check(&[], FALLBACK_BYTES);
+        check(&[machine], 2 << 20);
+        check(&[machine, (max, "max\n")], 2 << 20);
+        check(&[machine, (max, "1048576\n")], 1 << 20);
+        let older = "sys/fs/cgroup/memory/memory.limit_in_bytes";
+        check(&[machine, (older, "9223372036854771712\n")], 2 << 20);
+        check(&[machine, (older, "4096\n")], 4_096);
+    }
+
+    #[test]
+    fn memory_is_the_lowest_limit_of_the_cgroup_and_its_ancestors() {
+        let machine = ("proc/meminfo", "MemTotal: 2048 kB\n");
+        let own_group = ("proc/self/cgroup", "0::/a.slice/b.service\n");
+        let (slice, service) = (
+            "sys/fs/cgroup/a.slice/memory.max",
+            "sys/fs/cgroup/a.slice/b.service/memory.max",
+        );
+        check(
+            &[machine, own_group, (service, "300\n"), (slice, "max\n")],
+            300,
+        );
+        check(
+            &[machine, own_group, (service, "300\n"), (slice, "200\n")],
+            200,
+        );
+        check(
+            &[
+                machine,
+                own_group,
+                ("sys/fs/cgroup/c.slice/memory.max", "1\n"),
+            ],
+            2 << 20,
+        );
+        check(
+            &[machine, own_group, ("sys/fs/cgroup/memory.max", "100\n")],
+            100,
+        );
+        let older = ("proc/self/cgroup", "5:cpu:/x\n4:blkio,memory:/a/b\n0::/\n");
+        check(
+            &[
+                machine,
+                older,
+                ("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "400\n"),
+            ],
+            400,
+        );
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn memory_without_proc_is_what_the_system_reports() {
+        let root = tempfile::tempdir().expect("a temporary folder");
+        let (bytes, source) = detect(root.path(), allocator::physical_bytes());
+        assert!(bytes > 64 << 20 && source == "machine", "{bytes} {source}");
+    }
+}

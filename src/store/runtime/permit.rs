@@ -1,0 +1,297 @@
+//! Memory permits: callers reserve bytes before allocating, and shed load when the budget is exhausted.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::clock::within_ms;
+use crate::error::{Code, Error, ErrorKind, Result};
+
+/// Bytes per semaphore unit. Counts are 32-bit, so one-byte units would cap a budget at 4 GiB.
+const UNIT_BYTES: u64 = 4 << 10;
+
+/// Retry delay suggested to rejected callers, milliseconds.
+const RETRY_AFTER_MS: u64 = 1_000;
+
+/// A byte budget, shared by clones. Reservations are served in FIFO order, so small ones cannot starve a large one.
+#[derive(Debug, Clone)]
+pub struct MemoryBudget {
+    purpose: &'static str,
+    /// The whole budget, or the smallest of `shares`.
+    total_units: u32,
+    wait_ms: u64,
+    units: Arc<Semaphore>,
+    /// The shares that reservations count against too.
+    shares: Vec<Arc<Semaphore>>,
+    holders: Arc<Holders>,
+}
+
+/// The shares of a budget that are in use, by holder.
+#[derive(Debug)]
+struct Holders {
+    budget_units: u32,
+    shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
+}
+
+/// A memory reservation, released on drop.
+#[derive(Debug)]
+#[must_use = "the bytes are released when the permit is dropped"]
+pub struct Permit {
+    bytes: u64,
+    units: OwnedSemaphorePermit,
+    shares: Vec<OwnedSemaphorePermit>,
+}
+
+/// A reservation that grows and shrinks with a buffer. Never waits, because it is resized on compute threads.
+#[derive(Debug)]
+pub struct Lease {
+    budget: MemoryBudget,
+    permit: Option<Permit>,
+}
+
+impl Lease {
+    /// Creates an empty lease.
+    pub fn new(budget: MemoryBudget) -> Self {
+        Self {
+            budget,
+            permit: None,
+        }
+    }
+
+    /// The largest size, bytes.
+    pub fn capacity(&self) -> u64 {
+        self.budget.total_bytes()
+    }
+
+    /// Sets the size. Errors: as [`MemoryBudget::try_reserve`], and the size is unchanged.
+    pub fn resize(&mut self, bytes: u64) -> Result<()> {
+        let Some(permit) = &mut self.permit else {
+            self.permit = Some(self.budget.try_reserve(bytes, 0)?);
+            return Ok(());
+        };
+        let held_bytes = permit.units.num_permits() as u64 * UNIT_BYTES;
+        if bytes > held_bytes {
+            let extra = self.budget.try_reserve(bytes - held_bytes, held_bytes)?;
+            permit.units.merge(extra.units);
+            for (share, extra) in permit.shares.iter_mut().zip(extra.shares) {
+                share.merge(extra);
+            }
+        } else {
+            let spare_units = ((held_bytes - bytes) / UNIT_BYTES) as usize;
+            for units in permit.shares.iter_mut().chain([&mut permit.units]) {
+                drop(units.split(spare_units));
+            }
+        }
+        permit.bytes = bytes;
+        Ok(())
+    }
+
+    /// Hands over the reservation, which leaves the lease empty.
+    pub fn take(&mut self) -> Option<Permit> {
+        self.permit.take()
+    }
+}
+
+impl Permit {
+    /// The requested size, bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+impl MemoryBudget {
+    /// Creates a budget of `total_bytes` (in 4 KiB steps, at most 16 TiB) for `purpose` (a plural noun for messages).
+    /// Reservations wait at most `wait_ms` milliseconds.
+    pub fn new(purpose: &'static str, total_bytes: u64, wait_ms: u64) -> Self {
+        let max_units = u32::try_from(Semaphore::MAX_PERMITS).unwrap_or(u32::MAX);
+        let total_units = u32::try_from(total_bytes / UNIT_BYTES)
+            .unwrap_or(max_units)
+            .min(max_units);
+        Self {
+            purpose,
+            total_units,
+            wait_ms,
+            units: Arc::new(Semaphore::new(total_units as usize)),
+            shares: Vec::new(),
+            holders: Arc::new(Holders {
+                budget_units: total_units,
+                shares: Mutex::default(),
+            }),
+        }
+    }
+
+    /// Returns this budget for a `holder`, all of whose reservations together may take `eighths` of the whole.
+    pub fn share(&self, holder: &str, eighths: u32) -> Self {
+        let units = self.holders.budget_units / 8 * eighths.min(8);
+        let mut shares = self.holders.shares.lock();
+        let existing = shares.get(holder).and_then(Weak::upgrade);
+        let share = existing.unwrap_or_else(|| {
+            // Only holders with a request in flight remain.
+            shares.retain(|_, share| share.strong_count() > 0);
+            let share = Arc::new(Semaphore::new(units as usize));
+            shares.insert(holder.to_owned(), Arc::downgrade(&share));
+            share
+        });
+        let mut budget = self.clone();
+        budget.total_units = budget.total_units.min(units);
+        budget.shares.push(share);
+        budget
+    }
+
+    /// The largest reservation, bytes.
+    pub fn total_bytes(&self) -> u64 {
+        u64::from(self.total_units) * UNIT_BYTES
+    }
+
+    /// Reserves `bytes`, rounded up to 4 KiB, waiting if necessary.
+    ///
+    /// Errors: `TooLarge` above the whole budget, `Unavailable` with a retry delay on timeout. Cancel safe: nothing is reserved.
+    pub async fn reserve(&self, bytes: u64) -> Result<Permit> {
+        let units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
+            .ok()
+            .filter(|units| *units <= self.total_units)
+            .ok_or_else(|| self.too_large(bytes))?;
+        let acquire = async {
+            // Shares come first, so that a holder above its share does not block the queue of the whole budget.
+            let mut shares = Vec::new();
+            for share in &self.shares {
+                shares.push(Arc::clone(share).acquire_many_owned(units).await?);
+            }
+            let units = Arc::clone(&self.units).acquire_many_owned(units).await;
+            units.map(|units| Permit {
+                bytes,
+                units,
+                shares,
+            })
+        };
+        match within_ms(self.wait_ms, acquire).await {
+            Some(Ok(permit)) => Ok(permit),
+            Some(Err(_)) => Err(Error::internal(format!(
+                "the memory for {} is closed",
+                self.purpose
+            ))),
+            None => Err(self.exhausted(bytes, self.wait_ms)),
+        }
+    }
+
+    /// Like `reserve`, but clamps `bytes` to the whole budget, so that an estimate is never rejected as too large.
+    pub async fn reserve_clamped(&self, bytes: u64) -> Result<Permit> {
+        self.reserve(bytes.min(self.total_bytes())).await
+    }
+
+    /// Reserves `bytes` without waiting, for a caller that already holds `held_bytes` bytes.
+    ///
+    /// Errors: `TooLarge` if their sum exceeds the whole budget, `Unavailable` with a retry delay if it is exhausted.
+    pub fn try_reserve(&self, bytes: u64, held_bytes: u64) -> Result<Permit> {
+        let needed_bytes = bytes.saturating_add(held_bytes);
+        if needed_bytes.div_ceil(UNIT_BYTES) > u64::from(self.total_units) {
+            return Err(self.too_large(needed_bytes));
+        }
+        let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
+        let acquire = |from: &Arc<Semaphore>| {
+            let permit = Arc::clone(from).try_acquire_many_owned(units);
+            permit.map_err(|_| self.exhausted(bytes, 0))
+        };
+        Ok(Permit {
+            bytes,
+            shares: self.shares.iter().map(acquire).collect::<Result<_>>()?,
+            units: acquire(&self.units)?,
+        })
+    }
+
+    /// Bytes currently free. For metrics only.
+    pub fn free_bytes(&self) -> u64 {
+        self.units.available_permits() as u64 * UNIT_BYTES
+    }
+
+    fn too_large(&self, bytes: u64) -> Error {
+        let total_bytes = self.total_bytes();
+        let message = format!(
+            "memory for {} is smaller than the request: expected at most {total_bytes} bytes, found {bytes}",
+            self.purpose
+        );
+        Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
+    }
+
+    fn exhausted(&self, bytes: u64, wait_ms: u64) -> Error {
+        Error::unavailable(format!(
+            "memory for {} is exhausted: could not reserve {bytes} bytes within {wait_ms} ms",
+            self.purpose
+        ))
+        .with_retry_after_ms(RETRY_AFTER_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEVER_MS: u64 = 3_600_000;
+
+    #[tokio::test]
+    async fn permit_dropped_gives_bytes_back() {
+        let budget = MemoryBudget::new("bodies", 8 << 10, 1);
+        let permit = budget.reserve(4_097).await.expect("fits");
+        assert_eq!((permit.bytes(), budget.free_bytes()), (4_097, 0));
+        drop(permit);
+        assert_eq!(budget.free_bytes(), 8 << 10);
+    }
+
+    #[tokio::test]
+    async fn reserve_more_than_whole_budget_is_too_large() {
+        let budget = MemoryBudget::new("bodies", 8 << 10, NEVER_MS);
+        for bytes in [(8 << 10) + 1, u64::MAX] {
+            let error = budget.reserve(bytes).await.expect_err("larger than all");
+            assert_eq!(error.kind(), ErrorKind::TooLarge);
+        }
+        assert!(budget.reserve(8 << 10).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn clamped_reservation_over_the_budget_takes_the_whole_budget() {
+        let budget = MemoryBudget::new("rows", 8 << 10, NEVER_MS);
+        let permit = budget.reserve_clamped(u64::MAX).await.expect("all of it");
+        assert_eq!((permit.bytes(), budget.free_bytes()), (8 << 10, 0));
+    }
+
+    #[tokio::test]
+    async fn reserve_from_used_up_budget_is_unavailable_with_retry() {
+        let budget = MemoryBudget::new("bodies", 8 << 10, 1);
+        let _held = budget.reserve(5 << 10).await.expect("fits");
+        let error = budget.reserve(1).await.expect_err("nothing is free");
+        assert_eq!(error.kind(), ErrorKind::Unavailable);
+        assert_eq!(error.retry_after_ms(), Some(RETRY_AFTER_MS));
+        assert!(error.message().contains("bodies"), "{}", error.message());
+    }
+
+    #[tokio::test]
+    async fn reserve_waits_until_bytes_come_free() {
+        let budget = MemoryBudget::new("bodies", 4 << 10, NEVER_MS);
+        let held = budget.reserve(1).await.expect("fits");
+        let mut waiting = Box::pin(budget.reserve(1));
+        assert!(futures::poll!(waiting.as_mut()).is_pending());
+        drop(held);
+        assert_eq!(waiting.await.expect("came free").bytes(), 1);
+    }
+
+    #[tokio::test]
+    async fn reserve_dropped_while_waiting_reserves_nothing() {
+        let budget = MemoryBudget::new("bodies", 4 << 10, NEVER_MS);
+        let held = budget.reserve(1).await.expect("fits");
+        {
+            let mut waiting = Box::pin(budget.reserve(1));
+            assert!(futures::poll!(waiting.as_mut()).is_pending());
+        }
+        drop(held);
+        assert_eq!(budget.free_bytes(), 4 << 10);
+    }
+
+    #[tokio::test]
+    async fn budget_above_four_gib_counts_right() {
+        let budget = MemoryBudget::new("tails", 64 << 30, 1);
+        let _held = budget.reserve(63 << 30).await.expect("fits");
+        assert_eq!(budget.free_bytes(), 1 << 30);
+    }
+}

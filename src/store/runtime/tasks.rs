@@ -1,0 +1,85 @@
+//! Tracked background tasks, joined at shutdown.
+
+use std::pin::pin;
+
+use futures::future::select;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// The tasks of one engine. Dropping it aborts them.
+#[derive(Debug, Default)]
+pub struct Tasks {
+    tracker: TaskTracker,
+    abort: CancellationToken,
+}
+
+impl Tasks {
+    /// Spawns a task that outlives its caller.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, since the wrapper would otherwise reserve room for the task twice.
+        let (task, abort) = (Box::pin(task), self.abort.clone());
+        self.tracker.spawn(async move {
+            // The token is polled first, so an aborted task takes no further step. `run_until_cancelled` would allow it one.
+            select(pin!(abort.cancelled()), task).await;
+        });
+    }
+
+    /// Waits for all tasks, including those spawned in the meantime. Cancel safe: the tasks keep running.
+    pub async fn join_all(&self) {
+        // A closed tracker still accepts tasks; an open one never ends the wait.
+        self.tracker.close();
+        while !self.tracker.is_empty() {
+            self.tracker.wait().await;
+        }
+    }
+}
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.abort.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::sync::oneshot;
+    use tokio::task::yield_now;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn join_waits_for_nested_tasks_and_can_be_repeated() {
+        let tasks = Arc::new(Tasks::default());
+        for _ in 0..2 {
+            let (sender, mut receiver) = oneshot::channel();
+            let spawner = Arc::clone(&tasks);
+            tasks.spawn(async move {
+                spawner.spawn(async move {
+                    yield_now().await;
+                    sender.send(()).expect("a receiver");
+                });
+            });
+            tasks.join_all().await;
+            assert_eq!(receiver.try_recv(), Ok(()));
+        }
+    }
+
+    #[tokio::test]
+    async fn drop_aborts_a_task_that_is_ready_to_continue() {
+        let tasks = Tasks::default();
+        let (start_sender, start_receiver) = oneshot::channel();
+        let (resume_sender, resume_receiver) = oneshot::channel();
+        let (end_sender, end_receiver) = oneshot::channel();
+        tasks.spawn(async move {
+            start_sender.send(()).expect("a receiver");
+            resume_receiver.await.expect("a sender");
+            end_sender.send(()).expect("a receiver");
+        });
+        start_receiver.await.expect("the task starts");
+        resume_sender.send(()).expect("the task waits");
+        drop(tasks);
+        assert!(end_receiver.await.is_err());
+    }
+}

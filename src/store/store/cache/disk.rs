@@ -1,0 +1,209 @@
+//! The disk tier: file parts that survive eviction from memory and restarts.
+//!
+//! The tier only saves requests. A full, slow, corrupt or missing disk is treated as a cache miss.
+
+use std::fmt;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+
+use super::{Part, PartKey};
+use crate::runtime::clock::within_ms;
+use crate::store::count;
+use crate::telemetry::metrics::{CacheMetrics, DiskRead};
+
+/// Read timeout, milliseconds: the store would have responded by then.
+const READ_TIMEOUT_MS: u64 = 100;
+
+/// Reads skipped after a timeout. Doubles with each consecutive timeout, up to the maximum.
+const BACKOFF_READS: u32 = 64;
+const BACKOFF_READS_MAX: u32 = 16_384;
+
+/// A part as stored on disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredPart {
+    /// The content.
+    pub bytes: Bytes,
+    /// crc32c of the key and content; detects corruption and misdirected reads.
+    pub sum: u32,
+}
+
+/// Unreliable storage for parts: may lose, corrupt or mix them up.
+#[async_trait]
+pub trait Disk: fmt::Debug + Send + Sync {
+    /// Capacity, bytes.
+    fn capacity_bytes(&self) -> u64;
+
+    /// Whether a part may be present. Does no I/O.
+    fn may_have(&self, key: &PartKey) -> bool;
+
+    /// Returns a part, unverified, if it is readable. Cancel safe.
+    async fn get(&self, key: &PartKey) -> Option<StoredPart>;
+
+    /// Queues a best-effort write. Never blocks.
+    fn put(&self, key: PartKey, part: StoredPart);
+
+    /// Waits until all queued writes have completed or failed.
+    async fn written(&self) {}
+}
+
+impl StoredPart {
+    fn new(key: &PartKey, bytes: Bytes) -> Self {
+        let sum = sum(key, &bytes);
+        Self { bytes, sum }
+    }
+}
+
+fn sum(key: &PartKey, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(&key.to_bytes()), bytes)
+}
+
+impl PartKey {
+    /// Size of an encoded key, bytes.
+    pub const BYTES: usize = 25;
+
+    /// Encodes the key: hash, kind, then block number or offset, little-endian.
+    pub fn to_bytes(self) -> [u8; Self::BYTES] {
+        let (kind, at) = match self.part {
+            Part::Block(number) => (0, u64::from(number)),
+            Part::Piece(start) => (1, start),
+            Part::Source(start) => (2, start),
+        };
+        let mut bytes = [0; Self::BYTES];
+        bytes[..16].copy_from_slice(&self.hash.to_le_bytes());
+        bytes[16] = kind;
+        bytes[17..].copy_from_slice(&at.to_le_bytes());
+        bytes
+    }
+
+    /// Decodes a key; `None` if it is invalid.
+    pub fn from_bytes(bytes: &[u8; Self::BYTES]) -> Option<Self> {
+        let (hash, rest) = bytes.split_first_chunk::<16>()?;
+        let (kind, at) = rest.split_first()?;
+        let at = u64::from_le_bytes(at.try_into().ok()?);
+        let part = match kind {
+            0 => Part::Block(u32::try_from(at).ok()?),
+            1 => Part::Piece(at),
+            2 => Part::Source(at),
+            _ => return None,
+        };
+        let hash = u128::from_le_bytes(*hash);
+        Some(Self { hash, part })
+    }
+
+    /// Whether the part is the source of a decoded value: small, and needed by every query.
+    pub fn is_source(&self) -> bool {
+        matches!(self.part, Part::Source(_))
+    }
+}
+
+/// The optional disk tier. Adds checksum verification and a timeout to reads.
+#[derive(Debug)]
+pub(super) struct DiskTier {
+    disk: Option<Arc<dyn Disk>>,
+    backoff: Mutex<Backoff>,
+    metrics: CacheMetrics,
+}
+
+/// Backoff after a disk timeout, counted in reads so that it needs no clock.
+#[derive(Debug, Default, Clone, Copy)]
+struct Backoff {
+    /// Reads still to skip.
+    reads_left: u32,
+    /// Writes still to skip. Counted apart, since only hits end the backoff of reads, and an empty disk has none.
+    writes_left: u32,
+    /// Length of the previous backoff.
+    last_length: u32,
+}
+
+impl DiskTier {
+    pub(super) fn may_have(&self, key: &PartKey) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.may_have(key))
+    }
+
+    pub(super) fn new(disk: Option<Arc<dyn Disk>>, metrics: CacheMetrics) -> Self {
+        Self {
+            disk,
+            backoff: Mutex::default(),
+            metrics,
+        }
+    }
+
+    /// Capacity, bytes; `None` without a disk.
+    pub(super) fn capacity_bytes(&self) -> Option<u64> {
+        self.disk.as_ref().map(|disk| disk.capacity_bytes())
+    }
+
+    /// Reads parts concurrently and returns them in the order of `keys`. Cancel safe.
+    pub(super) async fn get_all(&self, keys: &[PartKey]) -> Vec<Option<Bytes>> {
+        match &self.disk {
+            None => vec![None; keys.len()],
+            Some(disk) => join_all(keys.iter().map(|key| self.get(disk, key))).await,
+        }
+    }
+
+    async fn get(&self, disk: &Arc<dyn Disk>, key: &PartKey) -> Option<Bytes> {
+        if !disk.may_have(key) {
+            self.metrics.observe_disk(DiskRead::Absent);
+            return None;
+        }
+        if self.should_skip() {
+            self.metrics.observe_disk(DiskRead::LeftOut);
+            return None;
+        }
+        let Some(stored) = within_ms(READ_TIMEOUT_MS, disk.get(key)).await else {
+            self.record_timeout();
+            self.metrics.observe_disk(DiskRead::Late);
+            return None;
+        };
+        self.backoff.lock().last_length = 0;
+        let (outcome, bytes) = match stored {
+            None => (DiskRead::Absent, None),
+            Some(part) if part.sum == sum(key, &part.bytes) => (DiskRead::Found, Some(part.bytes)),
+            Some(_) => (DiskRead::Damaged, None),
+        };
+        self.metrics.observe_disk(outcome);
+        count::record_disk_hit(bytes.as_ref().map_or(0, Bytes::len));
+        bytes
+    }
+
+    /// Queues a write of a verified part after a miss, even if the key is present: that entry may be unreadable.
+    pub(super) fn put(&self, key: PartKey, bytes: &Bytes) {
+        if let Some(disk) = &self.disk
+            && !self.should_skip_write()
+        {
+            disk.put(key, StoredPart::new(&key, bytes.clone()));
+        }
+    }
+
+    /// Returns whether to skip this read, and counts down the backoff.
+    fn should_skip(&self) -> bool {
+        let mut backoff = self.backoff.lock();
+        let should_skip = backoff.reads_left > 0;
+        backoff.reads_left = backoff.reads_left.saturating_sub(1);
+        should_skip
+    }
+
+    fn should_skip_write(&self) -> bool {
+        let mut backoff = self.backoff.lock();
+        let should_skip = backoff.reads_left > 0 && backoff.writes_left > 0;
+        backoff.writes_left = backoff.writes_left.saturating_sub(1);
+        should_skip
+    }
+
+    fn record_timeout(&self) {
+        let mut backoff = self.backoff.lock();
+        // Concurrent timeouts count once.
+        if backoff.reads_left == 0 {
+            backoff.last_length = (2 * backoff.last_length).clamp(BACKOFF_READS, BACKOFF_READS_MAX);
+            (backoff.reads_left, backoff.writes_left) = (backoff.last_length, backoff.last_length);
+            tracing::warn!(
+                n_reads = backoff.reads_left,
+                "cache disk is slow, bypassing it temporarily"
+            );
+        }
+    }
+}

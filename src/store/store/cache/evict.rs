@@ -1,0 +1,48 @@
+//! On-demand eviction of a file: changes its cache key, so that its cached parts become unreachable and age out.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use super::BlockCache;
+use crate::types::ObjectRef;
+
+/// Maximum rekeyed files. On overflow the table is cleared; old parts become reachable again but are still correct.
+const FILES_MAX: usize = 100_000;
+
+/// Multiplier of a 128-bit congruential generator (PCG, O'Neill 2014), so keys do not repeat.
+const KEY_MULTIPLIER: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
+
+/// Replacement cache keys of evicted files.
+#[derive(Debug, Default)]
+pub(super) struct RekeyedFiles {
+    keys: Mutex<BTreeMap<u128, u128>>,
+}
+
+impl BlockCache {
+    /// Returns the current cache key of the file with this hash.
+    pub fn name_of(&self, hash: u128) -> u128 {
+        let keys = self.0.rekeyed.keys.lock();
+        keys.get(&hash).copied().unwrap_or(hash)
+    }
+
+    /// Evicts a file and its decoded values from memory and disk. In-flight reads are unaffected.
+    pub fn evict(&self, file: &ObjectRef) {
+        let keep_none = |_: &str| false;
+        self.0.decoded.remove_below(&file.path, keep_none);
+        self.0.selected.remove_below(&file.path, keep_none);
+        self.evict_codes(&file.path, keep_none);
+        let mut keys = self.0.rekeyed.keys.lock();
+        if keys.len() >= FILES_MAX {
+            keys.clear();
+        }
+        let name = keys.entry(file.hash).or_insert(file.hash);
+        *name = name.wrapping_mul(KEY_MULTIPLIER).wrapping_add(1);
+    }
+
+    /// Evicts vector codes under the prefix `path`, except those matching `should_keep`.
+    pub fn evict_codes(&self, path: &str, should_keep: impl Fn(&str) -> bool) {
+        self.0.codes.remove_below(path, should_keep);
+        self.0.lend_memory_to_codes();
+    }
+}

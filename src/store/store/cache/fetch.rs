@@ -1,0 +1,222 @@
+//! Coalesced fetches: bounded in memory, verified per block, and retried once on a checksum mismatch.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{CachedFile, Inner};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+use crate::runtime::{FailPoint, FairPermit, failpoint};
+
+/// Fetches ascending blocks in one request. Each is verified and copied into its own allocation.
+///
+/// Errors: as `BlockCache::read`. Cancel safe: the permit and memory are released.
+pub(super) async fn blocks(
+    inner: &Inner,
+    file: &CachedFile,
+    requested: &[u32],
+) -> Result<Vec<(u32, Bytes)>> {
+    let (Some(first), Some(last)) = (requested.first(), requested.last()) else {
+        return Ok(Vec::new());
+    };
+    let run = *first..last + 1;
+    let range = file.range_of(&run);
+    let _permit = permit(inner, file).await?;
+    // The body, plus the blocks copied from it.
+    let _memory = inner
+        .in_flight
+        .reserve(2 * (range.end - range.start))
+        .await?;
+
+    let mut verified = Vec::with_capacity(requested.len());
+    let bad_blocks = get(inner, file, &run, requested, &mut verified).await?;
+    let (Some(first), Some(last)) = (bad_blocks.first(), bad_blocks.last()) else {
+        return Ok(verified);
+    };
+    let span = first.number..last.number + 1;
+    let numbers: Vec<u32> = bad_blocks.iter().map(|block| block.number).collect();
+    tracing::warn!(
+        object = %file.path,
+        first_block = span.start,
+        n_blocks = numbers.len(),
+        "checksum mismatch, refetching blocks"
+    );
+    inner
+        .metrics
+        .refetched_blocks_total
+        .inc_by(numbers.len() as u64);
+    let bad_blocks = get(inner, file, &span, &numbers, &mut verified).await?;
+    if let Some(block) = bad_blocks.first() {
+        inner
+            .metrics
+            .corrupt_blocks_total
+            .inc_by(bad_blocks.len() as u64);
+        return Err(corrupted(file, block));
+    }
+    Ok(verified)
+}
+
+/// Fetches ascending ranges in one request. Returns unverified slices of one allocation.
+///
+/// Errors and cancel safety: as [`blocks`].
+pub(super) async fn ranges(
+    inner: &Inner,
+    file: &CachedFile,
+    requested: &[Range<u64>],
+) -> Result<Vec<Bytes>> {
+    let (Some(first), Some(last)) = (requested.first(), requested.last()) else {
+        return Ok(Vec::new());
+    };
+    let _permit = permit(inner, file).await?;
+    let _memory = inner.in_flight.reserve(last.end - first.start).await?;
+    let body = body(inner, file, first.start..last.end).await?;
+    let part = |range: &Range<u64>| {
+        let at = |offset: u64| ((offset - first.start) as usize).min(body.len());
+        body.slice(at(range.start)..at(range.end))
+    };
+    Ok(requested.iter().map(part).collect())
+}
+
+/// Acquires a request permit, shared fairly between namespaces. The first two path components identify the namespace.
+async fn permit(inner: &Inner, file: &CachedFile) -> Result<FairPermit> {
+    let end = file.path.match_indices('/').nth(1).map(|(at, _)| at);
+    let namespace = &file.path[..end.unwrap_or_default()];
+    let permit = inner.gets.take(xxh3_64(namespace.as_bytes())).await;
+    permit.map_err(|_| {
+        Error::unavailable(format!(
+            "too many concurrent block reads: no permit within {} ms",
+            inner.wait_ms
+        ))
+        .with_retry_after_ms(1_000)
+    })
+}
+
+/// A block that failed verification.
+struct BadBlock {
+    number: u32,
+    found: Mismatch,
+}
+
+enum Mismatch {
+    Sum(u32),
+    Bytes(usize),
+}
+
+/// Reads a run of blocks. Appends the wanted blocks that verify to `verified` and returns those that do not.
+async fn get(
+    inner: &Inner,
+    file: &CachedFile,
+    run: &Range<u32>,
+    requested: &[u32],
+    verified: &mut Vec<(u32, Bytes)>,
+) -> Result<Vec<BadBlock>> {
+    let range = file.range_of(run);
+    let body = body(inner, file, range.clone()).await?;
+    let mut bad_blocks = Vec::new();
+    for &number in requested {
+        match verify(file, number, &body, range.start) {
+            Ok(bytes) => verified.push((number, Bytes::copy_from_slice(bytes))),
+            Err(found) => bad_blocks.push(BadBlock { number, found }),
+        }
+    }
+    Ok(bad_blocks)
+}
+
+/// Reads a range from the store.
+async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {
+    let fetching = failpoint::reach(FailPoint::M1);
+    let mut should_corrupt = fetching.before().await.is_some();
+    let outcome = inner.bucket.get_range(&file.path, range).await?;
+    let mut body = outcome.into_bytes().ok_or_else(|| missing(file))?;
+    should_corrupt |= fetching.after().await.is_some();
+    if should_corrupt {
+        body = flip_bit(&body);
+    }
+    inner.metrics.fetched_bytes_total.inc_by(body.len() as u64);
+    Ok(body)
+}
+
+/// Flips one bit, simulating corruption in transit or in memory.
+fn flip_bit(body: &Bytes) -> Bytes {
+    let mut bytes = body.to_vec();
+    if let Some(first) = bytes.first_mut() {
+        *first ^= 1;
+    }
+    bytes.into()
+}
+
+/// Verifies a block within a body starting at `body_start`, and returns its bytes.
+fn verify<'a>(
+    file: &CachedFile,
+    number: u32,
+    body: &'a Bytes,
+    body_start: u64,
+) -> Result<&'a [u8], Mismatch> {
+    let range = file.range_of(&(number..number + 1));
+    let within = (range.start - body_start) as usize..(range.end - body_start) as usize;
+    let Some(bytes) = body.get(within.clone()) else {
+        return Err(Mismatch::Bytes(body.len().saturating_sub(within.start)));
+    };
+    let sum = crc32c::crc32c(bytes);
+    // The reader has checked that there is a checksum for each block.
+    if file.sums.get(number as usize) == Some(&sum) {
+        Ok(bytes)
+    } else {
+        Err(Mismatch::Sum(sum))
+    }
+}
+
+/// Returns copies of the complete, valid blocks in `bytes`, which begin at offset `start`.
+pub(super) fn blocks_in(
+    file: &CachedFile,
+    start: u64,
+    bytes: &Bytes,
+) -> impl Iterator<Item = (u32, Bytes)> {
+    let end = start.saturating_add(bytes.len() as u64);
+    let numbers =
+        (0..file.sums.len() as u32).skip_while(move |number| file.start_of(*number) < start);
+    let numbers = numbers.take_while(move |number| file.start_of(*number) < end);
+    numbers.filter_map(move |number| {
+        let block = verify(file, number, bytes, start).ok()?;
+        Some((number, Bytes::copy_from_slice(block)))
+    })
+}
+
+fn missing(file: &CachedFile) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        Code::ObjectMissing,
+        format!(
+            "object `{}` is missing: it may have been replaced",
+            file.path
+        ),
+    )
+    .with_fact(Fact::Object(file.path.to_string()))
+    .with_retry_after_ms(1_000)
+}
+
+fn corrupted(file: &CachedFile, block: &BadBlock) -> Error {
+    let range = file.range_of(&(block.number..block.number + 1));
+    let (expected, found) = match block.found {
+        Mismatch::Sum(found) => {
+            let expected = file.sums.get(block.number as usize).copied();
+            (
+                format!("crc32c {:08x}", expected.unwrap_or_default()),
+                format!("crc32c {found:08x}"),
+            )
+        }
+        Mismatch::Bytes(found) => (
+            format!("{} bytes", range.end - range.start),
+            format!("{found} bytes"),
+        ),
+    };
+    Error::corrupted(format!(
+        "object `{}` is damaged at offset {}: expected {expected}, found {found}",
+        file.path, range.start
+    ))
+    .with_fact(Fact::Object(file.path.to_string()))
+    .with_fact(Fact::Offset(range.start))
+    .with_fact(Fact::Expected(expected.to_string()))
+    .with_fact(Fact::Found(found.to_string()))
+}

@@ -1,0 +1,204 @@
+//! The disk cache directory, managed by foyer and exclusive to one server.
+//!
+//! The contents are disposable, so they use foyer's format with no compatibility guarantee.
+
+use std::fmt;
+use std::fs::{File, TryLockError};
+use std::io::{ErrorKind, Read, Write};
+use std::panic::AssertUnwindSafe;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use foyer::{Code, Load};
+use futures::FutureExt;
+
+use super::PartKey;
+use super::disk::{Disk, StoredPart};
+use super::partition::{Layout, Partition};
+use crate::error::{Error, Result};
+use crate::runtime::tasks::Tasks;
+
+/// Subdirectory for the current format. A new format needs a new name.
+const FORMAT: &str = "v1";
+
+/// The source and small-part partitions each get `1 / PARTITION_DIVISOR` of the capacity.
+const PARTITION_DIVISOR: u64 = 8;
+
+/// The size to which foyer aligns each part, bytes.
+const PAGE_BYTES: usize = 4 << 10;
+
+/// Write buffer size, bytes. Writes are dropped while it is full.
+const BUFFER_BYTES: usize = 16 << 20;
+/// Write buffer size for parts smaller than a page, bytes.
+const SMALL_BUFFER_BYTES: usize = 4 << 20;
+
+/// A disk cache in a local directory.
+pub struct CacheFolder {
+    path: PathBuf,
+    /// Parts that every query needs, isolated so that other parts cannot evict them.
+    sources: Arc<Partition>,
+    /// Small parts, such as single-row vectors. Each part costs about 50 bytes of memory, so these must not crowd out the rest.
+    small: Arc<Partition>,
+    others: Arc<Partition>,
+    bytes: u64,
+    /// The tasks that watch the partitions, which end when this is dropped.
+    _supervisors: Tasks,
+    /// Held while the directory is in use.
+    _lock: File,
+}
+
+impl CacheFolder {
+    /// Opens or creates a cache directory with a capacity of `bytes`, recovering existing entries.
+    ///
+    /// Errors: `Unavailable` if another server uses it or it is not writable.
+    pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
+        let lock = lock(path)?;
+        let share_bytes = bytes / PARTITION_DIVISOR;
+        let supervisors = Tasks::default();
+        let partition = async |name, bytes, buffer_bytes| {
+            let folder = path.join(FORMAT).join(name);
+            let opened = Partition::open(Layout {
+                folder,
+                bytes,
+                buffer_bytes,
+            })
+            .await;
+            let partition = Arc::new(opened.map_err(|error| unusable(path, &error))?);
+            let watched = Arc::clone(&partition);
+            supervisors.spawn(async move { watched.supervise().await });
+            Ok::<_, Error>(partition)
+        };
+        Ok(Self {
+            sources: partition("sources", share_bytes, BUFFER_BYTES).await?,
+            small: partition("small", share_bytes, SMALL_BUFFER_BYTES).await?,
+            others: partition("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
+            path: path.to_owned(),
+            bytes,
+            _supervisors: supervisors,
+            _lock: lock,
+        })
+    }
+
+    /// Returns the partition that may contain a part.
+    fn find_partition(&self, key: &PartKey) -> Option<&Arc<Partition>> {
+        let partitions = [&self.sources, &self.small, &self.others];
+        let mut partitions = partitions.into_iter();
+        partitions.find(|partition| partition.may_have(key))
+    }
+}
+
+fn lock(path: &Path) -> Result<File> {
+    let open = || {
+        std::fs::create_dir_all(path)?;
+        File::create(path.join("LOCK"))
+    };
+    let lock = open().map_err(|error| unusable(path, &error))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(unusable(path, &"another server uses it")),
+        Err(TryLockError::Error(error)) => Err(unusable(path, &error)),
+    }
+}
+
+fn unusable(path: &Path, reason: &dyn fmt::Display) -> Error {
+    Error::unavailable(format!(
+        "cache folder `{}` cannot be used: {reason}",
+        path.display()
+    ))
+}
+
+#[async_trait]
+impl Disk for CacheFolder {
+    fn capacity_bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    fn may_have(&self, key: &PartKey) -> bool {
+        self.find_partition(key).is_some()
+    }
+
+    async fn get(&self, key: &PartKey) -> Option<StoredPart> {
+        let cache = self.find_partition(key)?.cache();
+        match cache.storage().load(key).await {
+            Ok(Load::Entry { value, .. }) => Some(value),
+            Ok(Load::Piece { piece, .. }) => Some(piece.value().clone()),
+            // foyer has logged the error.
+            Ok(Load::Miss | Load::Throttled) | Err(_) => None,
+        }
+    }
+
+    fn put(&self, key: PartKey, part: StoredPart) {
+        let partition = match part.bytes.len() {
+            _ if key.is_source() => &self.sources,
+            0..PAGE_BYTES => &self.small,
+            _ => &self.others,
+        };
+        partition.put(key, part);
+    }
+
+    async fn written(&self) {
+        for partition in [&self.sources, &self.small, &self.others] {
+            // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
+            let written = AssertUnwindSafe(async { partition.cache().storage().wait().await });
+            if written.catch_unwind().await.is_err() {
+                tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
+            }
+        }
+    }
+}
+
+impl fmt::Debug for CacheFolder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CacheFolder")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Code for PartKey {
+    fn encode(&self, writer: &mut impl Write) -> foyer::Result<()> {
+        writer
+            .write_all(&self.to_bytes())
+            .map_err(foyer::Error::io_error)
+    }
+
+    fn decode(reader: &mut impl Read) -> foyer::Result<Self> {
+        let mut bytes = [0; Self::BYTES];
+        reader
+            .read_exact(&mut bytes)
+            .map_err(foyer::Error::io_error)?;
+        Self::from_bytes(&bytes)
+            .ok_or_else(|| foyer::Error::io_error(ErrorKind::InvalidData.into()))
+    }
+
+    fn estimated_size(&self) -> usize {
+        Self::BYTES
+    }
+}
+
+impl Code for StoredPart {
+    fn encode(&self, writer: &mut impl Write) -> foyer::Result<()> {
+        let written = writer.write_all(&self.sum.to_le_bytes());
+        written
+            .and_then(|()| writer.write_all(&self.bytes))
+            .map_err(foyer::Error::io_error)
+    }
+
+    /// Expects `reader` to contain exactly one part.
+    fn decode(reader: &mut impl Read) -> foyer::Result<Self> {
+        let (mut sum, mut bytes) = ([0; 4], Vec::new());
+        let read = reader.read_exact(&mut sum);
+        read.and_then(|()| reader.read_to_end(&mut bytes))
+            .map_err(foyer::Error::io_error)?;
+        Ok(Self {
+            sum: u32::from_le_bytes(sum),
+            bytes: Bytes::from(bytes),
+        })
+    }
+
+    fn estimated_size(&self) -> usize {
+        size_of::<u32>() + self.bytes.len()
+    }
+}

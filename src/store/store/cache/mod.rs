@@ -1,0 +1,458 @@
+//! The segment file cache: verified 64 KiB blocks with single-flight fetches, and the values decoded from them.
+//!
+//! Owns: block admission and eviction, requests on a miss, checksum verification.
+//! Must not know: what a file contains, where its checksums are stored, when it is deleted.
+//! Read [`BlockCache::read`] first, then `coalesce.rs`, `flight.rs` and `fetch.rs`; `share.rs` for scan admission; `disk.rs`
+//! and `folder.rs` for the disk tier.
+//!
+//! Spawns no tasks or threads and reads no clock. Readers drive their own fetches, so the sequence of requests is deterministic.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+
+use super::{Bucket, count};
+use crate::error::Result;
+use crate::runtime::{FairSemaphore, MemoryBudget, Permit, SemaphoreLimits};
+use crate::telemetry::metrics::CacheMetrics;
+use crate::types::{ObjectRef, limits};
+
+mod assemble;
+pub mod coalesce;
+mod decoded;
+mod disk;
+mod evict;
+mod fetch;
+mod flight;
+#[cfg(feature = "disk-cache")]
+mod folder;
+mod memory;
+#[cfg(feature = "disk-cache")]
+mod partition;
+mod pieces;
+mod presence;
+mod share;
+mod source;
+#[cfg(test)]
+#[allow(clippy::single_range_in_vec_init, reason = "one range is asked for")]
+mod tests;
+
+use decoded::Priority;
+pub use decoded::ValueCache;
+use disk::DiskTier;
+use evict::RekeyedFiles;
+use flight::Flights;
+use memory::MemoryTier;
+
+pub use self::assemble::Assembly;
+pub use decoded::Shortcuts;
+pub use disk::{Disk, StoredPart};
+#[cfg(feature = "disk-cache")]
+pub use folder::CacheFolder;
+pub use share::{Purpose, ScanShare};
+
+/// An immutable, content-addressed segment file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CachedFile {
+    /// The object key.
+    pub path: Arc<str>,
+    /// Length of the prefix covered by `sums`. Later bytes cannot be read through the cache.
+    pub bytes: u64,
+    /// The cache key: [`BlockCache::name_of`] applied to the object's xxh3-128.
+    pub hash: u128,
+    /// crc32c of each block of [`limits::FILE_BLOCK_BYTES`], the last one shorter.
+    pub sums: Arc<[u32]>,
+}
+
+/// Whether fetched blocks are cached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    /// Caches the blocks, evicting others.
+    Keep,
+    /// Bypasses the cache, unless another reader of the same flight requests admission.
+    Bypass,
+}
+
+/// Cache limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CacheLimits {
+    /// Memory for cached blocks and codes, including overhead, bytes.
+    pub capacity_bytes: u64,
+    /// Memory for cached decoded values, bytes. A single value may exceed it.
+    pub decoded_bytes: u64,
+    /// Memory for cached filter results, bytes. Results above a quarter of it are not cached.
+    pub selected_bytes: u64,
+    /// The part of `capacity_bytes` available to vector codes, at most half. Blocks use the rest.
+    pub codes_bytes: u64,
+    /// Maximum bytes that one scan may admit.
+    pub scan_bytes: u64,
+    /// Memory for in-flight requests, bytes; at least twice the largest request.
+    pub in_flight_bytes: u64,
+    /// Maximum concurrent requests, at least 1.
+    pub in_flight_gets: usize,
+    /// Working memory for decoding blocks, bytes.
+    pub work_bytes: u64,
+    /// Maximum wait for a request permit, and again for memory, milliseconds.
+    pub wait_ms: u64,
+}
+
+impl CacheLimits {
+    /// Divides `total_bytes`: 3/16 for decoded values, 1/16 for filter results, the rest for blocks. One scan may fill
+    /// half of the block memory, as may vector codes. In-flight requests get an extra quarter, clamped to between 32
+    /// and 256 MiB.
+    pub fn of_total(total_bytes: u64) -> Self {
+        let selected_bytes = total_bytes / 16;
+        let decoded_bytes = 3 * selected_bytes;
+        let capacity_bytes = total_bytes - decoded_bytes - selected_bytes;
+        Self {
+            capacity_bytes,
+            decoded_bytes,
+            selected_bytes,
+            codes_bytes: capacity_bytes / 2,
+            scan_bytes: capacity_bytes / 2,
+            in_flight_bytes: (total_bytes / 4).clamp(32 << 20, 256 << 20),
+            in_flight_gets: limits::CACHE_GETS_MAX,
+            work_bytes: limits::QUERY_BYTES_DEFAULT,
+            wait_ms: 30_000,
+        }
+    }
+
+    /// Sets the working memory for decoding blocks.
+    #[must_use]
+    pub fn with_work(mut self, bytes: u64) -> Self {
+        self.work_bytes = bytes;
+        self
+    }
+}
+
+/// The block cache of one bucket, shared by clones.
+#[derive(Clone)]
+pub struct BlockCache(Arc<Inner>);
+
+/// Cache state, shared with fetches.
+struct Inner {
+    bucket: Arc<dyn Bucket>,
+    memory: MemoryTier,
+    disk: DiskTier,
+    decoded: ValueCache,
+    selected: ValueCache,
+    codes: ValueCache,
+    rekeyed: RekeyedFiles,
+    selected_bytes_max: u64,
+    scan_bytes: u64,
+    flights: Flights,
+    gets: FairSemaphore,
+    in_flight: MemoryBudget,
+    work: MemoryBudget,
+    wait_ms: u64,
+    metrics: CacheMetrics,
+}
+
+/// The key of a file part, independent of the file's path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PartKey {
+    hash: u128,
+    part: Part,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Part {
+    /// A block, by number.
+    Block(u32),
+    /// A range that is always read as a unit, by offset.
+    Piece(u64),
+    /// The source bytes of a cached decoded value, by offset.
+    Source(u64),
+}
+
+impl BlockCache {
+    /// Creates a cache in front of a bucket. Memory starts empty; `disk` may already hold parts.
+    pub fn new(
+        bucket: Arc<dyn Bucket>,
+        disk: Option<Arc<dyn Disk>>,
+        limits: CacheLimits,
+        metrics: CacheMetrics,
+    ) -> Self {
+        let min_in_flight_bytes = 2 * limits::CACHE_GET_BYTES_MAX;
+        let codes_bytes = limits.codes_bytes.min(limits.capacity_bytes / 2);
+        Self(Arc::new(Inner {
+            bucket,
+            memory: MemoryTier::new(limits.capacity_bytes, codes_bytes),
+            disk: DiskTier::new(disk, metrics.clone()),
+            decoded: ValueCache::new(limits.decoded_bytes),
+            selected: ValueCache::new(limits.selected_bytes),
+            codes: ValueCache::new(codes_bytes),
+            rekeyed: RekeyedFiles::default(),
+            selected_bytes_max: limits.selected_bytes / 4,
+            scan_bytes: limits.scan_bytes,
+            flights: Flights::default(),
+            gets: FairSemaphore::new(SemaphoreLimits {
+                total: limits.in_flight_gets.max(1),
+                per_key: limits.in_flight_gets.max(1),
+                // Every waiter belongs to a read that was already admitted.
+                waiting: usize::MAX,
+                wait_ms: limits.wait_ms,
+            }),
+            in_flight: MemoryBudget::new(
+                "block reads",
+                limits.in_flight_bytes.max(min_in_flight_bytes),
+                limits.wait_ms,
+            ),
+            work: MemoryBudget::new("reading rows", limits.work_bytes, limits.wait_ms),
+            wait_ms: limits.wait_ms,
+            metrics,
+        }))
+    }
+
+    /// Reads byte ranges of a file, in the given order, verified against the block checksums.
+    ///
+    /// Tries memory, then in-flight fetches, then the disk, then the store, where nearby blocks share a request
+    /// ([`coalesce`]). A block that fails its checksum is refetched once.
+    ///
+    /// Requests are attributed to the caller that started them (`store::count`). Callers that share a request share its error.
+    ///
+    /// Errors: `Corrupted` if a block fails verification twice, or `file` or a range is invalid; `Unavailable` with
+    /// code `object_missing` if the object is gone (refresh the state and retry), `store_unavailable` if the store
+    /// fails, `unavailable` if the wait for memory times out; `TooLarge` above [`limits::CACHE_READ_BYTES_MAX`].
+    ///
+    /// Cancel safe: other readers of the same blocks take over its requests. Poll it to completion or drop it: a
+    /// suspended future may hold a request permit.
+    pub async fn read(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        admission: Admission,
+    ) -> Result<Vec<Bytes>> {
+        let blocks = self.read_blocks(file, ranges, admission).await?;
+        assemble::cut(file, ranges, &blocks)
+    }
+
+    /// Like [`BlockCache::read`], but leaves the copying to the caller, who can move it off the event loop.
+    pub async fn read_deferred(
+        &self,
+        file: &CachedFile,
+        ranges: Vec<Range<u64>>,
+        admission: Admission,
+    ) -> Result<Assembly> {
+        let blocks = self.read_blocks(file, &ranges, admission).await?;
+        Ok(Assembly {
+            file: file.clone(),
+            ranges,
+            blocks,
+        })
+    }
+
+    /// Reads the whole blocks that the ranges overlap, keyed by block number, without copying.
+    ///
+    /// Errors and cancel safety: as [`BlockCache::read`].
+    pub async fn read_blocks(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        admission: Admission,
+    ) -> Result<BTreeMap<u32, Bytes>> {
+        let numbers = assemble::overlapped_blocks(file, ranges)?;
+        let mut blocks = BTreeMap::new();
+        let mut misses = Vec::new();
+        for block in numbers {
+            match self.0.memory.get(&file.key(block)) {
+                Some(bytes) => {
+                    blocks.insert(block, bytes);
+                }
+                None => misses.push(block),
+            }
+        }
+        count::record_memory_hit(blocks.values().map(Bytes::len).sum());
+        if misses.is_empty() {
+            self.0.metrics.observe_read(blocks.len(), 0, 0);
+        } else {
+            let flights = flight::join_or_start(&self.0, file, &misses, admission, &mut blocks);
+            let pieces = try_join_all(flights).await;
+            for piece in pieces.map_err(|error| error.duplicate())? {
+                blocks.extend(piece.iter().cloned());
+            }
+        }
+        Ok(blocks)
+    }
+
+    /// Caches the complete, valid blocks in bytes that were read elsewhere.
+    pub fn take_blocks(&self, file: &CachedFile, start: u64, bytes: &Bytes) {
+        for (number, block) in fetch::blocks_in(file, start, bytes) {
+            let key = file.key(number);
+            if !self.0.memory.contains(&key) {
+                self.0.disk.put(key, &block);
+                self.0.memory.insert(key, block);
+            }
+        }
+    }
+
+    /// Returns the size of the blocks that the ranges overlap and that are not in memory.
+    ///
+    /// Errors: `Corrupted` and `TooLarge`, as [`BlockCache::read`].
+    pub fn absent_bytes(&self, file: &CachedFile, ranges: &[Range<u64>]) -> Result<u64> {
+        let numbers = assemble::overlapped_blocks(file, ranges)?.into_iter();
+        let misses = numbers.filter(|block| !self.0.memory.contains(&file.key(*block)));
+        let bytes = misses.map(|block| file.range_of(&(block..block + 1)));
+        Ok(bytes.map(|range| range.end - range.start).sum())
+    }
+
+    /// Estimates how many bytes of a file are in memory by sampling one block in `stride`.
+    pub fn kept_bytes(&self, file: &ObjectRef, stride: u32) -> u64 {
+        let n_blocks = u32::try_from(file.bytes.div_ceil(limits::FILE_BLOCK_BYTES));
+        let sample = (0..n_blocks.unwrap_or(u32::MAX)).step_by(stride.max(1) as usize);
+        let hash = self.name_of(file.hash);
+        let hits = sample.filter(|block| {
+            let part = Part::Block(*block);
+            self.0.memory.contains(&PartKey { hash, part })
+        });
+        let bytes = hits.count() as u64 * u64::from(stride.max(1)) * limits::FILE_BLOCK_BYTES;
+        bytes.min(file.bytes)
+    }
+
+    /// Reserves `bytes` of working memory for decoding, clamped to the whole budget.
+    ///
+    /// Errors: `Unavailable` with a retry delay on timeout. Cancel safe: nothing is reserved. To avoid deadlock, a
+    /// holder must not wait for another reservation, directly or through another task.
+    pub async fn reserve_work(&self, bytes: u64) -> Result<Permit> {
+        self.0.work.reserve_clamped(bytes).await
+    }
+
+    /// Capacity of the disk tier, or of memory if there is no disk, bytes.
+    pub fn room_bytes(&self) -> u64 {
+        self.0
+            .disk
+            .capacity_bytes()
+            .unwrap_or(self.0.memory.capacity_bytes())
+    }
+
+    /// Maximum bytes that one query's scan may admit, which protects other queries' blocks.
+    pub fn scan_bytes(&self) -> u64 {
+        self.0.scan_bytes
+    }
+
+    /// Returns the cached value decoded from the object at `path`.
+    pub fn decoded<T: Any + Send + Sync>(&self, path: &str) -> Option<Arc<T>> {
+        let value = self.0.decoded.get(path)?;
+        self.0.metrics.hit_footers.inc();
+        Some(value)
+    }
+
+    /// Like [`Self::decoded`], but tries a numbered shortcut first.
+    pub fn decoded_by<T: Any + Send + Sync>(
+        &self,
+        shortcut: (&Shortcuts, u32),
+        path: impl FnOnce() -> Arc<str>,
+    ) -> Option<Arc<T>> {
+        let value = self.0.decoded.get_by(shortcut, path)?;
+        self.0.metrics.hit_footers.inc();
+        Some(value)
+    }
+
+    /// Caches a value of size `bytes` decoded from the object at `path`.
+    pub fn keep_decoded<T: Any + Send + Sync>(&self, path: &Arc<str>, value: Arc<T>, bytes: u64) {
+        self.0.metrics.missed_footers.inc();
+        self.0.decoded.insert(path, value, bytes);
+        let used_bytes = self.0.decoded.used_bytes();
+        self.0.metrics.footer_bytes.set(used_bytes as i64);
+    }
+
+    /// Returns a cached filter result; `key` identifies the object and the filter.
+    pub fn selected<T: Any + Send + Sync>(&self, key: &str) -> Option<Arc<T>> {
+        let value = self.0.selected.get(key);
+        self.0.metrics.observe_selection(value.is_some());
+        value
+    }
+
+    /// Caches a filter result of size `bytes`, unless it is too large.
+    pub fn keep_selected<T: Any + Send + Sync>(&self, key: &str, value: Arc<T>, bytes: u64) {
+        if bytes <= self.0.selected_bytes_max {
+            self.0.selected.insert(&key.into(), value, bytes);
+            let used_bytes = self.0.selected.used_bytes();
+            self.0.metrics.selection_bytes.set(used_bytes as i64);
+        }
+    }
+
+    /// Returns resident vector codes; `key` starts with their object's path.
+    pub fn codes<T: Any + Send + Sync>(
+        &self,
+        shortcut: (&Shortcuts, u32),
+        key: impl FnOnce() -> Arc<str>,
+    ) -> Option<Arc<T>> {
+        self.0.codes.get_by(shortcut, key)
+    }
+
+    /// Caches vector codes of size `bytes`.
+    pub fn keep_codes<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
+        self.0.codes.insert(key, value, bytes);
+        self.0.lend_memory_to_codes();
+    }
+
+    /// Caches full vectors or a partial index in spare code memory, until codes need it.
+    pub fn keep_in_spare<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
+        self.0.codes.insert_with(Priority::Low, key, value, bytes);
+        self.0.lend_memory_to_codes();
+    }
+
+    /// Bytes available to [`Self::keep_in_spare`]. Half of the code memory stays free for other namespaces.
+    pub fn spare_bytes(&self) -> u64 {
+        (self.codes_room_bytes() / 2).saturating_sub(self.0.codes.used_bytes())
+    }
+
+    /// Records a hit on `n_bytes` of resident codes.
+    pub fn count_codes(&self, n_bytes: u64) {
+        self.0.metrics.observe_resident();
+        count::record_memory_hit(n_bytes as usize);
+    }
+
+    /// Capacity for vector codes, bytes.
+    pub fn codes_room_bytes(&self) -> u64 {
+        self.0.codes.capacity_bytes()
+    }
+
+    /// Memory used by blocks, including overhead, bytes.
+    pub fn used_bytes(&self) -> u64 {
+        self.0.memory.used_bytes()
+    }
+}
+
+impl Inner {
+    /// Resizes the block tier to the memory not used by codes.
+    fn lend_memory_to_codes(&self) {
+        let used_bytes = self.codes.used_bytes();
+        self.memory.lend_capacity(used_bytes);
+        self.metrics.code_bytes.set(used_bytes as i64);
+    }
+}
+
+impl fmt::Debug for BlockCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BlockCache")
+            .field("bucket", &self.0.bucket.url())
+            .field("used_bytes", &self.used_bytes())
+            .finish_non_exhaustive()
+    }
+}
+
+impl CachedFile {
+    fn key(&self, block: u32) -> PartKey {
+        PartKey {
+            hash: self.hash,
+            part: Part::Block(block),
+        }
+    }
+
+    /// The offset of a block, clamped to the file length.
+    fn start_of(&self, block: u32) -> u64 {
+        (u64::from(block) * limits::FILE_BLOCK_BYTES).min(self.bytes)
+    }
+
+    /// The byte range of a run of blocks, clamped to the file length.
+    fn range_of(&self, blocks: &Range<u32>) -> Range<u64> {
+        self.start_of(blocks.start)..self.start_of(blocks.end)
+    }
+}

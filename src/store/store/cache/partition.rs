@@ -1,0 +1,153 @@
+//! A foyer cache in a folder, which is opened again after a fault of its disk.
+//!
+//! After failed writes, as on a full disk, the writer of foyer 0.22 panics, waits for ever, or keeps overwriting one block. It
+//! reports none of this, so the disk and the count of writes are watched instead.
+
+use std::io::SeekFrom;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::ArcSwap;
+use foyer::{
+    BlockEngineConfig, DeviceBuilder, FsDeviceBuilder, HybridCache, HybridCachePolicy,
+    PsyncIoEngineConfig,
+};
+use tokio::io::{AsyncSeekExt, AsyncWriteExt};
+
+use super::PartKey;
+use super::disk::StoredPart;
+use crate::runtime::clock::sleep_ms;
+
+/// Minimum and maximum size of foyer's eviction unit, bytes. No part is larger than a unit.
+const UNIT_BYTES: (u64, u64) = (8 << 20, 64 << 20);
+/// Target number of eviction units per partition.
+const UNITS: u64 = 32;
+/// Minimum and maximum time between looks at the writer, milliseconds. It grows while reopening does not help.
+const CHECK_MS: (u64, u64) = (2_000, 300_000);
+/// Size of the write that tells whether the disk has room, bytes.
+const PROBE_BYTES: u64 = 1 << 20;
+
+type Cache = HybridCache<PartKey, StoredPart>;
+
+/// A share of the disk cache.
+pub(super) struct Partition {
+    layout: Layout,
+    cache: ArcSwap<Cache>,
+    /// Whether a part was queued since the last look at the writer.
+    is_offered: AtomicBool,
+}
+
+/// The place and the sizes of a partition.
+pub(super) struct Layout {
+    pub(super) folder: PathBuf,
+    pub(super) bytes: u64,
+    pub(super) buffer_bytes: usize,
+}
+
+impl Partition {
+    /// Opens a partition, recovering existing entries.
+    pub(super) async fn open(layout: Layout) -> foyer::Result<Self> {
+        Ok(Self {
+            cache: ArcSwap::from_pointee(layout.open().await?),
+            is_offered: AtomicBool::new(false),
+            layout,
+        })
+    }
+
+    pub(super) fn cache(&self) -> Arc<Cache> {
+        self.cache.load_full()
+    }
+
+    pub(super) fn may_have(&self, key: &PartKey) -> bool {
+        self.cache.load().storage().may_contains(key)
+    }
+
+    pub(super) fn put(&self, key: PartKey, part: StoredPart) {
+        self.is_offered.store(true, Ordering::Relaxed);
+        drop(self.cache.load().storage_writer(key).insert(part));
+    }
+
+    /// Reopens the cache once the disk takes writes again, or if queued parts lead to no write for a whole period. Never returns.
+    pub(super) async fn supervise(&self) {
+        let n_writes = || self.cache.load().storage().statistics().disk_write_ios();
+        let (mut period_ms, mut before) = (CHECK_MS.0, n_writes());
+        let (mut is_waiting, mut is_broken) = (false, false);
+        loop {
+            sleep_ms(period_ms).await;
+            let is_offered = self.is_offered.swap(false, Ordering::Relaxed);
+            let now = n_writes();
+            let is_unchanged = std::mem::replace(&mut before, now) == now;
+            is_broken |= is_unchanged && is_waiting;
+            is_waiting = is_unchanged && is_offered;
+            if !is_offered && !is_broken {
+                continue;
+            }
+            if self.layout.probe().await.is_err() {
+                is_broken = true;
+            } else if is_broken {
+                is_broken = !self.reopen().await;
+                (before, is_waiting) = (n_writes(), false);
+                period_ms = CHECK_MS.1.min(period_ms * 4);
+            } else {
+                period_ms = CHECK_MS.0.max(period_ms / 2);
+            }
+        }
+    }
+
+    /// Returns whether it succeeded. Until then the old cache serves reads.
+    async fn reopen(&self) -> bool {
+        let folder = self.layout.folder.display();
+        match self.layout.open().await {
+            Ok(cache) => {
+                self.cache.store(Arc::new(cache));
+                tracing::warn!(%folder, "disk cache was opened again after failed writes");
+                true
+            }
+            Err(error) => {
+                tracing::warn!(%folder, %error, "disk cache cannot be opened again after failed writes");
+                false
+            }
+        }
+    }
+}
+
+impl Layout {
+    fn unit_bytes(&self) -> u64 {
+        (self.bytes / UNITS).clamp(UNIT_BYTES.0, UNIT_BYTES.1)
+    }
+
+    async fn open(&self) -> foyer::Result<Cache> {
+        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let device = FsDeviceBuilder::new(&self.folder).with_capacity(size(self.bytes));
+        let engine = BlockEngineConfig::new(device.build()?)
+            .with_block_size(size(self.unit_bytes()))
+            .with_buffer_pool_size(self.buffer_bytes)
+            .with_submit_queue_size_threshold(self.buffer_bytes);
+        // foyer requires a memory tier. Keep it empty, since ours sits in front.
+        HybridCache::builder()
+            .with_name("elacsym")
+            .with_policy(HybridCachePolicy::WriteOnInsertion)
+            .memory(1)
+            .with_shards(1)
+            .storage()
+            .with_io_engine_config(PsyncIoEngineConfig::new())
+            .with_engine_config(engine)
+            .build()
+            .await
+    }
+
+    /// Writes the end of a file as large as a unit, and removes it.
+    async fn probe(&self) -> std::io::Result<()> {
+        let path = self.folder.join("probe");
+        let written = async {
+            let mut file = tokio::fs::File::create(&path).await?;
+            file.seek(SeekFrom::Start(self.unit_bytes() - PROBE_BYTES))
+                .await?;
+            file.write_all(&vec![1; PROBE_BYTES as usize]).await?;
+            file.flush().await
+        };
+        let written = written.await;
+        written.and(tokio::fs::remove_file(&path).await)
+    }
+}

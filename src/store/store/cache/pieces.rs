@@ -1,0 +1,161 @@
+//! Pieces: ranges that are always read as a unit, cached contiguously so that searches need not concatenate blocks.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures::future::{join_all, try_join, try_join_all};
+
+use super::coalesce::{RequestLimits, coalesce};
+use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
+use crate::error::Result;
+use crate::store::count;
+
+/// Pieces extracted concurrently. There may be thousands, each reading whole blocks from disk.
+const EXTRACT_CONCURRENCY: usize = 32;
+
+impl BlockCache {
+    /// Fetches and verifies ranges like [`BlockCache::read`], but [`Admission::Keep`] caches the ranges instead of their blocks.
+    ///
+    /// Errors and cancel safety: as [`BlockCache::read`].
+    pub async fn read_pieces(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        admission: Admission,
+    ) -> Result<Vec<Bytes>> {
+        let (mut pieces, absent) = self.cached_pieces(file, ranges).await;
+        if absent.is_empty() {
+            self.0.metrics.observe_read(ranges.len(), 0, 0);
+        } else {
+            let missing_ranges: Vec<Range<u64>> =
+                absent.iter().map(|index| ranges[*index].clone()).collect();
+            let read = self.read(file, &missing_ranges, Admission::Bypass).await?;
+            for (index, piece) in absent.into_iter().zip(read) {
+                pieces[index] = Some(match admission {
+                    Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
+                    Admission::Bypass => piece,
+                });
+            }
+        }
+        Ok(pieces.into_iter().flatten().collect())
+    }
+
+    /// Reads and caches ascending ranges that have their own checksums. Fetches only the ranges and small gaps between them.
+    ///
+    /// `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
+    /// the fetch. A mismatch falls back to [`BlockCache::read`], which detects corruption.
+    ///
+    /// Errors: those of [`BlockCache::read`] and `sums`. Cancel safe.
+    pub async fn read_checksummed<F>(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+        sums: impl FnOnce(Vec<usize>) -> F,
+    ) -> Result<Vec<Bytes>>
+    where
+        F: Future<Output = Result<Vec<u32>>>,
+    {
+        let (mut pieces, mut absent) = self.cached_pieces(file, ranges).await;
+        for indexes in absent.chunks(EXTRACT_CONCURRENCY) {
+            let extractions = indexes
+                .iter()
+                .map(|index| self.extract_cached(file, &ranges[*index]));
+            for (index, piece) in indexes.iter().zip(join_all(extractions).await) {
+                pieces[*index] = piece;
+            }
+        }
+        absent.retain(|index| pieces[*index].is_none());
+        let n_hits = pieces.len() - absent.len();
+        self.0.metrics.observe_read(n_hits, 0, absent.len());
+        if !absent.is_empty() {
+            let missing_ranges: Vec<Range<u64>> =
+                absent.iter().map(|index| ranges[*index].clone()).collect();
+            let requests = coalesce(&missing_ranges, RequestLimits::CACHE);
+            let requests = requests
+                .into_iter()
+                .map(|request| fetch::ranges(&self.0, file, &missing_ranges[request]));
+            let (sums, fetched) = try_join(sums(absent.clone()), try_join_all(requests)).await?;
+            let mut sums = sums.into_iter();
+            for (index, mut piece) in absent.into_iter().zip(fetched.into_iter().flatten()) {
+                if sums.next() != Some(crc32c::crc32c(&piece)) {
+                    let range = std::slice::from_ref(&ranges[index]);
+                    let read = self.read(file, range, Admission::Bypass).await?;
+                    piece = read.into_iter().next().unwrap_or_default();
+                }
+                pieces[index] = Some(self.cache_piece(file, &ranges[index], &piece));
+            }
+        }
+        Ok(pieces.into_iter().flatten().collect())
+    }
+
+    /// Returns the pieces cached in memory or on disk, and the indexes of the misses.
+    async fn cached_pieces(
+        &self,
+        file: &CachedFile,
+        ranges: &[Range<u64>],
+    ) -> (Vec<Option<Bytes>>, Vec<usize>) {
+        let keys: Vec<PartKey> = ranges.iter().map(|range| key(file, range)).collect();
+        let mut pieces: Vec<_> = keys.iter().map(|key| self.0.memory.get(key)).collect();
+        count::record_memory_hit(pieces.iter().flatten().map(Bytes::len).sum());
+        let mut absent = absent(&pieces);
+        if !absent.is_empty() {
+            let keys: Vec<PartKey> = absent.iter().map(|index| keys[*index]).collect();
+            let read = self.0.disk.get_all(&keys).await;
+            for ((index, key), piece) in absent.iter().zip(keys).zip(read) {
+                if let Some(piece) = &piece {
+                    self.0.memory.insert(key, piece.clone());
+                }
+                pieces[*index] = piece;
+            }
+            absent.retain(|index| pieces[*index].is_none());
+        }
+        (pieces, absent)
+    }
+
+    /// Extracts a piece from blocks cached in memory or on disk.
+    async fn extract_cached(&self, file: &CachedFile, range: &Range<u64>) -> Option<Bytes> {
+        assemble::check_range(file, range).ok()?;
+        let mut blocks = BTreeMap::new();
+        for number in assemble::block_range(range) {
+            let key = file.key(number);
+            let block = match self.0.memory.get(&key) {
+                Some(block) => {
+                    count::record_memory_hit(block.len());
+                    block
+                }
+                None => self.0.disk.get_all(&[key]).await.pop()??,
+            };
+            blocks.insert(number, block);
+        }
+        assemble::cut(file, std::slice::from_ref(range), &blocks)
+            .ok()?
+            .pop()
+    }
+
+    /// Caches a copy of a piece, since it may be a slice of a larger buffer.
+    fn cache_piece(&self, file: &CachedFile, range: &Range<u64>, piece: &[u8]) -> Bytes {
+        let (key, copy) = (key(file, range), Bytes::copy_from_slice(piece));
+        self.0.disk.put(key, &copy);
+        self.0.memory.insert(key, copy.clone());
+        let used_bytes = self.0.memory.used_bytes();
+        self.0.metrics.used_bytes.set(used_bytes as i64);
+        copy
+    }
+}
+
+fn key(file: &CachedFile, range: &Range<u64>) -> PartKey {
+    PartKey {
+        hash: file.hash,
+        part: Part::Piece(range.start),
+    }
+}
+
+/// Returns the indexes of the misses.
+fn absent(pieces: &[Option<Bytes>]) -> Vec<usize> {
+    let indexes = pieces.iter().zip(0..);
+    indexes
+        .filter(|(piece, _)| piece.is_none())
+        .map(|(_, index)| index)
+        .collect()
+}

@@ -1,0 +1,93 @@
+//! Cache admission quotas for scans.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::Admission;
+
+/// The access pattern of a read, which decides admission.
+#[derive(Debug, Clone)]
+pub enum Purpose {
+    /// Point reads: always admitted.
+    Rows,
+    /// Column scans: admitted up to the scan's quota.
+    Scan(ScanShare),
+}
+
+impl Purpose {
+    /// Decides admission for a read of `bytes`.
+    pub fn admission(&self, bytes: u64) -> Admission {
+        match self {
+            Self::Rows => Admission::Keep,
+            Self::Scan(share) => share.take(bytes),
+        }
+    }
+}
+
+/// The admission quota for one scan of one file, consumed in read order. Shared by clones.
+///
+/// Hits count too, so a repeated scan keeps hitting the same prefix instead of evicting it with later blocks. Quotas
+/// are per file because concurrent scans sharing one would admit different parts each time.
+#[derive(Debug, Clone)]
+pub struct ScanShare(Arc<Share>);
+
+#[derive(Debug)]
+struct Share {
+    bytes: u64,
+    taken: AtomicU64,
+}
+
+impl ScanShare {
+    /// Creates a quota of `bytes`.
+    pub fn new(bytes: u64) -> Self {
+        Self(Arc::new(Share {
+            bytes,
+            taken: AtomicU64::new(0),
+        }))
+    }
+
+    /// Returns a file's share of `bytes`, proportional to its size. Every file fits if `bytes` covers their total size.
+    pub fn for_file(bytes: u64, file_bytes: u64, all_files_bytes: u64) -> Self {
+        let part = u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
+        Self::new(u64::try_from(part).unwrap_or(u64::MAX))
+    }
+
+    fn take(&self, bytes: u64) -> Admission {
+        let before = self.0.taken.fetch_add(bytes, Ordering::Relaxed);
+        if before.saturating_add(bytes) <= self.0.bytes {
+            Admission::Keep
+        } else {
+            Admission::Bypass
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversized_scan_bypasses_the_cache() {
+        let scan = Purpose::Scan(ScanShare::new(10));
+        assert_eq!(scan.admission(6), Admission::Keep);
+        assert_eq!(scan.clone().admission(4), Admission::Keep);
+        assert_eq!(scan.admission(1), Admission::Bypass);
+        assert_eq!(Purpose::Rows.admission(u64::MAX), Admission::Keep);
+    }
+
+    #[test]
+    fn scan_share_is_split_among_files_in_proportion_to_size() {
+        for (bytes, files) in [(10, [3, 7]), (11, [1, 10]), (u64::MAX, [1 << 40, 1 << 50])] {
+            let all = files.iter().sum();
+            for file in files {
+                let scan = Purpose::Scan(ScanShare::for_file(bytes, file, all));
+                assert_eq!(scan.admission(file), Admission::Keep, "{file} of {all}");
+            }
+        }
+        let half = Purpose::Scan(ScanShare::for_file(10, 8, 20));
+        assert_eq!(half.admission(4), Admission::Keep);
+        assert_eq!(half.admission(1), Admission::Bypass);
+        let nothing = Purpose::Scan(ScanShare::for_file(10, 0, 0));
+        assert_eq!(nothing.admission(1), Admission::Bypass);
+    }
+}

@@ -1,0 +1,105 @@
+//! Buckets on S3, Google Cloud Storage and Azure: the `cloud` feature.
+
+pub(super) mod clients;
+pub(super) mod config;
+pub(super) mod transport;
+
+use std::sync::Arc;
+
+use self::clients::Clients;
+use self::config::ClientConfig;
+use super::object::ObjectBucket;
+use super::open::bad_url;
+use super::{Bucket, Provider, StoreOptions, key};
+use crate::error::Result;
+
+/// Opens the bucket at `scheme://rest`.
+pub(super) async fn open(
+    provider: Provider,
+    scheme: &str,
+    rest: &str,
+    options: &StoreOptions,
+) -> Result<Arc<dyn Bucket>> {
+    let bucket_url = BucketUrl::parse(scheme, rest)?;
+    if provider == Provider::S3 && bucket_url.name.ends_with("--x-s3") {
+        return Err(bad_url(format!(
+            "`{}` is a directory bucket of S3 Express One Zone, which cannot list keys in order: use a general purpose bucket",
+            bucket_url.name
+        )));
+    }
+    let config = ClientConfig::new(provider, &bucket_url.name, options);
+    let endpoint = config.endpoint().ok_or_else(|| {
+        bad_url("the store's endpoint is not a URL: expected `https://HOST` in `storage.endpoint`")
+    })?;
+    if endpoint.starts_with("http://") && !options.allow_http {
+        return Err(bad_url(format!(
+            "endpoint {endpoint} is not encrypted: use https, or set `storage.allow_http = true`"
+        )));
+    }
+    provide_tls();
+    Ok(bucket_url.bucket(Clients::connect(&config, options).await?))
+}
+
+/// The effective endpoint, without secrets.
+pub(super) fn endpoint(provider: Provider, options: &StoreOptions) -> Option<String> {
+    ClientConfig::new(provider, "", options).endpoint()
+}
+
+/// A bucket name and key prefix.
+struct BucketUrl<'a> {
+    scheme: &'a str,
+    name: String,
+    /// Empty or ending in `/`.
+    root: String,
+}
+
+impl<'a> BucketUrl<'a> {
+    fn parse(scheme: &'a str, rest: &str) -> Result<Self> {
+        let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+        // An `@`, `:` or `?` here suggests a misplaced credential: reject it without echoing it.
+        if name.is_empty() || !name.bytes().all(legal) {
+            return Err(bad_url(format!(
+                "invalid store url: expected `{scheme}://bucket/prefix` with letters, digits, - _ . in the bucket"
+            )));
+        }
+        let prefix = prefix.trim_end_matches('/');
+        if prefix.is_empty() {
+            return Ok(Self {
+                scheme,
+                name: name.to_owned(),
+                root: String::new(),
+            });
+        }
+        let plain = |byte: u8| legal(byte) || matches!(byte, b'/' | b'=' | b'+');
+        if !prefix.bytes().all(plain) || key::check("open", prefix).is_err() {
+            return Err(bad_url(format!(
+                "invalid store url: the prefix after `{scheme}://{name}/` may hold parts of letters, digits, - _ . = + only"
+            )));
+        }
+        Ok(Self {
+            scheme,
+            name: name.to_owned(),
+            root: format!("{prefix}/"),
+        })
+    }
+
+    fn bucket(&self, clients: Clients) -> Arc<dyn Bucket> {
+        let root = self.root.trim_end_matches('/');
+        let url = if root.is_empty() {
+            format!("{}://{}", self.scheme, self.name)
+        } else {
+            format!("{}://{}/{root}", self.scheme, self.name)
+        };
+        Arc::new(ObjectBucket::http(clients, self.root.clone(), url))
+    }
+}
+
+/// Installs ring as the TLS provider, unless one is already installed.
+pub fn provide_tls() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        // An error means that a provider is already installed.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+    });
+}

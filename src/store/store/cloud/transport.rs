@@ -1,0 +1,160 @@
+//! The HTTP transport under `object_store`: size-based timeouts, error codes, `Retry-After`, and the store's clock.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use http::{HeaderMap, Method, header};
+use http_body_util::{BodyExt, Limited};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService, ReqwestConnector,
+};
+use tower_http::timeout::TimeoutBody;
+
+use crate::runtime::clock::within_ms;
+use crate::store::exchange::{EXCHANGE, Exchange};
+use crate::telemetry::Span;
+use crate::types::Timestamp;
+
+/// Extra timeout per uploaded MiB: enough for 8 Mbit/s.
+const UPLOAD_MS_PER_MIB: u64 = 1_000;
+/// Maximum size of an error body.
+const ERROR_BYTES_MAX: usize = 64 << 10;
+/// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
+const KEY_INTERVAL_MS: u64 = 1_000;
+
+impl Exchange {
+    /// Describes a reply; `code` is the store's error code.
+    fn from_response(method: &Method, status: u16, headers: &HeaderMap, code: &str) -> Self {
+        let date = text(headers, header::DATE.as_str()).and_then(parse_date);
+        let retry_after = text(headers, header::RETRY_AFTER.as_str()).and_then(|after| match after
+            .trim()
+            .parse::<u64>()
+        {
+            Ok(seconds) => Some(seconds.saturating_mul(1_000)),
+            Err(_) => u64::try_from(parse_date(after)?.0 - date?.0).ok(),
+        });
+        let is_rate_limited = status == 429 && method != Method::GET;
+        Self {
+            is_sent: true,
+            status: Some(status),
+            is_refusal: match status {
+                400 => code != "RequestTimeout",
+                404 => matches!(code, "NoSuchBucket" | "ContainerNotFound"),
+                408 | 429 => false,
+                _ => matches!(status, 300..=499 | 501),
+            },
+            // Azurite answers a range that starts at the very end with an empty 206.
+            is_past_end: status == 416
+                || status == 206 && text(headers, "content-length") == Some("0"),
+            date,
+            retry_after_ms: retry_after.or(is_rate_limited.then_some(KEY_INTERVAL_MS)),
+        }
+    }
+
+    fn record(self) {
+        // `object_store` resumes a broken download outside of the call that began it.
+        let _ = EXCHANGE.try_with(|last| last.set(self));
+    }
+}
+
+/// Parses an HTTP date (`Tue, 15 Nov 1994 08:12:31 GMT`).
+pub(crate) fn parse_date(text: &str) -> Option<Timestamp> {
+    let time = chrono::DateTime::parse_from_rfc2822(text).ok()?;
+    Some(Timestamp(time.timestamp_millis()))
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// The store's error code: in a header on Azure, in an XML page elsewhere.
+fn error_code<'a>(headers: &'a HeaderMap, page: &'a str) -> Option<&'a str> {
+    text(headers, "x-ms-error-code")
+        .or_else(|| Some(page.split_once("<Code>")?.1.split_once("</Code>")?.0.trim()))
+}
+
+/// The connector for requests to the store.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoreConnector {
+    /// Timeout for the start of a response, and for each later chunk.
+    pub(crate) timeout_ms: u64,
+}
+
+impl HttpConnector for StoreConnector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        // The client's own limits cover a whole upload, however large.
+        let options = options
+            .clone()
+            .with_timeout_disabled()
+            .with_read_timeout_disabled();
+        Ok(HttpClient::new(Transport {
+            inner: ReqwestConnector::default().connect(&options)?,
+            timeout_ms: self.timeout_ms,
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct Transport {
+    inner: HttpClient,
+    timeout_ms: u64,
+}
+
+impl Transport {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let upload_ms = (request.body().content_length() as u64 * UPLOAD_MS_PER_MIB) >> 20;
+        let limit_ms = self.timeout_ms.saturating_add(upload_ms);
+        let Some(response) = within_ms(limit_ms, self.inner.execute(request)).await else {
+            let reason = format!("no reply within {limit_ms} ms (`storage.request_timeout_ms`)");
+            return Err(HttpError::new_boxed(HttpErrorKind::Timeout, reason.into()));
+        };
+        Ok(response?.map(|body| {
+            let body = TimeoutBody::new(Duration::from_millis(self.timeout_ms), body);
+            HttpResponseBody::new(
+                body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error)),
+            )
+        }))
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        Span::current().inject(request.headers_mut());
+        let method = request.method().clone();
+        let response = self.send(request).await.inspect_err(|error| {
+            let is_sent = error.kind() != HttpErrorKind::Connect;
+            Exchange {
+                is_sent,
+                ..Exchange::default()
+            }
+            .record();
+        })?;
+        let status = response.status().as_u16();
+        if status < 400 {
+            Exchange::from_response(&method, status, response.headers(), "").record();
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let page = Limited::new(body, ERROR_BYTES_MAX)
+            .collect()
+            .await
+            .unwrap_or_default();
+        let page = String::from_utf8_lossy(&page.to_bytes()).into_owned();
+        let code = error_code(&head.headers, &page).unwrap_or_default();
+        let exchange = Exchange::from_response(&method, status, &head.headers, code);
+        exchange.record();
+        // `object_store` treats every 404 as a missing object, and a strong read treats a missing slot as the end of the log.
+        if status == 404 && !matches!(code, "NoSuchKey" | "BlobNotFound") {
+            let reason = if exchange.is_refusal {
+                format!("the bucket does not exist ({code}): create it, or correct `storage.url`")
+            } else {
+                "404 without the code NoSuchKey or BlobNotFound: check `storage.endpoint` and proxies on the way".to_owned()
+            };
+            return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
+        }
+        Ok(HttpResponse::from_parts(head, page.into()))
+    }
+}

@@ -1,0 +1,60 @@
+//! Deferred conformance checks, for a store that rejected writes at startup.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tokio::sync::OnceCell;
+
+use super::conformance::{self, Violation};
+use super::{Bucket, CreateOutcome, Layer, StoreError, probe};
+use crate::types::Entropy;
+
+/// A bucket layer that runs the conformance checks before its first create, and rejects all creates if one fails.
+#[derive(Debug)]
+pub struct Gate {
+    inner: Arc<dyn Bucket>,
+    entropy: Arc<dyn Entropy>,
+    /// The key used to probe whether the store accepts writes.
+    probe_key: String,
+    /// Never re-evaluated: a racy store could pass a later run by luck.
+    verdict: OnceCell<Result<(), Violation>>,
+}
+
+impl Gate {
+    /// Wraps a bucket; `probe_key` is created and deleted to test for writes.
+    pub fn new(inner: Arc<dyn Bucket>, entropy: Arc<dyn Entropy>, probe_key: String) -> Self {
+        Self {
+            inner,
+            entropy,
+            probe_key,
+            verdict: OnceCell::new(),
+        }
+    }
+
+    /// Runs the conformance checks. Errors: the reason they were inconclusive.
+    async fn check(&self) -> Result<Result<(), Violation>, String> {
+        probe(&*self.inner, &self.probe_key, conformance::PROBE_BYTES)
+            .await
+            .map_err(|error| error.to_string())?;
+        match conformance::check(&*self.inner, &*self.entropy).await {
+            Err(violation) if violation.lost => Err(violation.found),
+            verdict => Ok(verdict),
+        }
+    }
+}
+
+#[async_trait]
+impl Layer for Gate {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
+    }
+
+    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+        match self.verdict.get_or_try_init(|| self.check()).await {
+            Ok(Ok(())) => self.inner.create(key, bytes).await,
+            Ok(Err(violation)) => Err(StoreError::determinate("create", key, violation)),
+            Err(reason) => Err(StoreError::determinate("create", key, reason)),
+        }
+    }
+}

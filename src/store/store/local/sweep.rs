@@ -1,0 +1,101 @@
+//! Removes temporary files left by crashes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use super::super::key;
+
+/// Age at which a temporary file is stale, by the file system's clock: far longer than any write. A slower live writer
+/// is still safe: its `link` or `rename` finds no file and the operation fails without effect.
+pub(super) const STALE: Duration = Duration::from_secs(60 * 60);
+/// Maximum directory entries visited per sweep.
+pub(super) const ENTRIES_MAX: u64 = 10_000_000;
+
+/// Statistics of a sweep.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SweepStats {
+    /// Temporary files removed.
+    pub removed: u64,
+    /// Bytes removed.
+    pub bytes: u64,
+    /// Temporary files too recent to remove.
+    pub young: u64,
+    /// Files and directories that could not be read or removed.
+    pub failed: u64,
+    /// Directory entries visited.
+    pub entries: u64,
+}
+
+/// A sweep in progress: the pending directories, each with its remaining depth.
+#[derive(Debug)]
+pub(super) struct Sweep {
+    now: SystemTime,
+    pending_dirs: Vec<(PathBuf, usize)>,
+    swept: SweepStats,
+}
+
+impl Sweep {
+    /// Begins at `root`; `now` is the file system's clock.
+    pub(super) fn new(root: &Path, now: SystemTime) -> Self {
+        Self {
+            now,
+            pending_dirs: vec![(root.to_owned(), key::KEY_PARTS_MAX)],
+            swept: SweepStats::default(),
+        }
+    }
+
+    /// Visits one directory; returns the statistics when done.
+    pub(super) fn step(&mut self) -> Option<SweepStats> {
+        let Some((dir, depth)) = self.pending_dirs.pop() else {
+            return Some(self.swept);
+        };
+        let Ok(entries) = fs::read_dir(&dir) else {
+            self.swept.failed += 1;
+            return None;
+        };
+        for entry in entries {
+            if self.swept.entries >= ENTRIES_MAX {
+                return Some(self.swept);
+            }
+            self.swept.entries += 1;
+            let Ok(entry) = entry else {
+                self.swept.failed += 1;
+                continue;
+            };
+            // Does not follow symlinks.
+            let Ok(kind) = entry.file_type() else {
+                continue;
+            };
+            let name = entry.file_name();
+            let unfinished = name
+                .to_str()
+                .is_some_and(|name| name.starts_with(key::TEMP_PREFIX));
+            if kind.is_dir() && !unfinished && depth > 1 {
+                self.pending_dirs.push((entry.path(), depth - 1));
+            } else if kind.is_file() && unfinished {
+                self.remove_if_stale(&entry);
+            }
+        }
+        None
+    }
+
+    fn remove_if_stale(&mut self, entry: &fs::DirEntry) {
+        // Gone already: its writer has finished.
+        let Ok(metadata) = entry.metadata() else {
+            return;
+        };
+        let age = metadata
+            .modified()
+            .ok()
+            .and_then(|then| self.now.duration_since(then).ok());
+        if age.is_none_or(|age| age < STALE) {
+            self.swept.young += 1;
+        } else if fs::remove_file(entry.path()).is_ok() {
+            self.swept.removed += 1;
+            self.swept.bytes += metadata.len();
+        } else {
+            self.swept.failed += 1;
+        }
+    }
+}

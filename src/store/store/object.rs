@@ -1,0 +1,349 @@
+//! HTTP and in-memory buckets backed by `object_store`.
+//!
+//! Creates use a client that never retries, so that `Exists` is never caused by a hidden first attempt. Other
+//! operations use a client that retries idempotent requests.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::TryStreamExt;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::memory::InMemory;
+use object_store::path::Path;
+use object_store::{
+    Error as ObjectError, GetOptions, GetRange, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+    PutPayload,
+};
+
+#[cfg(feature = "cloud")]
+use super::cloud::clients::Clients;
+use super::error::innermost;
+use super::exchange::Exchange;
+use super::{
+    Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind, key,
+};
+use crate::types::Timestamp;
+
+/// Maximum pages per listing, in case a store returns continuation tokens forever.
+const LIST_PAGES_MAX: usize = 100_000;
+
+/// A bucket behind `object_store`.
+pub struct ObjectBucket {
+    /// Never retries.
+    once: Arc<dyn ObjectStore>,
+    /// Retries idempotent requests.
+    retrying: Arc<dyn ObjectStore>,
+    /// Lists by plain string prefix; absent in memory.
+    pages: Option<Arc<dyn PaginatedListStore>>,
+    /// Prefix of every key; empty or ending in `/`.
+    root: String,
+    kind: StoreKind,
+    url: String,
+}
+
+impl ObjectBucket {
+    /// Creates an empty in-memory bucket.
+    pub fn memory() -> Self {
+        let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+        Self {
+            once: store.clone(),
+            retrying: store,
+            pages: None,
+            root: String::new(),
+            kind: StoreKind::Memory,
+            url: "memory://".to_owned(),
+        }
+    }
+
+    /// Creates an HTTP bucket. `root` is empty or ends in `/`; `url` contains no secrets.
+    #[cfg(feature = "cloud")]
+    pub(super) fn http(clients: Clients, root: String, url: String) -> Self {
+        Self {
+            once: clients.once,
+            retrying: clients.retrying,
+            pages: Some(clients.pages),
+            root,
+            kind: StoreKind::Http,
+            url,
+        }
+    }
+
+    fn path(&self, operation: &'static str, key: &str) -> Result<Path, StoreError> {
+        key::check(operation, key)?;
+        Path::parse(format!("{}{key}", self.root))
+            .map_err(|error| StoreError::determinate(operation, key, error))
+    }
+
+    async fn fetch(
+        &self,
+        operation: &'static str,
+        key: &str,
+        range: Option<Range<u64>>,
+    ) -> Result<GetOutcome, StoreError> {
+        let path = self.path(operation, key)?;
+        let options = GetOptions {
+            range: range.map(GetRange::Bounded),
+            ..GetOptions::default()
+        };
+        let (reply, exchange) = Exchange::capture(self.retrying.get_opts(&path, options)).await;
+        let outcome = match reply {
+            Ok(reply) => match reply.bytes().await {
+                // The response had started, so a failure while reading the body is not a rejection.
+                Err(error) if !matches!(error, ObjectError::NotFound { .. }) => {
+                    return Err(StoreError::indeterminate(operation, key, describe(&error)));
+                }
+                read => read,
+            },
+            Err(error) => Err(error),
+        };
+        let found = |bytes| {
+            GetOutcome::Found(ObjectData {
+                bytes,
+                store_date: exchange.date,
+            })
+        };
+        match outcome {
+            Ok(bytes) => Ok(found(bytes)),
+            Err(ObjectError::NotFound { .. }) => Ok(GetOutcome::Missing {
+                store_date: exchange.date,
+            }),
+            Err(_) if exchange.is_past_end => Ok(found(Bytes::new())),
+            Err(error) => Err(self.failed(operation, key, &error, exchange)),
+        }
+    }
+
+    /// Classifies the failure of a retryable operation.
+    fn failed(
+        &self,
+        operation: &'static str,
+        key: &str,
+        error: &ObjectError,
+        exchange: Exchange,
+    ) -> StoreError {
+        let reason = describe(error);
+        if refused(error, exchange) {
+            StoreError::determinate(operation, key, reason)
+        } else {
+            StoreError::Indeterminate {
+                operation,
+                key: key.to_owned(),
+                reason,
+                retry_after_ms: exchange.retry_after_ms,
+            }
+        }
+    }
+
+    async fn list_pages(
+        &self,
+        pages: &dyn PaginatedListStore,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: Option<usize>,
+    ) -> Result<Vec<ListEntry>, StoreError> {
+        let mut full = format!("{}{prefix}", self.root);
+        // The Azure client drops a blob whose name equals the prefix, taking it for a directory.
+        let is_widened = self.provider() == Some(Provider::Azure)
+            && !full.ends_with('/')
+            && full.pop().is_some();
+        let offset = start_after.map(|after| format!("{}{after}", self.root));
+        let mut rows = Vec::new();
+        let mut token = None;
+        for _ in 0..LIST_PAGES_MAX {
+            let page_size = limit.map(|limit| limit.saturating_sub(rows.len()).clamp(1, 1_000));
+            let options = PaginatedListOptions {
+                offset: offset.clone(),
+                max_keys: page_size.filter(|_| !is_widened),
+                page_token: token,
+                ..PaginatedListOptions::default()
+            };
+            let page = pages.list_paginated((!full.is_empty()).then_some(full.as_str()), options);
+            let (page, exchange) = Exchange::capture(page).await;
+            let page = page.map_err(|error| self.failed("list", prefix, &error, exchange))?;
+            rows.extend(
+                page.result
+                    .objects
+                    .into_iter()
+                    .filter_map(|meta| self.row(meta))
+                    .filter(|row| matches_listing(&row.key, prefix, start_after)),
+            );
+            token = page.page_token;
+            let is_limit_reached = limit.is_some_and(|limit| rows.len() >= limit);
+            if token.is_none() || is_limit_reached {
+                return Ok(rows);
+            }
+        }
+        Err(StoreError::indeterminate(
+            "list",
+            prefix,
+            format!("the listing did not end within {LIST_PAGES_MAX} pages"),
+        ))
+    }
+
+    async fn list_stream(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+    ) -> Result<Vec<ListEntry>, StoreError> {
+        let failed = |error: ObjectError| StoreError::determinate("list", prefix, error);
+        let (folder, _) = key::split_prefix(prefix);
+        let folder =
+            Path::parse(folder).map_err(|error| StoreError::determinate("list", prefix, error))?;
+        let mut rows = Vec::new();
+        let mut stream = self.retrying.list(Some(&folder));
+        while let Some(meta) = stream.try_next().await.map_err(failed)? {
+            rows.extend(
+                self.row(meta)
+                    .filter(|row| matches_listing(&row.key, prefix, start_after)),
+            );
+        }
+        Ok(rows)
+    }
+
+    fn row(&self, meta: ObjectMeta) -> Option<ListEntry> {
+        let key = meta.location.as_ref().strip_prefix(&self.root)?;
+        Some(ListEntry {
+            key: key.to_owned(),
+            size_bytes: meta.size,
+            last_modified: Timestamp(meta.last_modified.timestamp_millis()),
+        })
+    }
+}
+
+#[async_trait]
+impl Bucket for ObjectBucket {
+    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+        let path = self.path("create", key)?;
+        let put = self
+            .once
+            .put_opts(&path, PutPayload::from_bytes(bytes), PutMode::Create.into());
+        let (outcome, exchange) = Exchange::capture(put).await;
+        match outcome {
+            Ok(_) => Ok(CreateOutcome::Created {
+                store_date: exchange.date,
+            }),
+            Err(ObjectError::AlreadyExists { .. }) => Ok(CreateOutcome::Exists),
+            Err(_) if exchange.status == Some(501) => Err(StoreError::no_put_if_absent(key)),
+            Err(error) if !exchange.is_sent || refused(&error, exchange) => {
+                Err(StoreError::determinate("create", key, describe(&error)))
+            }
+            // Includes 429, which some stores return to the loser of a race.
+            Err(error) => Ok(CreateOutcome::Unknown(
+                self.failed("create", key, &error, exchange),
+            )),
+        }
+    }
+
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let path = self.path("put", key)?;
+        let (outcome, exchange) =
+            Exchange::capture(self.retrying.put(&path, PutPayload::from_bytes(bytes))).await;
+        outcome
+            .map(drop)
+            .map_err(|error| self.failed("put", key, &error, exchange))
+    }
+
+    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+        self.fetch("get", key, None).await
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+        if range.start >= range.end {
+            // HEAD would not do: its 404 carries no error code.
+            return Ok(self.get_range(key, 0..1).await?.map_bytes(|_| Bytes::new()));
+        }
+        if self.kind != StoreKind::Memory {
+            return self.fetch("get_range", key, Some(range)).await;
+        }
+        // The memory store rejects a range past the end with an opaque error, and slicing is free.
+        let whole = self.fetch("get_range", key, None).await?;
+        Ok(whole.map_bytes(|bytes| {
+            let n_bytes = bytes.len() as u64;
+            let start = range.start.min(n_bytes) as usize;
+            let end = range.end.min(n_bytes) as usize;
+            bytes.slice(start..end)
+        }))
+    }
+
+    async fn list(
+        &self,
+        prefix: &str,
+        start_after: Option<&str>,
+        limit: Option<usize>,
+    ) -> Result<Vec<ListEntry>, StoreError> {
+        key::check_prefix(prefix)?;
+        if limit == Some(0) {
+            return Ok(Vec::new());
+        }
+        let mut rows = match &self.pages {
+            Some(pages) => {
+                self.list_pages(&**pages, prefix, start_after, limit)
+                    .await?
+            }
+            None => self.list_stream(prefix, start_after).await?,
+        };
+        // Do not rely on the store's order.
+        rows.sort_unstable_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
+        rows.truncate(limit.unwrap_or(usize::MAX));
+        Ok(rows)
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        let path = self.path("delete", key)?;
+        let (outcome, exchange) = Exchange::capture(self.retrying.delete(&path)).await;
+        match outcome {
+            Ok(()) | Err(ObjectError::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.failed("delete", key, &error, exchange)),
+        }
+    }
+
+    fn kind(&self) -> StoreKind {
+        self.kind
+    }
+
+    fn url(&self) -> &str {
+        &self.url
+    }
+}
+
+impl fmt::Debug for ObjectBucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The clients would print their whole configuration.
+        f.debug_struct("ObjectBucket")
+            .field("url", &self.url)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Whether the store definitely rejected the request, so that a retry would fail too.
+fn refused(error: &ObjectError, exchange: Exchange) -> bool {
+    let by_kind = matches!(
+        error,
+        ObjectError::PermissionDenied { .. }
+            | ObjectError::Unauthenticated { .. }
+            | ObjectError::NotSupported { .. }
+            | ObjectError::NotImplemented { .. }
+            | ObjectError::InvalidPath { .. }
+            | ObjectError::UnknownConfigurationKey { .. }
+    );
+    exchange.is_refusal || by_kind
+}
+
+/// Reapplies the listing filters, which some stores ignore.
+fn matches_listing(key: &str, prefix: &str, start_after: Option<&str>) -> bool {
+    key.starts_with(prefix) && start_after.is_none_or(|after| key > after)
+}
+
+/// Formats an error as one bounded line, since stores return whole XML pages. Appends the root cause if it is missing:
+/// "error sending request" alone is not actionable.
+fn describe(error: &ObjectError) -> String {
+    let mut text = error.to_string();
+    let cause = innermost(error).to_string();
+    if !text.contains(&cause) {
+        text = format!("{text}: {cause}");
+    }
+    let one_line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    one_line.chars().take(600).collect()
+}

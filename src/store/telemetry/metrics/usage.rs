@@ -1,0 +1,199 @@
+//! Metrics computed from the open namespaces at each scrape: total sizes, and series for the busiest namespaces.
+
+use prometheus::{CounterVec, GaugeVec, Opts};
+
+use super::Registrar;
+use crate::error::Result;
+use crate::types::NamespaceName;
+
+/// Number of namespaces that get their own series.
+const BUSIEST_NAMESPACES: usize = 20;
+
+/// The size of an open namespace, and its requests since this server opened it.
+#[derive(Debug, Clone)]
+pub struct Usage {
+    /// The namespace name.
+    pub name: NamespaceName,
+    /// Documents, including segment rows that unflushed writes replace or delete.
+    pub rows: u64,
+    /// Documents times vector attributes.
+    pub vectors: u64,
+    /// Live segments.
+    pub segments: u64,
+    /// Log bytes, starting at the block of the last flush.
+    pub wal_bytes: u64,
+    /// Bytes of Parquet files.
+    pub document_bytes: u64,
+    /// Bytes of index files.
+    pub index_bytes: u64,
+    /// Age of the oldest unflushed rows.
+    pub flush_lag_ms: u64,
+    /// Queries and writes; `None` if not recorded.
+    pub requests: Option<Requests>,
+}
+
+/// The requests to one namespace.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Requests {
+    /// Queries.
+    pub queries: Tally,
+    /// Writes.
+    pub writes: Tally,
+    /// Request count, decayed over time.
+    pub recent: f64,
+}
+
+/// The totals of one kind of request.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Tally {
+    /// Requests.
+    pub count: u64,
+    /// Failed requests.
+    pub errors: u64,
+    /// Total request time.
+    pub seconds: f64,
+}
+
+/// A size metric: aggregate name, per-namespace name, help text and getter.
+type Size = (&'static str, &'static str, &'static str, fn(&Usage) -> u64);
+
+const SIZES: [Size; 4] = [
+    (
+        "elacsym_rows",
+        "elacsym_namespace_rows",
+        "Documents.",
+        |usage| usage.rows,
+    ),
+    (
+        "elacsym_vectors",
+        "elacsym_namespace_vectors",
+        "Documents times vector attributes.",
+        |usage| usage.vectors,
+    ),
+    (
+        "elacsym_segments",
+        "elacsym_namespace_segments",
+        "Live segments.",
+        |usage| usage.segments,
+    ),
+    (
+        "elacsym_wal_size_bytes",
+        "elacsym_namespace_wal_size_bytes",
+        "Log bytes, starting at the block of the last flush.",
+        |usage| usage.wal_bytes,
+    ),
+];
+const FILES_HELP: &str = "Bytes of live segments, by kind of file.";
+const LAG_HELP: &str = "Age of the oldest unflushed rows.";
+
+/// Renders namespace metrics. Each scrape uses a fresh registry, so that no series outlives its namespace.
+pub fn render(all: &[Usage]) -> Result<String> {
+    let mut registrar = Registrar::default();
+    totals(&mut registrar, all)?;
+    let mut busiest: Vec<_> = all
+        .iter()
+        .filter_map(|usage| Some((usage, usage.requests?)))
+        .collect();
+    busiest.sort_by(|(_, a), (_, b)| b.recent.total_cmp(&a.recent));
+    busiest.truncate(BUSIEST_NAMESPACES);
+    by_name(&mut registrar, &busiest)?;
+    Ok(registrar.render())
+}
+
+fn totals(registrar: &mut Registrar, all: &[Usage]) -> Result<()> {
+    let sum = |size: fn(&Usage) -> u64| all.iter().map(size).sum::<u64>();
+    registrar
+        .gauge(
+            "elacsym_namespaces",
+            "Open live namespaces, which the size metrics cover.",
+        )?
+        .set(all.len() as i64);
+    for (name, _, help, size) in SIZES {
+        registrar.gauge(name, help)?.set(sum(size) as i64);
+    }
+    let files = gauges(registrar, "elacsym_index_size_bytes", FILES_HELP, &["kind"])?;
+    files
+        .with_label_values(&["documents"])
+        .set(sum(|usage| usage.document_bytes) as f64);
+    files
+        .with_label_values(&["index"])
+        .set(sum(|usage| usage.index_bytes) as f64);
+    let lag_ms = all
+        .iter()
+        .map(|usage| usage.flush_lag_ms)
+        .max()
+        .unwrap_or(0);
+    registrar
+        .float_gauge("elacsym_flush_lag_seconds", LAG_HELP)?
+        .set(lag_ms as f64 / 1e3);
+    Ok(())
+}
+
+fn by_name(registrar: &mut Registrar, busiest: &[(&Usage, Requests)]) -> Result<()> {
+    for (_, name, help, size) in SIZES {
+        let sizes = gauges(registrar, name, help, &["namespace"])?;
+        for (usage, _) in busiest {
+            sizes
+                .with_label_values(&[usage.name.as_str()])
+                .set(size(usage) as f64);
+        }
+    }
+    let files = gauges(
+        registrar,
+        "elacsym_namespace_index_size_bytes",
+        FILES_HELP,
+        &["namespace", "kind"],
+    )?;
+    let lag = gauges(
+        registrar,
+        "elacsym_namespace_flush_lag_seconds",
+        LAG_HELP,
+        &["namespace"],
+    )?;
+    let mut counters = |name, help| {
+        registrar.register(
+            name,
+            CounterVec::new(Opts::new(name, help), &["namespace", "operation"]),
+        )
+    };
+    let counts = counters("elacsym_namespace_requests_total", "Queries and writes.")?;
+    let errors = counters(
+        "elacsym_namespace_errors_total",
+        "Queries and writes that ended in an error.",
+    )?;
+    let seconds = counters(
+        "elacsym_namespace_request_seconds_total",
+        "Total time spent in queries and writes.",
+    )?;
+    for (usage, requests) in busiest {
+        let name = usage.name.as_str();
+        files
+            .with_label_values(&[name, "documents"])
+            .set(usage.document_bytes as f64);
+        files
+            .with_label_values(&[name, "index"])
+            .set(usage.index_bytes as f64);
+        lag.with_label_values(&[name])
+            .set(usage.flush_lag_ms as f64 / 1e3);
+        for (labels, tally) in [
+            ([name, "query"], requests.queries),
+            ([name, "write"], requests.writes),
+        ] {
+            counts.with_label_values(&labels).inc_by(tally.count as f64);
+            errors
+                .with_label_values(&labels)
+                .inc_by(tally.errors as f64);
+            seconds.with_label_values(&labels).inc_by(tally.seconds);
+        }
+    }
+    Ok(())
+}
+
+fn gauges(
+    registrar: &mut Registrar,
+    name: &'static str,
+    help: &str,
+    labels: &[&str],
+) -> Result<GaugeVec> {
+    registrar.register(name, GaugeVec::new(Opts::new(name, help), labels))
+}

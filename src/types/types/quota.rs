@@ -1,0 +1,163 @@
+//! Quotas of a namespace, and the checks that need no clock.
+
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+
+use super::{AttributeType, NamespaceSchema};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
+
+/// The largest limit on the namespaces of one creator, whose record lists them all.
+pub const NAMESPACE_LIMIT_MAX: u64 = 10_000;
+
+/// The quotas of a namespace; `None` is unlimited.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Quotas {
+    /// Documents, including soft-deleted and expired ones until they are purged.
+    pub max_vectors: Option<u64>,
+    /// Logical bytes of the documents.
+    pub max_storage_bytes: Option<u64>,
+    /// Requests per second over all servers; finite and positive.
+    pub max_requests_per_second: Option<f64>,
+    /// Running queries over all servers.
+    pub max_concurrent_queries: Option<u64>,
+    /// Dimensions of a vector attribute.
+    pub max_dimension: Option<u64>,
+    /// Rows or groups that a query asks for.
+    pub max_results_per_query: Option<u64>,
+    /// Documents that a write names.
+    pub max_batch_size: Option<u64>,
+    /// The `cost_estimate` of a query, 0 to 1.
+    pub max_query_cost: Option<f64>,
+}
+
+/// A named set of quotas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Tier {
+    /// Small quotas, for trials.
+    Free,
+    /// Quotas for most applications.
+    Pro,
+    /// No quotas.
+    #[default]
+    Enterprise,
+}
+
+impl Tier {
+    /// All tiers, smallest first.
+    pub const ALL: [Self; 3] = [Self::Free, Self::Pro, Self::Enterprise];
+
+    /// The name the API uses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Free => "free",
+            Self::Pro => "pro",
+            Self::Enterprise => "enterprise",
+        }
+    }
+
+    /// Parses a name in any letter case.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|tier| tier.name().eq_ignore_ascii_case(text))
+    }
+
+    /// The number of namespaces that a key or a token's subject may create; `None` is unlimited.
+    pub fn max_namespaces(self) -> Option<u64> {
+        match self {
+            Self::Free => Some(10),
+            Self::Pro => Some(1_000),
+            Self::Enterprise => None,
+        }
+    }
+
+    /// The tier's quotas.
+    pub fn quotas(self) -> Quotas {
+        let (vectors, bytes, rate, queries, dimension, rows) = match self {
+            Self::Free => (10_000, 100 << 20, 10.0, 2, 1_536, 100),
+            Self::Pro => (1_000_000, 10 << 30, 100.0, 20, 4_096, 1_000),
+            Self::Enterprise => return Quotas::default(),
+        };
+        Quotas {
+            max_vectors: Some(vectors),
+            max_storage_bytes: Some(bytes),
+            max_requests_per_second: Some(rate),
+            max_concurrent_queries: Some(queries),
+            max_dimension: Some(dimension),
+            max_results_per_query: Some(rows),
+            max_batch_size: Some(rows),
+            max_query_cost: None,
+        }
+    }
+}
+
+/// The size of a namespace, as quotas count it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Footprint {
+    /// Documents, hidden ones included.
+    pub rows: u64,
+    /// Logical bytes of those documents.
+    pub bytes: u64,
+}
+
+impl Quotas {
+    /// Whether a quota limits the size of the namespace.
+    pub fn limits_size(&self) -> bool {
+        self.max_vectors.is_some() || self.max_storage_bytes.is_some()
+    }
+
+    /// Checks a change of size. A namespace above a quota may stay as it is, or shrink. Errors: `QuotaExceeded`.
+    pub fn check_growth(&self, before: Footprint, after: Footprint) -> Result<()> {
+        if let Some(limit) = self.max_vectors
+            && after.rows > limit.max(before.rows)
+        {
+            let usage = format!("Vector quota exceeded: {} / {limit} vectors", before.rows);
+            return Err(if before.rows < limit {
+                exceeded(
+                    "max_vectors",
+                    format!("{usage}, and the write adds {}", after.rows - before.rows),
+                )
+            } else {
+                exceeded("max_vectors", usage)
+            });
+        }
+        match self.max_storage_bytes {
+            Some(limit) if after.bytes > limit.max(before.bytes) => Err(exceeded(
+                "max_storage_bytes",
+                format!("Storage quota exceeded: {} / {limit} bytes", after.bytes),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the vector attributes of a schema. Errors: `QuotaExceeded`.
+    pub fn check_dimensions(&self, schema: &NamespaceSchema) -> Result<()> {
+        let Some(limit) = self.max_dimension else {
+            return Ok(());
+        };
+        for (name, attribute) in &schema.attributes {
+            if let AttributeType::Vector { dims, .. } = attribute.kind
+                && u64::from(dims) > limit
+            {
+                return Err(exceeded(
+                    "max_dimension",
+                    format!("Dimension limit exceeded: {dims} / {limit} dimensions of `{name}`"),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The error for the quota of this name.
+pub fn exceeded(quota: &'static str, message: impl Display) -> Error {
+    Error::new(
+        ErrorKind::QuotaExceeded,
+        Code::QuotaExceeded,
+        message.to_string(),
+    )
+    .with_fact(Fact::Quota(quota))
+}

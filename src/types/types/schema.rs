@@ -1,0 +1,230 @@
+//! Namespace schemas and their evolution.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::nesting::Containers;
+use super::{AttributeType, FullText, IdKind, ScalarType, limits, system};
+use crate::error::{Error, Result};
+
+/// The permanent number of an attribute, never reused: dropping and re-adding a name makes a new one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct AttrId(pub u32);
+
+impl AttrId {
+    /// The log position of a document's last write: a hidden attribute in segments, absent from namespace schemas. Its
+    /// Parquet field id is the one that Apache Iceberg reserves for this purpose.
+    pub const SEQ: Self = Self(2_147_483_538);
+}
+
+/// A vector distance function. Smaller is nearer for all three.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DistanceMetric {
+    /// `1 - cos(a, b)`, 0 to 2; 1 where either vector is zero.
+    #[serde(rename = "cosine_distance")]
+    Cosine,
+    /// Sum of squared differences.
+    EuclideanSquared,
+    /// `-(a . b)`, negated so that smaller is nearer. An Elacsym extension.
+    DotProduct,
+}
+
+impl DistanceMetric {
+    /// All metrics.
+    pub const ALL: [Self; 3] = [Self::Cosine, Self::EuclideanSquared, Self::DotProduct];
+
+    /// The name the API uses.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Cosine => "cosine_distance",
+            Self::EuclideanSquared => "euclidean_squared",
+            Self::DotProduct => "dot_product",
+        }
+    }
+
+    /// Parses the API's spelling.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|metric| metric.name() == text)
+    }
+}
+
+/// The schema of one attribute.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AttributeSchema {
+    /// The permanent id.
+    pub id: AttrId,
+    /// The value type.
+    #[serde(rename = "type")]
+    pub kind: AttributeType,
+    /// Whether the attribute can be filtered and sorted on. Always false for dense vectors, sparse vectors and bytes.
+    pub filterable: bool,
+    /// Whether `Regex` filters are enabled; only for text and lists of text.
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub regex: bool,
+    /// Whether glob filters are enabled even without `filterable`; only for text and lists of text.
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub glob: bool,
+    /// Whether `Fuzzy` filters are enabled; only for text and lists of text.
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub fuzzy: bool,
+    /// Full-text search settings, if enabled; only for text and lists of text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_text: Option<FullText>,
+}
+
+/// Whether an option is off, and thus omitted when serialising.
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
+fn is_off(option: &bool) -> bool {
+    !option
+}
+
+/// The schema of a namespace: one id kind, one metric, named attributes. Empty until the first write.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub struct NamespaceSchema {
+    /// The kind of its ids; `None` before the first document.
+    pub id_kind: Option<IdKind>,
+    /// The metric of all its vectors; `None` while it has none.
+    pub metric: Option<DistanceMetric>,
+    /// Attributes by name.
+    pub attributes: BTreeMap<String, AttributeSchema>,
+    /// The number the next new attribute gets.
+    pub next_attr_id: u32,
+    /// The paths that hold objects.
+    #[serde(default, skip_serializing_if = "Containers::is_empty")]
+    pub nesting: Containers,
+}
+
+impl NamespaceSchema {
+    /// The format level that introduced system attributes and nesting.
+    pub const LEVEL: u16 = 4;
+
+    /// The format level that a reader must support: an older one would return hidden documents.
+    pub fn level(&self) -> u16 {
+        if self.nesting.is_empty() && self.system_attributes().next().is_none() {
+            1
+        } else {
+            Self::LEVEL
+        }
+    }
+
+    /// The system attributes in use.
+    pub fn system_attributes(&self) -> impl Iterator<Item = AttrId> {
+        [system::EXPIRES_AT, system::DELETED_AT]
+            .into_iter()
+            .filter_map(|name| Some(self.get(name)?.id))
+    }
+
+    /// Adds a system attribute if it is missing. A full schema still has room for it.
+    pub fn ensure_system_attribute(&mut self, name: &'static str) {
+        if self.get(name).is_none() {
+            self.insert(name, AttributeType::Scalar(ScalarType::Datetime), true);
+        }
+    }
+
+    /// Looks an attribute up by name.
+    pub fn get(&self, name: &str) -> Option<&AttributeSchema> {
+        self.attributes.get(name)
+    }
+
+    /// Finds an attribute by its number.
+    pub fn by_id(&self, id: AttrId) -> Option<&AttributeSchema> {
+        let mut attributes = self.attributes.values();
+        attributes.find(|attribute| attribute.id == id)
+    }
+
+    /// Finds an attribute's name by its number.
+    pub fn name_of(&self, id: AttrId) -> Option<&str> {
+        self.attributes
+            .iter()
+            .find(|(_, attribute)| attribute.id == id)
+            .map(|(name, _)| name.as_str())
+    }
+
+    /// The full-text attributes and their settings.
+    pub fn texts(&self) -> impl Iterator<Item = (AttrId, &FullText)> {
+        let attributes = self.attributes.values();
+        attributes.filter_map(|attribute| Some((attribute.id, attribute.full_text.as_ref()?)))
+    }
+
+    /// The vector attributes, by attribute id; the first is the primary one.
+    pub fn vectors(&self) -> Vec<(&str, &AttributeSchema)> {
+        let mut vectors: Vec<_> = self
+            .attributes
+            .iter()
+            .filter(|(_, attribute)| attribute.kind.is_vector())
+            .map(|(name, attribute)| (name.as_str(), attribute))
+            .collect();
+        vectors.sort_by_key(|(_, attribute)| attribute.id);
+        vectors
+    }
+
+    /// The schema of documents as segments store them: with the hidden attribute [`AttrId::SEQ`].
+    #[must_use]
+    pub fn with_seq(&self) -> Self {
+        let mut stored = self.clone();
+        let seq = AttributeSchema {
+            id: AttrId::SEQ,
+            kind: AttributeType::Scalar(ScalarType::Uint),
+            filterable: false,
+            regex: false,
+            glob: false,
+            fuzzy: false,
+            full_text: None,
+        };
+        stored.attributes.insert("$seq".to_owned(), seq);
+        stored
+    }
+
+    /// Adds an attribute under a new number. Errors: `InvalidRequest` for a bad name or over a limit.
+    pub fn add(&mut self, name: &str, kind: AttributeType, filterable: bool) -> Result<AttrId> {
+        validate_attribute_name(name)?;
+        if self.attributes.len() >= limits::ATTRIBUTES_MAX {
+            return Err(Error::invalid(format!(
+                "too many attributes: adding `{name}` would exceed {}",
+                limits::ATTRIBUTES_MAX
+            )));
+        }
+        if kind.is_vector() && self.vectors().len() >= limits::VECTOR_ATTRIBUTES_MAX {
+            return Err(Error::invalid(format!(
+                "too many vector attributes: adding `{name}` would exceed {}",
+                limits::VECTOR_ATTRIBUTES_MAX
+            )));
+        }
+        Ok(self.insert(name, kind, filterable))
+    }
+
+    fn insert(&mut self, name: &str, kind: AttributeType, filterable: bool) -> AttrId {
+        let id = AttrId(self.next_attr_id);
+        self.next_attr_id += 1;
+        let filterable = filterable && kind.may_filter();
+        self.attributes.insert(
+            name.to_owned(),
+            AttributeSchema {
+                id,
+                kind,
+                filterable,
+                regex: false,
+                glob: false,
+                fuzzy: false,
+                full_text: None,
+            },
+        );
+        id
+    }
+}
+
+/// Checks an attribute's name: 1 to 128 bytes, not `id`, not starting with `$`.
+pub fn validate_attribute_name(name: &str) -> Result<()> {
+    let is_valid_length = (1..=limits::ATTRIBUTE_NAME_BYTES_MAX).contains(&name.len());
+    if is_valid_length && name != "id" && !name.starts_with('$') {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "invalid attribute name `{}`: expected 1 to {} bytes, not `id`, not starting with `$`",
+        name.chars().take(200).collect::<String>(),
+        limits::ATTRIBUTE_NAME_BYTES_MAX
+    )))
+}

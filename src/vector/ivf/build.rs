@@ -1,0 +1,230 @@
+//! Index construction.
+//!
+//! Rows are read twice, in any order, and never held all at once: a sample trains a [`Tree`], all rows are assigned to
+//! clusters, then each cluster is encoded. Each step works on ranges, which the caller of [`build`] may run in parallel.
+
+use std::ops::Range;
+
+use super::clusters::Clusters;
+use super::division::ClusterMembers;
+use super::index::Index;
+use super::outliers;
+use super::reach::Reach;
+use super::rng::SplitMix64;
+use super::tree::Tree;
+use crate::rabitq::{RowCodeBits, Space};
+use crate::types::DistanceMetric;
+
+/// Target rows per cluster.
+pub(super) const CLUSTER_ROWS: usize = 256;
+/// Maximum cluster count; training is quadratic in it.
+const CLUSTERS_MAX: usize = 16_384;
+/// Sampled rows per cluster.
+const SAMPLE_ROWS: usize = 32;
+/// Maximum sample size in bytes.
+const SAMPLE_BYTES_MAX: usize = 256 << 20;
+
+/// Maximum size of an index relative to the one whose centroids it reuses. Large clusters make searches scan too many rows.
+const TIMES_MAX: u64 = 2;
+
+/// Whether an index of `rows` rows is close enough in size to one of `others` rows to reuse its centroids. Underfilled clusters
+/// waste space.
+pub fn is_similar_size(rows: u64, others: u64) -> bool {
+    const SHARE_MIN: u64 = 3;
+    (others / SHARE_MIN..=TIMES_MAX * others).contains(&rows)
+}
+
+/// Whether an index of `rows` rows should reuse the centroids of `clusters`.
+pub fn is_shared(rows: u32, clusters: &Clusters) -> bool {
+    let most = TIMES_MAX * CLUSTER_ROWS as u64 * clusters.len() as u64;
+    is_similar_size(rows.into(), clusters.rows() as u64) && u64::from(rows) <= most
+}
+
+/// An executor that splits a range and processes the parts, serially or in parallel.
+pub trait RangeExecutor {
+    /// Runs `work` on parts that cover `0..end` and returns the results in order.
+    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T>;
+}
+
+/// Processes the whole range as one part.
+pub(super) struct SerialExecutor;
+
+impl RangeExecutor for SerialExecutor {
+    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
+        vec![work(0..end)]
+    }
+}
+
+/// Builds an index of `rows` rows, running each step on `parts`; `read` writes the `dims` components of a row. Reuses the
+/// centroids of `shared`, an index in the same space, so that both can be searched as one.
+///
+/// Working memory: an eighth of the rows as `f32` (at most 256 MiB), then 64 MiB of rows at a time, plus 8 bytes per row.
+pub fn build(
+    space: &Space,
+    bits: RowCodeBits,
+    rows: u32,
+    seed: u64,
+    shared: Option<&Clusters>,
+    parts: &impl RangeExecutor,
+    read: impl Fn(u32, &mut [f32]) + Sync,
+) -> Index {
+    if rows == 0 {
+        return Index::default();
+    }
+    let tree = train(space, rows, seed, shared, &read);
+    let assigned = parts.run(rows as usize, |part| {
+        let mut assigned = Vec::with_capacity(part.len());
+        let part = part.start as u32..part.end as u32;
+        assign(space, &tree, part, &read, &mut assigned);
+        assigned
+    });
+    let division = ClusterMembers::new(&tree, &assigned.concat());
+    let encoded = parts.run(division.clusters(), |part| {
+        division.encode(space, bits, part, &read)
+    });
+    let mut encoded = encoded.into_iter();
+    let mut index = encoded.next().unwrap_or_default();
+    encoded.for_each(|part| index.append(&part));
+    index.reach = Reach::measure(space, bits, &index, seed, parts, &read);
+    index
+}
+
+/// Creates a space centred on the mean of a sample of the rows, excluding outliers.
+pub fn space(
+    metric: DistanceMetric,
+    dims: usize,
+    rows: u32,
+    seed: u64,
+    read: impl Fn(u32, &mut [f32]),
+) -> Space {
+    const ROWS: usize = 4_096;
+    // A mean dominated by long vectors degrades the codes of short ones, but not vice versa.
+    const ORDINARY_SHARE: f64 = 0.02;
+    let mut row = vec![0.0; dims];
+    let sample = SplitMix64::new(seed).spread(ROWS, rows as usize);
+    let lengths = sample.iter().map(|row_idx| {
+        read(*row_idx, &mut row);
+        length(&row)
+    });
+    let lengths: Vec<f64> = lengths.collect();
+    let longest = match metric {
+        DistanceMetric::Cosine => f32::INFINITY,
+        DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => {
+            let lengths = lengths.iter().filter(|length| **length > 0.0);
+            outliers::limit(
+                lengths.map(|length| *length as f32).collect(),
+                ORDINARY_SHARE,
+            )
+        }
+    };
+    let mut sum = vec![0.0_f64; dims];
+    let mut count = 0;
+    for (row_idx, length) in sample.iter().zip(&lengths) {
+        if *length as f32 > longest {
+            continue;
+        }
+        read(*row_idx, &mut row);
+        let scale = match metric {
+            DistanceMetric::Cosine if *length > 0.0 => 1.0 / length,
+            _ => 1.0,
+        };
+        for (sum, x) in sum.iter_mut().zip(&row) {
+            *sum += f64::from(*x) * scale;
+        }
+        count += 1;
+    }
+    let count = f64::from(count.max(1));
+    let mean: Vec<f32> = sum.iter().map(|sum| (sum / count) as f32).collect();
+    Space::new(metric, dims, seed, &mean)
+}
+
+fn length(vector: &[f32]) -> f64 {
+    let squares = vector.iter().map(|x| f64::from(*x) * f64::from(*x));
+    squares.sum::<f64>().sqrt()
+}
+
+/// Trains centroids on a sample of the rows (a single one for few rows), or reuses those of `shared`.
+pub fn train(
+    space: &Space,
+    rows: u32,
+    seed: u64,
+    shared: Option<&Clusters>,
+    read: impl Fn(u32, &mut [f32]),
+) -> Tree {
+    let (rows, dims) = (rows as usize, space.padded_dims());
+    let mut placed = Vec::new();
+    place(space, &sample(rows, dims, seed), &read, &mut placed);
+    match shared {
+        Some(shared) => Tree::shared(shared.centroids(), dims, seed).up_to(longest(&placed, dims)),
+        None => train_on(placed, dims, cluster_count(rows), seed),
+    }
+}
+
+/// Cluster count for an index of `rows` rows.
+pub fn cluster_count(rows: usize) -> usize {
+    (rows / CLUSTER_ROWS).clamp(1, CLUSTERS_MAX)
+}
+
+/// Draws the training sample.
+pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
+    let most = SAMPLE_BYTES_MAX / (4 * dims);
+    SplitMix64::new(seed).spread((cluster_count(rows) * SAMPLE_ROWS).min(most), rows)
+}
+
+/// Trains centroids on a sample, `[n, dims]`, excluding outliers.
+pub(super) fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tree {
+    let longest = longest(&sample, dims);
+    let squares: Vec<f32> = outliers::squared_lengths(&sample, dims).collect();
+    if squares.iter().any(|square| *square > longest) {
+        let rows = sample.chunks_exact(dims).zip(squares);
+        let ordinary = rows.filter(|(_, square)| *square <= longest);
+        sample = ordinary.flat_map(|(row, _)| row).copied().collect();
+    }
+    Tree::train(&sample, dims, clusters, seed).up_to(longest)
+}
+
+/// Estimates the outlier threshold, a squared norm, from a sample.
+fn longest(sample: &[f32], dims: usize) -> f32 {
+    // If long rows reach below this quantile, they are common enough to get centroids.
+    const ORDINARY_SHARE: f64 = 0.9;
+    let squares = outliers::squared_lengths(sample, dims);
+    outliers::limit(squares.collect(), ORDINARY_SHARE)
+}
+
+/// Appends the cluster of each row in a range to `out`; outliers get the last cluster number plus one.
+pub fn assign(
+    space: &Space,
+    tree: &Tree,
+    rows: Range<u32>,
+    read: impl Fn(u32, &mut [f32]),
+    out: &mut Vec<u32>,
+) {
+    const ROWS_AT_ONCE: u32 = 1_024;
+    let mut placed = Vec::new();
+    for start in rows.clone().step_by(ROWS_AT_ONCE as usize) {
+        let end = rows.end.min(start.saturating_add(ROWS_AT_ONCE));
+        let part: Vec<u32> = (start..end).collect();
+        place(space, &part, &read, &mut placed);
+        tree.assign(&placed, out);
+    }
+}
+
+/// Overwrites `out` with the placed vectors of `rows`.
+pub(super) fn place(
+    space: &Space,
+    rows: &[u32],
+    read: impl Fn(u32, &mut [f32]),
+    out: &mut Vec<f32>,
+) {
+    let dims = space.padded_dims();
+    out.resize(rows.len() * dims, 0.0);
+    // All are read first, so that the cache misses of scattered rows overlap.
+    for (row, placed) in rows.iter().zip(out.chunks_exact_mut(dims)) {
+        read(*row, &mut placed[..space.dims()]);
+    }
+    let mut vector = vec![0.0; space.dims()];
+    for placed in out.chunks_exact_mut(dims) {
+        vector.copy_from_slice(&placed[..space.dims()]);
+        space.place(&vector, placed);
+    }
+}

@@ -1,0 +1,119 @@
+//! Detection of dense clumps that share a cluster.
+//!
+//! A code's error is proportional to the row's distance from the centroid. In a cluster of several dense clumps every row is
+//! far from the centroid, so the rows of a clump are indistinguishable. Each clump needs its own centroid.
+
+use super::kmeans::{self, chosen_rows};
+use super::outliers;
+use super::rng::SplitMix64;
+use crate::kernel;
+
+/// Maximum clumps per cluster.
+const CLUMPS_MAX: usize = 16;
+/// Minimum cluster size to split; smaller clusters can be reranked in full.
+const ROWS_MIN: usize = 64;
+/// Approximate sample size of the initial test for clumps.
+const ROWS_FEW: usize = 64;
+/// Rows are clumped if splitting leaves less than this fraction of the squared error. Without clumps, half or more remains.
+const ERROR_LEFT: f64 = 0.25;
+/// A smaller clump count is accepted if its error is within this factor of the error at the maximum count.
+const ERROR_MORE: f64 = 1.3;
+
+/// Squared error, relative to the squared norms, that rounding of the mean alone can explain.
+const ROUNDED: f64 = 1e-10;
+
+/// Splits a cluster, `[n, dims]`, into clumps. Returns their count and each row's clump; `None` for one clump or few rows.
+pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
+    if rows.len() / dims < ROWS_MIN {
+        return None;
+    }
+    let (_, whole) = assign(rows, dims, &kmeans::mean(rows, dims));
+    let squares = outliers::squared_lengths(rows, dims).map(f64::from);
+    if whole <= ROUNDED * squares.sum::<f64>() {
+        return None;
+    }
+    let divided = |rows: &[f32], count: usize, iterations: usize| {
+        let centroids = kmeans::centroids(rows, dims, count, 0, iterations);
+        assign(rows, dims, &centroids)
+    };
+    // Most clusters are a single clump, so test a sample first.
+    let few = SplitMix64::new(0).spread(ROWS_FEW, rows.len() / dims);
+    let few: Vec<f32> = chosen_rows(rows, dims, &few).flatten().copied().collect();
+    let (_, all_few) = assign(&few, dims, &kmeans::mean(&few, dims));
+    if divided(&few, CLUMPS_MAX, 2).1 >= ERROR_LEFT * all_few {
+        return None;
+    }
+    let (most, least) = divided(rows, CLUMPS_MAX, kmeans::ITERATIONS);
+    let fewer = [2, 3, 4, 6, 8, 11].map(|count| (count, divided(rows, count, kmeans::ITERATIONS)));
+    let mut fewer = fewer
+        .into_iter()
+        .filter(|(_, (_, error))| *error <= ERROR_MORE * least);
+    Some(match fewer.next() {
+        Some((count, (assigned, _))) => (count, assigned),
+        None => (CLUMPS_MAX, most),
+    })
+}
+
+/// Assigns each row to the nearest centroid; also returns the sum of squared distances.
+fn assign(rows: &[f32], dims: usize, centroids: &[f32]) -> (Vec<u32>, f64) {
+    let n_rows = rows.len() / dims;
+    let mut nearest = vec![(f32::INFINITY, 0); n_rows];
+    let mut distances = vec![0.0; n_rows];
+    for (number, centroid) in (0..).zip(centroids.chunks_exact(dims)) {
+        kernel::active().l2_squared(centroid, rows, &mut distances);
+        for (nearest, distance) in nearest.iter_mut().zip(&distances) {
+            if *distance < nearest.0 {
+                *nearest = (*distance, number);
+            }
+        }
+    }
+    let error = nearest.iter().map(|(distance, _)| f64::from(*distance));
+    let error = error.sum();
+    (
+        nearest.into_iter().map(|(_, number)| number).collect(),
+        error,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::find;
+    use crate::kernel::tests::Numbers;
+
+    const DIMS: usize = 64;
+
+    /// Generates rows round-robin around well-separated points.
+    fn about(points: usize, rows: usize, width: f32) -> Vec<f32> {
+        let mut numbers = Numbers(3);
+        let centres = numbers.take(points * DIMS);
+        let row = |row: usize| {
+            let centre = &centres[row % points * DIMS..][..DIMS];
+            let noise = numbers.take(DIMS).into_iter();
+            let near = centre.iter().zip(noise).map(|(x, noise)| x + width * noise);
+            near.collect::<Vec<f32>>()
+        };
+        (0..rows).flat_map(row).collect()
+    }
+
+    #[test]
+    fn distinct_clumps_within_a_cluster_are_separated() {
+        for points in [2, 5, 9] {
+            let (count, assigned) = find(&about(points, 400, 0.05), DIMS).expect("clumps");
+            assert!((points..=2 * points).contains(&count), "{points}: {count}");
+            // No part mixes clumps, except for one or two with badly seeded centroids.
+            let mut clumps = vec![std::collections::BTreeSet::new(); count];
+            for (row, part) in assigned.iter().enumerate() {
+                clumps[*part as usize].insert(row % points);
+            }
+            let mixed = clumps.iter().filter(|clumps| clumps.len() > 1).count();
+            assert!(mixed <= points / 4, "{points}: {mixed}");
+        }
+    }
+
+    #[test]
+    fn uniform_identical_or_few_rows_are_not_split() {
+        assert!(find(&about(1, 400, 1.0), DIMS).is_none());
+        assert!(find(&about(1, 400, 0.0), DIMS).is_none());
+        assert!(find(&about(2, 60, 0.05), DIMS).is_none());
+    }
+}

@@ -1,0 +1,436 @@
+//! In-memory cluster metadata of one index: everything a search needs before it reads codes.
+
+use std::ops::Range;
+
+use super::graph::Graph;
+use super::index::Cluster;
+use super::outliers;
+use super::reach::{Reach, Taper};
+use super::search::DEFAULT_MISS_RATE;
+use super::stop::{self, StopRule};
+use crate::kernel;
+use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scan_bytes};
+use crate::types::DistanceMetric;
+
+/// A row count small enough to rerank exactly when codes cannot separate the rows.
+const ROWS_FEW: u32 = 32;
+/// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
+const MISSED_BY_CLUSTERS: f64 = 0.7;
+
+/// Minimum cluster count for a graph; below it a scan is faster than a walk.
+const GRAPH_CLUSTERS_MIN: usize = 4_096;
+/// Clusters for each one that an average search probes, below which most walks would end in a scan anyway.
+const GRAPH_PROBED_ONE_IN: usize = 64;
+
+/// Centroids and their codes, which are searched the same way as rows.
+#[derive(Debug)]
+pub struct Clusters {
+    dims: usize,
+    bits: RowCodeBits,
+    reach: Reach,
+    extents: Vec<Extent>,
+    rows: usize,
+    /// The placed zero vector, needed only under dot product.
+    origin: Option<Vec<f32>>,
+    /// Under dot product: the largest row norm, ignoring a few outliers.
+    length: f32,
+    /// The mean squared distance of rows from their centroids.
+    spread_squared: f32,
+    /// `[n, dims]`
+    centroids: Vec<f32>,
+    pub(super) nested: CentroidCodes,
+    graph: Option<Graph>,
+}
+
+/// A cluster and the offsets of its codes, stored together to save a cache miss.
+#[derive(Debug)]
+struct Extent {
+    cluster: Cluster,
+    first_slot: u32,
+    first_block: u32,
+}
+
+/// The centroids encoded as rows of second-level clusters, one scan block each. Nearby centroids have adjacent numbers.
+#[derive(Debug, Default)]
+pub(super) struct CentroidCodes {
+    /// The mean of each block, `[blocks, dims]`.
+    pub(super) means: Vec<f32>,
+    /// The largest spread in each block.
+    pub(super) spreads: Vec<f32>,
+    pub(super) scan: Vec<u8>,
+    pub(super) codes: Vec<u8>,
+}
+
+/// A row and its slot in an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RowSlot {
+    /// The slot, numbered across all clusters.
+    pub slot: u32,
+    /// The row number.
+    pub row: u32,
+}
+
+/// A map from row to slot. Takes 4 bytes per row, like its inverse.
+#[derive(Debug)]
+pub struct Slots(Vec<u32>);
+
+impl Slots {
+    /// Sentinel for a row without a vector.
+    const NONE: u32 = u32::MAX;
+
+    /// Creates a map of `n_rows` unassigned rows.
+    pub fn new(n_rows: usize) -> Self {
+        Self(vec![Self::NONE; n_rows])
+    }
+
+    /// Assigns consecutive slots from `first` to `rows`, which are little-endian `u32`.
+    pub fn fill(&mut self, first: usize, rows: &[u8]) {
+        for (slot, row) in (first as u32..).zip(rows.as_chunks::<4>().0) {
+            if let Some(place) = self.0.get_mut(u32::from_le_bytes(*row) as usize) {
+                *place = slot;
+            }
+        }
+    }
+
+    /// Looks up a row's slot; `None` if the row has no vector.
+    pub fn place(&self, row: u32) -> Option<RowSlot> {
+        let slot = self.0.get(row as usize).copied();
+        let slot = slot.filter(|slot| *slot != Self::NONE)?;
+        Some(RowSlot { slot, row })
+    }
+
+    /// Memory usage in bytes.
+    pub fn bytes(&self) -> u64 {
+        4 * self.0.len() as u64
+    }
+}
+
+impl Clusters {
+    /// Prepares the clusters of an index for search. `centroids` is `[clusters, padded_dims]`; `bits` is the row code width.
+    ///
+    /// Allocates an extra third of the size of the centroids.
+    ///
+    /// # Panics
+    /// If the centroid and cluster counts differ.
+    pub fn new(
+        space: &Space,
+        bits: RowCodeBits,
+        centroids: Vec<f32>,
+        clusters: Vec<Cluster>,
+        reach: Reach,
+    ) -> Self {
+        let dims = space.padded_dims();
+        let expected = clusters.len() * dims;
+        assert_eq!(centroids.len(), expected, "a centroid for each cluster");
+        let (mut rows, mut blocks) = (0, 0);
+        let extents = clusters.iter().map(|cluster| {
+            let extent = Extent {
+                cluster: *cluster,
+                first_slot: rows,
+                first_block: blocks,
+            };
+            rows += cluster.rows;
+            blocks += cluster.rows.div_ceil(BLOCK_ROWS as u32);
+            extent
+        });
+        let extents = extents.collect();
+        let origin = (space.metric() == DistanceMetric::DotProduct).then(|| {
+            let mut origin = vec![0.0; dims];
+            space.place(&vec![0.0; space.dims()], &mut origin);
+            origin
+        });
+        Self {
+            dims,
+            bits,
+            reach,
+            length: origin
+                .as_ref()
+                .map_or(0.0, |origin| longest(origin, &centroids, &clusters)),
+            spread_squared: spread_squared(&clusters),
+            extents,
+            rows: rows as usize,
+            origin,
+            nested: CentroidCodes::new(space, &centroids, &clusters),
+            graph: None,
+            centroids,
+        }
+    }
+
+    pub(super) fn set_reach(&mut self, reach: Reach) {
+        self.reach = reach;
+    }
+
+    /// Builds the centroid graph if there are enough centroids to benefit. Skipped under dot product, which a proximity graph
+    /// cannot navigate.
+    pub(super) fn build_graph(&mut self, space: &Space) {
+        let is_selective =
+            GRAPH_PROBED_ONE_IN * self.clusters_near(10.0, DEFAULT_MISS_RATE) <= self.len();
+        if self.len() >= GRAPH_CLUSTERS_MIN && is_selective && self.origin.is_none() {
+            self.graph = Graph::build(space, &self.centroids);
+        }
+    }
+
+    pub(super) fn graph(&self) -> Option<&Graph> {
+        self.graph.as_ref()
+    }
+
+    /// Number of clusters.
+    pub fn len(&self) -> usize {
+        self.extents.len()
+    }
+
+    /// Whether there are no clusters, and thus no rows.
+    pub fn is_empty(&self) -> bool {
+        self.extents.is_empty()
+    }
+
+    /// Number of rows.
+    pub fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// The slot range of a cluster.
+    #[inline]
+    pub fn slots(&self, cluster: usize) -> Range<usize> {
+        let Extent {
+            cluster,
+            first_slot,
+            ..
+        } = self.extents[cluster];
+        first_slot as usize..(first_slot + cluster.rows) as usize
+    }
+
+    /// The byte range of a cluster's scan blocks.
+    #[inline]
+    pub fn scan_range(&self, cluster: usize) -> Range<usize> {
+        let extent = &self.extents[cluster];
+        let start = extent.first_block as usize * scan_bytes(BLOCK_ROWS, self.dims);
+        start..start + scan_bytes(extent.cluster.rows as usize, self.dims)
+    }
+
+    /// The byte range of a cluster's row codes.
+    #[inline]
+    pub fn codes_range(&self, cluster: usize) -> Range<usize> {
+        let (slots, row_bytes) = (self.slots(cluster), self.row_bytes());
+        slots.start * row_bytes..slots.end * row_bytes
+    }
+
+    /// Bytes of one row code.
+    #[inline]
+    pub fn row_bytes(&self) -> usize {
+        self.bits.row_bytes(self.dims)
+    }
+
+    /// The cluster that a slot belongs to.
+    pub(super) fn cluster_of(&self, slot: u32) -> usize {
+        self.extents
+            .partition_point(|extent| extent.first_slot <= slot)
+            - 1
+    }
+
+    /// Sorts `places` by slot and calls `each` once per cluster, with its number and rows.
+    ///
+    /// # Panics
+    /// If a slot is out of range.
+    pub fn by_cluster(&self, places: &mut [RowSlot], mut each: impl FnMut(usize, &[RowSlot])) {
+        places.sort_unstable_by_key(|place| place.slot);
+        let mut rest = &*places;
+        while let Some(first) = rest.first() {
+            let cluster = self.cluster_of(first.slot);
+            let end = self.slots(cluster).end;
+            assert!((first.slot as usize) < end, "a slot of these clusters");
+            let members;
+            (members, rest) =
+                rest.split_at(rest.partition_point(|place| (place.slot as usize) < end));
+            each(cluster, members);
+        }
+    }
+
+    /// Whether scoring every match by its row code is faster than probing clusters for the nearest `most`.
+    pub fn is_few(&self, matching: usize, most: usize) -> bool {
+        Self::is_few_for(
+            self.clusters_near_matching(most, matching, DEFAULT_MISS_RATE),
+            matching,
+            most,
+        )
+    }
+
+    /// Like [`Self::is_few`], for a search that would probe `n_near` clusters.
+    pub fn is_few_for(n_near: usize, matching: usize, most: usize) -> bool {
+        // Measured: a row lookup costs an eighth of a cluster scan.
+        const ROWS_PER_CLUSTER: usize = 8;
+        matching <= most || matching < ROWS_PER_CLUSTER * n_near
+    }
+
+    /// Like [`Self::clusters_near`], for the nearest `most` of `matching` rows, which are a subset of the unfiltered
+    /// neighbours.
+    pub fn clusters_near_matching(&self, most: usize, matching: usize, missed: f64) -> usize {
+        self.clusters_near(self.neighbours(most, matching), missed)
+    }
+
+    /// Estimates the number of unfiltered neighbours that contain the nearest `most` matches.
+    fn neighbours(&self, most: usize, matching: usize) -> f64 {
+        most as f64 * self.rows() as f64 / matching.max(1) as f64
+    }
+
+    /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
+    pub fn clusters_near(&self, neighbours: f64, missed: f64) -> usize {
+        // Calibration covers 100 neighbours. On clumped data, extrapolation would predict that a clump or two hold any number
+        // of rows, so scan at least a multiple of the requested count.
+        const ROWS_PER_NEIGHBOUR: f64 = 10.0;
+        let rows_per_cluster = self.rows() as f64 / self.len() as f64;
+        let holding = (ROWS_PER_NEIGHBOUR * neighbours / rows_per_cluster) as usize;
+        let clusters = self
+            .reach
+            .clusters(neighbours, missed * MISSED_BY_CLUSTERS)
+            .max(holding);
+        clusters.max(1).min(self.len())
+    }
+
+    /// The stop rule for the nearest `most` matches at a miss rate of `missed`. `None` if uncalibrated, and under dot product,
+    /// where margins are meaningless.
+    pub(super) fn stop_rule(
+        &self,
+        most: usize,
+        matching: usize,
+        missed: f64,
+        taper: Taper,
+    ) -> Option<StopRule> {
+        if self.origin.is_some() {
+            return None;
+        }
+        let rule = |neighbours| {
+            self.reach.stop_rule(
+                neighbours,
+                missed * MISSED_BY_CLUSTERS,
+                taper,
+                self.spread_squared,
+            )
+        };
+        let mut among_all = rule(self.neighbours(most, matching))?;
+        if matching < self.rows {
+            // If the filter is correlated with the vectors, the neighbours of a match also match.
+            among_all.margin = among_all.margin.max(rule(most as f64)?.margin);
+        }
+        Some(among_all)
+    }
+
+    /// The [`stop::margin`] of a centroid.
+    pub(super) fn margin_of(&self, distance: f32, farthest: f32) -> f32 {
+        stop::margin(distance, farthest, self.spread_squared)
+    }
+
+    /// Rescales `vector` for a search of `all` indexes.
+    ///
+    /// Under dot product the query norm does not affect the ranking, and codes are most accurate when it is close to that of
+    /// the nearest rows, which are the longest. Other metrics leave `vector` unchanged.
+    pub fn query<'a>(all: impl Iterator<Item = &'a Self>, vector: &[f32]) -> Vec<f32> {
+        let longest = all.map(|clusters| clusters.length).fold(0.0, f32::max);
+        let squares = vector.iter().map(|x| f64::from(*x) * f64::from(*x));
+        let length = squares.sum::<f64>().sqrt();
+        let scale = match longest > 0.0 && length > 0.0 {
+            true => f64::from(longest) / length,
+            false => 1.0,
+        };
+        let scaled = vector.iter().map(|x| (f64::from(*x) * scale) as f32);
+        scaled.collect()
+    }
+
+    /// Like [`Self::query`], for a placed vector.
+    pub(super) fn make_query(&self, placed: &mut [f32]) {
+        let Some(origin) = &self.origin else {
+            return;
+        };
+        let mut length = [0.0];
+        kernel::active().l2_squared(origin, placed, &mut length);
+        let length = length[0].sqrt();
+        if self.length > 0.0 && length > 0.0 {
+            let scale = self.length / length;
+            let components = placed.iter_mut().zip(origin);
+            components.for_each(|(x, origin)| *x = origin + scale * (*x - origin));
+        }
+    }
+
+    /// Approximate memory usage in bytes, mostly centroids and their codes.
+    pub fn memory_bytes(&self) -> usize {
+        self.centroids.len() * 11 / 2
+            + self.len() * 96
+            + self.graph().map_or(0, Graph::memory_bytes)
+    }
+
+    /// The centroids, `[n, dims]`.
+    pub(super) fn centroids(&self) -> &[f32] {
+        &self.centroids
+    }
+
+    /// Bits per component of a row code.
+    pub fn bits(&self) -> RowCodeBits {
+        self.bits
+    }
+
+    #[inline]
+    pub(super) fn centroid(&self, cluster: usize) -> &[f32] {
+        &self.centroids[cluster * self.dims..(cluster + 1) * self.dims]
+    }
+
+    #[inline]
+    pub(super) fn cluster(&self, cluster: usize) -> Cluster {
+        self.extents[cluster].cluster
+    }
+
+    /// Prefetches a cluster's metadata, but not its centroid.
+    #[inline]
+    pub(super) fn prefetch(&self, cluster: u32) {
+        kernel::prefetch(std::slice::from_ref(&self.extents[cluster as usize]));
+    }
+
+    /// The placed zero vector, if the metric needs it.
+    pub(super) fn origin(&self) -> Option<&[f32]> {
+        self.origin.as_deref()
+    }
+}
+
+fn spread_squared(clusters: &[Cluster]) -> f32 {
+    let rows: f64 = clusters.iter().map(|cluster| f64::from(cluster.rows)).sum();
+    let squares = clusters
+        .iter()
+        .map(|cluster| f64::from(cluster.rows) * f64::from(cluster.spread).powi(2));
+    (squares.sum::<f64>() / rows.max(1.0)) as f32
+}
+
+/// Estimates the largest row norm, ignoring a few outliers.
+fn longest(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 {
+    let mut lengths = vec![0.0; clusters.len()];
+    kernel::active().l2_squared(origin, centroids, &mut lengths);
+    let mut lengths: Vec<(f32, u32)> = lengths
+        .into_iter()
+        .zip(clusters)
+        .map(|(length, cluster)| (length.sqrt(), cluster.rows))
+        .collect();
+    lengths.sort_unstable_by(|a, b| b.0.total_cmp(&a.0));
+    let mut few = ROWS_FEW;
+    let is_few = |(_, rows): &&(f32, u32)| {
+        few = few.saturating_sub(*rows);
+        few > 0
+    };
+    let longer = lengths.iter().take_while(is_few).count();
+    let longest = lengths.get(longer).or(lengths.last());
+    longest.map_or(0.0, |(length, _)| *length)
+}
+
+impl CentroidCodes {
+    fn new(space: &Space, centroids: &[f32], clusters: &[Cluster]) -> Self {
+        let dims = space.padded_dims();
+        let mut nested = Self::default();
+        let blocks = centroids.chunks(BLOCK_ROWS * dims);
+        for (centroids, clusters) in blocks.zip(clusters.chunks(BLOCK_ROWS)) {
+            let mean = outliers::mean(centroids, dims);
+            let Self { scan, codes, .. } = &mut nested;
+            encode_cluster(space, &mean, centroids, RowCodeBits::Eight, scan, codes);
+            nested.means.extend(mean);
+            let spreads = clusters.iter().map(|cluster| cluster.spread);
+            nested.spreads.push(spreads.fold(0.0, f32::max));
+        }
+        nested
+    }
+}

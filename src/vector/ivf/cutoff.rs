@@ -1,0 +1,178 @@
+//! The k-th smallest of a stream of distances: the threshold of a top-k search.
+
+use crate::TopK;
+
+/// Distances per SIMD operation.
+pub(super) const LANES: usize = 4;
+/// Largest `k` for a sorted array. An insertion rewrites all of it without a branch, which beats the mispredictions of a heap.
+const SORTED_MAX: usize = 160;
+
+/// The k-th smallest distance so far.
+#[derive(Debug)]
+pub(super) struct Cutoff {
+    k: usize,
+    value: f32,
+    smallest: Storage,
+}
+
+#[derive(Debug)]
+enum Storage {
+    /// Sorted in column-major order, so each row holds the predecessors of the next.
+    Array(Vec<[f32; LANES]>),
+    Heap(TopK<()>),
+}
+
+impl Cutoff {
+    /// Creates an empty cutoff. Its value is infinity, or negative infinity if `k` is 0.
+    pub(super) fn new(k: usize) -> Self {
+        let smallest = match k {
+            1..=SORTED_MAX => {
+                let rows = k.div_ceil(LANES);
+                let mut array = vec![[f32::INFINITY; LANES]; rows];
+                // Padding comes first, so that the k-th distance is the last element.
+                for at in 0..rows * LANES - k {
+                    array[at % rows][at / rows] = f32::NEG_INFINITY;
+                }
+                Storage::Array(array)
+            }
+            _ => Storage::Heap(TopK::new(k)),
+        };
+        let value = if k == 0 {
+            f32::NEG_INFINITY
+        } else {
+            f32::INFINITY
+        };
+        Self { k, value, smallest }
+    }
+
+    pub(super) fn k(&self) -> usize {
+        self.k
+    }
+
+    /// The k-th smallest distance; infinite until there are `k`.
+    #[inline]
+    pub(super) fn value(&self) -> f32 {
+        self.value
+    }
+
+    #[inline]
+    pub(super) fn push(&mut self, distance: f32) {
+        self.value = match &mut self.smallest {
+            Storage::Array(rows) => insert(rows, distance),
+            Storage::Heap(heap) => {
+                heap.push(distance, ());
+                heap.threshold()
+            }
+        };
+    }
+}
+
+/// Finds the k-th smallest distance in registers, for k = `ROWS * LANES`; infinite if there are fewer.
+#[inline]
+pub(super) fn kth_smallest<const ROWS: usize>(distances: &[f32]) -> f32 {
+    let mut rows = [[f32::INFINITY; LANES]; ROWS];
+    distances
+        .iter()
+        .fold(f32::INFINITY, |_, distance| insert(&mut rows, *distance))
+}
+
+/// Inserts a distance, drops the largest, and returns the largest that is left.
+#[inline]
+fn insert(rows: &mut [[f32; LANES]], distance: f32) -> f32 {
+    let last = rows.len() - 1;
+    let [a, b, c, _] = rows[last];
+    let mut before = [f32::NEG_INFINITY, a, b, c];
+    for row in rows.iter_mut() {
+        let moved = std::array::from_fn(|lane| {
+            let larger = if before[lane] > distance {
+                before[lane]
+            } else {
+                distance
+            };
+            if larger < row[lane] {
+                larger
+            } else {
+                row[lane]
+            }
+        });
+        before = std::mem::replace(row, moved);
+    }
+    rows[last][LANES - 1]
+}
+
+/// A distance and a number in one integer, which sorts by distance first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SortKey(i64);
+
+impl SortKey {
+    #[inline]
+    pub(super) fn new(distance: f32, number: u32) -> Self {
+        Self(i64::from(ordered(distance.to_bits().cast_signed())) << 32 | i64::from(number))
+    }
+
+    #[inline]
+    pub(super) fn distance(self) -> f32 {
+        f32::from_bits(ordered((self.0 >> 32) as i32).cast_unsigned())
+    }
+
+    #[inline]
+    pub(super) fn number(self) -> u32 {
+        self.0 as u32
+    }
+}
+
+/// Moves the keys that pass a test to the front, without a branch, and counts them.
+#[inline]
+pub(super) fn partition(keys: &mut [SortKey], test: impl Fn(SortKey) -> bool) -> usize {
+    let mut count = 0;
+    for at in 0..keys.len() {
+        let passes = test(keys[at]);
+        keys.swap(count, at);
+        count += usize::from(passes);
+    }
+    count
+}
+
+/// Maps the bits of a float to an integer of the same order, and back.
+#[inline]
+pub(super) fn ordered(bits: i32) -> i32 {
+    bits ^ ((bits >> 31).cast_unsigned() >> 1).cast_signed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cutoff, SORTED_MAX, SortKey};
+    use crate::kernel::tests::Numbers;
+
+    #[test]
+    fn cutoff_is_the_kth_smallest_distance_after_every_push() {
+        let distances = [Numbers(1).take(250), Numbers(1).take(100)].concat();
+        for k in (1..=13).chain([100, SORTED_MAX, SORTED_MAX + 1]) {
+            let (mut cutoff, mut sorted) = (Cutoff::new(k), Vec::new());
+            for distance in &distances {
+                cutoff.push(*distance);
+                sorted.insert(sorted.partition_point(|known| known < distance), *distance);
+                assert_eq!(
+                    cutoff.value(),
+                    *sorted.get(k - 1).unwrap_or(&f32::INFINITY),
+                    "k = {k}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn sort_keys_order_by_distance_then_number_and_give_both_back() {
+        let pairs = [
+            (f32::NEG_INFINITY, 9),
+            (-2.0, 1),
+            (-2.0, u32::MAX),
+            (-1.0, 0),
+            (0.0, 5),
+            (3.5, 2),
+        ];
+        let keys = pairs.map(|(distance, number)| SortKey::new(distance, number));
+        assert!(keys.is_sorted());
+        assert_eq!(keys.map(|key| (key.distance(), key.number())), pairs);
+    }
+}

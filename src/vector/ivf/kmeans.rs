@@ -1,0 +1,163 @@
+//! K-means (Lloyd's algorithm), with reseeding of nearly empty clusters.
+
+use super::nearest::{Points, smallest};
+use super::rng::SplitMix64;
+use crate::kernel::norm_squared;
+
+/// A cluster this many times smaller than average is reseeded.
+const TINY_PART: usize = 16;
+
+/// The state of a k-means run.
+#[derive(Debug)]
+pub(super) struct Lloyd<'a> {
+    /// `[n, dims]`
+    pub(super) rows: &'a [f32],
+    pub(super) dims: usize,
+    /// `[k, dims]`
+    pub(super) centroids: Vec<f32>,
+    /// The cluster of each row.
+    pub(super) nearest: Vec<u32>,
+    rng: SplitMix64,
+}
+
+impl<'a> Lloyd<'a> {
+    /// Seeds the centroids with up to `count` of the rows.
+    pub(super) fn start(rows: &'a [f32], dims: usize, count: usize, seed: u64) -> Self {
+        let n_rows = rows.len() / dims;
+        let mut rng = SplitMix64::new(seed);
+        let chosen = rng.spread(count, n_rows);
+        let mut centroids = Vec::with_capacity(chosen.len() * dims);
+        chosen_rows(rows, dims, &chosen).for_each(|row| centroids.extend_from_slice(row));
+        Self {
+            rows,
+            dims,
+            centroids,
+            nearest: vec![0; n_rows],
+            rng,
+        }
+    }
+
+    pub(super) fn clusters(&self) -> usize {
+        self.centroids.len() / self.dims
+    }
+
+    /// Assigns each row to the nearest of all centroids.
+    pub(super) fn assign(&mut self) {
+        let points = Points::new(self.centroids.chunks_exact(self.dims), self.dims);
+        let rows = self.rows.chunks_exact(self.dims);
+        points.compare(rows, &mut Vec::new(), |row_idx, distances| {
+            self.nearest[row_idx] = smallest(distances).0 as u32;
+        });
+    }
+
+    /// Moves each centroid to the mean of its rows and reseeds nearly empty clusters.
+    pub(super) fn recentre(&mut self) {
+        let dims = self.dims;
+        let mut groups = vec![Group::default(); self.clusters()];
+        for (row, place) in self.rows.chunks_exact(dims).zip(&self.nearest) {
+            let group = &mut groups[*place as usize];
+            let centroid = &mut self.centroids[*place as usize * dims..][..dims];
+            if group.rows == 0 {
+                centroid.fill(0.0);
+            }
+            group.rows += 1;
+            group.error += norm_squared(row);
+            add(centroid, row);
+        }
+        for (centroid, group) in self.centroids.chunks_exact_mut(dims).zip(&mut groups) {
+            if group.rows > 0 {
+                divide(centroid, group.rows);
+                group.error -= group.rows as f32 * norm_squared(centroid);
+            }
+        }
+        self.move_tiny(groups);
+    }
+
+    /// Reseeds tiny clusters inside those with the largest total squared error.
+    fn move_tiny(&mut self, mut groups: Vec<Group>) {
+        let n_rows = self.nearest.len();
+        let least = n_rows / groups.len() / TINY_PART;
+        for tiny in 0..groups.len() {
+            if groups[tiny].rows > least {
+                continue;
+            }
+            let by_error = |a: &usize, b: &usize| groups[*a].error.total_cmp(&groups[*b].error);
+            let widest = (0..groups.len()).max_by(by_error).unwrap_or(tiny);
+            // Pick any member, searching from a random offset.
+            let start = self.rng.below(n_rows);
+            let is_member = |row_idx: &usize| self.nearest[*row_idx] as usize == widest;
+            let member = (start..n_rows).chain(0..start).find(is_member);
+            let Some(member) = member.filter(|_| groups[widest].rows > 2 * least.max(1)) else {
+                return;
+            };
+            for dim in 0..self.dims {
+                let target = self.rows[member * self.dims + dim];
+                let middle = (self.centroids[widest * self.dims + dim] + target) / 2.0;
+                self.centroids[tiny * self.dims + dim] = middle;
+            }
+            groups[widest].rows /= 2;
+            groups[widest].error /= 2.0;
+            groups[tiny] = groups[widest];
+        }
+    }
+}
+
+/// Per-cluster statistics.
+#[derive(Debug, Clone, Copy, Default)]
+struct Group {
+    rows: usize,
+    /// The sum of squared distances from the centroid.
+    error: f32,
+}
+
+/// Iterations after which centroids hardly move.
+pub(super) const ITERATIONS: usize = 8;
+
+/// Trains `count` centroids, at most one per row, by exhaustive comparison.
+pub(super) fn centroids(
+    rows: &[f32],
+    dims: usize,
+    count: usize,
+    seed: u64,
+    iterations: usize,
+) -> Vec<f32> {
+    let mut lloyd = Lloyd::start(rows, dims, count, seed);
+    for _ in 0..iterations {
+        lloyd.assign();
+        lloyd.recentre();
+    }
+    lloyd.centroids
+}
+
+/// The mean of `rows`, which must not be empty.
+pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
+    let mut mean = vec![0.0; dims];
+    for row in rows.chunks_exact(dims) {
+        add(&mut mean, row);
+    }
+    divide(&mut mean, rows.len() / dims);
+    mean
+}
+
+/// Iterates over the `chosen` rows.
+pub(super) fn chosen_rows<'a>(
+    rows: &'a [f32],
+    dims: usize,
+    chosen: &'a [u32],
+) -> impl Iterator<Item = &'a [f32]> + Clone {
+    let row = move |idx: &u32| &rows[*idx as usize * dims..][..dims];
+    chosen.iter().map(row)
+}
+
+fn add(sum: &mut [f32], row: &[f32]) {
+    for (sum, x) in sum.iter_mut().zip(row) {
+        *sum += x;
+    }
+}
+
+fn divide(sum: &mut [f32], count: usize) {
+    let factor = 1.0 / count as f32;
+    for x in sum {
+        *x *= factor;
+    }
+}

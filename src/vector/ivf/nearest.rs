@@ -1,0 +1,108 @@
+//! Batched nearest-point search.
+
+use super::cutoff::{SortKey, ordered};
+use crate::kernel::{self, Panels};
+
+/// Rows per tile, sized so that their products with a few thousand points stay in the L2 cache.
+const TILE_ROWS: usize = 24;
+
+/// Points that many rows are compared with.
+#[derive(Debug)]
+pub(super) struct Points {
+    panels: Panels,
+    /// Half the squared norm of each.
+    half_norms: Vec<f32>,
+}
+
+impl Points {
+    /// Arranges points of `dims` components.
+    pub(super) fn new<'a>(points: impl Iterator<Item = &'a [f32]> + Clone, dims: usize) -> Self {
+        Self {
+            panels: Panels::new(points.clone(), dims),
+            half_norms: points.map(half_norm).collect(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.half_norms.len()
+    }
+
+    /// Calls `each` with every row's number and its distances to all points. A distance is half the squared distance minus half
+    /// the row's squared norm, which preserves the order and saves a pass. `tile` is scratch space.
+    pub(super) fn compare<'a>(
+        &self,
+        mut rows: impl Iterator<Item = &'a [f32]>,
+        tile: &mut Vec<f32>,
+        mut each: impl FnMut(usize, &[f32]),
+    ) {
+        let width = self.panels.width();
+        tile.resize(TILE_ROWS * width, 0.0);
+        for first_idx in (0..).step_by(TILE_ROWS) {
+            let (mut block, mut count) = ([&[][..]; TILE_ROWS], 0);
+            for (slot, row) in block.iter_mut().zip(rows.by_ref()) {
+                *slot = row;
+                count += 1;
+            }
+            let tile = &mut tile[..count * width];
+            kernel::active().products(&self.panels, &block[..count], tile);
+            for (row_idx, products) in tile.chunks_exact_mut(width).enumerate() {
+                for (product, half_norm) in products.iter_mut().zip(&self.half_norms) {
+                    *product = half_norm - *product;
+                }
+                each(first_idx + row_idx, &products[..self.len()]);
+            }
+            if count < TILE_ROWS {
+                return;
+            }
+        }
+    }
+}
+
+fn half_norm(point: &[f32]) -> f32 {
+    kernel::norm_squared(point) / 2.0
+}
+
+/// The position and value of the smallest distance; the first wins a tie.
+pub(super) fn smallest(distances: &[f32]) -> (usize, f32) {
+    // A minimum of integers is vectorized, and has no branch to mispredict.
+    kernel::vectorized(
+        #[inline(always)]
+        || {
+            let key = |distance: &f32| ordered(distance.to_bits().cast_signed());
+            let (mut least, mut first) = (i32::MAX, u32::MAX);
+            for distance in distances {
+                least = least.min(key(distance));
+            }
+            for (place, distance) in distances.iter().enumerate() {
+                first = first.min(place as u32 | u32::from(key(distance) != least).wrapping_neg());
+            }
+            distances
+                .get(first as usize)
+                .map_or((0, f32::INFINITY), |least| (first as usize, *least))
+        },
+    )
+}
+
+/// The positions of up to `most` smallest distances, unordered. `order` is scratch space.
+pub(super) fn few_nearest<'a>(
+    distances: &[f32],
+    most: usize,
+    order: &'a mut Vec<SortKey>,
+) -> impl Iterator<Item = u32> + use<'a> {
+    order.clear();
+    let mut bound = f32::INFINITY;
+    for (distance, place) in distances.iter().zip(0..) {
+        if *distance <= bound {
+            order.push(SortKey::new(*distance, place));
+            if order.len() > 3 * most {
+                bound = order.select_nth_unstable(most).1.distance();
+                order.truncate(most);
+            }
+        }
+    }
+    if most < order.len() {
+        order.select_nth_unstable(most);
+        order.truncate(most);
+    }
+    order.iter().map(|key| key.number())
+}

@@ -1,0 +1,62 @@
+//! Outliers: vectors long enough to dominate the quantization scale.
+//!
+//! Many rows share a mean, a centroid and a radius. One sentinel value or broken embedding would skew these enough to make the
+//! other rows' codes useless. Outliers are excluded from means and get their own clusters.
+
+use super::kmeans;
+use crate::kernel::norm_squared;
+
+/// An outlier is more than this many times as long as an ordinary vector.
+const RATIO: f32 = 8.0;
+
+/// The outlier threshold as a squared norm, taking the `share` quantile of `squares` as ordinary. Infinite for empty input.
+pub(super) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
+    let Some(last) = squares.len().checked_sub(1) else {
+        return f32::INFINITY;
+    };
+    let at = (last as f64 * share) as usize;
+    let (_, ordinary, _) = squares.select_nth_unstable_by(at, f32::total_cmp);
+    *ordinary * RATIO * RATIO
+}
+
+/// Squared norms of `rows`, `[n, dims]`.
+pub(super) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item = f32> {
+    let rows = rows.chunks_exact(dims);
+    rows.map(norm_squared)
+}
+
+/// The mean of `rows`, excluding outliers. `rows` must not be empty.
+pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
+    // Use a low quantile: a mean near the short rows is accurate enough for long rows, but not vice versa.
+    const SHARE: f64 = 0.1;
+    let squares: Vec<f32> = squared_lengths(rows, dims).collect();
+    let limit = limit(squares.clone(), SHARE);
+    if squares.iter().all(|square| *square <= limit) {
+        return kmeans::mean(rows, dims);
+    }
+    let ordinary = rows.chunks_exact(dims).zip(squares);
+    let ordinary = ordinary.filter(|(_, square)| *square <= limit);
+    let ordinary: Vec<f32> = ordinary.flat_map(|(row, _)| row).copied().collect();
+    kmeans::mean(&ordinary, dims)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{limit, mean};
+
+    #[test]
+    fn outlier_limit_is_eight_times_the_norm_at_a_quantile() {
+        let squares = || vec![1e30, 4.0, 1.0, 1.0, 4.0];
+        assert_eq!(limit(squares(), 0.0), 64.0);
+        assert_eq!(limit(squares(), 0.75), 256.0);
+        assert_eq!(limit(Vec::new(), 0.5), f32::INFINITY);
+    }
+
+    #[test]
+    fn mean_excludes_outliers() {
+        let rows = [1.0, 2.0, 3.0, 2.0, 1e6, -1e6];
+        assert_eq!(mean(&rows, 2), [2.0, 2.0]);
+        assert_eq!(mean(&rows[..4], 2), [2.0, 2.0]);
+        assert_eq!(mean(&rows[4..], 2), [1e6, -1e6]);
+    }
+}

@@ -1,0 +1,297 @@
+//! The scan of clusters: 1-bit codes select rows, and row codes refine their distances.
+//!
+//! Selected rows wait in a queue while their codes are prefetched. They are refined in batches, all estimates first and all
+//! comparisons after them, so that no mispredicted branch waits for a product.
+
+use std::fmt;
+use std::ops::Range;
+
+use super::choose::ClusterProbe;
+use super::shortlist::Shortlist;
+use super::slot_filter::SlotFilter;
+use crate::kernel::prefetch;
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
+
+/// Rows refined per batch.
+const BATCH_ROWS: usize = 16;
+/// Bytes of scan codes that are prefetched for a cluster; the processor's own prefetcher follows longer ones.
+const PREFETCHED_BYTES: usize = 3 << 10;
+/// Maximum matches per block to refine without a scan: their row codes are smaller than the block's scan codes.
+const PICKED_MAX: u32 = 4;
+/// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
+const SAMPLED: usize = 8;
+
+/// The encoded data of one cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct ClusterBytes<'a> {
+    /// The row in each slot, `u32` little-endian.
+    pub rows: &'a [u8],
+    /// Scan blocks.
+    pub scan: &'a [u8],
+    /// Row codes, one per slot.
+    pub codes: &'a [u8],
+}
+
+impl ClusterBytes<'_> {
+    /// Prefetches the first scan codes. Clusters are scattered, and a cache miss costs as much as the scan.
+    #[inline]
+    pub fn prefetch(scan: &[u8]) {
+        prefetch(&scan[..scan.len().min(PREFETCHED_BYTES)]);
+    }
+}
+
+/// The row filter of a scan.
+#[derive(Clone, Copy)]
+pub enum ScanFilter<'a> {
+    /// Every row.
+    All,
+    /// Rows whose number satisfies a predicate.
+    Rows(&'a dyn Fn(u32) -> bool),
+    /// Rows whose slot is set in a bitmap.
+    Slots(&'a SlotFilter),
+}
+
+impl<'a> ScanFilter<'a> {
+    /// Returns the filter if it matches so few of `slots` that their scan codes can be skipped.
+    #[inline]
+    pub(super) fn sparse_in(self, slots: &Range<usize>) -> Option<&'a SlotFilter> {
+        let Self::Slots(filter) = self else {
+            return None;
+        };
+        let is_sparse = |first| filter.word(first, slots.end).count_ones() <= PICKED_MAX;
+        slots
+            .clone()
+            .step_by(BLOCK_ROWS)
+            .all(is_sparse)
+            .then_some(filter)
+    }
+}
+
+impl fmt::Debug for ScanFilter<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ScanFilter").finish_non_exhaustive()
+    }
+}
+
+/// The results of all scans of a search.
+#[derive(Debug)]
+pub(super) struct Results {
+    pub(super) shortlist: Shortlist,
+    /// Rows that scan codes selected and the filter rejected.
+    n_rejected: usize,
+    /// A sample of rejected rows: the distance and sampling weight of each.
+    rejected: Vec<(f32, u32)>,
+}
+
+impl Results {
+    pub(super) fn new(wanted: usize) -> Self {
+        Self {
+            shortlist: Shortlist::new(wanted),
+            n_rejected: 0,
+            rejected: Vec::new(),
+        }
+    }
+
+    /// Estimates how many rejected rows are nearer than the k-th nearest match.
+    pub(super) fn nearer_rejected(&self) -> usize {
+        let threshold = self.shortlist.threshold();
+        let nearer = self
+            .rejected
+            .iter()
+            .filter(|(distance, _)| *distance < threshold);
+        nearer.map(|(_, rows)| *rows as usize).sum()
+    }
+}
+
+/// A row queued for refinement.
+#[derive(Clone, Copy)]
+struct QueuedRow<'a> {
+    row: &'a [u8; 4],
+    code: &'a [u8],
+    centroid_distance: f32,
+    /// Sampling weight of a rejected row; 0 for a match.
+    stands_for: u32,
+}
+
+/// A scan over clusters of one index.
+pub(super) struct Scan<'a> {
+    query: &'a CodeQuery,
+    index: u32,
+    row_bytes: usize,
+    results: &'a mut Results,
+    queue: Vec<QueuedRow<'a>>,
+}
+
+impl<'a> Scan<'a> {
+    pub(super) fn new(
+        query: &'a CodeQuery,
+        index: u32,
+        row_bytes: usize,
+        results: &'a mut Results,
+    ) -> Self {
+        Self {
+            query,
+            index,
+            row_bytes,
+            results,
+            queue: Vec::with_capacity(2 * BLOCK_ROWS),
+        }
+    }
+
+    pub(super) fn threshold(&self) -> f32 {
+        self.results.shortlist.threshold()
+    }
+
+    /// Scans the cluster at `slots`; returns the approximate bytes read.
+    #[inline]
+    pub(super) fn cluster(
+        &mut self,
+        near: &ClusterProbe,
+        slots: Range<usize>,
+        bytes: &ClusterBytes<'a>,
+        matching: ScanFilter<'_>,
+    ) -> usize {
+        if let Some(filter) = matching.sparse_in(&slots) {
+            return self.pick(near, slots, bytes, filter) * self.row_bytes;
+        }
+        let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
+        for (block, first) in bytes
+            .scan
+            .chunks_exact(block_bytes)
+            .zip((0..slots.len()).step_by(BLOCK_ROWS))
+        {
+            let survivors = self
+                .query
+                .survivors(block, near.centroid_distance, self.threshold());
+            let matches = match matching {
+                ScanFilter::All => survivors,
+                ScanFilter::Slots(filter) => {
+                    survivors & filter.word(slots.start + first, slots.end)
+                }
+                ScanFilter::Rows(test) => ones(survivors).fold(0, |matches, bit| {
+                    let row = bytes.rows.as_chunks().0.get(first + bit);
+                    matches
+                        | u64::from(row.is_some_and(|row| test(u32::from_le_bytes(*row)))) << bit
+                }),
+            };
+            let waiting = self.queue.len();
+            for bit in ones(matches) {
+                self.enqueue(near, bytes, first + bit, 0);
+            }
+            for bit in ones(survivors & !matches) {
+                self.results.n_rejected += 1;
+                if self.results.n_rejected.is_multiple_of(SAMPLED) {
+                    self.enqueue(near, bytes, first + bit, SAMPLED as u32);
+                }
+            }
+            self.advance(waiting);
+        }
+        bytes.scan.len()
+    }
+
+    /// Refines the matches of a cluster without a scan; returns the number of rows refined.
+    fn pick(
+        &mut self,
+        near: &ClusterProbe,
+        slots: Range<usize>,
+        bytes: &ClusterBytes<'a>,
+        filter: &SlotFilter,
+    ) -> usize {
+        let waiting = self.queue.len();
+        // Sample one arbitrary row to represent the whole cluster.
+        self.enqueue(
+            near,
+            bytes,
+            slots.start % slots.len().max(1),
+            slots.len() as u32,
+        );
+        for first in (0..slots.len()).step_by(64) {
+            for bit in ones(filter.word(slots.start + first, slots.end)) {
+                self.enqueue(near, bytes, first + bit, 0);
+            }
+        }
+        let n_rows = self.queue.len() - waiting;
+        self.advance(waiting.saturating_sub(BATCH_ROWS));
+        n_rows
+    }
+
+    /// Refines the rows that are still queued.
+    pub(super) fn finish(mut self) {
+        self.refine(self.queue.len());
+    }
+
+    #[inline(always)]
+    fn enqueue(
+        &mut self,
+        near: &ClusterProbe,
+        bytes: &ClusterBytes<'a>,
+        slot: usize,
+        stands_for: u32,
+    ) {
+        let code = bytes
+            .codes
+            .get(slot * self.row_bytes..(slot + 1) * self.row_bytes);
+        if let (Some(row), Some(code)) = (bytes.rows.as_chunks().0.get(slot), code) {
+            prefetch(code);
+            prefetch(row);
+            self.queue.push(QueuedRow {
+                row,
+                code,
+                centroid_distance: near.centroid_distance,
+                stands_for,
+            });
+        }
+    }
+
+    /// Refines the first `ready` rows once they fill half a batch, and all rows as long as there is no threshold.
+    #[inline]
+    fn advance(&mut self, ready: usize) {
+        if !self.results.shortlist.is_full() {
+            self.refine(self.queue.len());
+        } else if 2 * ready >= BATCH_ROWS {
+            self.refine(ready);
+        }
+    }
+
+    fn refine(&mut self, count: usize) {
+        let Results {
+            shortlist,
+            rejected,
+            ..
+        } = &mut *self.results;
+        let deviations = self.query.deviations();
+        let mut near = [(Estimate::default(), 0); BATCH_ROWS];
+        for batch in self.queue[..count].chunks(BATCH_ROWS) {
+            let (threshold, mut n_near) = (shortlist.threshold(), 0);
+            let mut estimates = [Estimate::default(); BATCH_ROWS];
+            for (queued, estimate) in batch.iter().zip(&mut estimates) {
+                *estimate = self.query.estimate(queued.code, queued.centroid_distance);
+            }
+            for (at, estimate) in estimates[..batch.len()].iter().enumerate() {
+                near[n_near % BATCH_ROWS] = (*estimate, at);
+                n_near += usize::from(estimate.least(deviations) <= threshold);
+            }
+            for (estimate, at) in &near[..n_near] {
+                match batch[*at].stands_for {
+                    0 => shortlist.push(
+                        *estimate,
+                        deviations,
+                        (self.index, u32::from_le_bytes(*batch[*at].row)),
+                    ),
+                    rows => rejected.push((estimate.distance, rows)),
+                }
+            }
+        }
+        self.queue.drain(..count);
+    }
+}
+
+/// Lists the positions of the set bits, ascending.
+#[inline]
+pub(super) fn ones(mut word: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let bit = (word != 0).then(|| word.trailing_zeros() as usize);
+        word &= word.wrapping_sub(1);
+        bit
+    })
+}

@@ -1,0 +1,100 @@
+//! The candidates for exact reranking.
+
+use super::cutoff::{Cutoff, SortKey};
+use crate::rabitq::Estimate;
+
+/// Rows that may be among the k nearest, judging by their codes.
+///
+/// A code yields a distance estimate and an error bound. The k best estimates set a threshold, and every row whose lower bound
+/// is within it is kept for exact reranking. The size depends on the data: a dozen rows for k = 10 if they are well separated,
+/// or every row of a dense clump in a wide cluster.
+#[derive(Debug)]
+pub(super) struct Shortlist {
+    nearest: Cutoff,
+    rows: Vec<ShortlistEntry>,
+    /// Maximum number of rows to keep.
+    most: usize,
+}
+
+/// A row that may be among the nearest.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ShortlistEntry {
+    /// The estimated distance.
+    pub(super) distance: f32,
+    /// Lower bound on the true distance.
+    least: f32,
+    /// The index, and the row within it.
+    pub(super) row: (u32, u32),
+}
+
+impl Shortlist {
+    /// Creates an empty shortlist for the `wanted` nearest rows.
+    pub(super) fn new(wanted: usize) -> Self {
+        Self {
+            nearest: Cutoff::new(wanted),
+            rows: Vec::with_capacity(128),
+            // Without a cap, all near-duplicates would be reranked.
+            most: 4 * wanted + 216,
+        }
+    }
+
+    /// The number of neighbours requested.
+    pub(super) fn wanted(&self) -> usize {
+        self.nearest.k()
+    }
+
+    /// Whether at least k rows have been pushed.
+    pub(super) fn is_full(&self) -> bool {
+        self.threshold() < f32::INFINITY
+    }
+
+    /// The estimated distance of the k-th nearest row; infinite until there are k rows.
+    pub(super) fn threshold(&self) -> f32 {
+        self.nearest.value()
+    }
+
+    /// Adds a row, assuming an error of at most `deviations` standard deviations.
+    #[inline(always)]
+    pub(super) fn push(&mut self, estimate: Estimate, deviations: f32, row: (u32, u32)) {
+        let Estimate {
+            distance,
+            deviation,
+            rounding,
+        } = estimate;
+        let margin = deviations * deviation;
+        let least = estimate.least(deviations);
+        // The smallest of many estimates are biased low, especially for rows with coarse codes.
+        self.nearest.push(distance + 0.5 * margin + rounding);
+        self.rows.push(ShortlistEntry {
+            distance,
+            least,
+            row,
+        });
+        if self.rows.len() >= 2 * self.most {
+            self.prune();
+        }
+    }
+
+    fn prune(&mut self) {
+        let threshold = self.threshold();
+        self.rows.retain(|listed| listed.least <= threshold);
+        if self.rows.len() > self.most {
+            self.rows
+                .select_nth_unstable_by_key(self.most, ShortlistEntry::order);
+            self.rows.truncate(self.most);
+        }
+    }
+
+    /// The kept rows, nearest first.
+    pub(super) fn into_sorted(mut self) -> Vec<ShortlistEntry> {
+        self.prune();
+        self.rows.sort_unstable_by_key(ShortlistEntry::order);
+        self.rows
+    }
+}
+
+impl ShortlistEntry {
+    fn order(&self) -> (SortKey, u32) {
+        (SortKey::new(self.distance, self.row.0), self.row.1)
+    }
+}

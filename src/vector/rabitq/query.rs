@@ -1,0 +1,275 @@
+//! Distance estimation between a query and codes.
+
+use super::encode::{ERROR_RATIO_MIN, split_row_code};
+use super::round::{max_abs, nearest_bits};
+use super::space::Space;
+use crate::kernel::{
+    self, Kernels,
+    codes::{Bound, ByteTable, LEVEL_MAX, LOOKUP_MAX, Levels, Line, LookupTables},
+};
+
+/// Default error bound of an estimate, in standard deviations, as in the RaBitQ paper. A row at the top-k boundary is lost with
+/// a probability of 3%, nearer rows with less.
+const DEFAULT_DEVIATIONS: f32 = 1.9;
+
+/// Standard deviation of a component's quantization error, in steps: `1 / sqrt(12)`, plus an allowance for clipping.
+const GRID_DEVIATION: f32 = 0.32;
+
+/// The same for a requantized code, where the variances of both roundings add up.
+const REQUANTIZED_DEVIATION: f32 = 0.42;
+
+/// Maximum rounding error of an `f32` sum, relative to its terms. It matters when large terms cancel, as for rows a million
+/// times as long as the query.
+pub const ROUNDING: f32 = 1.0 / (1 << 20) as f32;
+
+/// Estimate of a row's distance by its row code.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Estimate {
+    /// The distance.
+    pub distance: f32,
+    /// Standard deviation of the quantization error.
+    pub deviation: f32,
+    /// Maximum rounding error.
+    pub rounding: f32,
+}
+
+impl Estimate {
+    /// The lower bound of the distance, `deviations` standard deviations below the estimate.
+    #[inline]
+    pub fn least(&self, deviations: f32) -> f32 {
+        self.distance - deviations * self.deviation - self.rounding
+    }
+}
+
+/// A query rotated once, ready for every cluster of every segment of its space.
+///
+/// Results are bitwise identical on every processor.
+#[derive(Debug, Clone)]
+pub struct CodeQuery {
+    placed: Box<[f32]>,
+    kernels: &'static Kernels,
+    deviations: f32,
+    grid_deviation: f32,
+    lookup_tables: LookupTables,
+    /// Converts a sum of table entries to the query's dot product with the bits, minus its mean over all codes.
+    lookup_scale: f32,
+    lookup_offset: f32,
+    /// Variance added by table rounding, in units of the squared distance from a centroid.
+    lookup_variance: f32,
+    levels: Levels,
+    level_scale: f32,
+    level_sum: i64,
+}
+
+impl CodeQuery {
+    /// Places a query `[dims]` and prepares it for the fastest kernels of this processor.
+    ///
+    /// # Panics
+    /// If `vector.len() != space.dims()`.
+    pub fn new(space: &Space, vector: &[f32]) -> Self {
+        Self::with_kernels(kernel::active(), space, vector)
+    }
+
+    /// Prepares a query for specific kernels, for tests that compare them. Other callers use [`Self::new`].
+    ///
+    /// # Panics
+    /// If `vector.len() != space.dims()`.
+    pub fn with_kernels(kernels: &'static Kernels, space: &Space, vector: &[f32]) -> Self {
+        let mut placed = vec![0.0; space.padded_dims()];
+        space.place(vector, &mut placed);
+        Self::from_placed(kernels, placed)
+    }
+
+    /// Prepares an already placed query.
+    pub fn placed_at(placed: Vec<f32>) -> Self {
+        Self::from_placed(kernel::active(), placed)
+    }
+
+    fn from_placed(kernels: &'static Kernels, placed: Vec<f32>) -> Self {
+        let (tables, lookup_scale) = byte_tables(&placed);
+        let (levels, level_scale) = levels(&placed);
+        let mean_sum = tables.iter().map(mean_entry_x16).sum::<u32>() as f32 / 16.0;
+        let roundings = 3 * tables.len();
+        Self {
+            kernels,
+            deviations: DEFAULT_DEVIATIONS,
+            grid_deviation: GRID_DEVIATION,
+            lookup_tables: kernels.lookup_tables(&tables),
+            lookup_scale,
+            lookup_offset: -lookup_scale * mean_sum,
+            lookup_variance: lookup_scale * lookup_scale * roundings as f32
+                / (12.0 * ERROR_RATIO_MIN * ERROR_RATIO_MIN),
+            level_sum: levels.iter().map(sum_line).sum(),
+            levels,
+            level_scale,
+            placed: placed.into(),
+        }
+    }
+
+    /// Sets the error bound in standard deviations (default 1.9). A larger bound improves recall and prunes less.
+    #[must_use]
+    pub fn with_deviations(self, deviations: f32) -> Self {
+        Self { deviations, ..self }
+    }
+
+    /// Allows for the larger error of requantized row codes.
+    #[must_use]
+    pub fn for_requantized(self) -> Self {
+        Self {
+            grid_deviation: REQUANTIZED_DEVIATION,
+            ..self
+        }
+    }
+
+    /// The error bound of an estimate, in standard deviations.
+    pub fn deviations(&self) -> f32 {
+        self.deviations
+    }
+
+    /// The query after [`Space::place`]: `[padded_dims]`.
+    pub fn placed(&self) -> &[f32] {
+        &self.placed
+    }
+
+    /// Returns the rows of a 64-row scan block that may be nearer than `threshold`: bit `i` for row `i`.
+    ///
+    /// `centroid_distance` is the squared distance of the placed query from the centroid of the block's cluster.
+    ///
+    /// # Panics
+    /// If `block` is not a scan block of this space's dimensions.
+    #[inline(always)]
+    pub fn survivors(&self, block: &[u8], centroid_distance: f32, threshold: f32) -> u64 {
+        self.survivors_within(self.deviations, block, centroid_distance, threshold)
+    }
+
+    /// Like [`Self::survivors`], with an explicit error bound.
+    ///
+    /// # Panics
+    /// If `block` is not a scan block of this space's dimensions.
+    #[inline(always)]
+    pub fn survivors_within(
+        &self,
+        deviations: f32,
+        block: &[u8],
+        centroid_distance: f32,
+        threshold: f32,
+    ) -> u64 {
+        let bound = Bound {
+            scale: self.lookup_scale,
+            offset: self.lookup_offset,
+            margin: deviations * (centroid_distance + self.lookup_variance).sqrt(),
+            // Doubled to cover both the distance and the row's terms of similar magnitude.
+            limit: threshold - centroid_distance + 2.0 * ROUNDING * centroid_distance,
+        };
+        self.kernels.survivors(block, &self.lookup_tables, &bound)
+    }
+
+    /// Prefetches a row code for [`Self::distance`]. Survivors are scattered, which defeats the hardware prefetcher;
+    /// prefetching those of a block doubles the throughput on uncached data.
+    #[inline]
+    pub fn prefetch(row_code: &[u8]) {
+        kernel::prefetch(row_code);
+    }
+
+    /// Estimates a row's distance from its row code. The code's length implies its width, 4 or 8 bits.
+    ///
+    /// `centroid_distance` is the squared distance of the placed query from the centroid of the row's cluster.
+    ///
+    /// # Panics
+    /// If `row_code` is not a row code of this space's dimensions.
+    #[inline(always)]
+    pub fn distance(&self, row_code: &[u8], centroid_distance: f32) -> f32 {
+        self.estimate(row_code, centroid_distance).distance
+    }
+
+    /// Like [`Self::distance`], but also returns the error bounds.
+    ///
+    /// # Panics
+    /// If `row_code` is not a row code of this space's dimensions.
+    #[inline(always)]
+    pub fn estimate(&self, row_code: &[u8], centroid_distance: f32) -> Estimate {
+        let (codes, add, multiply) = split_row_code(row_code);
+        let (product, code_sum) = if codes.len() == self.placed.len() {
+            (self.kernels.product_8(&self.levels, codes), 255)
+        } else {
+            (self.kernels.product_4(&self.levels, codes), 15)
+        };
+        // Codes are unsigned, but their grid is centred on 0.
+        let centred =
+            (2 * product - code_sum * self.level_sum) as f64 * f64::from(0.5 * self.level_scale);
+        let distance =
+            f64::from(multiply) * centred + f64::from(add) + f64::from(centroid_distance);
+        Estimate {
+            distance: distance as f32,
+            deviation: self.grid_deviation * multiply.abs() * centroid_distance.sqrt(),
+            rounding: ROUNDING * (add.abs() + centroid_distance),
+        }
+    }
+}
+
+/// Quantizes each code byte's contribution to the dot product with the query, in units of the returned scale.
+fn byte_tables(placed: &[f32]) -> (Vec<ByteTable>, f32) {
+    let bytes = placed.as_chunks::<8>().0;
+    // Each part is off by at most half a unit, and a lookup combines two or three.
+    let lookup_max = f32::from(LOOKUP_MAX) - 1.5;
+    let scale = max_lookup_range(bytes) / lookup_max;
+    let units = inverse(scale);
+    let tables = bytes.iter().map(|q| ByteTable {
+        low: rounded_sums([q[0], q[1], q[2], q[3]], units),
+        middle: rounded_sums([q[4], q[5]], units),
+        high: rounded_sums([q[6], q[7]], units),
+    });
+    (tables.collect(), scale)
+}
+
+/// The widest value range of a single lookup on any instruction set.
+fn max_lookup_range(bytes: &[[f32; 8]]) -> f32 {
+    let range = |q: &[f32]| q.iter().map(|q| q.abs()).sum::<f32>();
+    let within = bytes.iter().map(|q| range(&q[..6]).max(range(&q[4..])));
+    let across = bytes
+        .chunks(3)
+        .map(|bytes| bytes.iter().map(|q| range(&q[6..])).sum());
+    within.chain(across).fold(0.0, f32::max)
+}
+
+/// Subset sums of the components, indexed by bit mask and relative to the smallest sum.
+#[inline]
+fn rounded_sums<const N: usize, const ENTRIES: usize>(q: [f32; N], units: f32) -> [u8; ENTRIES] {
+    let mut sums = [0.0; ENTRIES];
+    sums[0] = -q.iter().map(|q| q.min(0.0)).sum::<f32>() * units;
+    for (bit, q) in q.iter().enumerate() {
+        let (without, with) = sums.split_at_mut(1 << bit);
+        for (with, without) in with.iter_mut().zip(without) {
+            *with = *without + q * units;
+        }
+    }
+    sums.map(|sum| nearest_bits(sum) as u8)
+}
+
+/// Sixteen times the mean entry, which is the expected contribution of a random byte.
+fn mean_entry_x16(table: &ByteTable) -> u32 {
+    let sum = |entries: &[u8]| entries.iter().map(|entry| u32::from(*entry)).sum::<u32>();
+    sum(&table.low) + 4 * (sum(&table.middle) + sum(&table.high))
+}
+
+/// Rounds the query to integers, in units of the scale returned.
+fn levels(placed: &[f32]) -> (Levels, f32) {
+    let scale = max_abs(placed) / f32::from(LEVEL_MAX);
+    let units = inverse(scale);
+    let level = |q: f32| nearest_bits(q * units) as i16;
+    let lines = placed.as_chunks::<32>().0.iter();
+    (lines.map(|q| Line(q.map(level))).collect(), scale)
+}
+
+fn sum_line(Line(levels): &Line<[i16; 32]>) -> i64 {
+    i64::from(levels.iter().map(|level| i32::from(*level)).sum::<i32>())
+}
+
+/// `1 / scale`, or 0 if `scale` is zero or subnormal.
+fn inverse(scale: f32) -> f32 {
+    if scale < f32::MIN_POSITIVE {
+        0.0
+    } else {
+        1.0 / scale
+    }
+}

@@ -1,0 +1,233 @@
+//! A round: the clients' calls beside faults, then the check of their responses and of the state that they leave.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use elacsym::engine::BulkLoad;
+use elacsym::runtime::clock::sleep_ms;
+use elacsym::types::NamespaceName;
+use elacsym::types::document::{Document, RawValue, WriteBatch};
+use harness::trap::Trap;
+
+use super::call::{Action, Call, Edit, Key, Route};
+use super::draw::{Client, Fault, Plan};
+use super::judge::{self, Event};
+use super::model::{Model, Moment};
+use super::server::{OPERATOR, Response, Server};
+use super::{ROUND_MS, Simulation, Verdict};
+
+/// Time for all delayed requests to arrive, and for work that outlasted its request to end, milliseconds.
+const SETTLE_MS: u64 = 120_000;
+
+impl Simulation {
+    pub(super) fn moment(&self) -> Moment {
+        Moment {
+            round: self.round,
+            // A minute before the round, so that no expiry depends on the instant of a call.
+            now: self.world.wall(-(self.world.now_ms() as i64)).0 / 1_000
+                + (self.round * ROUND_MS / 1_000) as i64
+                - 60,
+            seq: None,
+            keeps_history: self.keeps_history(),
+        }
+    }
+
+    pub(super) async fn begin_round(&mut self) -> Verdict {
+        self.round += 1;
+        let wait_ms = (self.round * ROUND_MS).checked_sub(self.world.now_ms());
+        sleep_ms(wait_ms.ok_or("the last round did not end in time")?).await;
+        self.world.note(format_args!("ROUND {}", self.round));
+        for server in &self.servers {
+            server.refresh().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn play(&mut self, plan: &Plan) -> Verdict {
+        let victim = Arc::clone(&self.servers[0].node);
+        if let Fault::Kill {
+            nth_create,
+            is_sent,
+        } = plan.fault
+        {
+            *self.world.trap.lock() = Some(Trap {
+                node: victim.label.clone(),
+                writes: VecDeque::from(vec!["create "; nth_create]),
+                is_sent,
+            });
+        }
+        if let Fault::Slow(delays) = plan.fault {
+            self.world.count("slow writes");
+            *self.world.delays.lock() = delays;
+        }
+        let stall = async {
+            if let Fault::Stall { after_ms } = plan.fault {
+                sleep_ms(after_ms).await;
+                self.world.count("stall");
+                victim.gate.stall_for(&self.world, &victim.label, 8_000);
+            }
+        };
+        self.world.set_stormy(plan.is_stormy);
+        let clients = plan.clients.iter().map(|client| self.run_client(client));
+        let (events, ()) = futures::join!(futures::future::join_all(clients), stall);
+        self.world.set_stormy(false);
+        *self.world.delays.lock() = &[];
+        sleep_ms(SETTLE_MS).await;
+        if matches!(plan.fault, Fault::Kill { .. }) && self.world.trap.lock().take().is_none() {
+            self.world.count("kill");
+            self.servers[0] = self.start_server("first");
+            self.servers[0].refresh().await?;
+        }
+        self.check(&events.concat()).await
+    }
+
+    /// Keeps the states that explain the events and what is read after them; none if they are too many to search.
+    async fn check(&mut self, events: &[Event]) -> Verdict {
+        let moment = self.moment();
+        let calls = events.iter().map(|event| &event.call);
+        let names: BTreeSet<String> = calls
+            .clone()
+            .flat_map(|call| [Some(&call.namespace), call.action.other_namespace()])
+            .flatten()
+            .cloned()
+            .collect();
+        let scope = super::observe::Scope::of(names, calls);
+        let found = self.observe(&scope).await?;
+        let Some(candidates) = judge::explain(&self.possible, events, moment) else {
+            self.possible.clear();
+            return Ok(());
+        };
+        let fits = |model: &Model| scope.expected(model, moment) == found;
+        let (mut possible, others): (Vec<_>, Vec<_>) = candidates.into_iter().partition(fits);
+        if possible.is_empty() {
+            let states = judge::explain_beside_refused_merge(&self.possible, events, moment);
+            possible.extend(states.into_iter().flatten().filter(fits));
+        }
+        if possible.is_empty() {
+            let expected: BTreeSet<String> = others
+                .iter()
+                .map(|model| format!("\n  expected {:?}", scope.expected(model, moment)))
+                .collect();
+            let events: String = events.iter().map(|event| format!("\n  {event}")).collect();
+            return Err(format!(
+                "no order of these calls explains their responses and the state:{events}\n  before   {:?}{}\n  found    {found:?}",
+                scope.expected(&self.possible[0], moment),
+                String::from_iter(expected),
+            ));
+        }
+        self.world
+            .note(format_args!("{} states are possible", possible.len()));
+        self.possible = possible;
+        Ok(())
+    }
+
+    async fn run_client(&self, client: &Client) -> Vec<Event> {
+        sleep_ms(client.delay_ms).await;
+        let server = &self.servers[client.server];
+        let (mut events, mut load) = (Vec::new(), None);
+        for call in &client.calls {
+            let label = &server.node.label;
+            let began = self.world.note(format_args!("CALL {label} {call:?}"));
+            let response = tokio::select! {
+                biased;
+                () = server.node.gate.dead() => None,
+                response = Box::pin(self.send(server, call, &mut load)) => Some(response),
+            };
+            let ended = self
+                .world
+                .note(format_args!("RESPONSE {} {response:?}", call.number));
+            self.count(call, response.as_ref());
+            let goes_on = response
+                .as_ref()
+                .is_some_and(|response| response.status == 200);
+            events.push(Event {
+                call: call.clone(),
+                began,
+                ended,
+                response,
+            });
+            if !goes_on {
+                break;
+            }
+        }
+        events
+    }
+
+    async fn send(&self, server: &Server, call: &Call, load: &mut Option<BulkLoad>) -> Response {
+        let engine = &server.node.engine;
+        let name = NamespaceName::parse(&call.namespace).expect("a name");
+        let Some(request) = call.request() else {
+            let Action::Write { key, edits, .. } = &call.action else {
+                return Response::of_engine(engine.collect(&name, false).await);
+            };
+            let load = load.get_or_insert_with(|| BulkLoad::new(engine, &name));
+            let loaded = async {
+                load.write(&Arc::new(batch_of(key, edits)), None).await?;
+                if load.is_buffering() {
+                    self.world.count("bulk load of a segment");
+                }
+                load.flush().await
+            };
+            return Response::of_engine(loaded.await);
+        };
+        let secret = match &call.action {
+            Action::Write { key, .. } => self.secrets.lock().get(key).cloned(),
+            _ => Some(OPERATOR.to_owned()),
+        };
+        let secret = secret.expect("only keys with a known secret are drawn");
+        let response = server.send(&secret, request).await;
+        if let (Action::CreateKey(name) | Action::RotateKey(name), Some(secret)) =
+            (&call.action, response.body["key"].as_str())
+        {
+            let key = Key {
+                name,
+                issued: call.number,
+            };
+            self.secrets.lock().insert(key, secret.to_owned());
+        }
+        response
+    }
+
+    fn count(&self, call: &Call, response: Option<&Response>) {
+        let is_merge = matches!(call.action, Action::Merge { .. });
+        let is_engine_load = matches!(
+            call.action,
+            Action::Write {
+                route: Route::Segment,
+                ..
+            }
+        );
+        match response {
+            None if is_merge => self.world.count("merge in doubt"),
+            Some(Response { status: 409, .. }) if is_merge => self.world.count("merge conflict"),
+            Some(Response { status: 200, body }) if !is_engine_load => {
+                self.world.count(call.action.name());
+                let purged = ["purged_count", "expired_count"].map(|field| body[field].as_u64());
+                self.world
+                    .count_many("documents purged", purged.into_iter().flatten().sum());
+            }
+            _ => {}
+        }
+    }
+}
+
+fn batch_of(key: &Key, edits: &[(u64, Edit)]) -> WriteBatch {
+    let document = |(id, edit): &(u64, Edit)| {
+        let Edit::Upsert(fields) = edit else {
+            panic!("a load has only upserts: {edit:?}");
+        };
+        Document {
+            id: RawValue::Uint(*id),
+            attributes: fields
+                .iter()
+                .map(|(name, value)| ((*name).into(), RawValue::Int(*value)))
+                .collect(),
+        }
+    };
+    WriteBatch {
+        upserts: edits.iter().map(document).collect(),
+        has_upserts: true,
+        author: Some(key.name.into()),
+        ..WriteBatch::default()
+    }
+}

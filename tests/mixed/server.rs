@@ -1,0 +1,138 @@
+//! A simulated node behind the real HTTP router, with its keys and statuses.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use elacsym::config::{KeyDigest, ServerSettings, Settings};
+use elacsym::engine::{EngineOptions, WriteLimits};
+use elacsym::error::{Error, ErrorKind};
+use elacsym::http::{App, Router, router};
+use elacsym::runtime::{ComputePool, MemoryBudget};
+use elacsym::tenancy::Tenancy;
+use harness::node::{Node, NodeOptions};
+use harness::store::Store;
+use harness::world::World;
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+use tower::ServiceExt;
+
+use super::Verdict;
+use super::call::Request;
+
+/// The secret of the operator's key.
+pub(super) const OPERATOR: &str = "secret";
+const OPERATOR_DIGEST: &str =
+    "root:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
+
+#[derive(Debug, Clone)]
+pub(super) struct Response {
+    pub(super) status: u16,
+    pub(super) body: Value,
+}
+
+impl Response {
+    /// The response that the router would give for the result of an engine call.
+    pub(super) fn of_engine<T>(result: Result<T, Error>) -> Self {
+        let Err(error) = result else {
+            return Self {
+                status: 200,
+                body: Value::Null,
+            };
+        };
+        let status = match error.kind() {
+            ErrorKind::NotFound => 404,
+            ErrorKind::Unavailable | ErrorKind::OutcomeUnknown => 503,
+            _ => 500,
+        };
+        let is_unknown = error.kind() == ErrorKind::OutcomeUnknown;
+        let code = if is_unknown { "outcome_unknown" } else { "" };
+        Self {
+            status,
+            body: json!({"type": code, "error": error.chain()}),
+        }
+    }
+
+    /// Whether the call may still take effect, or may have.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.status == 202 || self.body["type"] == "outcome_unknown"
+    }
+
+    pub(super) fn ok(self, what: &str) -> Verdict<Value> {
+        if self.status == 200 {
+            Ok(self.body)
+        } else {
+            Err(format!("{what}: {} {}", self.status, self.body))
+        }
+    }
+}
+
+pub(super) struct Server {
+    pub(super) node: Arc<Node>,
+    tenancy: Arc<Tenancy>,
+    router: Router,
+}
+
+impl Server {
+    pub(super) fn start(
+        world: &Arc<World>,
+        store: &Arc<Store>,
+        options: NodeOptions,
+        label: String,
+    ) -> Self {
+        let adjust = |options: &mut EngineOptions| {
+            // The second batch of a bulk load becomes a segment.
+            options.bulk_bytes = 48;
+            options.expiry_grace_ms = 0;
+            options.write_limits = WriteLimits::default();
+        };
+        let node = Node::start_with(world, store, options, None, label, adjust);
+        let mut settings = Settings::default();
+        settings.auth.key_digests = Vec::from_iter(KeyDigest::parse(OPERATOR_DIGEST));
+        let tenancy = Arc::new(Tenancy::new(&node.engine, &settings).expect("valid settings"));
+        let router = router(App {
+            engine: node.engine.clone(),
+            tenancy: Arc::clone(&tenancy),
+            metrics: Arc::clone(&node.metrics),
+            budget: MemoryBudget::new("request bodies", 1 << 30, 100),
+            compute: Arc::new(ComputePool::inline()),
+            settings: Arc::new(ServerSettings::default()),
+            clock: Arc::clone(&node.clock) as _,
+            entropy: Arc::clone(&node.entropy) as _,
+        });
+        Self {
+            node,
+            tenancy,
+            router,
+        }
+    }
+
+    /// Reads the access log, as a real server does every second.
+    pub(super) async fn refresh(&self) -> Verdict {
+        let refreshed = self.tenancy.log.refresh().await;
+        refreshed.map_err(|error| format!("read the access log: {}", error.chain()))
+    }
+
+    pub(super) async fn send(&self, secret: &str, request: Request) -> Response {
+        let mut builder = axum::http::Request::builder()
+            .method(request.method)
+            .uri(request.path)
+            .header("authorization", format!("Bearer {secret}"));
+        if let Some(key) = request.idempotency_key {
+            builder = builder.header("idempotency-key", key);
+        }
+        let request = builder.body(Body::from(request.body)).expect("a request");
+        let response = self.router.clone().oneshot(request).await;
+        let (head, body) = response.expect("infallible").into_parts();
+        let bytes = body.collect().await.expect("a whole body").to_bytes();
+        Response {
+            status: head.status.as_u16(),
+            body: serde_json::from_slice(&bytes).unwrap_or_default(),
+        }
+    }
+
+    /// Sends an operator's request, which must succeed.
+    pub(super) async fn expect(&self, request: Request) -> Verdict<Value> {
+        let what = format!("{} {} {}", request.method, request.path, request.body);
+        self.send(OPERATOR, request).await.ok(&what)
+    }
+}

@@ -1,0 +1,112 @@
+//! Repository rules that no compiler checks. `ARCHITECTURE.md` gives the reasons for them.
+//!
+//! Each check is a function from text to violations. Its module holds its tables at the top and tests with planted
+//! violations at the bottom. The tests in this file run the checks on the repository.
+
+mod confinement;
+mod cycles;
+mod files;
+mod layers;
+mod links;
+mod reference;
+mod syntax;
+mod tree;
+mod wording;
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use tree::Tree;
+
+static TREE: LazyLock<Tree> = LazyLock::new(tree::read);
+
+/// Runs a check on every file whose path ends with `suffix`.
+fn each(suffix: &str, check: impl Fn(&str, &str) -> Vec<String>) -> Vec<String> {
+    let files = TREE.iter().filter(|(path, _)| path.ends_with(suffix));
+    files.flat_map(|(path, text)| check(path, text)).collect()
+}
+
+fn exists(path: &str) -> bool {
+    Path::new(tree::ROOT).join(path).exists()
+}
+
+#[track_caller]
+fn assert_none(violations: &[Vec<String>]) {
+    let all = violations.concat();
+    assert!(
+        all.is_empty(),
+        "{} violations:\n{}",
+        all.len(),
+        all.join("\n")
+    );
+}
+
+#[test]
+fn dependencies_follow_the_layers() {
+    assert_none(&[
+        each(".rs", layers::check_imports),
+        layers::check_impls(&TREE),
+    ]);
+}
+
+#[test]
+fn sibling_modules_have_no_import_cycles() {
+    assert_none(&[cycles::check_cycles(&TREE)]);
+}
+
+#[test]
+fn effects_are_confined() {
+    assert_none(&[
+        each(".rs", confinement::check_pure),
+        each(".rs", confinement::check_exclusive),
+        each(".rs", confinement::check_adapter),
+        each(".rs", confinement::check_unsafe),
+        each(".rs", confinement::check_select),
+    ]);
+}
+
+#[test]
+fn files_are_small_and_reachable() {
+    assert_none(&[
+        each(".rs", files::check_size),
+        files::check_dead_files(&TREE),
+        files::check_dead_suites(&TREE),
+    ]);
+}
+
+#[test]
+fn wording_follows_the_rules() {
+    assert_none(&[
+        each("", wording::check_banned),
+        each(".rs", wording::check_doc_openers),
+        each(".rs", wording::check_mod_doc),
+        each(".rs", wording::check_type_names),
+        each(".rs", wording::check_log_form),
+    ]);
+}
+
+#[test]
+fn metrics_and_error_codes_are_documented() {
+    let (metrics, errors) = (&TREE["docs/metrics.md"], &TREE["docs/errors.md"]);
+    assert_none(&[
+        each(".rs", |path, text| {
+            reference::check_documented(path, text, metrics, errors)
+        }),
+        each("", |path, text| {
+            reference::check_dashboard(path, text, metrics)
+        }),
+    ]);
+}
+
+#[test]
+fn links_resolve() {
+    assert_none(&[
+        each(".md", |path, text| {
+            links::check_links(path, text, &TREE, exists)
+        }),
+        each(".md", |path, text| {
+            links::check_source_paths(path, text, exists)
+        }),
+        each("", |path, text| links::check_page_paths(path, text, &TREE)),
+    ]);
+}
