@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use async_trait::async_trait;
 use bytes::Bytes;
 use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use elacsym::store::{Bucket, CreateOutcome, GetOutcome, Layer, StoreError};
 
 #[derive(Debug)]
 pub(super) struct RefusingBucket {
@@ -35,46 +35,25 @@ impl RefusingBucket {
 }
 
 #[async_trait]
-impl Bucket for RefusingBucket {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+impl Layer for RefusingBucket {
+    fn wrapped(&self) -> &dyn Bucket {
+        &self.inner
+    }
+
+    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         if self.creates_left.fetch_sub(1, Ordering::SeqCst) <= 0 {
             return Err(StoreError::determinate("create", key, "refused"));
         }
         self.inner.create(key, bytes).await
     }
 
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.inner.put(key, bytes).await
-    }
-
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+    async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         self.admit(key)?;
         self.inner.get(key).await
     }
 
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+    async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         self.admit(key)?;
         self.inner.get_range(key, range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
     }
 }

@@ -53,7 +53,7 @@ impl System {
                                 rows.apply(&world.segments, seq, &read.entry, applied);
                                 next
                             }
-                            Err(_) => AdvanceStep::Reopen,
+                            Err(_) => machine.step(AdvanceEvent::Rejected),
                         }
                     }
                     None => {
@@ -82,7 +82,7 @@ impl System {
                 };
                 machine.step(event)
             }
-            AdvanceStep::Current | AdvanceStep::Reopen => next,
+            AdvanceStep::Current | AdvanceStep::Reopen | AdvanceStep::Corrupted => next,
         };
         match next {
             AdvanceStep::Current => {
@@ -110,6 +110,8 @@ impl System {
                 let list = opened.is_some();
                 node.phase = Phase::Open { why, list };
             }
+            // The modelled store damages nothing, so only a truncation can explain a rejected slot.
+            AdvanceStep::Corrupted => world.fail("S2 an intact log was reported as corrupt"),
             next => {
                 node.phase = Phase::Advance {
                     machine,

@@ -23,6 +23,8 @@ pub enum AdvanceStep {
     Current,
     /// Done: this node missed a truncation. Discard everything and reopen.
     Reopen,
+    /// Done: a slot does not fit the state before it, and no truncation explains that.
+    Corrupted,
 }
 
 /// The store's response to the previous step.
@@ -34,6 +36,8 @@ pub enum AdvanceEvent {
         /// Whether the anchor check may be skipped.
         fresh: bool,
     },
+    /// [`Advance::found`] rejected the slot.
+    Rejected,
     /// The anchor holds.
     AnchorHolds,
     /// The anchor is missing or different.
@@ -47,6 +51,8 @@ pub struct Advance {
     tentative: State,
     /// The last slot to be read.
     until: WalSeq,
+    /// Whether a slot was rejected, so that the tentative state can never become current.
+    has_rejected: bool,
 }
 
 impl Advance {
@@ -62,6 +68,7 @@ impl Advance {
             old_anchor: state.anchor(),
             tentative: state,
             until,
+            has_rejected: false,
         };
         let step = advance.read_next();
         (advance, step)
@@ -69,8 +76,9 @@ impl Advance {
 
     /// Applies a slot that was read and returns the next step.
     ///
-    /// Errors: `Corrupted` if the slot is not the requested one or violates an invariant. The error stands only if
-    /// [`Self::anchor`] still holds afterwards: behind a truncation, void slots and leftover ones do not fit together.
+    /// Errors: `Corrupted` if the slot is not the requested one or violates an invariant. The driver then reports
+    /// [`AdvanceEvent::Rejected`], and the error stands only if that leads to [`AdvanceStep::Corrupted`]: behind a
+    /// truncation, void slots and leftover ones do not fit together.
     pub fn found(
         &mut self,
         header: &SlotHeader,
@@ -80,9 +88,14 @@ impl Advance {
         Ok((outcome, self.read_next()))
     }
 
-    /// Handles any response other than a slot.
+    /// Handles any response other than a slot that was applied.
     pub fn step(&mut self, event: AdvanceEvent) -> AdvanceStep {
         match event {
+            AdvanceEvent::Rejected => {
+                self.has_rejected = true;
+                AdvanceStep::CheckAnchor(self.old_anchor)
+            }
+            AdvanceEvent::AnchorHolds if self.has_rejected => AdvanceStep::Corrupted,
             AdvanceEvent::Missing { fresh: true } | AdvanceEvent::AnchorHolds => {
                 AdvanceStep::Current
             }

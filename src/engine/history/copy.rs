@@ -27,10 +27,11 @@ pub struct CopyReport {
 }
 
 impl CopyReport {
-    pub(crate) fn of(state: &State, copied_bytes: u64) -> Self {
+    /// Reports a namespace that was just forked, so that all its rows are in segments.
+    pub(crate) fn of_new_namespace(state: &State, copied_bytes: u64) -> Self {
         Self {
             seq: state.seq,
-            rows: Checkpoint::of(state, state.seq).rows(),
+            rows: state.segments.iter().map(|one| one.live_rows()).sum(),
             copied_bytes,
         }
     }
@@ -55,7 +56,10 @@ pub(crate) async fn copy_to_new(
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
     };
     match prepared.await {
-        Ok((log, copied_bytes)) => Ok(CopyReport::of(&*fork.publish(log).await?, copied_bytes)),
+        Ok((log, copied_bytes)) => {
+            let state = fork.publish(log).await?;
+            Ok(CopyReport::of_new_namespace(&state, copied_bytes))
+        }
         Err(error) => Err(fork.fail(error).await),
     }
 }

@@ -1,7 +1,7 @@
 //! Catching up with the log: drives `lsm::Advance` against the bucket.
 
 use super::{Proof, ReadSlot, Wal};
-use crate::error::{Fact, Result};
+use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, State};
 use crate::types::WalSeq;
@@ -44,6 +44,7 @@ impl Wal {
     ) -> Result<AdvanceOutcome> {
         let mut adopted = Vec::new();
         let mut missing_date = None;
+        let mut rejection = None;
         loop {
             step = match step {
                 AdvanceStep::ReadSlot { slot } => match self.find_slot(slot).await? {
@@ -52,11 +53,11 @@ impl Wal {
                             adopted.push((*slot, applied));
                             next
                         }
-                        Err(error) if self.anchor_holds(advance.anchor()).await? => {
+                        Err(error) => {
                             let key = path::slot(self.id, slot.header.slot);
-                            return Err(error.with_fact(Fact::Object(key)));
+                            rejection = Some(error.with_fact(Fact::Object(key)));
+                            advance.step(AdvanceEvent::Rejected)
                         }
-                        Err(_) => advance.step(AdvanceEvent::AnchorBroken),
                     },
                     ReadSlot::Missing { store_date } => {
                         missing_date = store_date;
@@ -80,6 +81,11 @@ impl Wal {
                     });
                 }
                 AdvanceStep::Reopen => return Ok(AdvanceOutcome::Reopen),
+                AdvanceStep::Corrupted => {
+                    return Err(
+                        rejection.unwrap_or_else(|| Error::internal("no slot was rejected"))
+                    );
+                }
             };
         }
     }

@@ -6,7 +6,6 @@
 
 pub mod metrics;
 mod sampler;
-mod scope;
 mod trace;
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Spans: the operations of a request, and the links from writes to their commit, flush and merge.
 //!
 //! The [`Span`] of an unsampled request is empty and costs one branch. [`Span::scope`] propagates the current span
-//! through a future; a spawned task starts without one.
+//! through a future; a spawned task starts without one. The current span is OpenTelemetry's own, so an embedder's span
+//! becomes the parent.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -9,6 +10,7 @@ use std::sync::OnceLock;
 
 use futures::future::Either;
 use http::{HeaderMap, HeaderName};
+use opentelemetry::context::{FutureExt, WithContext};
 use opentelemetry::propagation::TextMapPropagator;
 use opentelemetry::trace::{
     Link, SpanBuilder, SpanContext, SpanKind, SpanRef, Status, TraceContextExt, TracerProvider,
@@ -20,7 +22,6 @@ use opentelemetry_sdk::trace::{Config, SdkTracer, SdkTracerProvider, TracerProvi
 use parking_lot::Mutex;
 
 use super::sampler::HeadSampler;
-use super::scope::{self, Scope};
 
 static TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
@@ -49,10 +50,10 @@ impl Span {
             return Self::default();
         };
         // Comparing a few names is faster than hashing one.
-        let caller = headers
-            .keys()
-            .any(|name| name == TRACEPARENT)
-            .then(|| TraceContextPropagator::new().extract(&HeaderExtractor(headers)));
+        let caller = headers.keys().any(|name| name == TRACEPARENT).then(|| {
+            TraceContextPropagator::new()
+                .extract_with_context(&Context::new(), &HeaderExtractor(headers))
+        });
         let caller = caller.filter(Context::has_active_span);
         if caller.is_none() && !sampler.samples_root() {
             return Self::default();
@@ -112,12 +113,18 @@ impl Span {
     /// The current span, for a task or a queue.
     #[inline]
     pub fn current() -> Self {
-        Self(scope::current())
+        // While tracing is off, an embedder's span is neither changed nor propagated.
+        if TRACER.get().is_none() {
+            return Self::default();
+        }
+        Self(Context::map_current(|context| {
+            context.has_active_span().then(|| context.clone())
+        }))
     }
 
     #[inline(always)]
     fn child_of_current(name: &'static str, kind: SpanKind) -> Self {
-        match scope::current() {
+        match Self::current().0 {
             None => Self::default(),
             Some(parent) => Self::child_of(parent, name, kind),
         }
@@ -144,10 +151,10 @@ impl Span {
 
     /// Makes this the current span while a future is polled. Large futures are best passed pinned.
     #[inline]
-    pub fn scope<F: Future>(&self, future: F) -> Either<F, Scope<F>> {
+    pub fn scope<F: Future>(&self, future: F) -> Either<F, WithContext<F>> {
         match &self.0 {
             None => Either::Left(future),
-            Some(context) => Either::Right(Scope::new(context.clone(), future)),
+            Some(context) => Either::Right(future.with_context(context.clone())),
         }
     }
 

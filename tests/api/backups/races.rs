@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -14,7 +13,7 @@ use elacsym::format::{Effects, path};
 use elacsym::lsm::{Checkpoint, Entry, Rotation, State};
 use elacsym::runtime::SeededEntropy;
 use elacsym::store::object::ObjectBucket;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use elacsym::store::{Bucket, CreateOutcome, GetOutcome, Layer, StoreError};
 use elacsym::types::{Entropy, NamespaceId, Timestamp, WalSeq};
 use elacsym::wal::{Proof, Wal, WalOptions};
 use serde_json::{Value, json};
@@ -40,45 +39,24 @@ impl YieldingBucket {
 }
 
 #[async_trait]
-impl Bucket for YieldingBucket {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+impl Layer for YieldingBucket {
+    fn wrapped(&self) -> &dyn Bucket {
+        &self.inner
+    }
+
+    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.wait(3).await;
         self.inner.create(key, bytes).await
     }
 
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+    async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.wait(40).await;
         self.inner.put(key, bytes).await
     }
 
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+    async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         self.wait(2).await;
         self.inner.get(key).await
-    }
-
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        self.inner.get_range(key, range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
     }
 }
 

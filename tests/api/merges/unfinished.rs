@@ -1,12 +1,11 @@
 //! Merges that were killed, or that stall while another runs.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use elacsym::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use elacsym::store::{Bucket, CreateOutcome, Layer, StoreError};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
@@ -47,45 +46,16 @@ impl Stall {
 }
 
 #[async_trait]
-impl Bucket for Stall {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+impl Layer for Stall {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
+    }
+
+    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.pass(key).await;
         let outcome = self.inner.create(key, bytes).await;
         self.pass(key).await;
         outcome
-    }
-
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.inner.put(key, bytes).await
-    }
-
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.inner.get(key).await
-    }
-
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        self.inner.get_range(key, range).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
     }
 }
 

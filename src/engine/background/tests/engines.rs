@@ -17,7 +17,7 @@ use crate::runtime::clock::sleep_ms;
 use crate::runtime::{ComputePool, SeededEntropy};
 use crate::store::count::CountingLayer;
 use crate::store::object::ObjectBucket;
-use crate::store::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use crate::store::{Bucket, GetOutcome, Layer, ListEntry, StoreError};
 use crate::telemetry::Metrics;
 use crate::types::document::{Document, RawValue, WriteBatch};
 use crate::types::{Clock, NamespaceName, Timestamp};
@@ -87,27 +87,27 @@ impl Store {
 }
 
 #[async_trait]
-impl Bucket for Store {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        self.inner.create(key, bytes).await
+impl Layer for Store {
+    fn wrapped(&self) -> &dyn Bucket {
+        &self.inner
     }
 
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+    async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.check("put", key)?;
         self.inner.put(key, bytes).await
     }
 
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
+    async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         self.check("get", key)?;
         self.inner.get(key).await
     }
 
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+    async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         self.check("get_range", key)?;
         self.inner.get_range(key, range).await
     }
 
-    async fn list(
+    async fn on_list(
         &self,
         prefix: &str,
         start_after: Option<&str>,
@@ -121,17 +121,9 @@ impl Bucket for Store {
         Ok(listed)
     }
 
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+    async fn on_delete(&self, key: &str) -> Result<(), StoreError> {
         self.check("delete", key)?;
         self.inner.delete(key).await
-    }
-
-    fn kind(&self) -> StoreKind {
-        StoreKind::Memory
-    }
-
-    fn url(&self) -> &str {
-        "memory://"
     }
 }
 

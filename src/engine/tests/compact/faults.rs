@@ -140,32 +140,48 @@ async fn failing_compaction_backs_off() {
 
 #[tokio::test(start_paused = true)]
 async fn drain_fails_a_manual_compaction_and_leaves_no_claim() {
-    let bucket = memory();
-    let faulty = Arc::new(FaultLayer::new(
-        Arc::clone(&bucket),
-        FaultRates::default(),
-        0,
-    ));
-    let policy = Policy {
-        target_rows: 40,
-        ..POLICY
-    };
-    let (engine, _) = asked_by(&(faulty.clone() as Arc<dyn Bucket>), 1, policy);
-    library(&engine).await;
-    let expected = answers(&engine).await;
-    let pause = faulty.pause(Point::AfterCreate, ".idx");
-    let meanwhile = async {
-        pause.reached().await;
-        engine.drain();
-        pause.release();
-    };
-    let books = name();
-    let (merged, ()) = tokio::join!(engine.compact(&books, false), meanwhile);
-    // The preceding flush wrote the first of the files.
-    assert!(merged.is_err(), "{merged:?}");
-    engine.finish().await;
-    let next = asked_only(&bucket, 2);
-    assert_eq!(answers(&next).await, expected);
-    assert!(view(&next).await.state.claims.is_empty());
-    orphans(&bucket).await;
+    // The drain begins during the merge's first upload, or during that of the flush before it.
+    for is_merging in [true, false] {
+        let bucket = memory();
+        let faulty = Arc::new(FaultLayer::new(
+            Arc::clone(&bucket),
+            FaultRates::default(),
+            0,
+        ));
+        // One merge with several outputs, so that work remains after the first.
+        let policy = Policy {
+            fan_in: 8,
+            target_rows: 40,
+            ..POLICY
+        };
+        let (engine, _) = asked_by(&(faulty.clone() as Arc<dyn Bucket>), 1, policy);
+        library(&engine).await;
+        if is_merging {
+            flush(&engine).await;
+        }
+        let expected = answers(&engine).await;
+        let inputs = segments(&engine).await;
+        let n_indexes = count_of(&*bucket, ".idx").await;
+        let pause = faulty.pause(Point::AfterCreate, ".idx");
+        let meanwhile = async {
+            pause.reached().await;
+            let n_merges = view(&engine).await.state.merging.len();
+            assert_eq!(n_merges, usize::from(is_merging));
+            engine.drain();
+            pause.release();
+        };
+        let books = name();
+        let (merged, ()) = tokio::join!(engine.compact(&books, false), meanwhile);
+        let error = merged.expect_err("it drains");
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+        assert!(error.message().contains("shutting down"), "{error}");
+        engine.finish().await;
+        let n_uploaded = count_of(&*bucket, ".idx").await - n_indexes;
+        assert_eq!(n_uploaded, 1, "no upload starts after the drain");
+        let next = asked_only(&bucket, 2);
+        assert_eq!(answers(&next).await, expected);
+        assert!(view(&next).await.state.claims.is_empty());
+        assert!(segments(&next).await.starts_with(&inputs));
+        orphans(&bucket).await;
+    }
 }

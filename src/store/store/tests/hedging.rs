@@ -3,10 +3,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 
 use super::super::hedge::HedgeLayer;
-use super::super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use super::super::{Bucket, GetOutcome, Layer, StoreError};
 use super::{create, memory};
 use crate::runtime::clock::sleep_ms;
 use crate::types::{Clock, Timestamp};
@@ -34,45 +33,16 @@ struct UnevenBucket {
 }
 
 #[async_trait]
-impl Bucket for UnevenBucket {
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+impl Layer for UnevenBucket {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
+    }
+
+    async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         let n = self.n_reads.fetch_add(1, Ordering::Relaxed) + 1;
         let is_slow = n.is_multiple_of(self.slow_every);
         sleep_ms(if is_slow { 1_000 } else { 10 }).await;
         self.inner.get_range(key, range).await
-    }
-
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        self.inner.create(key, bytes).await
-    }
-
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.inner.put(key, bytes).await
-    }
-
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.inner.get(key).await
-    }
-
-    async fn list(
-        &self,
-        prefix: &str,
-        start_after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Vec<ListEntry>, StoreError> {
-        self.inner.list(prefix, start_after, limit).await
-    }
-
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.inner.delete(key).await
-    }
-
-    fn kind(&self) -> StoreKind {
-        self.inner.kind()
-    }
-
-    fn url(&self) -> &str {
-        self.inner.url()
     }
 }
 

@@ -14,7 +14,7 @@ use super::super::hedge::HedgeLayer;
 use super::super::instrument::{StoreMetrics, TelemetryLayer};
 use super::super::local::LocalBucket;
 use super::super::retry::{RetryLayer, RetryPolicy};
-use super::super::{Bucket, CreateOutcome, GetOutcome, ListEntry, StoreError, StoreKind};
+use super::super::{Bucket, CreateOutcome, GetOutcome, Layer, ListEntry, StoreError, StoreKind};
 use super::{CounterEntropy, TickingClock, memory};
 
 async fn assert_conforms(bucket: &dyn Bucket) {
@@ -87,8 +87,12 @@ struct BrokenBucket {
 }
 
 #[async_trait]
-impl Bucket for BrokenBucket {
-    async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
+impl Layer for BrokenBucket {
+    fn wrapped(&self) -> &dyn Bucket {
+        &*self.inner
+    }
+
+    async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let created = Ok(CreateOutcome::Created { store_date: None });
         match self.defect {
             Defect::CheckThenWrite => {
@@ -106,22 +110,22 @@ impl Bucket for BrokenBucket {
             _ => self.inner.create(key, bytes).await,
         }
     }
-    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+
+    async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         if self.defect == Defect::PutKeeps {
             return self.inner.create(key, bytes).await.map(|_| ());
         }
         self.inner.put(key, bytes).await
     }
-    async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.inner.get(key).await
-    }
-    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
+
+    async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         if self.defect == Defect::IgnoresRange {
             return self.inner.get(key).await;
         }
         self.inner.get_range(key, range).await
     }
-    async fn list(
+
+    async fn on_list(
         &self,
         prefix: &str,
         start_after: Option<&str>,
@@ -139,17 +143,12 @@ impl Bucket for BrokenBucket {
         }
         Ok(rows)
     }
-    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+
+    async fn on_delete(&self, key: &str) -> Result<(), StoreError> {
         if self.defect == Defect::DeleteFails && self.inner.get(key).await?.is_missing() {
             return Err(StoreError::determinate("delete", key, "no such key"));
         }
         self.inner.delete(key).await
-    }
-    fn kind(&self) -> StoreKind {
-        StoreKind::Memory
-    }
-    fn url(&self) -> &str {
-        "broken://"
     }
 }
 
