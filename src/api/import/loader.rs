@@ -19,6 +19,7 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::files::numbers::RowNumbers;
 use crate::files::plan::plan;
 use crate::files::{Failure, Piece};
+use crate::tenancy::existing;
 use crate::types::document::{Document, WriteBatch};
 use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
 use crate::wire::byte_stream::ByteStream;
@@ -44,16 +45,13 @@ pub(crate) async fn load(
     if let Some(key) = &upload.idempotency_key {
         check_key(key)?;
     }
-    let (schema, seq, stored_bytes) = match target.describe().await {
-        Ok(description) => (
+    let (schema, seq, stored_bytes) = match existing(target.describe().await)? {
+        Some(description) => (
             NamespaceSchema::clone(&description.schema),
             description.seq,
             description.bytes,
         ),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            (NamespaceSchema::default(), WalSeq(0), 0)
-        }
-        Err(error) => return Err(error),
+        None => (NamespaceSchema::default(), WalSeq(0), 0),
     };
     let budget = target.budget().share("bulk loads", LOAD_EIGHTHS);
     // The stored documents may be those of this file, if the load is resumed.

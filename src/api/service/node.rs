@@ -10,7 +10,7 @@ use crate::config::{ServerSettings, Settings};
 use crate::db::Node;
 use crate::engine::Engine;
 use crate::engine::describe::Health;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::import::SpoolSpace;
 use crate::runtime::{ComputePool, MemoryBudget};
 use crate::telemetry::Metrics;
@@ -93,6 +93,18 @@ impl Service {
     /// The limits and timeouts of requests.
     pub fn settings(&self) -> &ServerSettings {
         &self.0.parts.settings
+    }
+
+    /// Builds the error for a request that was cancelled after `limit_ms`: `OutcomeUnknown` if it `may_change_data`, or else
+    /// `Unavailable`.
+    pub fn timeout_error(limit_ms: u64, may_change_data: bool) -> Error {
+        if may_change_data {
+            return Error::outcome_unknown(format!(
+                "the write was not confirmed within {limit_ms} ms: it may have happened"
+            ));
+        }
+        Error::unavailable(format!("the request timed out after {limit_ms} ms"))
+            .with_retry_after_ms(1_000)
     }
 
     /// The node's metrics.

@@ -37,7 +37,7 @@ impl Tenant {
             // A batch that is refused must not change the schema.
             self.admit_batch(&mut batch)?;
             Box::pin(self.engine().widen_for(self.name(), &batch)).await?;
-            self.write(batch, key).await
+            self.engine().write(self.name(), batch, key).await
         })
     }
 

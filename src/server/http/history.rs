@@ -72,14 +72,7 @@ pub(super) async fn create_snapshot(
 
 /// `GET /v1/namespaces/{ns}/snapshots`.
 pub(super) async fn snapshots(tenant: Tenant) -> Reply<Json<Snapshots>> {
-    Ok(Json(Snapshots {
-        snapshots: tenant
-            .snapshots()
-            .await?
-            .into_iter()
-            .map(Into::into)
-            .collect(),
-    }))
+    Ok(Json(tenant.snapshots().await?))
 }
 
 /// `DELETE /v1/namespaces/{ns}/snapshots/{name}`.
@@ -121,11 +114,7 @@ pub(super) async fn create_backup(
 
 /// `GET /v1/namespaces/{ns}/backups`.
 pub(super) async fn backups(tenant: Tenant, parameters: Parameters) -> Reply<Json<Backups>> {
-    let list = tenant.backups(destination(&parameters)?).await?;
-    Ok(Json(Backups {
-        backups: list.backups.into_iter().map(Into::into).collect(),
-        unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
-    }))
+    Ok(Json(tenant.backups(destination(&parameters)?).await?))
 }
 
 /// `DELETE /v1/namespaces/{ns}/backups/{name}`.

@@ -6,6 +6,7 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use elacsym_api::Service;
 use futures::FutureExt;
 
 use super::authorize::permission_of;
@@ -100,13 +101,7 @@ impl RequestInfo {
     }
 
     fn timed_out(&self, limit_ms: u64) -> Error {
-        if self.may_change_data() {
-            return Error::outcome_unknown(format!(
-                "the write was not confirmed within {limit_ms} ms: it may have happened"
-            ));
-        }
-        Error::unavailable(format!("the request timed out after {limit_ms} ms"))
-            .with_retry_after_ms(1_000)
+        Service::timeout_error(limit_ms, self.may_change_data())
     }
 
     /// Renders the error body, if any, and sets the request id header.

@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { gunzipSync } from "node:zlib";
 
+import { Relay } from "./relay.mjs";
 import { sdk } from "./server.mjs";
 import { byId, everything, ids, refused, shared } from "./suite.mjs";
 
@@ -92,15 +94,26 @@ test("ids beyond 2^53 are kept exactly, although this client rounds them", async
   await refused(ns.write({ deletes: [-1] }), sdk.BadRequestError);
 });
 
-test("rows round-trip with compression on", async () => {
+test("rows round-trip with compression on", async (t) => {
   const { server } = context;
-  const ns = server.namespace("packed", { compression: true });
+  // The client removes `content-encoding` as it decodes, so only the relay sees what the server sent.
+  const relay = await Relay.start(server.url);
+  t.after(() => relay.close());
+  const ns = server.namespace("packed", { baseURL: relay.url, compression: true });
   const rows = Array.from({ length: 300 }, (_, id) => ({ id, text: `row ${id} `.repeat(20) }));
   assert.equal((await ns.write({ upsert_rows: rows })).rows_upserted, 300);
-  const answer = await ns.query({ rank_by: byId, limit: 1000, include_attributes: true }).withResponse();
-  assert.deepEqual(answer.data.rows, rows);
-  const plain = await server.namespace("packed").query({ rank_by: byId, limit: 1 }).asResponse();
-  assert.equal(plain.headers.get("content-encoding"), null, "never compressed to `identity`");
+
+  assert.deepEqual(await everything(ns), rows);
+  const compressed = relay.responses.at(-1);
+  assert.equal(compressed.headers["content-encoding"], "gzip");
+  assert.deepEqual(JSON.parse(gunzipSync(compressed.body)).rows, rows);
+
+  // The same query, since a small response is never compressed.
+  assert.deepEqual(await everything(server.namespace("packed", { baseURL: relay.url })), rows);
+  const plain = relay.responses.at(-1);
+  assert.equal(plain.headers["content-encoding"], undefined, "never compressed to `identity`");
+  assert.deepEqual(JSON.parse(plain.body).rows, rows);
+  assert.ok(compressed.body.length < plain.body.length / 2, `${compressed.body.length} of ${plain.body.length} bytes`);
 });
 
 test("patches change only the named attributes of existing documents", async () => {

@@ -6,8 +6,8 @@ use elacsym_api::wire::admin::page::Page;
 use elacsym_api::wire::admin::tenants::{parse_quotas, parse_status, parse_tenant, tiers};
 use elacsym_api::wire::history::copy::parse_branch;
 use elacsym_api::wire::history::requests::{
-    Backups, CheckpointView, RestoreReply, Snapshots, parse_backup, parse_backup_restore,
-    parse_snapshot, parse_snapshot_restore,
+    CheckpointView, RestoreReply, parse_backup, parse_backup_restore, parse_snapshot,
+    parse_snapshot_restore,
 };
 use elacsym_api::wire::namespace::metadata::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
@@ -74,15 +74,9 @@ impl BucketClient {
             return self.run(call).await;
         }
         let limit_ms = self.service.settings().request_timeout_ms;
-        match within_ms(limit_ms, self.run(call)).await {
-            Some(outcome) => outcome,
-            None if call.is_read_only() => Err(Error::unavailable(format!(
-                "the request timed out after {limit_ms} ms"
-            ))),
-            None => Err(Error::outcome_unknown(format!(
-                "the write was not confirmed within {limit_ms} ms: it may have happened"
-            ))),
-        }
+        within_ms(limit_ms, self.run(call))
+            .await
+            .unwrap_or_else(|| Err(Service::timeout_error(limit_ms, !call.is_read_only())))
     }
 
     async fn run(&self, call: Call<'_>) -> Result<Value> {
@@ -168,15 +162,7 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
         }
         NamespaceCall::Delete => to_status(tenant.delete().await),
         NamespaceCall::Undelete => to_status(tenant.undelete().await),
-        NamespaceCall::ListSnapshots => {
-            let snapshots = tenant
-                .snapshots()
-                .await?
-                .into_iter()
-                .map(Into::into)
-                .collect();
-            to_json(Snapshots { snapshots })
-        }
+        NamespaceCall::ListSnapshots => to_json(tenant.snapshots().await?),
         NamespaceCall::CreateSnapshot(body) => {
             let name = parse(caller, body, parse_snapshot).await?;
             let snapshot = tenant.create_snapshot(&name).await?;
@@ -188,13 +174,7 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
             let report = tenant.restore_snapshot(name, target.as_ref()).await?;
             to_json(RestoreReply::new(&report, elapsed_ms()))
         }
-        NamespaceCall::ListBackups { url } => {
-            let list = tenant.backups(url).await?;
-            to_json(Backups {
-                backups: list.backups.into_iter().map(Into::into).collect(),
-                unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
-            })
-        }
+        NamespaceCall::ListBackups { url } => to_json(tenant.backups(url).await?),
         NamespaceCall::CreateBackup(body) => {
             let (name, url, is_full) = parse(caller, body, parse_backup).await?;
             let operation = tenant.begin_backup(name, url, is_full).await?;

@@ -7,6 +7,15 @@ use serde_json::{Value, json};
 
 use elacsym_api::wire::status::ErrorReply;
 
+/// The entry of a route in the document.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::http) struct Description {
+    pub(in crate::http) id: &'static str,
+    pub(in crate::http) summary: &'static str,
+    /// Adds the parameters, the body and the responses.
+    pub(in crate::http) add_schemas: fn(&mut Operation<'_>),
+}
+
 /// A document under construction.
 pub(super) struct Builder {
     paths: Value,
@@ -29,17 +38,11 @@ impl Builder {
         }
     }
 
-    /// Adds an operation with its path parameters and error response.
-    pub(super) fn route(
-        &mut self,
-        method: &str,
-        path: &str,
-        id: &str,
-        summary: &str,
-    ) -> Operation<'_> {
+    /// Adds an operation with its path parameters, its error response and its own schemas.
+    pub(super) fn route(&mut self, method: &str, path: &str, description: Description) {
         let error = content(self.responses.subschema_for::<ErrorReply<'_>>());
         let json = &mut self.paths[path][method];
-        *json = json!({"operationId": id, "summary": summary});
+        *json = json!({"operationId": description.id, "summary": description.summary});
         json["responses"]["default"] =
             json!({"description": "See docs/errors.md.", "content": error});
         let mut operation = Operation {
@@ -56,7 +59,7 @@ impl Builder {
                 operation.parameter("path", name, &json!({"type": "string"}));
             }
         }
-        operation
+        (description.add_schemas)(&mut operation);
     }
 
     pub(super) fn finish(mut self) -> Value {
@@ -80,28 +83,28 @@ impl Builder {
 }
 
 /// A method on a path.
-pub(super) struct Operation<'a> {
+pub(in crate::http) struct Operation<'a> {
     json: &'a mut Value,
     requests: &'a mut SchemaGenerator,
     responses: &'a mut SchemaGenerator,
 }
 
 impl Operation<'_> {
-    pub(super) fn body<T: JsonSchema>(&mut self) -> &mut Self {
+    pub(in crate::http) fn body<T: JsonSchema>(&mut self) -> &mut Self {
         let content = content(self.requests.subschema_for::<T>());
         self.json["requestBody"] = json!({"required": true, "content": content});
         self
     }
 
     /// Adds an alternative to the body.
-    pub(super) fn or<T: JsonSchema>(&mut self) -> &mut Self {
+    pub(in crate::http) fn or<T: JsonSchema>(&mut self) -> &mut Self {
         let schema = &mut self.json["requestBody"]["content"]["application/json"]["schema"];
         *schema = json!({"anyOf": [schema.take(), self.requests.subschema_for::<T>()]});
         self
     }
 
     /// Accepts a file of this media type as the body.
-    pub(super) fn file(&mut self, media_type: &str) -> &mut Self {
+    pub(in crate::http) fn file(&mut self, media_type: &str) -> &mut Self {
         let body = &mut self.json["requestBody"];
         body["required"] = json!(true);
         body["content"][media_type]["schema"] = json!({"type": "string", "format": "binary"});
@@ -109,7 +112,7 @@ impl Operation<'_> {
     }
 
     /// Adds a response without a schema.
-    pub(super) fn status(&mut self, status: u16) -> &mut Self {
+    pub(in crate::http) fn status(&mut self, status: u16) -> &mut Self {
         let reason = axum::http::StatusCode::from_u16(status)
             .expect("a status code")
             .canonical_reason();
@@ -117,17 +120,17 @@ impl Operation<'_> {
         self
     }
 
-    pub(super) fn reply<T: JsonSchema>(&mut self, status: u16) -> &mut Self {
+    pub(in crate::http) fn reply<T: JsonSchema>(&mut self, status: u16) -> &mut Self {
         self.json["responses"][status.to_string()]["content"] =
             content(self.responses.subschema_for::<T>());
         self.status(status)
     }
 
-    pub(super) fn query(&mut self, name: &str, schema: &Value) -> &mut Self {
+    pub(in crate::http) fn query(&mut self, name: &str, schema: &Value) -> &mut Self {
         self.parameter("query", name, schema)
     }
 
-    pub(super) fn idempotent(&mut self) -> &mut Self {
+    pub(in crate::http) fn idempotent(&mut self) -> &mut Self {
         let key = json!({"type": "string", "minLength": 1, "maxLength": 255});
         self.parameter("header", "Idempotency-Key", &key)
     }

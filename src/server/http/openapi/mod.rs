@@ -1,11 +1,11 @@
 //! The OpenAPI document, served from `docs/openapi.json`.
 //!
-//! A test derives that file from the request and response types, which keeps schema generation out of the release build.
+//! A test derives that file from the route table and its types, which keeps schema generation out of the release build.
 
 #[cfg(test)]
-mod builder;
+pub(super) mod builder;
 #[cfg(test)]
-mod routes;
+pub(super) mod parameters;
 #[cfg(test)]
 mod tests;
 

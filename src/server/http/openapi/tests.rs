@@ -2,7 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use super::routes::document;
+use serde_json::Value;
+
+use super::builder::Builder;
+
+/// Builds the document in the order of the paths, which decides which of two types of one name gets a number.
+fn document() -> Value {
+    let mut builder = Builder::new();
+    for route in crate::http::routes() {
+        if let Some(description) = route.description {
+            let method = route.method.as_str().to_lowercase();
+            builder.route(&method, route.path, description);
+        }
+    }
+    builder.finish()
+}
 
 #[test]
 #[expect(
