@@ -17,8 +17,6 @@ use crate::runtime::clock::within_ms;
 use crate::tenancy::QueryPermit;
 use crate::types::{DocId, WalSeq};
 
-/// Interval between looks at the log, milliseconds. Each is one request to the store, for all feeds of the namespace.
-const POLL_MS: u64 = 250;
 /// Looks without news after which the position is sent again, so that proxies keep the connection.
 const POLLS_PER_HEARTBEAT: u32 = 60;
 /// Expired documents sent between two commits, above which the others wait for the next commit. Each look lists them all.
@@ -131,16 +129,19 @@ impl Follower {
     async fn poll(&mut self) -> Result<bool> {
         let service = self.tenant.caller().service();
         let poll = async {
-            let progress = service.engine().watch(self.tenant.name(), POLL_MS).await;
+            let progress = service
+                .engine()
+                .watch(self.tenant.name(), Progress::POLL_MS)
+                .await;
             self.tenant.confirm(Action::Read).await.and(progress)
         };
         let limit_ms = service
             .settings()
             .request_timeout_ms
-            .saturating_add(POLL_MS);
+            .saturating_add(Progress::POLL_MS);
         let progress = within(limit_ms, Box::pin(poll)).await?;
-        let is_new = self.last_progress.replace(progress) != Some(progress);
-        let has_expired = is_new && progress.n_expired > 0 && self.expired.len() < EXPIRED_MAX;
+        let last = self.last_progress.replace(progress);
+        let has_expired = progress.has_new_expiry(last) && self.expired.len() < EXPIRED_MAX;
         Ok(has_expired || self.position != Some(progress.position))
     }
 

@@ -5,6 +5,7 @@ use super::validate::check_range;
 use crate::engine::describe::{Description, Stats};
 use crate::engine::{CompactionReport, WarmProgress};
 use crate::error::Result;
+use crate::types::limits::{MERGE_DEAD_PERCENTS, MERGE_SEGMENT_COUNTS};
 use crate::types::settings::SettingsChange;
 
 impl Namespace {
@@ -101,10 +102,14 @@ fn check_settings(change: &SettingsChange) -> Result<()> {
         check_range("`replicas`", 1..=u32::MAX, pinning.replicas)?;
     }
     if let Some(max_segments) = change.merging.max_segments.flatten() {
-        check_range("`max_segments`", 2..=1_000, max_segments)?;
+        check_range(
+            "`max_segments`",
+            MERGE_SEGMENT_COUNTS,
+            u64::from(max_segments),
+        )?;
     }
     if let Some(dead_percent) = change.merging.dead_percent.flatten() {
-        check_range("`dead_percent`", 1..=100, dead_percent)?;
+        check_range("`dead_percent`", MERGE_DEAD_PERCENTS, dead_percent)?;
     }
     Ok(())
 }

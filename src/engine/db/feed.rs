@@ -9,9 +9,6 @@ use crate::engine::Progress;
 use crate::error::{Error, Result};
 use crate::query::request::AsOf;
 
-/// Interval between polls of the log, milliseconds. Each is one request to the store, for all feeds of the namespace.
-const POLL_MS: u64 = 250;
-
 /// The changes of a namespace as they are committed, by any process. See [`Namespace::follow`].
 #[derive(Debug)]
 pub struct Feed {
@@ -82,9 +79,8 @@ impl Feed {
     async fn wait_for_change(&self, position: AsOf) -> Result<Progress> {
         loop {
             let (engine, name) = self.namespace.target()?;
-            let progress = engine.watch(&name, POLL_MS).await?;
-            let has_new_expiry = progress.n_expired > 0 && self.last_progress != Some(progress);
-            if progress.position != position || has_new_expiry {
+            let progress = engine.watch(&name, Progress::POLL_MS).await?;
+            if progress.position != position || progress.has_new_expiry(self.last_progress) {
                 return Ok(progress);
             }
         }

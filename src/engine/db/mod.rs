@@ -9,6 +9,7 @@ mod aggregation;
 mod attribute;
 mod backups;
 mod batch;
+mod canonical;
 mod document;
 mod feed;
 mod filter;

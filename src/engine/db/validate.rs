@@ -13,6 +13,7 @@ use crate::query::search::SearchQuery;
 use crate::types::filter::Filter;
 use crate::types::id::validate_name;
 use crate::types::limits::{self, FUZZY_EDITS_MAX, SEARCH_FIELD_WEIGHTS, TARGET_RECALLS};
+use crate::types::numbers;
 
 const LIMITS: RangeInclusive<usize> = 1..=limits::QUERY_LIMIT_MAX;
 const FRAGMENT_LIMITS: RangeInclusive<usize> = 1..=limits::FRAGMENTS_MAX;
@@ -79,13 +80,11 @@ pub(super) fn check_range<T: PartialOrd + Display>(
     range: RangeInclusive<T>,
     value: T,
 ) -> Result<()> {
-    if range.contains(&value) {
-        return Ok(());
-    }
-    let (min, max) = range.into_inner();
-    Err(Error::invalid(format!(
-        "{subject}: expected {min} to {max}, found {value}"
-    )))
+    numbers::in_range(range, value).map_err(|problem| invalid(subject, &problem))
+}
+
+fn invalid(subject: &str, problem: &str) -> Error {
+    Error::invalid(format!("{subject}: {problem}"))
 }
 
 fn check_distinct<'a>(subject: &str, mut names: impl Iterator<Item = &'a String>) -> Result<()> {
@@ -130,7 +129,11 @@ fn check_aggregate(aggregate: &Aggregate) -> Result<()> {
     let Aggregate { folds, groups, .. } = aggregate;
     for (_, fold) in folds {
         if let Fold::Percentile(_, fraction) = fold {
-            check_range("fraction of a percentile", 0.0..=1.0, *fraction)?;
+            check_range(
+                "fraction of a percentile",
+                limits::PERCENTILE_FRACTIONS,
+                *fraction,
+            )?;
         }
     }
     let labels = folds.iter().map(|(label, _)| label);
@@ -140,7 +143,7 @@ fn check_aggregate(aggregate: &Aggregate) -> Result<()> {
     )?;
     check_distinct("`group_by`", groups.iter().map(|group| &group.attribute))?;
     let n_lists = groups.iter().filter(|group| group.each).count();
-    check_range("lists in `group_by`", 0..=1, n_lists)?;
+    check_range("lists in `group_by`", 0..=limits::GROUP_LISTS_MAX, n_lists)?;
     if aggregate.offset > 0 && (groups.is_empty() || aggregate.paging.is_on()) {
         return Err(Error::invalid(
             "`offset` needs `group_by`, and cannot be combined with `cursor`",
@@ -227,19 +230,9 @@ fn check_clause(score: &ScoreExpr, depth: usize) -> Result<usize> {
 }
 
 fn check_not_negative(subject: &str, number: f64) -> Result<()> {
-    if number.is_finite() && number >= 0.0 {
-        return Ok(());
-    }
-    Err(Error::invalid(format!(
-        "{subject}: expected a non-negative number, found {number}"
-    )))
+    numbers::not_negative(number).map_err(|problem| invalid(subject, &problem))
 }
 
 fn check_positive(subject: &str, number: f64) -> Result<()> {
-    if number.is_finite() && number > 0.0 {
-        return Ok(());
-    }
-    Err(Error::invalid(format!(
-        "{subject}: expected a number above 0, found {number}"
-    )))
+    numbers::positive(number).map_err(|problem| invalid(subject, &problem))
 }

@@ -15,6 +15,17 @@ pub struct Progress {
     pub n_expired: u64,
 }
 
+impl Progress {
+    /// The interval between the polls of a change feed, milliseconds. Each is one request to the store, for all feeds of the
+    /// namespace.
+    pub const POLL_MS: u64 = 250;
+
+    /// Returns whether documents may have expired since the `last` progress, which changes results without a commit.
+    pub fn has_new_expiry(self, last: Option<Self>) -> bool {
+        self.n_expired > 0 && last != Some(self)
+    }
+}
+
 impl Engine {
     /// Waits for the namespace's next poll, at most `interval_ms` away. All who wait share its request to the store, and it counts
     /// as no query.

@@ -79,6 +79,16 @@ pub const FUZZY_EDITS_MAX: u8 = 2;
 pub const TARGET_RECALLS: std::ops::RangeInclusive<f64> = 0.5..=0.999;
 /// The weight of a field in a search box.
 pub const SEARCH_FIELD_WEIGHTS: std::ops::RangeInclusive<f64> = 1e-6..=1e6;
+/// The fraction of a percentile.
+pub const PERCENTILE_FRACTIONS: std::ops::RangeInclusive<f64> = 0.0..=1.0;
+/// Maximum number of group-by attributes whose elements form groups of their own.
+pub const GROUP_LISTS_MAX: usize = 1;
+/// The length of an idempotency key, in bytes.
+pub const IDEMPOTENCY_KEY_BYTES: std::ops::RangeInclusive<usize> = 1..=255;
+/// The `max_segments` that a namespace may set.
+pub const MERGE_SEGMENT_COUNTS: std::ops::RangeInclusive<u64> = 2..=1_000;
+/// The `dead_percent` that a namespace may set.
+pub const MERGE_DEAD_PERCENTS: std::ops::RangeInclusive<u32> = 1..=100;
 /// Maximum number of rows one `delete_by_filter` deletes (the public API's limit).
 pub const DELETE_BY_FILTER_ROWS_MAX: usize = 5_000_000;
 /// Maximum number of rows one `patch_by_filter` patches (the public API's limit).

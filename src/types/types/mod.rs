@@ -4,6 +4,7 @@
 
 pub mod clock;
 pub mod condition;
+pub mod digest;
 pub mod document;
 pub mod filter;
 pub mod full_text;
@@ -11,6 +12,7 @@ pub mod id;
 pub mod limits;
 pub mod map;
 pub mod nesting;
+pub mod numbers;
 pub mod operation;
 pub mod order_bits;
 pub mod policy;

@@ -7,6 +7,8 @@ use crate::engine::Compaction;
 use crate::engine::CompactionReport;
 use crate::error::Result;
 use crate::runtime::Meter;
+use crate::types::limits::{MERGE_DEAD_PERCENTS, MERGE_SEGMENT_COUNTS};
+use crate::types::numbers::in_range;
 use crate::types::settings::{MergeSettingsChange, SettingsChange};
 use crate::wire::json::fields::{Explicit, FromJson, Object, object};
 use crate::wire::json::reader::{invalid, parse_object, wrong_type};
@@ -69,10 +71,9 @@ struct SegmentCount(u32);
 
 impl FromJson<'_> for SegmentCount {
     fn from_json(path: &str, value: &Value) -> Result<Self> {
-        match WholeNumber::from_json(path, value)?.0 {
-            count @ 2..=1_000 => Ok(Self(count as u32)),
-            other => Err(invalid(path, format!("expected 2 to 1000, found {other}"))),
-        }
+        let count = WholeNumber::from_json(path, value)?.0;
+        in_range(MERGE_SEGMENT_COUNTS, count).map_err(|problem| invalid(path, problem))?;
+        Ok(Self(count as u32))
     }
 }
 
@@ -95,7 +96,7 @@ impl FromJson<'_> for Percent {
 fn percent(ratio: f64) -> Result<u32> {
     let percent = (ratio * 100.0).round();
     let is_whole = (ratio * 100.0 - percent).abs() < 1e-9;
-    if (1.0..=100.0).contains(&percent) && is_whole {
+    if MERGE_DEAD_PERCENTS.contains(&(percent as u32)) && is_whole {
         Ok(percent as u32)
     } else {
         Err(invalid(

@@ -71,7 +71,7 @@ fn parse_function(path: &str, fold: &Value) -> Result<Fold> {
         }
         [Value::String(name), Value::String(attribute), fraction] if name == "ApproxPercentile" => {
             match fraction.as_f64() {
-                Some(fraction) if (0.0..=1.0).contains(&fraction) => {
+                Some(fraction) if limits::PERCENTILE_FRACTIONS.contains(&fraction) => {
                     Ok(Fold::Percentile(attribute.clone(), fraction))
                 }
                 _ => Err(invalid(
@@ -117,7 +117,7 @@ impl FromJson<'_> for GroupKeys {
             return Err(invalid(GROUP_BY, message));
         }
         let groups: Vec<GroupBy> = parts.iter().map(parse_group).collect::<Result<_>>()?;
-        if groups.iter().filter(|group| group.each).count() > 1 {
+        if groups.iter().filter(|group| group.each).count() > limits::GROUP_LISTS_MAX {
             return Err(invalid(GROUP_BY, "at most one `ForEachUnique` is allowed"));
         }
         Ok(Self(groups))

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use crate::error::Result;
 use crate::filter;
 use crate::query::request::{Curve, ScoreExpr};
-use crate::types::limits;
+use crate::types::{limits, numbers};
 use crate::wire::json::fields::{FromJson, non_null};
 use crate::wire::json::reader::{clip, invalid, malformed, unknown_field, wrong_type};
 
@@ -266,26 +266,16 @@ impl Parser<'_> {
 
     fn above_zero(&self, what: &str, value: &Value) -> Result<f64> {
         let number = self.number(what, value)?;
-        if number > 0.0 {
-            Ok(number)
-        } else {
-            Err(invalid(
-                self.path,
-                format!("{what}: expected a number above 0, found {number}"),
-            ))
-        }
+        numbers::positive(number)
+            .map_err(|problem| invalid(self.path, format!("{what}: {problem}")))?;
+        Ok(number)
     }
 
     fn at_least_zero(&self, what: &str, value: &Value) -> Result<f64> {
         let number = self.number(what, value)?;
-        if number >= 0.0 {
-            Ok(number)
-        } else {
-            Err(invalid(
-                self.path,
-                format!("{what}: expected a non-negative number, found {number}"),
-            ))
-        }
+        numbers::not_negative(number)
+            .map_err(|problem| invalid(self.path, format!("{what}: {problem}")))?;
+        Ok(number)
     }
 
     fn number(&self, what: &str, value: &Value) -> Result<f64> {

@@ -60,3 +60,33 @@ fn key_digest_is_truncated_sha256_as_in_the_server() -> Result<()> {
     assert_eq!(digest, Some(0xba78_16bf_8f01_cfea_4141_40de_5dae_2223));
     Ok(())
 }
+
+/// Stores hold these digests: if one changes, a retry across an upgrade is refused.
+#[test]
+fn write_digests_are_pinned() -> Result<()> {
+    let plain = || Write::from([Document::new("a").with("count", 2_i64)]);
+    let is_newer = json!(["count", "Lt", {"$ref_new": "count"}]);
+    for (write, expected) in [
+        (plain(), 0x1a85_3a3a_7da4_705e_e36e_f73f_e4f6_c83a),
+        (
+            plain().metric(DistanceMetric::Cosine).ttl_seconds(60),
+            0x1936_2b79_cf13_aabb_b195_3c98_af1c_65c4,
+        ),
+        (
+            plain().only_if(Filter::eq("count", 2_i64)),
+            0xd80a_c434_5881_09a5_ae3c_2172_5288_84ef,
+        ),
+        (
+            plain().only_if_json(is_newer),
+            0xc5bf_7742_1649_6680_c963_8375_ffb5_a294,
+        ),
+        (
+            plain().declare("note", Attribute::text()),
+            0x3afd_4ff8_bdd1_2ff8_bde3_9dc6_14b8_51a2,
+        ),
+    ] {
+        let (_, key) = keyed(write).into_keyed_batch()?;
+        assert_eq!(key.map(|key| key.body), Some(expected));
+    }
+    Ok(())
+}
