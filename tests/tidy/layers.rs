@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("access",           "BASE config runtime store filter format"),
     ("tenancy",          "BASE config runtime store query format engine access"),
     ("wire",             "BASE config runtime text filter query format engine files access tenancy"),
-    ("import",           "BASE config runtime query engine db files wire"),
+    ("import",           "BASE config runtime query engine db files tenancy wire"),
     ("service",          "BASE ENGINE config telemetry runtime query format access tenancy wire import"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),

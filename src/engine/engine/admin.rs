@@ -1,6 +1,7 @@
 //! Calls for operators: flushes, garbage collection, the cache and repairs.
 
 use super::Engine;
+use crate::boxed;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
 use crate::maintain::{self, FlushOutcome, GcReport};
@@ -15,6 +16,7 @@ impl Engine {
     /// Flushes all writes acknowledged before this call and waits for completion.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no documents are lost. Cancel safe: a started flush continues.
+    #[boxed]
     pub async fn flush(&self, name: &NamespaceName) -> Result<FlushOutcome> {
         let flush = |namespace| async move { maintain::flush(&namespace).await };
         self.with_namespace(name, flush).await
@@ -32,6 +34,7 @@ impl Engine {
     ///
     /// Errors: `NotFound`, `Unavailable`; `Corrupted` naming an unreadable manifest. Live objects are never deleted. Cancel
     /// safe: a started pass continues.
+    #[boxed]
     pub async fn collect(&self, name: &NamespaceName, dry_run: bool) -> Result<GcReport> {
         let collect = |namespace| async move { maintain::collect(&namespace, dry_run).await };
         self.with_namespace(name, collect).await
@@ -41,6 +44,7 @@ impl Engine {
     /// state is in memory. Call it again to poll.
     ///
     /// Errors: `NotFound`, `Unavailable`. Cancel safe: a started pass continues.
+    #[boxed]
     pub async fn warm(&self, name: &NamespaceName) -> Result<WarmProgress> {
         // Check that the namespace exists, and open it.
         self.describe(name).await?;
@@ -51,6 +55,7 @@ impl Engine {
     /// Evicts the files of a namespace from the cache, memory and disk: the next query reads them from the store.
     ///
     /// Errors: `NotFound`, `Unavailable`.
+    #[boxed]
     pub async fn evict(&self, name: &NamespaceName) -> Result<()> {
         let namespace = self.catalog.require(name).await?;
         self.shared.evict(name, &namespace.view());
@@ -59,6 +64,7 @@ impl Engine {
     }
 
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
+    #[boxed]
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {
         let namespace = self.live(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
@@ -71,12 +77,14 @@ impl Engine {
 
     /// Rebuilds the index file at key `index` if it is corrupt and still referenced. Returns whether it did. Errors:
     /// `Corrupted` if the documents are corrupt too, `NotFound`, `Unavailable`, `OutcomeUnknown`.
+    #[boxed]
     pub async fn rebuild_index(&self, name: &NamespaceName, index: &str) -> Result<bool> {
         repair::rebuild_index(&self.catalog, name, index).await
     }
 
     /// Writes the newest state's manifest and its advisory copies. Errors: `NotFound`, `Unavailable`; `Corrupted` if the
     /// state is unreadable. Cancel safe: it may still be written.
+    #[boxed]
     pub async fn write_manifest(&self, name: &NamespaceName) -> Result<()> {
         repair::write_manifest(&self.catalog, name).await
     }
@@ -85,6 +93,7 @@ impl Engine {
     ///
     /// Errors: `Corrupted` naming another unreadable object; `NotFound`; `Unavailable`. Cancel safe: each slot is replaced
     /// atomically.
+    #[boxed]
     pub async fn accept_loss(&self, name: &NamespaceName) -> Result<Vec<String>> {
         repair::accept_loss(&self.catalog, name).await
     }

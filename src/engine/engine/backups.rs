@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Engine;
+use crate::boxed;
 use crate::error::{Code, Result};
 use crate::format::backup::Backup;
 use crate::history::backup::{BackupList, BackupQuota, BackupReport, Repository};
@@ -26,6 +27,7 @@ impl Engine {
     ///
     /// Errors: `Conflict` if the name is taken; `NotFound`, `InvalidRequest`, `Corrupted`, `Unavailable`, `OutcomeUnknown`;
     /// `QuotaExceeded` in the default destination. Cancel safe: a started backup continues.
+    #[boxed]
     pub async fn create_backup(
         &self,
         name: &NamespaceName,
@@ -95,6 +97,7 @@ impl Engine {
     }
 
     /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.
+    #[boxed]
     pub async fn backups(
         &self,
         name: &NamespaceName,
@@ -104,6 +107,7 @@ impl Engine {
     }
 
     /// Like `backups`, and names the unreadable ones.
+    #[boxed]
     pub async fn backup_list(&self, name: &NamespaceName, url: Option<&str>) -> Result<BackupList> {
         match self.repository(name, url, Access::Read).await {
             // The default directory appears with the first backup.
@@ -117,6 +121,7 @@ impl Engine {
     /// Lists the backups in the default destination that are known to be from after the last `retire` of a name.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a name record.
+    #[boxed]
     pub async fn tenant_backups(&self, name: &NamespaceName) -> Result<BackupList> {
         let mut list = self.backup_list(name, None).await?;
         if let Some(incarnations) = self.catalog.tenant_incarnations(name).await? {
@@ -128,6 +133,7 @@ impl Engine {
     }
 
     /// Whether the default destination has a backup that `tenant_backups` hides. Errors: as that.
+    #[boxed]
     pub async fn is_retired_backup(&self, name: &NamespaceName, backup: &str) -> Result<bool> {
         let Some(incarnations) = self.catalog.tenant_incarnations(name).await? else {
             return Ok(false);
@@ -141,6 +147,7 @@ impl Engine {
     }
 
     /// Compares every file of a backup with its hash. Errors: `NotFound`; `Corrupted` naming a file; `Unavailable`. Cancel safe.
+    #[boxed]
     pub async fn verify_backup(
         &self,
         name: &NamespaceName,
@@ -160,6 +167,7 @@ impl Engine {
     }
 
     /// Deletes a backup and the files that no other shares. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe.
+    #[boxed]
     pub async fn delete_backup(
         &self,
         name: &NamespaceName,
@@ -181,6 +189,7 @@ impl Engine {
     /// Restores a backup as the new namespace `target`; or under its own name, replacing any documents there in one commit.
     ///
     /// Errors: `NotFound` for the backup; `Conflict` if `target` exists; `Corrupted` naming a file; as `write`. Cancel safe.
+    #[boxed]
     pub async fn restore_backup(
         &self,
         name: &NamespaceName,
@@ -220,6 +229,7 @@ impl Engine {
     }
 
     /// Runs `back_up_all` once in each interval of the schedule, until the engine drains. Cancel safe.
+    #[boxed]
     pub async fn run_backups(&self) {
         let (shared, interval_ms) = (&self.shared, self.shared.options.backup.interval_ms);
         if interval_ms == 0 {
@@ -252,6 +262,7 @@ impl Engine {
     /// Backs up each scheduled namespace that has changed, under the name of the current interval, and prunes its old backups.
     ///
     /// The failure of one namespace is logged and counted. Errors: as `list`. Cancel safe.
+    #[boxed]
     pub async fn back_up_all(&self) -> Result<()> {
         let options = &self.shared.options.backup;
         let backup = scheduled_name(self.shared.clock.now(), options.interval_ms);

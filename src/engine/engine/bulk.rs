@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::Engine;
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::segment::SegmentDraft;
 use crate::namespace::IdempotencyKey;
@@ -67,6 +68,7 @@ impl BulkLoad {
     ///
     /// Errors: `InvalidRequest` with `Fact::Row`, or `TooLarge`, for this batch, after which the load can continue; otherwise as
     /// [`Engine::write`], possibly for an earlier batch. Cancellation ends the load with a prefix of its batches written.
+    #[boxed]
     pub async fn write(
         &mut self,
         batch: &Arc<WriteBatch>,
@@ -83,6 +85,7 @@ impl BulkLoad {
     }
 
     /// Commits all buffered batches. Errors and cancellation: as [`Self::write`].
+    #[boxed]
     pub async fn flush(&mut self) -> Result<()> {
         self.submit().await?;
         self.wait().await

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use super::Engine;
+use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
@@ -23,6 +24,7 @@ const RECLAIM_THRESHOLD_ROWS: u64 = 100;
 
 impl Engine {
     /// Permanently deletes the expired documents and returns their number. Errors and cancel safety: as `write`.
+    #[boxed]
     pub async fn expire(&self, name: &NamespaceName) -> Result<u64> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
@@ -33,6 +35,7 @@ impl Engine {
     }
 
     /// Purges what is due in each open namespace, once per maintenance interval, until the engine drains. Cancel safe.
+    #[boxed]
     pub async fn run_maintenance(&self) {
         let interval_ms = self.shared.options.maintenance_ms;
         while interval_ms > 0

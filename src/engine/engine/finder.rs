@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Engine, expiry};
+use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
 use crate::lsm::state::Lifecycle;
@@ -162,6 +163,7 @@ impl Engine {
     /// and garbage collection, and purges hidden documents. A closed namespace is not kept open.
     ///
     /// Errors: `Unavailable`; `Corrupted`. Cancel safe.
+    #[boxed]
     pub async fn find_unflushed(&self, name: &NamespaceName) -> Result<Option<UnflushedTail>> {
         let Some(namespace) = self.catalog.peek(name).await? else {
             return Ok(None);

@@ -1,6 +1,7 @@
 //! Verification and repair of a store.
 
 use super::Engine;
+use crate::boxed;
 use crate::error::Result;
 use crate::repair::fsck;
 use crate::types::NamespaceName;
@@ -12,6 +13,7 @@ pub use crate::repair::fsck::{CheckReport, Finding, QuarantineStatus, Repair, ch
 /// `engine` commits the repairs and must run no background work. Returns the summary of the last check. With `accept_loss`,
 /// unreadable log slots are discarded. Errors: as `check`; failed repairs are reported to `on_repair`. Cancel safe: completed
 /// repairs persist.
+#[boxed]
 pub async fn check_and_repair(
     engine: &Engine,
     only: Option<&NamespaceName>,

@@ -2,6 +2,7 @@
 
 use super::Engine;
 use super::describe::Health;
+use crate::boxed;
 use crate::format::path;
 use crate::telemetry::metrics::usage::Usage;
 
@@ -17,6 +18,7 @@ impl Engine {
     }
 
     /// Reports this node's health. Costs one store read, plus a write if the latest write failed.
+    #[boxed]
     pub async fn health(&self) -> Health {
         let probe = self.shared.bucket.get(path::STORE).await;
         let write_error = self.shared.writable.fault(&self.shared).await;

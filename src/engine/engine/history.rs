@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Engine;
+use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::{Error, Result};
 use crate::history::{
@@ -22,6 +23,7 @@ impl Engine {
     /// Creates `target` as a branch of `source` without copying data. Both are independent afterwards.
     ///
     /// Errors: `Conflict` if `target` exists; `NotFound` for `source`; `Unavailable`; `OutcomeUnknown`.
+    #[boxed]
     pub async fn branch(
         &self,
         target: &NamespaceName,
@@ -44,7 +46,7 @@ impl Engine {
                 snapshot.map(str::to_owned),
             );
             async move {
-                Ok(CopyReport::of(
+                Ok(CopyReport::of_new_namespace(
                     &*catalog
                         .branch(&target, &source, snapshot.as_deref())
                         .await?,
@@ -56,6 +58,7 @@ impl Engine {
     }
 
     /// Creates `target` with its own copies of the files of `source`. Errors: as `branch`; `InvalidRequest` for the location.
+    #[boxed]
     pub async fn copy(
         &self,
         target: &NamespaceName,
@@ -83,6 +86,7 @@ impl Engine {
     }
 
     /// Names the current state, which then stays readable. Errors: `Conflict` if the name is taken; `InvalidRequest`; as `flush`.
+    #[boxed]
     pub async fn create_snapshot(&self, name: &NamespaceName, snapshot: &str) -> Result<Snapshot> {
         validate_name("snapshot", snapshot)?;
         if snapshot == MERGE_BASE || is_merge_head(snapshot) {
@@ -101,6 +105,7 @@ impl Engine {
     }
 
     /// Lists the snapshots of a namespace, oldest first. Errors: `NotFound`, `Unavailable`.
+    #[boxed]
     pub async fn snapshots(&self, name: &NamespaceName) -> Result<Vec<(String, Snapshot)>> {
         let view = self
             .with_namespace(name, |namespace| async move { namespace.live_view().await })
@@ -116,6 +121,7 @@ impl Engine {
     }
 
     /// Deletes a snapshot. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
+    #[boxed]
     pub async fn delete_snapshot(&self, name: &NamespaceName, snapshot: &str) -> Result<()> {
         validate_name("snapshot", snapshot)?;
         let delete = |namespace| {
@@ -126,6 +132,7 @@ impl Engine {
     }
 
     /// Restores a snapshot in place, in one commit, or as the new branch `target`. Errors: as `branch` and `write`.
+    #[boxed]
     pub async fn restore_snapshot(
         &self,
         name: &NamespaceName,
@@ -147,6 +154,7 @@ impl Engine {
     /// Applies the changes of a branch to its source `name`.
     ///
     /// Errors: `Conflict` with code `merge_conflict`; `InvalidRequest`; `Gone` without a merge base; as `write`.
+    #[boxed]
     pub async fn merge(&self, name: &NamespaceName, request: &Merge) -> Result<MergeReport> {
         let request = Merge {
             author: self.author(request.author.as_ref()),
@@ -171,6 +179,7 @@ impl Engine {
     }
 
     /// Takes back writes and keeps later ones. Errors: `Gone` if the log does not reach back far enough; as `write`.
+    #[boxed]
     pub async fn undo(&self, name: &NamespaceName, request: &Undo) -> Result<UndoReport> {
         let undo = |namespace: Arc<Namespace>| {
             let request = Undo {
@@ -191,6 +200,7 @@ impl Engine {
     /// Lists the last `limit` writes of a document. Reads the log from `since`, or all of it.
     ///
     /// Errors: `NotFound`, `InvalidRequest`, `Gone`, `Unavailable`. Cancel safe.
+    #[boxed]
     pub async fn versions(
         &self,
         name: &NamespaceName,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::Engine;
+use crate::boxed;
 use crate::catalog::{Attempt, ReapReport};
 use crate::error::{Code, ErrorKind, Result};
 use crate::namespace::not_found;
@@ -16,6 +17,7 @@ impl Engine {
     /// Creates an empty namespace unless it exists. Its first write decides the kind of its ids.
     ///
     /// Errors: `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be created.
+    #[boxed]
     pub async fn create(&self, name: &NamespaceName) -> Result<()> {
         let attempt = || async {
             let namespace = self.catalog.find_or_create(name).await?;
@@ -28,12 +30,14 @@ impl Engine {
     /// Drops a namespace, hiding it on every node immediately. It can be undeleted within the grace period.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be dropped.
+    #[boxed]
     pub async fn delete(&self, name: &NamespaceName) -> Result<()> {
         self.end(name, false).await
     }
 
     /// Deletes permanently, without the undelete period. Objects are removed as soon as no node can rely on them. Errors
     /// and cancel safety: as `delete`.
+    #[boxed]
     pub async fn purge(&self, name: &NamespaceName) -> Result<()> {
         self.end(name, true).await
     }
@@ -41,6 +45,7 @@ impl Engine {
     /// Ends the tenant of a name: purges its namespace, live or dropped, and hides its backups from `tenant_backups`.
     ///
     /// Errors: `NotFound` if the name has had no namespace since the last call; as `delete`. Repeat it after a cancellation.
+    #[boxed]
     pub async fn retire(&self, name: &NamespaceName) -> Result<()> {
         match self.purge(name).await {
             // Its users have deleted it, and could still undelete it.
@@ -88,6 +93,7 @@ impl Engine {
     /// Errors: `NotFound` if there was none; `Conflict` with code `namespace_exists` if the name is in use; `Gone` with
     /// code `namespace_reaped` after the grace period; `QuotaExceeded`; `Unavailable`; `OutcomeUnknown`. Cancel safe: it may
     /// still be restored.
+    #[boxed]
     pub async fn undelete(&self, name: &NamespaceName) -> Result<()> {
         self.undelete_within(name, self.shared.quotas.of(name))
             .await
@@ -112,12 +118,14 @@ impl Engine {
     ///
     /// With `dry_run`, only counts. Failed removals are logged and left for the next pass. Errors: `Unavailable` if the
     /// markers cannot be listed. Cancel safe.
+    #[boxed]
     pub async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
         self.catalog.reap(dry_run).await
     }
 
     /// Marks strays for the next `reap`, or with `dry_run` only counts them. Errors: `Unavailable`; `Corrupted` naming an
     /// object that cannot be read. Cancel safe.
+    #[boxed]
     pub async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
         self.catalog.mark_strays(dry_run).await
     }

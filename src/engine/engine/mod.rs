@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use self::describe::Description;
 use self::operations::Operations;
+use crate::boxed;
 use crate::catalog::{Attempt, Catalog, NamespacePage, name};
 use crate::error::{Error, ErrorKind, Result};
 use crate::maintain;
@@ -77,6 +78,7 @@ impl Engine {
     }
 
     /// Describes a namespace, strongly consistent. Errors: `NotFound`, `Unavailable`. Cancel safe.
+    #[boxed]
     pub async fn describe(&self, name: &NamespaceName) -> Result<Description> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
@@ -100,6 +102,7 @@ impl Engine {
     }
 
     /// Updates only the schema and returns it in full. Errors: as `write`, and `NotFound`.
+    #[boxed]
     pub async fn update_schema(
         &self,
         name: &NamespaceName,
@@ -117,6 +120,7 @@ impl Engine {
     /// evaluated under them.
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: the change may still happen.
+    #[boxed]
     pub async fn configure(&self, name: &NamespaceName, change: SettingsChange) -> Result<WalSeq> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
@@ -128,6 +132,7 @@ impl Engine {
     }
 
     /// Lists live namespaces in order, `limit` of them after `after`. Errors: `Unavailable`. Cancel safe.
+    #[boxed]
     pub async fn list(
         &self,
         prefix: &str,
@@ -154,6 +159,7 @@ impl Engine {
     }
 
     /// Drains, then waits for in-flight commits and background work. Call it after the API layers have stopped.
+    #[boxed]
     pub async fn finish(&self) {
         self.drain();
         self.shared.tasks.join_all().await;

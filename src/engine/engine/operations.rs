@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{Engine, expiry};
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::history::backup::BackupReport;
 use crate::history::{CopyReport, MergeReport, UndoReport};
@@ -139,6 +140,7 @@ impl Engine {
     ///
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object; no documents are lost. Cancel
     /// safe: a started merge continues.
+    #[boxed]
     pub async fn compact(&self, name: &NamespaceName, if_needed: bool) -> Result<CompactionReport> {
         let operation = self.begin_compaction(name, if_needed).await?;
         match &operation.ended().await.outcome {
@@ -151,6 +153,7 @@ impl Engine {
     }
 
     /// Like `compact`, but returns once the namespace is open. Errors: `NotFound`, `Unavailable`.
+    #[boxed]
     pub async fn begin_compaction(
         &self,
         name: &NamespaceName,

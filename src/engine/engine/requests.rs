@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Engine;
+use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::maintain;
@@ -32,6 +33,7 @@ impl Engine {
     /// By default the first write with documents creates the namespace. Errors: `InvalidRequest` (nothing changed),
     /// `NotFound` for a write without documents to a missing namespace, `QuotaExceeded`, `Unavailable` (nothing changed),
     /// `OutcomeUnknown`. Cancel safe: the write may still happen.
+    #[boxed]
     pub async fn write(
         &self,
         name: &NamespaceName,
@@ -75,6 +77,7 @@ impl Engine {
     /// Runs all subqueries of a request against one state.
     ///
     /// Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
+    #[boxed]
     pub async fn query(
         &self,
         name: &NamespaceName,
@@ -132,6 +135,7 @@ impl Engine {
     /// Predicts the cost of a request without running it. Makes no store request unless the namespace must be opened.
     ///
     /// Errors: `NotFound`, `InvalidRequest` as for `query`; `Unavailable`. Cancel safe.
+    #[boxed]
     pub async fn estimate(&self, name: &NamespaceName, request: &QueryRequest) -> Result<Estimate> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;

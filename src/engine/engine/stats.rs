@@ -2,6 +2,7 @@
 
 use super::Engine;
 use super::describe::{SegmentStats, Stats};
+use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
@@ -15,6 +16,7 @@ const SAMPLED_BLOCKS_MAX: u64 = 16_384;
 
 impl Engine {
     /// Returns strongly consistent storage statistics. Errors: `NotFound`, `Unavailable`. Cancel safe.
+    #[boxed]
     pub async fn stats(&self, name: &NamespaceName) -> Result<Stats> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Engine;
+use crate::boxed;
 use crate::catalog::name;
 use crate::error::Result;
 use crate::format::usage::Usage;
@@ -36,6 +37,7 @@ impl Engine {
     }
 
     /// The number of a name's records: one for each creation and deletion. Opens nothing. Errors: `Unavailable`, `Corrupted`.
+    #[boxed]
     pub async fn count_name_records(&self, name: &NamespaceName) -> Result<u64> {
         Ok(name::look(&*self.shared.bucket, name).await?.0)
     }

@@ -1,6 +1,7 @@
 //! Polls of a namespace for the followers of its change feed.
 
 use super::Engine;
+use crate::boxed;
 use crate::catalog::Attempt;
 use crate::error::Result;
 use crate::query::request::AsOf;
@@ -31,6 +32,7 @@ impl Engine {
     /// as no query.
     ///
     /// Errors: `NotFound`, `Unavailable`, `Corrupted`. Cancel safe.
+    #[boxed]
     pub async fn watch(&self, name: &NamespaceName, interval_ms: u64) -> Result<Progress> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;

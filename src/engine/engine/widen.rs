@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::Engine;
 use super::bulk::BulkLoad;
+use crate::boxed;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::namespace::IdempotencyKey;
 use crate::types::document::{SchemaSpec, WriteBatch};
@@ -20,6 +21,7 @@ impl Engine {
     /// operations will fail.
     ///
     /// Errors and cancel safety: as `write`, except for `InvalidRequest`.
+    #[boxed]
     pub async fn widen_for(&self, name: &NamespaceName, batch: &WriteBatch) -> Result<()> {
         let operations = || batch.operations.iter().flatten();
         let paths: BTreeSet<String> = operations()
@@ -93,6 +95,7 @@ impl Widener {
     }
 
     /// Writes a batch to `load`, after the widenings that it needs. Errors and cancellation: as [`BulkLoad::write`].
+    #[boxed]
     pub async fn write(
         &mut self,
         load: &mut BulkLoad,

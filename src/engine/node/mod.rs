@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use self::options::{background_options, engine_options};
 use crate::background::Background;
+use crate::boxed;
 use crate::config::Settings;
 use crate::engine::{Engine, World};
 use crate::error::Result;
@@ -35,6 +36,7 @@ pub struct Node {
 
 impl Node {
     /// Builds a long-lived node, with the disk cache if one is configured.
+    #[boxed]
     pub async fn open(settings: &Settings, parts: &Parts) -> Result<Self> {
         let disk = match &settings.cache.disk_path {
             Some(path) => disk_cache(Path::new(path), settings.cache.disk_bytes).await?,
@@ -94,6 +96,7 @@ impl Node {
     }
 
     /// Waits for the engine's work, then for the last dirty hint, then for the writes to the disk cache.
+    #[boxed]
     pub async fn finish(&self) {
         self.engine.finish().await;
         if let Some(background) = &self.background {

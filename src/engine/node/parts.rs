@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::options::store_options;
+use crate::boxed;
 use crate::config::{AUTO, Settings};
 use crate::error::Result;
 use crate::runtime::{OsEntropy, SystemClock};
@@ -31,6 +32,7 @@ pub struct Parts {
 
 impl Parts {
     /// Opens the store without a request to it. From the inside out: backend, metrics, hedging, retries, per-request counts.
+    #[boxed]
     pub async fn open_unchecked(settings: &Settings) -> Result<Self> {
         if settings.compute.instructions != AUTO {
             kernel::choose(&settings.compute.instructions)

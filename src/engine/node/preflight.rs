@@ -10,6 +10,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::parts::Parts;
+use crate::boxed;
 use crate::config::{Settings, StorageSettings};
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
@@ -28,6 +29,7 @@ const WRITE_ATTEMPTS_MAX: u32 = 4;
 
 impl Parts {
     /// Opens the store and checks that it is safe to write to. Errors: `Unavailable` naming the store and the failed check.
+    #[boxed]
     pub async fn open(settings: &Settings) -> Result<Self> {
         let mut parts = Self::open_unchecked(settings).await?;
         check(&mut parts, &settings.storage).await?;
@@ -121,6 +123,7 @@ pub fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()>
 }
 
 /// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.
+#[boxed]
 pub async fn check_conformance(parts: &Parts) -> Result<()> {
     let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
     retry_write(parts, || async {

@@ -17,6 +17,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::record::{self, Genesis, StoreRecord};
 use crate::format::references::Reachability;
@@ -135,6 +136,7 @@ impl CheckReport {
 ///
 /// For dropped namespaces only the end of the log is checked, and the rest is reported as skipped. Errors: `NotFound` for
 /// the name; `Unavailable` if the store fails, leaving the check incomplete. Cancel safe: nothing changes.
+#[boxed]
 pub async fn check(
     bucket: Arc<dyn Bucket>,
     clock: Arc<dyn Clock>,
