@@ -1,6 +1,6 @@
 """A file of vectors loaded whole, beside LanceDB, in one run.
 
-    files.py SERVER [--rows 1000000] [--dims 128]
+    PYTHONPATH=benches python benches/peers/files.py SERVER [--rows 1000000] [--dims 128]
 
 Writes NDJSON (`{"id": 0, "vector": [..]}`, seeded clumps, four decimals), then loads it three times: by one request to
 `/bulk` over HTTP, by `elacsym import`, and by LanceDB from the same file through Arrow's JSON reader. Each is timed
@@ -18,7 +18,8 @@ import tempfile
 import time
 
 import numpy as np
-from vectors import Server, memory
+from vectors.processes import memory
+from vectors.server import Server
 
 NAMESPACE = "/v1/namespaces/vectors"
 # Not forked: a child would begin with the memory of this process.

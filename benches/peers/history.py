@@ -1,6 +1,6 @@
 """Does the recall of a search wear off? Documents change for some rounds, and are then loaded afresh.
 
-    history.py SERVER FOLDER
+    PYTHONPATH=benches python benches/peers/history.py SERVER FOLDER
 
 SERVER is the release binary; a FOLDER has `base.npy` and `queries.npy`. Each round replaces a tenth of the documents by
 others of the same kind and deletes a fiftieth. Then the ten and the hundred nearest that ANN finds are compared with
@@ -14,7 +14,9 @@ import pathlib
 import tempfile
 
 import numpy as np
-from vectors import BATCH, Client, Server, encoded, load
+from vectors.datasets import load
+from vectors.loading import BATCH
+from vectors.server import Client, Server, encoded
 
 ROUNDS = 10
 QUERIES = 300

@@ -1,6 +1,6 @@
 """What a hybrid search takes beside its two sides alone, over HTTP.
 
-    hybrid.py SERVER FOLDER
+    PYTHONPATH=benches python benches/peers/hybrid.py SERVER FOLDER
 
 SERVER is the release binary, FOLDER as `text.py` has it. 100,000 paragraphs get a vector each, their words hashed into signed
 buckets. Each query is asked for its hundred nearest, for its hundred best by BM25, and for the ten best of both, fused by
@@ -18,7 +18,8 @@ import zlib
 
 import numpy as np
 from text import NAMESPACE
-from vectors import Server, encoded, timed
+from vectors.processes import timed
+from vectors.server import Server, encoded
 
 ROWS = 100_000
 DIMS = 128

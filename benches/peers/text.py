@@ -1,6 +1,6 @@
 """Search of text beside its peers, in one interleaved run.
 
-    text.py SERVER SEARCH FOLDER [--peers tantivy,lancedb,qdrant,bm25s]
+    PYTHONPATH=benches python benches/peers/text.py SERVER SEARCH FOLDER [--peers tantivy,lancedb,qdrant,bm25s]
 
 SERVER is the release binary, SEARCH that of `benches/engine/text.rs`, which searches the server's bucket without HTTP. FOLDER
 has `paragraphs.ndjson.gz` (`id`, `text`) and `queries.json`. All are loaded first, then asked one query at a time for its
@@ -22,8 +22,9 @@ import typing
 from functools import partial
 
 import numpy as np
-import vectors
-from vectors import Server, cpu_seconds, loaded, memory, started, timed
+from libraries import loaded
+from vectors.processes import cpu_seconds, memory, started, timed
+from vectors.server import Server
 
 ROUNDS = 5
 BATCH = 5_000
@@ -58,7 +59,7 @@ def index_alone(program, documents):
 
 
 class Raw:
-    """The size that vectors.loaded compares files with."""
+    """The size that libraries.loaded compares files with."""
 
     def __init__(self, documents):
         self.count, self.nbytes = len(documents), sum(len(text.encode()) for _, text in documents)
@@ -235,7 +236,6 @@ def main():
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("--peers", default=",".join(PEERS), help="separated by commas; none: --peers=")
     arguments = parser.parse_args()
-    vectors.NAMESPACE = NAMESPACE
     with gzip.open(arguments.folder / "paragraphs.ndjson.gz", "rt", encoding="utf-8") as lines:
         documents = [(at, json.loads(line)["text"]) for at, line in enumerate(lines)]
     queries = json.loads((arguments.folder / "queries.json").read_text())

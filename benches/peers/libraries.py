@@ -1,6 +1,6 @@
-"""Vector search beside its peers, in one interleaved run.
+"""Warm vector search beside five libraries, in one interleaved run: benches/run libraries FOLDER...
 
-    vectors.py SERVER SEARCH FOLDER... [--peers faiss,svs,lancedb,qdrant,chroma]
+    PYTHONPATH=benches python benches/peers/libraries.py SERVER SEARCH FOLDER... [--peers faiss,svs,lancedb,qdrant,chroma]
 
 SERVER is the release binary, SEARCH that of `benches/engine/nearest.rs`, which searches the server's bucket without HTTP. A
 FOLDER has `base.npy` (also gzipped), `queries.npy` and the exact neighbours of each query, `truth.npy` or `gt.npy`; with
@@ -15,217 +15,56 @@ whole server, of a peer what its process grew by after its import.
 """
 
 import argparse
-import base64
-import binascii
 import contextlib
-import gzip
 import importlib.util
-import io
 import json
-import multiprocessing
 import os
 import pathlib
-import socket
-import subprocess
 import tempfile
 import time
-import typing
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import numpy as np
+from vectors import peers
+from vectors.datasets import load
+from vectors.loading import arrow, batches, load_in_bulk, written
+from vectors.peers import Library, Peer
+from vectors.processes import memory, started, timed, wait_idle
+from vectors.program import Program
+from vectors.server import ADMIN, FLUSH_BY_HAND, NAMESPACE, Client, Server, bodies
 
 ROUNDS = 5
 # Rounds after which caches are full and codes joined.
 WARM_ROUNDS = 8
 QUERIES = 500
-BATCH = 10_000
 SHARES = 10_000
-# Bytes of a body from which on a copy of it costs more than to wake the server twice.
-SENT_APART = 1 << 20
-NAMESPACE = "/v2/namespaces/vectors"
-STATS = "/v1/namespaces/vectors/stats"
-# Not forked: a child would begin with the memory of this process.
-PROCESSES = multiprocessing.get_context("spawn")
+METRIC = "euclidean_squared"
 
 
-def load(folder, *names):
-    for name in names:
-        if (folder / name).exists():
-            return np.load(folder / name)
-        if (folder / f"{name}.gz").exists():
-            return np.load(io.BytesIO(gzip.decompress((folder / f"{name}.gz").read_bytes())))
-    return None
+def warm_up(server, queries, conditions=()):
+    server.client.reconnect()
+    for body in bodies(queries, 10, conditions) * WARM_ROUNDS:
+        server.client.exchange("POST", f"{NAMESPACE}/query", body)
 
 
-def memory(process, what):
-    lines = pathlib.Path(f"/proc/{process}/status").read_text().splitlines()
-    return next(int(line.split()[1]) / 1024 for line in lines if line.startswith(what))
+def settle_server(server, queries):
+    """Asks until it has merged what is read often."""
+    before = None
+    while True:
+        warm_up(server, queries)
+        wait_idle(server.process, server.claimed)
+        if (count := server.stats()["segments"]["count"]) == before:
+            print(f"  elacsym has {count} segments after queries", flush=True)
+            return
+        before = count
 
 
-class Client:
-    """One connection to a server."""
-
-    # With `write`, all that Arrow asks of a file.
-    closed = False
-
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-
-    def ask(self, method, path, body=""):
-        return json.loads(self.exchange(method, path, body))
-
-    def receive(self):
-        """Reads the status and the body of an answer; http.client would take longer than the server does."""
-        answer = b""
-        while (start := answer.find(b"\r\n\r\n") + 4) < 4:
-            answer += self.more()
-        length = answer.index(b"content-length: ") + 16
-        end = start + int(answer[length : answer.index(b"\r", length)])
-        while len(answer) < end:
-            answer += self.more()
-        return int(answer[9:12]), answer[start:]
-
-    def more(self):
-        received = self.socket.recv(1 << 16)
-        assert received, "the server closed the connection"
-        return received
-
-    def write(self, chunk):
-        """Sends a chunk of a streamed body."""
-        if len(chunk):
-            for part in (b"%x\r\n" % len(chunk), chunk, b"\r\n"):
-                self.socket.sendall(part)
-
-    def exchange(self, method, path, body):
-        head = f"{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n"
-        # In one piece: http.client sends head and body apart, and the server would wake twice.
-        body = body.encode() if isinstance(body, str) else body
-        head = f"{head}content-length: {len(body)}\r\n\r\n".encode()
-        request = [head + body] if len(body) < SENT_APART else [head, body]
-        while True:
-            for part in request:
-                self.socket.sendall(part)
-            status, text = self.receive()
-            if status != 429:
-                assert status == 200, text
-                return text
-            # Documents come faster than they are indexed: as the official clients do.
-            time.sleep(0.1)
-
-    def search(self, body):
-        return [row["id"] for row in self.ask("POST", f"{NAMESPACE}/query", body)["rows"]]
-
-
-def cpu_seconds(process):
-    # The clock that clock_getcpuclockid(3) names: it counts threads that have ended too.
-    return time.clock_gettime(~process.pid << 3 | 2)
-
-
-def wait_idle(process):
-    """Waits until nothing goes on behind the answers."""
-    before = 0
-    while cpu_seconds(process) > before + 0.02:
-        before = cpu_seconds(process)
-        time.sleep(0.5)
-
-
-class Search:
-    """The engine of Elacsym in a process of its own, over the bucket of a server."""
-
-    def __init__(self, program, folder):
-        command = [program, folder, "vectors"]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-
-    def ask(self, queries, k, conditions=(), recall_percent=0):
-        filters = "\n".join(map(json.dumps, conditions)).encode()
-        before = cpu_seconds(self.process)
-        head = np.uint32([*queries.shape, k, len(filters), recall_percent])
-        self.process.stdin.write(head.tobytes() + queries.tobytes() + filters)
-        self.process.stdin.flush()
-        answers = np.frombuffer(self.process.stdout.read(8 * len(queries) * (k + 1)), np.int64)
-        answers = answers.reshape(len(queries), k + 1)
-        spent = cpu_seconds(self.process) - before
-        return spent / len(queries), answers[:, 0] / 1e9, answers[:, 1:]
-
-    def settle(self, queries, conditions=()):
-        """Asks until codes that are searched often are joined, and a filter that repeats has its index."""
-        for _ in range(WARM_ROUNDS):
-            self.ask(queries, 10, conditions)
-        wait_idle(self.process)
-
-    def stop(self):
-        self.process.stdin.close()
-        self.process.wait()
-
-
-class Server:
-    """Elacsym as a process of its own."""
-
-    def __init__(self, binary, folder, environment=None):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.port = free.getsockname()[1]
-        self.process = subprocess.Popen(
-            [binary, "serve", "--listen", f"127.0.0.1:{self.port}", "--storage-url", f"file://{folder}"],
-            # Rounds repeat their queries, which no peer caches.
-            env=os.environ | {"ELACSYM_CACHE__RESULT_BYTES": "0"} | (environment or {}),
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        )
-        while True:
-            try:
-                self.client = Client(self.port)
-                return
-            except ConnectionRefusedError:
-                assert self.process.poll() is None, "the server does not start"
-                time.sleep(0.02)
-
-    def cpu_seconds(self):
-        return cpu_seconds(self.process)
-
-    def settle(self, queries):
-        """Asks until it has merged what is read often."""
-        before = None
-        while True:
-            for body in bodies(queries, 10) * WARM_ROUNDS:
-                self.client.search(body)
-            while (stats := self.client.ask("GET", STATS))["claims"]:
-                time.sleep(0.2)
-            if stats["segments"]["count"] == before:
-                print(f"  elacsym has {before} segments after queries", flush=True)
-                wait_idle(self.process)
-                return
-            before = stats["segments"]["count"]
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait()
-
-
-def batches(base, attributes):
-    for start in range(0, len(base), BATCH):
-        rows = slice(start, start + BATCH)
-        ids = np.arange(start, min(start + BATCH, len(base)))
-        yield {"id": ids, "vector": base[rows], **{name: values[rows] for name, values in attributes.items()}}
-
-
-def encoded(vector):
-    return base64.b64encode(np.ascontiguousarray(vector, np.float32).tobytes()).decode()
-
-
-def written(batch):
-    columns = {name: values.tolist() for name, values in batch.items() if name != "vector"}
-    body = {
-        "distance_metric": "euclidean_squared",
-        "schema": {"vector": {"type": f"[{batch['vector'].shape[1]}]f32", "ann": True}},
-        "upsert_columns": columns,
-    }
-    # Base64 needs no escapes: to have them looked for takes longer than to encode.
-    vectors = np.ascontiguousarray(batch["vector"], np.float32)
-    vectors = b'","'.join(binascii.b2a_base64(vector, newline=False) for vector in vectors)
-    return b'%s,"vector":["%s"]}}' % (json.dumps(body).encode().removesuffix(b"}}"), vectors)
+def settle_search(search, queries, conditions=()):
+    """Asks until codes that are searched often are joined, and a filter that repeats has its index."""
+    for _ in range(WARM_ROUNDS):
+        search.ask(queries, 10, conditions)
+    wait_idle(search.process)
 
 
 def fill(server, base, attributes):
@@ -234,7 +73,7 @@ def fill(server, base, attributes):
     with ThreadPoolExecutor(1) as encoder:
         body = None
         for batch in batches(base, attributes):
-            following = encoder.submit(written, batch)
+            following = encoder.submit(written, batch, METRIC)
             if body:
                 server.client.ask("POST", NAMESPACE, body.result())
             body = following
@@ -244,32 +83,15 @@ def fill(server, base, attributes):
 
 def fill_in_bulk(server, base, attributes, name):
     """Loads the batches that peers get as one Arrow stream."""
-    import pyarrow
-
-    schema, client = arrow(next(batches(base, attributes))).schema, server.client
     began = time.perf_counter()
-    path = "/v1/namespaces/vectors/bulk?format=arrow&distance_metric=euclidean_squared"
-    client.socket.sendall(f"POST {path} HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n".encode())
-    with pyarrow.ipc.new_stream(client, schema) as stream:
-        for batch in batches(base, attributes):
-            stream.write_batch(arrow(batch))
-    client.socket.sendall(b"0\r\n\r\n")
-    status, text = client.receive()
-    assert status == 200 and json.loads(text)["rows_upserted"] == len(base), text
+    load_in_bulk(server.client, base, attributes, METRIC)
     flushed(server, name, base, began)
 
 
-def arrow(batch):
-    import pyarrow
-
-    vectors = pyarrow.FixedSizeListArray.from_arrays(batch["vector"].reshape(-1), batch["vector"].shape[1])
-    return pyarrow.record_batch({**batch, "vector": vectors})
-
-
 def flushed(server, name, base, began):
-    server.client.ask("POST", "/v1/namespaces/vectors/flush")
+    server.client.ask("POST", f"{ADMIN}/flush")
     taken = time.perf_counter() - began
-    stats = server.client.ask("GET", STATS)["segments"]
+    stats = server.stats()["segments"]
     files = stats["document_bytes"] + stats["index_bytes"]
     loaded(name, base, taken, server.cpu_seconds(), memory(server.process.pid, "VmHWM"), files)
     print(f"  elacsym has {stats['count']} segments", flush=True)
@@ -283,53 +105,15 @@ def loaded(name, base, taken, cpu, peak, files):
     )
 
 
-def timed(search, requests, cpu_seconds):
-    """CPU per request, how long each took, and what it found."""
-    found, taken, before = [], [], cpu_seconds()
-    for request in requests:
-        began = time.perf_counter()
-        found.append(search(*request))
-        taken.append(time.perf_counter() - began)
-    return (cpu_seconds() - before) / len(requests), taken, found
-
-
-def bodies(queries, k, conditions=None):
-    plain = [{"rank_by": ["vector", "ANN", encoded(query)], "limit": k} for query in queries]
-    if conditions:
-        plain = [{**body, "filters": condition} for body, condition in zip(plain, conditions)]
-    return [json.dumps(body) for body in plain]
-
-
 def elacsym(server, *asked):
-    requests = [("POST", f"{NAMESPACE}/query", body.encode()) for body in bodies(*asked)]
+    requests = [("POST", f"{NAMESPACE}/query", body) for body in bodies(*asked)]
 
     def run():
+        server.client.reconnect()
         cpu, taken, answers = timed(server.client.exchange, requests, server.cpu_seconds)
         return cpu, taken, [[row["id"] for row in json.loads(answer)["rows"]] for answer in answers]
 
     return "elacsym over HTTP", run
-
-
-# Each peer has a function that loads the batches, with its files in `folder` if it keeps any. It returns another, which
-# turns the peer's knob to a setting and returns what searches with it.
-
-
-def load_faiss(batches, folder):
-    import faiss
-
-    base = np.concatenate([batch["vector"] for batch in batches])
-    lists = 1 << int(np.log2(len(base) / 400))
-    index = faiss.index_factory(base.shape[1], f"IVF{lists},PQ{base.shape[1] // 2}x4fs,RFlat")
-    index.train(base)
-    index.add(base)
-    index.k_factor = 10
-    faiss.omp_set_num_threads(1)
-
-    def tune(n_probes):
-        faiss.extract_index_ivf(index).nprobe = n_probes
-        return lambda query, k: index.search(query.reshape(1, -1), k)[1][0]
-
-    return tune
 
 
 def load_svs(batches, folder):
@@ -435,74 +219,29 @@ def load_chroma(batches, folder):
     return tune
 
 
-class Kind(typing.NamedTuple):
-    package: str
-    load: typing.Callable
-    setting: str
-    # For the ten and for the hundred nearest.
-    settings: dict
-
-
 PEERS = {
-    "faiss": Kind("faiss", load_faiss, "IVF PQ FastScan, {} probes", {10: (4, 8, 16, 32, 64), 100: (8, 16, 32, 64)}),
-    "svs": Kind("svs", load_svs, "Vamana, window {}", {10: (10, 20, 40), 100: (100, 200)}),
-    "lancedb": Kind("lancedb", load_lancedb, "IVF RQ, {} probes", {10: (10, 20), 100: (20,)}),
-    "qdrant": Kind("qdrant_edge", load_qdrant, "HNSW, ef {}", {10: (16, 32, 128), 100: (100, 200)}),
-    "chroma": Kind("chromadb", load_chroma, "HNSW, ef {}", {10: (32, 100), 100: (100, 200)}),
+    "faiss": peers.PEERS["faiss"],
+    "svs": Library("svs", "svs", load_svs, "Vamana, window {}"),
+    "lancedb": Library("lancedb", "lancedb", load_lancedb, "IVF RQ, {} probes"),
+    "qdrant": Library("qdrant", "qdrant_edge", load_qdrant, "HNSW, ef {}"),
+    "chroma": Library("chroma", "chromadb", load_chroma, "HNSW, ef {}"),
+}
+# For the ten and for the hundred nearest.
+SETTINGS = {
+    "faiss": {10: (4, 8, 16, 32, 64), 100: (8, 16, 32, 64)},
+    "svs": {10: (10, 20, 40), 100: (100, 200)},
+    "lancedb": {10: (10, 20), 100: (20,)},
+    "qdrant": {10: (16, 32, 128), 100: (100, 200)},
+    "chroma": {10: (32, 100), 100: (100, 200)},
 }
 
 
-def started(target, *arguments):
-    """A process of its own, and the pipe to it."""
-    pipe, theirs = PROCESSES.Pipe()
-    process = PROCESSES.Process(target=target, args=(theirs, *arguments), daemon=True)
-    process.start()
-    # Else reading from a process that has ended would wait for ever.
-    theirs.close()
-    return process, pipe
-
-
-def serve_peer(pipe, name, folder):
-    importlib.import_module(PEERS[name].package)
-    before, began, cpu = memory("self", "VmRSS"), time.perf_counter(), time.process_time()
-    tune = PEERS[name].load(iter(pipe.recv, None), folder)
-    pipe.send((time.perf_counter() - began, time.process_time() - cpu, memory("self", "VmHWM") - before))
-    while True:
-        setting, requests = pipe.recv()
-        search = tune(setting)
-        # What the first search opens is not of its cost.
-        search(*requests[0])
-        pipe.send((*timed(search, requests, time.process_time), memory("self", "VmRSS") - before))
-
-
-class Peer:
-    """A peer as a process of its own."""
-
-    def __init__(self, name, folder, base, attributes):
-        self.name = name
-        self.process, self.pipe = started(serve_peer, name, folder)
-        for batch in batches(base, attributes):
-            self.pipe.send(batch)
-        self.pipe.send(None)
-        used = self.pipe.recv()
-        files = sum(path.stat().st_blocks * 512 for path in pathlib.Path(folder).rglob("*") if path.is_file())
-        loaded(name, base, *used, files)
-
-    def runs(self, queries, k, conditions=None):
-        requests = [(query, k) for query in queries]
-        if conditions:
-            requests = [(*request, condition) for request, condition in zip(requests, conditions)]
-        for setting in PEERS[self.name].settings[k]:
-            yield f"{self.name} {PEERS[self.name].setting.format(setting)}", partial(self.ask, setting, requests)
-
-    def ask(self, *request):
-        self.pipe.send(request)
-        *answer, self.memory = self.pipe.recv()
-        return answer
-
-    def stop(self):
-        self.process.terminate()
-        self.process.join()
+def runs_of(name, peer, queries, k, conditions=None):
+    requests = [(query, k) for query in queries]
+    if conditions:
+        requests = [(*request, condition) for request, condition in zip(requests, conditions)]
+    for setting in SETTINGS[name][k]:
+        yield f"{name} {peer.library.knob.format(setting)}", partial(peer.ask, setting, requests)
 
 
 def compare(runs, truth, k, unfiltered=None):
@@ -595,22 +334,20 @@ def filters(base, attributes, queries, truth):
 
 def segments(binary, program, base, queries, truth):
     """Compares the same rows in one segment and in ten."""
-    limits = ("FLUSH__BYTES", "TAIL__SLOW_BYTES", "TAIL__MAX_BYTES")
-    by_hand = {f"ELACSYM_{limit}": str(n << 30) for n, limit in enumerate(limits, 1)}
     with contextlib.ExitStack() as stack:
         runs = []
         for count in (1, 10):
             bucket = stack.enter_context(tempfile.TemporaryDirectory())
-            server = Server(binary, bucket, by_hand | {"ELACSYM_COMPACTION__ENABLED": "false"})
+            server = Server(binary, bucket, FLUSH_BY_HAND | {"compaction.enabled": "false"})
             stack.callback(server.stop)
             for ids in np.array_split(np.arange(len(base)), count):
                 for batch in batches(base[ids], {"id": ids}):
-                    server.client.ask("POST", NAMESPACE, written(batch))
-                server.client.ask("POST", "/v1/namespaces/vectors/flush")
-            found = server.client.ask("GET", STATS)["segments"]["count"]
-            search = Search(program, bucket)
+                    server.client.ask("POST", NAMESPACE, written(batch, METRIC))
+                server.client.ask("POST", f"{ADMIN}/flush")
+            found = server.stats()["segments"]["count"]
+            search = Program([program], bucket)
             stack.callback(search.stop)
-            search.settle(queries)
+            settle_search(search, queries)
             runs.append((f"elacsym in process, segments: {found}", partial(search.ask, queries, 10)))
         compare(runs, truth, 10)
 
@@ -636,35 +373,34 @@ def bench(binary, program, folder, names):
         server = Server(binary, bucket)
         stack.callback(server.stop)
         fill(server, base, attributes)
-        server.settle(queries)
+        settle_server(server, queries)
         two_clients(server, queries)
-        search = Search(program, bucket)
+        search = Program([program], bucket)
         stack.callback(search.stop)
-        search.settle(queries)
-        peers = []
+        settle_search(search, queries)
+        built = {}
         for name in names:
-            peers.append(Peer(name, stack.enter_context(tempfile.TemporaryDirectory()), base, attributes))
-            stack.callback(peers[-1].stop)
+            peer = built[name] = Peer(PEERS[name], stack.enter_context(tempfile.TemporaryDirectory()), base, attributes)
+            stack.callback(peer.stop)
+            loaded(name, base, peer.build_seconds, peer.build.cpu_seconds, peer.build.peak_mib, peer.build.stored_bytes)
         for k in (10, 100):
             runs = [elacsym(server, queries, k), ("elacsym in process", partial(search.ask, queries, k))]
-            for peer in peers:
-                runs += peer.runs(queries, k)
+            for name, peer in built.items():
+                runs += runs_of(name, peer, queries, k)
             compare(runs, truth, k)
-        held = {"elacsym": memory(server.process.pid, "VmRSS"), **{peer.name: peer.memory for peer in peers}}
+        held = {"elacsym": memory(server.process.pid, "VmRSS"), **{name: peer.memory for name, peer in built.items()}}
         print("  steady memory:", ", ".join(f"{name} {size:.0f} MB" for name, size in held.items()), flush=True)
         for name, conditions in filters(base, attributes, queries, truth):
             print(f"  filtered, {name}:", flush=True)
-            for body in bodies(queries, 10, conditions) * WARM_ROUNDS:
-                server.client.search(body)
-            search.settle(queries, conditions)
+            warm_up(server, queries, conditions)
+            settle_search(search, queries, conditions)
             wait_idle(server.process)
             runs = [elacsym(server, queries, 10, conditions)]
             runs.append(("elacsym in process", partial(search.ask, queries, 10, conditions)))
             runs.append(("elacsym in process, target 0.95", partial(search.ask, queries, 10, conditions, 95)))
             unfiltered = {name: partial(search.ask, queries, 10) for name, _ in runs} | dict([elacsym(server, queries, 10)])
-            for peer in peers:
-                if peer.name == "qdrant":
-                    runs += peer.runs(queries, 10, conditions)
+            if "qdrant" in built:
+                runs += runs_of("qdrant", built["qdrant"], queries, 10, conditions)
             compare(runs, nearest(base, attributes, queries, conditions), 10, unfiltered)
 
 
@@ -675,8 +411,6 @@ def main():
     parser.add_argument("folders", nargs="+", type=pathlib.Path)
     parser.add_argument("--peers", default=",".join(PEERS), help="separated by commas; none: --peers=")
     arguments = parser.parse_args()
-    # The threads of FAISS would else spin while they wait, and build for minutes where others use the cores.
-    os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
     names = []
     for name in filter(None, arguments.peers.split(",")):
         if importlib.util.find_spec(PEERS[name].package):

@@ -1,0 +1,282 @@
+"""Brings a server into each state, and measures it in turns with the peers."""
+
+import contextlib
+import itertools
+import json
+import statistics
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+
+from .datasets import Dataset, K, Queries
+from .loading import batch_of, load_in_bulk, written
+from .processes import Build, Process, cpu_seconds, finish_index, folder_bytes, memory, timed, wait_idle
+from .program import Program
+from .proxy import Reads
+from .remote import Remote, remote_copy
+from .report import WARM, Row, Sample, merged
+from .server import ADMIN, FLUSH_BY_HAND, NAMESPACE, Server, bodies
+from .yardstick import Yardstick
+
+# The load and the warm state are always measured: the others need the index, and are compared with warm.
+STATES = ("cold", "cold-filter", "small-cache", "restart", "warm", "filters", "writes", "unflushed")
+FIRST_QUERIES = 200
+BURST = 100
+SHARES = (0.5, 0.1, 0.01, 0.001)
+COLD_SHARE = 0.1
+UNFLUSHED_ROWS = 20_000
+WRITE_ROWS = 1_000
+# A server refuses a smaller cache.
+CACHE_BYTES_MIN = 16 << 20
+# In a program's command, this stands for a .npy file of the rows.
+BASE = "{base}"
+
+
+@dataclass(frozen=True)
+class Options:
+    binary: str
+    settings: Mapping[str, str]
+    programs: Mapping[str, Sequence[str]]
+    states: Collection[str]
+    rounds: int
+    delay_seconds: float
+    patience_seconds: float
+
+
+def over_http(server: Server, queries: Queries, include: Sequence[str] = ()) -> Sample:
+    encoded = bodies(queries.vectors, K, queries.filters, include)
+    requests = [("POST", f"{NAMESPACE}/query", body) for body in encoded]
+    cpu, taken, texts = timed(server.client.exchange, requests, server.cpu_seconds)
+    answers = [json.loads(text) for text in texts]
+    recall = queries.recall([row["id"] for row in answer["rows"]] for answer in answers)
+    counts = ("round_trips", "store_gets", "store_bytes")
+    reads = Reads(*(statistics.fmean(answer["performance"][count] for answer in answers) for count in counts))
+    return Sample(len(queries), cpu, statistics.fmean(taken), recall, reads)
+
+
+def in_process(program: Program, queries: Queries) -> Sample:
+    cpu, taken, found = program.ask(queries.vectors, K)
+    return Sample(len(queries), cpu, float(taken.mean()), queries.recall(found))
+
+
+class Run:
+    """The measurements of one set, with its files in a folder."""
+
+    def __init__(self, options: Options, dataset: Dataset, yardsticks: Sequence[Yardstick], folder: Path) -> None:
+        self.options, self.dataset, self.yardsticks, self.folder = options, dataset, yardsticks, folder
+        self.store = str(folder / "store")
+        self.random = np.random.default_rng(3)
+        self.rows: dict[tuple[str, str], Row] = {}
+        self.builds: list[Build] = []
+        self.without_turns: list[Row] = []
+
+    def measure(self) -> None:
+        wanted = self.options.states
+        self.load()
+        if "cold" in wanted or "cold-filter" in wanted:
+            with remote_copy(self.store, self.options.delay_seconds) as remote:
+                if "cold" in wanted:
+                    self.cold(remote, "first query, remote store", 1)
+                if "cold-filter" in wanted:
+                    self.cold(remote, f"the same, {100 * COLD_SHARE:g} % filter and attributes", COLD_SHARE)
+        if "small-cache" in wanted:
+            self.small_cache()
+        if "restart" in wanted:
+            for number in range(self.options.rounds):
+                with self.serve() as server:
+                    self.first_queries(server, "a restart", number)
+        # At many dimensions, the unflushed rows would else start a flush.
+        with self.serve(FLUSH_BY_HAND) as server:
+            self.settle(server)
+            self.warm(server)
+            if "filters" in wanted:
+                self.filters(server)
+            # Last, since they change the store.
+            if "writes" in wanted:
+                self.writes(server)
+            if "unflushed" in wanted:
+                self.unflushed(server)
+
+    def serve(self, settings: Mapping[str, str] | None = None, url: str = "") -> Server:
+        return Server(self.options.binary, url or self.store, {**self.options.settings, **(settings or {})})
+
+    def record(self, state: str, kind: str, process: Process, sample: Sample) -> Row:
+        row = self.rows.setdefault((state, kind), Row(state, kind))
+        row.samples.append(sample)
+        row.peak_mib = max(row.peak_mib, memory(process.pid, "VmHWM"))
+        self.without_turns.append(row)
+        print(f"{state}, {kind}: {1e6 * sample.cpu_seconds:,.0f} us, recall {sample.recall:.3f}", file=sys.stderr)
+        return row
+
+    def end_round(self) -> None:
+        """Gives each peer its turn."""
+        turns = {yardstick.name: yardstick.turn() for yardstick in self.yardsticks}
+        for row in self.without_turns:
+            row.turns.append(turns)
+        self.without_turns.clear()
+
+    def rounds(self, server: Server) -> Iterator[int]:
+        """Numbers the rounds on one server, with the peers' turns between them."""
+        for number in range(self.options.rounds):
+            server.client.reconnect()
+            yield number
+            self.end_round()
+
+    def bursts(self, ask: Callable[[Queries], Sample]) -> Callable[[], int]:
+        """Makes a function that asks the next few queries, of each kind in turn."""
+        kinds = self.dataset.kinds
+        parts = itertools.cycle([one[at : at + BURST] for one in kinds for at in range(0, len(one), BURST)])
+        return lambda: ask(next(parts)).count
+
+    def settle(self, server: Server) -> tuple[int, float]:
+        server.client.reconnect()
+        burst = self.bursts(partial(over_http, server))
+        return finish_index(server.process, burst, self.options.patience_seconds, server.claimed)
+
+    def load(self) -> None:
+        with self.serve() as server:
+            load_in_bulk(server.client, self.dataset.base, self.dataset.attributes, self.dataset.metric)
+            server.client.ask("POST", f"{ADMIN}/flush")
+            loading, loading_peak = server.cpu_seconds(), server.peak_mib()
+            first = self.first_queries(server, "a load", 0)
+            asked, each = self.settle(server)
+            # Queries may be what starts the build. All that they cost beyond a warm query is charged to it.
+            cpu = max(loading, server.cpu_seconds() - (first + asked) * each)
+            peak, segments = server.peak_mib(), server.stats()["segments"]
+        live = segments["document_bytes"] + segments["index_bytes"]
+        self.builds += [
+            Build("Elacsym", cpu, peak, live, "bytes of live segments and indexes, as reported"),
+            Build("Elacsym, the load alone", loading, loading_peak),
+            Build("Elacsym, the whole bucket", cpu, peak, folder_bytes(self.store), "with what history still keeps"),
+        ]
+
+    def first_queries(self, server: Server, after: str, number: int) -> int:
+        """Asks the kinds by turns, so that they share the slow start and the work it sets off. Returns how many."""
+        kinds = self.dataset.kinds
+        samples: dict[str, list[Sample]] = {queries.kind: [] for queries in kinds}
+        each, step = FIRST_QUERIES // len(kinds), 10
+        before = server.cpu_seconds()
+        for start, queries in itertools.product(range(number * each, (number + 1) * each, step), kinds):
+            at = start % len(queries)
+            sample = over_http(server, queries[at : at + step])
+            # Background work goes on while the client reads the answers.
+            now = server.cpu_seconds()
+            samples[queries.kind].append(replace(sample, cpu_seconds=(now - before) / sample.count))
+            before = now
+        for kind, some in samples.items():
+            self.record(f"the first {FIRST_QUERIES} after {after}", kind, server.process, merged(some))
+        self.end_round()
+        return sum(sample.count for some in samples.values() for sample in some)
+
+    def cold(self, remote: Remote, state: str, share: float) -> None:
+        kinds = [queries[: self.options.rounds] for queries in self.dataset.kinds]
+        if share < 1:
+            kinds = [self.dataset.filtered(queries, share, self.random) for queries in kinds]
+        reported: dict[str, list[Sample]] = {queries.kind: [] for queries in kinds}
+        for number in range(self.options.rounds):
+            for queries in kinds:
+                with self.serve(remote.settings, remote.url) as server:
+                    remote.proxy.reset()
+                    sample = over_http(server, queries[number : number + 1], ["stock"] if share < 1 else [])
+                    row = self.record(state, queries.kind, server.process, replace(sample, reads=remote.proxy.reads()))
+                reported[queries.kind].append(sample)
+                own = merged(reported[queries.kind]).reads
+                assert own
+                row.note = f"reported: {own.round_trips:.1f}, {own.requests:.1f}, {own.size / 1e6:.2f}"
+            self.end_round()
+
+    def small_cache(self) -> None:
+        size = max(CACHE_BYTES_MIN, self.dataset.base.nbytes // 8)
+        state = "a cache of an eighth" if size > CACHE_BYTES_MIN else f"the smallest cache, {size >> 20} MiB"
+        with self.serve({"cache.memory": f"{size}B"}) as server:
+            # No query is asked twice: the second time would find its blocks in the cache.
+            parts = self.options.rounds + 1
+            for queries in self.dataset.kinds:
+                over_http(server, queries[parts - 1 :: parts])
+            wait_idle(server.process, server.claimed)
+            for number in self.rounds(server):
+                for queries in self.dataset.kinds:
+                    sample = over_http(server, queries[number::parts])
+                    self.record(state, queries.kind, server.process, sample)
+
+    def start(self, name: str, command: Sequence[str], stack: contextlib.ExitStack) -> Program:
+        """Starts a program, and waits for its index."""
+        base = self.folder / "base.npy"
+        if any(BASE in word for word in command) and not base.exists():
+            np.save(base, self.dataset.base)
+        program = Program([word.replace(BASE, str(base)) for word in command], self.store)
+        stack.callback(program.stop)
+        burst = self.bursts(partial(in_process, program))
+        asked, each = finish_index(program.process, burst, self.options.patience_seconds)
+        cpu, peak = cpu_seconds(program.process) - asked * each, memory(program.process.pid, "VmHWM")
+        self.builds.append(
+            Build(f"{name}, in process", max(0, cpu), peak, note="from its start, on the finished bucket")
+        )
+        return program
+
+    def warm(self, server: Server) -> None:
+        with contextlib.ExitStack() as stack:
+            programs = {name: self.start(name, command, stack) for name, command in self.options.programs.items()}
+            for _ in self.rounds(server):
+                for queries in self.dataset.kinds:
+                    self.record(WARM, queries.kind, server.process, over_http(server, queries))
+                for (name, program), queries in itertools.product(programs.items(), self.dataset.kinds):
+                    self.record(f"warm, {name} in process", queries.kind, program.process, in_process(program, queries))
+
+    def filters(self, server: Server) -> None:
+        # No filter is used twice: a server may keep an index for one that repeats.
+        parts = self.options.rounds + 1
+        for share in SHARES:
+            kinds = [self.dataset.filtered(queries, share, self.random) for queries in self.dataset.kinds]
+            server.client.reconnect()
+            for queries in kinds:
+                over_http(server, queries[parts - 1 :: parts])
+            wait_idle(server.process, server.claimed)
+            for number in self.rounds(server):
+                for queries in kinds:
+                    sample = over_http(server, queries[number::parts])
+                    self.record(
+                        f"warm, a new {100 * share:g} % filter each query", queries.kind, server.process, sample
+                    )
+
+    def rewritten_rows(self) -> int:
+        # A small set stays mostly flushed.
+        return min(UNFLUSHED_ROWS, len(self.dataset.base) // 5)
+
+    def rewrite(self, server: Server, start: int, end: int) -> None:
+        """Writes rows again as they are, which keeps the true neighbours."""
+        batch = batch_of(self.dataset.base, self.dataset.attributes, start, end)
+        server.client.exchange("POST", NAMESPACE, written(batch, self.dataset.metric))
+
+    def writes(self, server: Server) -> None:
+        ids = itertools.cycle(range(self.rewritten_rows()))
+        totals: dict[str, list[float]] = {queries.kind: [] for queries in self.dataset.kinds}
+        for _ in self.rounds(server):
+            for queries in self.dataset.kinds:
+                samples, before = [], server.cpu_seconds()
+                for at, written_id in zip(range(len(queries)), ids, strict=False):
+                    self.rewrite(server, written_id, written_id + 1)
+                    samples.append(over_http(server, queries[at : at + 1]))
+                # Shows work that is moved out of the query, into the write or the background.
+                totals[queries.kind].append((server.cpu_seconds() - before) / len(queries))
+                row = self.record("warm, a write before each query", queries.kind, server.process, merged(samples))
+                row.note = f"{1e6 * statistics.median(totals[queries.kind]):,.0f} us with the write"
+
+    def unflushed(self, server: Server) -> None:
+        count = self.rewritten_rows()
+        server.client.reconnect()
+        for start in range(0, count, WRITE_ROWS):
+            self.rewrite(server, start, min(start + WRITE_ROWS, count))
+        self.bursts(partial(over_http, server))()
+        wait_idle(server.process, server.claimed)
+        for _ in self.rounds(server):
+            for queries in self.dataset.kinds:
+                row = self.record(
+                    f"warm, {count:,} unflushed rows", queries.kind, server.process, over_http(server, queries)
+                )
+                if (left := server.stats()["tail"]["rows"]) < count:
+                    row.note = f"the server flushed: only {left:,} were left"
