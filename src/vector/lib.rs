@@ -4,9 +4,11 @@
 //! Must not know: documents, schemas, segments, files, threads; a vector here is a slice of `f32`.
 //! Read first: `metric.rs` (the definitions), then [`PreparedQuery::distances`] (the entry point).
 
+mod clustering;
 mod distance;
 pub mod ivf;
 pub mod kernel;
+pub mod leaves;
 mod metric;
 pub mod rabitq;
 mod topk;

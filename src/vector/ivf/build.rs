@@ -8,10 +8,10 @@ use std::ops::Range;
 use super::clusters::Clusters;
 use super::division::ClusterMembers;
 use super::index::Index;
-use super::outliers;
 use super::reach::Reach;
-use super::rng::SplitMix64;
 use super::tree::Tree;
+use crate::clustering::outliers;
+use crate::clustering::rng::SplitMix64;
 use crate::rabitq::{RowCodeBits, Space};
 use crate::types::DistanceMetric;
 

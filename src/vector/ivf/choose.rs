@@ -1,12 +1,12 @@
 //! Cluster ranking by distance from a query, using either a scan of the centroid codes or the centroid graph.
 
 use super::clusters::Clusters;
-use super::cutoff::{SortKey, partition};
 use super::graph::{Graph, Walk};
 use super::index::Cluster;
-use super::scan::{ClusterBytes, ones};
+use super::scan::ClusterBytes;
 use super::stop::StopRule;
-use crate::kernel::{self, distance_squared};
+use crate::clustering::cutoff::{SortKey, partition};
+use crate::kernel::{self, distance_squared, ones};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};
 
 /// Assumed extent of a cluster towards the query under dot product, in spreads.

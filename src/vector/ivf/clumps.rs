@@ -3,9 +3,9 @@
 //! A code's error is proportional to the row's distance from the centroid. In a cluster of several dense clumps every row is
 //! far from the centroid, so the rows of a clump are indistinguishable. Each clump needs its own centroid.
 
-use super::kmeans::{self, chosen_rows};
-use super::outliers;
-use super::rng::SplitMix64;
+use crate::clustering::kmeans::{self, chosen_rows};
+use crate::clustering::outliers;
+use crate::clustering::rng::SplitMix64;
 use crate::kernel;
 
 /// Maximum clumps per cluster.

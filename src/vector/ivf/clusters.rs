@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use super::graph::Graph;
 use super::index::Cluster;
-use super::outliers;
 use super::reach::{Reach, Taper};
 use super::search::DEFAULT_MISS_RATE;
 use super::stop::{self, StopRule};
+use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scan_bytes};
 use crate::types::DistanceMetric;

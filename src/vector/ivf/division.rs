@@ -5,9 +5,9 @@ use std::ops::Range;
 use super::build::{CLUSTER_ROWS, place};
 use super::clumps;
 use super::index::{Cluster, Index};
-use super::kmeans::{self, chosen_rows};
-use super::outliers;
 use super::tree::Tree;
+use crate::clustering::kmeans::{self, chosen_rows};
+use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster};
 

@@ -5,11 +5,11 @@
 //!
 //! Distances are estimated from 8-bit codes around the origin of the space. The graph is built in memory and never stored.
 
-use super::cutoff::{Cutoff, SortKey, partition};
-use super::kmeans::chosen_rows;
-use super::rng::SplitMix64;
-use super::scan::ones;
+use crate::clustering::cutoff::{Cutoff, SortKey, partition};
+use crate::clustering::kmeans::chosen_rows;
+use crate::clustering::rng::SplitMix64;
 use crate::kernel;
+use crate::kernel::ones;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, encode_cluster, scan_bytes};
 
 /// Maximum out-degree.

@@ -12,9 +12,9 @@ use super::coded::QuantizedRows;
 use super::index::Index;
 use super::reach::{Reach, Taper};
 use super::recluster::{assigned, recluster};
-use super::rng::SplitMix64;
 use super::scan::{ClusterBytes, ScanFilter};
 use super::search::{Search, SearchTarget, deviations};
+use crate::clustering::rng::SplitMix64;
 use crate::rabitq::{CodeQuery, RowCodeBits, Space, decode};
 
 /// Number of pilot queries that calibrate probe counts. With a quarter as many, results vary by a factor of two.

@@ -3,8 +3,8 @@
 //! Rows only move to nearby clusters, so a few dozen comparisons suffice for thousands of clusters. The error never grows
 //! between iterations.
 
-use super::kmeans::{Lloyd, chosen_rows};
-use super::nearest::{Points, few_nearest, smallest};
+use crate::clustering::kmeans::{Lloyd, chosen_rows};
+use crate::clustering::nearest::{Points, few_nearest, smallest};
 
 /// Clusters that a row is compared with, its own among them.
 const NEIGHBOURS: usize = 32;

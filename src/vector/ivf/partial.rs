@@ -4,9 +4,9 @@ use super::clusters::RowSlot;
 use super::coded::{QuantizedRows, coded_around};
 use super::index::{Cluster, Index};
 use super::joint::JointIndex;
-use super::outliers;
 use super::reach::Reach;
 use super::recluster::{ROWS_MANY, recluster};
+use crate::clustering::outliers;
 use crate::rabitq::encode_coded;
 
 /// Rows per cluster. Neighbours have adjacent slots, so a run of consecutive matches forms a cluster.

@@ -9,10 +9,10 @@ use super::build::RangeExecutor;
 use super::choose::{Limits, Ranking};
 use super::clusters::{Clusters, Slots};
 use super::index::Index;
-use super::rng::SplitMix64;
 use super::scan::{ClusterBytes, ScanFilter};
 use super::search::{Candidate, DEFAULT_MISS_RATE, Search, SearchTarget};
 use super::stop::StopRule;
+use crate::clustering::rng::SplitMix64;
 use crate::rabitq::{CodeQuery, RowCodeBits, Space};
 
 /// Number of pilot queries.

@@ -9,9 +9,9 @@ use super::coded::QuantizedRows;
 use super::division::CLUSTER_ROWS_MAX;
 use super::index::{Cluster, Index};
 use super::joint::Source;
-use super::kmeans::{self, chosen_rows};
-use super::nearest::{Points, few_nearest, smallest};
 use super::tree::Tree;
+use crate::clustering::kmeans::{self, chosen_rows};
+use crate::clustering::nearest::{Points, few_nearest, smallest};
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, encode_coded};
 
 /// Mean rows per cluster, so that nearly every cluster fits one scan block.

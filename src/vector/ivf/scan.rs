@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::choose::ClusterProbe;
 use super::shortlist::Shortlist;
 use super::slot_filter::SlotFilter;
-use crate::kernel::prefetch;
+use crate::kernel::{ones, prefetch};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
 
 /// Rows refined per batch.
@@ -284,14 +284,4 @@ impl<'a> Scan<'a> {
         }
         self.queue.drain(..count);
     }
-}
-
-/// Lists the positions of the set bits, ascending.
-#[inline]
-pub(super) fn ones(mut word: u64) -> impl Iterator<Item = usize> {
-    std::iter::from_fn(move || {
-        let bit = (word != 0).then(|| word.trailing_zeros() as usize);
-        word &= word.wrapping_sub(1);
-        bit
-    })
 }

@@ -1,6 +1,6 @@
 //! The candidates for exact reranking.
 
-use super::cutoff::{Cutoff, SortKey};
+use crate::clustering::cutoff::{Cutoff, SortKey};
 use crate::rabitq::Estimate;
 
 /// Rows that may be among the k nearest, judging by their codes.

@@ -1,10 +1,10 @@
 //! A two-level centroid tree: a row is compared with all parents, then with the children of the nearest few.
 
-use super::cutoff::{LANES, kth_smallest};
-use super::kmeans::{self, Lloyd, chosen_rows};
-use super::nearest::{Points, smallest};
 use super::neighbours::Neighbours;
-use super::outliers;
+use crate::clustering::cutoff::{LANES, kth_smallest};
+use crate::clustering::kmeans::{self, Lloyd, chosen_rows};
+use crate::clustering::nearest::{Points, smallest};
+use crate::clustering::outliers;
 
 /// Iterations of training; more gain little.
 const ITERATIONS: usize = 9;

@@ -122,6 +122,30 @@ pub fn prefetch<T>(values: &[T]) {
     let _ = values;
 }
 
+/// Lists the positions of the set bits, ascending.
+#[inline]
+pub(crate) fn ones(mut word: u64) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let bit = (word != 0).then(|| word.trailing_zeros() as usize);
+        word &= word.wrapping_sub(1);
+        bit
+    })
+}
+
+/// Returns the values that are at most `limit`: bit `i` for value `i`.
+#[inline]
+pub(crate) fn at_most(values: &[f32; 64], limit: f32) -> u64 {
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    if has_avx2() {
+        // SAFETY: the processor has AVX2.
+        return unsafe { x86_64::at_most(values, limit) };
+    }
+    let bits = values.iter().enumerate();
+    bits.fold(0, |word, (bit, value)| {
+        word | u64::from(*value <= limit) << bit
+    })
+}
+
 /// Computes the squared length of a vector.
 #[inline]
 pub(super) fn norm_squared(vector: &[f32]) -> f32 {

@@ -190,3 +190,14 @@ fn selected_is_first_available_and_scalar_is_last() {
     assert_eq!(available().next().map(Kernels::name), Some(selected()));
     assert_eq!(available().last().map(Kernels::name), Some("scalar"));
 }
+
+#[test]
+fn at_most_marks_the_values_up_to_the_limit_and_no_nan() {
+    let mut values: [f32; 64] = std::array::from_fn(|at| (at * 37 % 64) as f32);
+    (values[5], values[63]) = (f32::NAN, f32::INFINITY);
+    for limit in [-1.0, 0.0, 31.0, f32::MAX] {
+        let marked: Vec<usize> = super::ones(super::at_most(&values, limit)).collect();
+        let expected: Vec<usize> = (0..64).filter(|at| values[*at] <= limit).collect();
+        assert_eq!(marked, expected, "{limit}");
+    }
+}

@@ -2,8 +2,9 @@
 
 use std::arch::is_x86_feature_detected;
 use std::arch::x86_64::{
-    __m256, _MM_HINT_T0, _mm_add_ps, _mm_add_ss, _mm_cvtss_f32, _mm_movehl_ps, _mm_prefetch,
-    _mm_shuffle_ps, _mm256_castps256_ps128, _mm256_extractf128_ps,
+    __m256, _CMP_LE_OQ, _MM_HINT_T0, _mm_add_ps, _mm_add_ss, _mm_cvtss_f32, _mm_movehl_ps,
+    _mm_prefetch, _mm_shuffle_ps, _mm256_castps256_ps128, _mm256_cmp_ps, _mm256_extractf128_ps,
+    _mm256_loadu_ps, _mm256_movemask_ps, _mm256_set1_ps,
 };
 
 use super::{Kernels, codes};
@@ -11,23 +12,23 @@ use super::{Kernels, codes};
 /// Differs from [`AVX512`] only in its code kernels.
 pub(super) static AVX512_VBMI: Kernels = Kernels {
     name: "avx512vbmi",
-    is_supported: || {
-        (AVX512.is_supported)()
-            && is_x86_feature_detected!("avx512bw")
-            && is_x86_feature_detected!("avx512vbmi")
-    },
-    codes: &codes::avx512::AVX512_VBMI,
+    is_supported: || (AVX512.is_supported)() && is_x86_feature_detected!("avx512vbmi"),
+    codes: &codes::avx512_vbmi::AVX512_VBMI,
     ..AVX512
 };
 
 pub(super) static AVX512: Kernels = Kernels {
     name: "avx512",
-    is_supported: || (AVX2.is_supported)() && is_x86_feature_detected!("avx512f"),
+    is_supported: || {
+        (AVX2.is_supported)()
+            && is_x86_feature_detected!("avx512f")
+            && is_x86_feature_detected!("avx512bw")
+    },
     dot: avx512::dot,
     l2_squared: avx512::l2_squared,
     dot_and_norm: avx512::dot_and_norm,
     products: avx512::products,
-    codes: &codes::avx2::AVX2,
+    codes: &codes::avx512::AVX512,
 };
 
 pub(super) static AVX2: Kernels = Kernels {
@@ -44,6 +45,18 @@ pub(super) static AVX2: Kernels = Kernels {
 pub(super) fn prefetch(address: *const f32) {
     // SAFETY: prefetching is a hint that never faults, whatever the address; SSE is part of x86-64.
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
+}
+
+#[target_feature(enable = "avx2")]
+pub(super) fn at_most(values: &[f32; 64], limit: f32) -> u64 {
+    let (limit, mut word) = (_mm256_set1_ps(limit), 0);
+    for (at, values) in values.as_chunks::<8>().0.iter().enumerate() {
+        // SAFETY: the array holds the 8 numbers read, and the load requires no alignment.
+        let values = unsafe { _mm256_loadu_ps(values.as_ptr()) };
+        let bits = _mm256_movemask_ps(_mm256_cmp_ps::<_CMP_LE_OQ>(values, limit));
+        word |= u64::from(bits as u8) << (8 * at);
+    }
+    word
 }
 
 #[target_feature(enable = "avx2")]

@@ -20,7 +20,7 @@ use crate::kernel::{
 pub(super) const ERROR_RATIO_MIN: f32 = 0.2;
 
 /// `add` and `multiply` as `f32` at the end of a row code.
-const ROW_FACTOR_BYTES: usize = 8;
+pub(super) const ROW_FACTOR_BYTES: usize = 8;
 
 /// Bits per component of a row code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -169,7 +169,12 @@ pub(super) fn split_row_code(code: &[u8]) -> (&[u8], f32, f32) {
 fn push_block(dims: usize, scan: &mut Vec<u8>) -> (&mut [u8], &mut [u8]) {
     let start = scan.len();
     scan.resize(start + scan_bytes(BLOCK_ROWS, dims), 0);
-    let (planes, factors) = scan[start..].split_at_mut(dims / 8 * BLOCK_ROWS);
+    clear_block(&mut scan[start..])
+}
+
+/// Marks all rows of a zeroed scan block as absent, and returns its planes and factors.
+pub(crate) fn clear_block(block: &mut [u8]) -> (&mut [u8], &mut [u8]) {
+    let (planes, factors) = block.split_at_mut(block.len() - FACTOR_BYTES);
     let absent = f32::INFINITY.to_le_bytes();
     factors.as_chunks_mut().0[..BLOCK_ROWS].fill(absent);
     (planes, factors)
@@ -216,10 +221,10 @@ pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
 }
 
 /// A row encoder with reusable buffers.
-struct Encoder<'a> {
+pub(super) struct Encoder<'a> {
     kernels: &'static Kernels,
-    centroid: &'a [f32],
-    residual: Vec<f32>,
+    pub(super) centroid: &'a [f32],
+    pub(super) residual: Vec<f32>,
     /// Squared norm of the residual. On underflow it is 0 and the row is treated as the centroid.
     norm_squared: f32,
     /// The quantized residual: signs or levels.
@@ -227,7 +232,7 @@ struct Encoder<'a> {
 }
 
 impl<'a> Encoder<'a> {
-    fn new(centroid: &'a [f32]) -> Self {
+    pub(super) fn new(centroid: &'a [f32]) -> Self {
         Self {
             kernels: kernel::active(),
             centroid,
@@ -239,7 +244,7 @@ impl<'a> Encoder<'a> {
 
     /// Loads the next row and computes its residual.
     #[inline(always)]
-    fn load_row(&mut self, placed: &[f32]) {
+    pub(super) fn load_row(&mut self, placed: &[f32]) {
         let components = placed.iter().zip(self.centroid);
         for (component, (y, c)) in self.residual.iter_mut().zip(components) {
             *component = y - c;
@@ -248,7 +253,7 @@ impl<'a> Encoder<'a> {
     }
 
     #[inline(always)]
-    fn dot(&self, a: &[f32], b: &[f32]) -> f32 {
+    pub(super) fn dot(&self, a: &[f32], b: &[f32]) -> f32 {
         let mut dot = [0.0];
         self.kernels.dot(a, b, &mut dot);
         dot[0]
@@ -264,18 +269,14 @@ impl<'a> Encoder<'a> {
             .as_chunks_mut::<4>()
             .0;
         for (planes, components) in planes.iter_mut().zip(self.residual.as_chunks::<32>().0) {
-            let mut signs = 0_u32;
-            for (bit, r) in components.iter().enumerate() {
-                signs |= u32::from(*r > 0.0) << bit;
-            }
-            for (plane, byte) in planes.iter_mut().zip(signs.to_le_bytes()) {
+            for (plane, byte) in planes.iter_mut().zip(signs(components)) {
                 plane[at] = byte;
             }
         }
     }
 
     #[inline(always)]
-    fn scan_factors(&mut self, offset: f32) -> ScanFactors {
+    pub(super) fn scan_factors(&mut self, offset: f32) -> ScanFactors {
         if self.norm_squared == 0.0 {
             return ScanFactors {
                 add: offset,
@@ -302,7 +303,7 @@ impl<'a> Encoder<'a> {
     }
 
     #[inline(always)]
-    fn append_row_code(
+    pub(super) fn append_row_code(
         &mut self,
         bits: RowCodeBits,
         offset: f32,
@@ -364,15 +365,25 @@ impl<'a> Encoder<'a> {
     }
 }
 
+/// The sign bits of 32 components.
+#[inline(always)]
+pub(super) fn signs(components: &[f32; 32]) -> [u8; 4] {
+    let mut signs = 0_u32;
+    for (bit, r) in components.iter().enumerate() {
+        signs |= u32::from(*r > 0.0) << bit;
+    }
+    signs.to_le_bytes()
+}
+
 /// The factors that convert a query's dot product with the signs into a distance.
-struct ScanFactors {
-    add: f32,
-    multiply: u16,
-    error: u16,
+pub(super) struct ScanFactors {
+    pub(super) add: f32,
+    pub(super) multiply: u16,
+    pub(super) error: u16,
 }
 
 impl ScanFactors {
-    fn write(&self, row: usize, factors: &mut [u8]) {
+    pub(super) fn write(&self, row: usize, factors: &mut [u8]) {
         let (add, halves) = factors.split_at_mut(4 * BLOCK_ROWS);
         let (multiply, error) = halves.split_at_mut(2 * BLOCK_ROWS);
         let half = half_position(row);

@@ -18,11 +18,15 @@ mod encode;
 mod query;
 mod rotation;
 mod round;
+mod single;
 mod space;
 
 pub use encode::{CodedRow, RowCodeBits, decode, encode_cluster, encode_coded, scan_bytes, step};
 pub use query::{CodeQuery, Estimate, ROUNDING};
 pub use space::Space;
+
+pub(crate) use encode::clear_block;
+pub(crate) use single::{ScanEncoder, put_scan_code, scan_code_bytes, scan_error, snap};
 
 pub use super::kernel::codes::BLOCK_ROWS;
 

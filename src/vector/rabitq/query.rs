@@ -5,7 +5,7 @@ use super::round::{max_abs, nearest_bits};
 use super::space::Space;
 use crate::kernel::{
     self, Kernels,
-    codes::{Bound, ByteTable, LEVEL_MAX, LOOKUP_MAX, Levels, Line, LookupTables},
+    codes::{BLOCK_ROWS, Bound, ByteTable, LEVEL_MAX, LOOKUP_MAX, Levels, Line, LookupTables},
 };
 
 /// Default error bound of an estimate, in standard deviations, as in the RaBitQ paper. A row at the top-k boundary is lost with
@@ -154,14 +154,39 @@ impl CodeQuery {
         centroid_distance: f32,
         threshold: f32,
     ) -> u64 {
-        let bound = Bound {
+        let bound = self.bound(deviations, centroid_distance, threshold);
+        self.kernels.survivors(block, &self.lookup_tables, &bound)
+    }
+
+    /// Like [`Self::survivors`], and writes the estimated distance of every row, less `centroid_distance`.
+    #[inline(always)]
+    pub(crate) fn scan(
+        &self,
+        block: &[u8],
+        centroid_distance: f32,
+        threshold: f32,
+        estimates: &mut [f32; BLOCK_ROWS],
+    ) -> u64 {
+        let bound = self.bound(self.deviations, centroid_distance, threshold);
+        self.kernels
+            .scan(block, &self.lookup_tables, &bound, estimates)
+    }
+
+    /// The factor from the `error` of a scan code to the standard deviation of its estimate.
+    #[inline(always)]
+    pub(crate) fn error_scale(&self, centroid_distance: f32) -> f32 {
+        (centroid_distance + self.lookup_variance).sqrt()
+    }
+
+    #[inline(always)]
+    fn bound(&self, deviations: f32, centroid_distance: f32, threshold: f32) -> Bound {
+        Bound {
             scale: self.lookup_scale,
             offset: self.lookup_offset,
-            margin: deviations * (centroid_distance + self.lookup_variance).sqrt(),
+            margin: deviations * self.error_scale(centroid_distance),
             // Doubled to cover both the distance and the row's terms of similar magnitude.
             limit: threshold - centroid_distance + 2.0 * ROUNDING * centroid_distance,
-        };
-        self.kernels.survivors(block, &self.lookup_tables, &bound)
+        }
     }
 
     /// Prefetches a row code for [`Self::distance`]. Survivors are scattered, which defeats the hardware prefetcher;

@@ -132,7 +132,7 @@ impl Space {
     }
 
     /// The metric-specific offset added to a row's squared euclidean distance.
-    pub(super) fn distance_offset(&self, placed: &[f32]) -> f32 {
+    pub(crate) fn distance_offset(&self, placed: &[f32]) -> f32 {
         match self.metric {
             DistanceMetric::EuclideanSquared => 0.0,
             // The zero vector is at distance 1 from every unit vector, but must score as orthogonal: 2.

@@ -8,7 +8,7 @@ use std::arch::x86_64::{
     _mm256_fmadd_ps, _mm256_fnmadd_ps, _mm256_loadu_ps, _mm256_loadu_si256, _mm256_madd_epi16,
     _mm256_movemask_ps, _mm256_set1_epi8, _mm256_set1_epi16, _mm256_set1_epi32, _mm256_set1_ps,
     _mm256_setzero_si256, _mm256_shuffle_epi8, _mm256_slli_epi16, _mm256_slli_epi32,
-    _mm256_srli_epi16, _mm256_srli_epi32, _mm256_sub_epi16,
+    _mm256_srli_epi16, _mm256_srli_epi32, _mm256_storeu_ps, _mm256_sub_epi16,
 };
 
 use super::scalar::{nibble_table_lines, nibble_tables};
@@ -31,6 +31,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;
     let at = planes.len().min(LINES_PER_FLUSH);
@@ -45,12 +46,26 @@ fn survivors(
     }
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<32>().0, halves.as_chunks::<32>().0);
-    let mut survivors = 0;
+    let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
     for at in 0..4 {
         let (multiply, error) = (bf16_pair(&halves[at]), bf16_pair(&halves[4 + at]));
         let rows = at % 2 + at / 2 * 4;
-        let low = survivors_8(sums[rows], &add[rows], multiply.0, error.0, bound);
-        let high = survivors_8(sums[rows + 2], &add[rows + 2], multiply.1, error.1, bound);
+        let low = survivors_8(
+            sums[rows],
+            &add[rows],
+            multiply.0,
+            error.0,
+            bound,
+            &mut estimates[rows],
+        );
+        let high = survivors_8(
+            sums[rows + 2],
+            &add[rows + 2],
+            multiply.1,
+            error.1,
+            bound,
+            &mut estimates[rows + 2],
+        );
         survivors |= (u64::from(low) | u64::from(high) << 16) << (8 * rows);
     }
     survivors
@@ -145,6 +160,7 @@ fn survivors_8(
     multiply: __m256,
     error: __m256,
     bound: &Bound,
+    estimates: &mut [f32; 8],
 ) -> u8 {
     // SAFETY: the array holds the 32 bytes read, and the load requires no alignment.
     let add = unsafe { _mm256_loadu_ps(add.as_ptr().cast()) };
@@ -154,6 +170,8 @@ fn survivors_8(
         _mm256_set1_ps(bound.offset),
     );
     let estimate = _mm256_fmadd_ps(multiply, t, add);
+    // SAFETY: the array has room for the 8 numbers written, and the store requires no alignment.
+    unsafe { _mm256_storeu_ps(estimates.as_mut_ptr(), estimate) };
     let lower = _mm256_fnmadd_ps(error, _mm256_set1_ps(bound.margin), estimate);
     let survives = _mm256_cmp_ps::<_CMP_LT_OQ>(lower, _mm256_set1_ps(bound.limit));
     _mm256_movemask_ps(survives) as u8

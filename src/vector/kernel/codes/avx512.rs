@@ -1,181 +1,166 @@
-//! AVX-512 with VBMI: 64-entry lookups, 64 rows per register.
-//!
-//! A lookup uses the low 6 bits of each byte. Planes are processed in threes: one direct lookup each, and a fourth indexed by
-//! the upper 2 bits of all three.
+//! AVX-512 with BW: 16-entry lookups, 64 rows per register.
 
 use std::arch::x86_64::{
-    __m256i, __m512, __m512i, _CMP_LT_OQ, _mm256_loadu_si256, _mm512_add_epi8, _mm512_add_epi16,
-    _mm512_add_epi32, _mm512_add_epi64, _mm512_and_si512, _mm512_broadcast_i64x4,
-    _mm512_castsi512_ps, _mm512_castsi512_si256, _mm512_cmp_ps_mask, _mm512_cvtepi32_epi64,
-    _mm512_cvtepi32_ps, _mm512_cvtepu8_epi16, _mm512_extracti64x4_epi64, _mm512_fmadd_ps,
-    _mm512_fnmadd_ps, _mm512_loadu_ps, _mm512_loadu_si512, _mm512_madd_epi16,
-    _mm512_mask_srli_epi16, _mm512_permutexvar_epi8, _mm512_reduce_add_epi64, _mm512_set1_epi8,
-    _mm512_set1_epi16, _mm512_set1_epi32, _mm512_set1_ps, _mm512_setzero_si512, _mm512_slli_epi16,
-    _mm512_slli_epi32, _mm512_srli_epi16, _mm512_srli_epi32, _mm512_sub_epi16,
-    _mm512_ternarylogic_epi32,
+    __m256i, __m512, __m512i, _CMP_LT_OQ, _mm_loadu_si128, _mm256_loadu_si256, _mm512_add_epi8,
+    _mm512_add_epi16, _mm512_add_epi32, _mm512_add_epi64, _mm512_and_si512, _mm512_broadcast_i32x4,
+    _mm512_broadcast_i64x4, _mm512_castsi512_ps, _mm512_castsi512_si256, _mm512_cmp_ps_mask,
+    _mm512_cvtepi32_epi64, _mm512_cvtepi32_ps, _mm512_cvtepu8_epi16, _mm512_extracti64x4_epi64,
+    _mm512_fmadd_ps, _mm512_fnmadd_ps, _mm512_loadu_ps, _mm512_loadu_si512, _mm512_madd_epi16,
+    _mm512_mask_srli_epi16, _mm512_reduce_add_epi64, _mm512_set1_epi8, _mm512_set1_epi16,
+    _mm512_set1_epi32, _mm512_set1_ps, _mm512_setzero_si512, _mm512_shuffle_epi8,
+    _mm512_slli_epi16, _mm512_slli_epi32, _mm512_srli_epi16, _mm512_srli_epi32, _mm512_storeu_ps,
+    _mm512_sub_epi16,
 };
 
-use super::{BLOCK_ROWS, Bound, ByteTable, CodeKernels, FACTOR_BYTES, Line, LookupTables};
+use super::scalar::{nibble_table_lines, nibble_tables};
+use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line};
 
-pub(in crate::kernel) static AVX512_VBMI: CodeKernels = CodeKernels {
-    lookup_tables,
-    lookup_lines: |planes| 4 * planes.div_ceil(3),
+pub(in crate::kernel) static AVX512: CodeKernels = CodeKernels {
+    lookup_tables: nibble_tables,
+    lookup_lines: nibble_table_lines,
     survivors,
     product_4,
     product_8,
 };
 
-/// Steps, of three planes each, after which the 16-bit sums may overflow.
-const STEPS_PER_FLUSH: usize = 256;
+/// Table lines, of two planes each, after which the 16-bit sums may overflow.
+const LINES_PER_FLUSH: usize = 256;
 
-/// The bits of `a` where `mask` is set, those of `b` elsewhere.
-const SELECT: i32 = 0xca;
-
-/// Builds four tables per three planes: one for the low bits of each, one for their combined high bits.
-fn lookup_tables(tables: &[ByteTable]) -> LookupTables {
-    const ABSENT: ByteTable = ByteTable {
-        low: [0; 16],
-        middle: [0; 4],
-        high: [0; 4],
-    };
-    let mut lines = Vec::with_capacity(4 * tables.len().div_ceil(3));
-    for tables in tables.chunks(3) {
-        let planes = [0, 1, 2].map(|plane| tables.get(plane).unwrap_or(&ABSENT));
-        lines.extend(planes.map(|table| combine_tables(&table.low, &table.middle)));
-        let [first, second, third] = planes.map(|table| table.high);
-        let first_two = std::array::from_fn(|bits| first[bits % 4] + second[bits / 4]);
-        lines.push(combine_tables(&first_two, &third));
-    }
-    lines.into()
-}
-
-/// Builds a 6-bit table by adding the tables for the first 4 and the last 2 bits.
-fn combine_tables(first: &[u8; 16], last: &[u8; 4]) -> Line<[u8; 64]> {
-    let mut line = [0; 64];
-    for (entries, last) in line.as_chunks_mut::<16>().0.iter_mut().zip(last) {
-        *entries = first.map(|first| first + last);
-    }
-    Line(line)
-}
-
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn survivors(
     planes: &[[u8; 64]],
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
-    let tables = lookup_tables.as_chunks::<4>().0;
-    let at = tables.len().min(STEPS_PER_FLUSH);
-    let planes_at = planes.len().min(3 * STEPS_PER_FLUSH);
-    let mut sums = sums(&planes[..planes_at], &tables[..at]);
-    for (planes, tables) in planes[planes_at..]
-        .chunks(3 * STEPS_PER_FLUSH)
-        .zip(tables[at..].chunks(STEPS_PER_FLUSH))
-    {
-        for (sum, more) in sums.iter_mut().zip(self::sums(planes, tables)) {
+    let mut sums = [_mm512_setzero_si512(); 4];
+    let parts = planes.as_chunks::<2>().0.chunks(LINES_PER_FLUSH);
+    for (planes, lookup_tables) in parts.zip(lookup_tables.chunks(LINES_PER_FLUSH)) {
+        let mut part = Sums16::new();
+        for (planes, tables) in planes.iter().zip(lookup_tables) {
+            part.add(look_up(planes, tables));
+        }
+        part.flush(&mut sums);
+    }
+    survivors_64(&sums, factors, bound, estimates)
+}
+
+/// Adds up the entries of 64 rows in two planes: four of at most 63.
+#[inline]
+#[target_feature(enable = "avx512f,avx512bw")]
+fn look_up([first, second]: &[[u8; 64]; 2], Line(tables): &Line<[u8; 64]>) -> __m512i {
+    let (tables, nibble) = (tables.as_chunks::<16>().0, _mm512_set1_epi8(15));
+    let (first, second) = (load(first), load(second));
+    let first_high = _mm512_and_si512(_mm512_srli_epi16::<4>(first), nibble);
+    let second_high = _mm512_and_si512(_mm512_srli_epi16::<4>(second), nibble);
+    _mm512_add_epi8(
+        _mm512_add_epi8(
+            _mm512_shuffle_epi8(broadcast(&tables[0]), _mm512_and_si512(first, nibble)),
+            _mm512_shuffle_epi8(broadcast(&tables[1]), first_high),
+        ),
+        _mm512_add_epi8(
+            _mm512_shuffle_epi8(broadcast(&tables[2]), _mm512_and_si512(second, nibble)),
+            _mm512_shuffle_epi8(broadcast(&tables[3]), second_high),
+        ),
+    )
+}
+
+#[inline]
+#[target_feature(enable = "avx512f,avx512bw")]
+fn broadcast(table: &[u8; 16]) -> __m512i {
+    // SAFETY: the array holds the 16 bytes read, and the load requires no alignment.
+    _mm512_broadcast_i32x4(unsafe { _mm_loadu_si128(table.as_ptr().cast()) })
+}
+
+/// Sums of 64 bytes, each in 16 bits.
+pub(super) struct Sums16 {
+    /// Lanes of two bytes each, added as one number: wraps around.
+    both: __m512i,
+    /// The upper bytes alone, used to correct `both` at the end.
+    upper: __m512i,
+}
+
+impl Sums16 {
+    #[inline]
+    #[target_feature(enable = "avx512f,avx512bw")]
+    pub(super) fn new() -> Self {
+        Self {
+            both: _mm512_setzero_si512(),
+            upper: _mm512_setzero_si512(),
+        }
+    }
+
+    #[inline]
+    #[target_feature(enable = "avx512f,avx512bw")]
+    pub(super) fn add(&mut self, bytes: __m512i) {
+        self.both = _mm512_add_epi16(self.both, bytes);
+        self.upper = _mm512_add_epi16(self.upper, _mm512_srli_epi16::<8>(bytes));
+    }
+
+    /// Adds these sums to those of 32 bits, which hold 16 rows per register, in order.
+    #[inline]
+    #[target_feature(enable = "avx512f,avx512bw")]
+    pub(super) fn flush(self, sums: &mut [__m512i; 4]) {
+        let lower = _mm512_sub_epi16(self.both, _mm512_slli_epi16::<8>(self.upper));
+        let low_half = _mm512_set1_epi32(0xffff);
+        let widened = [
+            _mm512_and_si512(lower, low_half),
+            _mm512_and_si512(self.upper, low_half),
+            _mm512_srli_epi32::<16>(lower),
+            _mm512_srli_epi32::<16>(self.upper),
+        ];
+        for (sum, more) in sums.iter_mut().zip(widened) {
             *sum = _mm512_add_epi32(*sum, more);
         }
     }
+}
+
+/// Turns the sums of a block into estimates, and tests them against the bound.
+#[inline]
+#[target_feature(enable = "avx512f,avx512bw")]
+pub(super) fn survivors_64(
+    sums: &[__m512i; 4],
+    factors: &[u8; FACTOR_BYTES],
+    bound: &Bound,
+    estimates: &mut [f32; BLOCK_ROWS],
+) -> u64 {
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<64>().0, halves.as_chunks::<64>().0);
-    let mut survivors = 0;
+    let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
     for at in 0..2 {
         let (multiply, error) = (bf16_pair(&halves[at]), bf16_pair(&halves[2 + at]));
         let rows = 2 * at;
-        let low = survivors_16(sums[rows], &add[rows], multiply.0, error.0, bound);
-        let high = survivors_16(sums[rows + 1], &add[rows + 1], multiply.1, error.1, bound);
+        let low = survivors_16(
+            sums[rows],
+            &add[rows],
+            multiply.0,
+            error.0,
+            bound,
+            &mut estimates[rows],
+        );
+        let high = survivors_16(
+            sums[rows + 1],
+            &add[rows + 1],
+            multiply.1,
+            error.1,
+            bound,
+            &mut estimates[rows + 1],
+        );
         survivors |= (u64::from(low) | u64::from(high) << 16) << (16 * rows);
     }
     survivors
 }
 
-/// Sums of rows, 16 per register, in order.
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
-fn sums(planes: &[[u8; 64]], tables: &[[Line<[u8; 64]>; 4]]) -> [__m512i; 4] {
-    // Lanes of 16 bits have two bytes each. `both` adds them as one number and wraps around; `upper` adds the
-    // upper bytes alone, to correct `both` at the end.
-    let (mut both, mut upper) = (_mm512_setzero_si512(), _mm512_setzero_si512());
-    let (triples, rest) = planes.as_chunks::<3>();
-    for (planes, tables) in triples.iter().zip(tables) {
-        let entries = look_up(planes, tables);
-        both = _mm512_add_epi16(both, entries);
-        upper = _mm512_add_epi16(upper, _mm512_srli_epi16::<8>(entries));
-    }
-    if let ([first, others @ ..], Some(tables)) = (rest, tables.get(triples.len())) {
-        let entries = look_up_rest(first, others.first(), tables);
-        both = _mm512_add_epi16(both, entries);
-        upper = _mm512_add_epi16(upper, _mm512_srli_epi16::<8>(entries));
-    }
-    let lower = _mm512_sub_epi16(both, _mm512_slli_epi16::<8>(upper));
-    let low_half = _mm512_set1_epi32(0xffff);
-    [
-        _mm512_and_si512(lower, low_half),
-        _mm512_and_si512(upper, low_half),
-        _mm512_srli_epi32::<16>(lower),
-        _mm512_srli_epi32::<16>(upper),
-    ]
-}
-
-/// Adds up the entries of 64 rows in three planes: four of at most 63.
-#[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
-fn look_up(planes: &[[u8; 64]; 3], tables: &[Line<[u8; 64]>; 4]) -> __m512i {
-    let planes = [load(&planes[0]), load(&planes[1]), load(&planes[2])];
-    let high_bits = _mm512_ternarylogic_epi32::<SELECT>(
-        _mm512_set1_epi8(0x0f),
-        _mm512_ternarylogic_epi32::<SELECT>(
-            _mm512_set1_epi8(0x03),
-            _mm512_srli_epi16::<6>(planes[0]),
-            _mm512_srli_epi16::<4>(planes[1]),
-        ),
-        _mm512_srli_epi16::<2>(planes[2]),
-    );
-    _mm512_add_epi8(
-        _mm512_add_epi8(
-            _mm512_permutexvar_epi8(planes[0], load(&tables[0].0)),
-            _mm512_permutexvar_epi8(planes[1], load(&tables[1].0)),
-        ),
-        _mm512_add_epi8(
-            _mm512_permutexvar_epi8(planes[2], load(&tables[2].0)),
-            _mm512_permutexvar_epi8(high_bits, load(&tables[3].0)),
-        ),
-    )
-}
-
-/// Like `look_up`, for the one or two remaining planes.
-#[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
-fn look_up_rest(
-    first: &[u8; 64],
-    second: Option<&[u8; 64]>,
-    tables: &[Line<[u8; 64]>; 4],
-) -> __m512i {
-    let first = load(first);
-    let mut high_bits = _mm512_and_si512(_mm512_srli_epi16::<6>(first), _mm512_set1_epi8(0x03));
-    let mut entries = _mm512_permutexvar_epi8(first, load(&tables[0].0));
-    if let Some(second) = second {
-        let second = load(second);
-        let second_bits = _mm512_and_si512(_mm512_srli_epi16::<4>(second), _mm512_set1_epi8(0x0c));
-        high_bits = _mm512_add_epi8(high_bits, second_bits);
-        let second_entries = _mm512_permutexvar_epi8(second, load(&tables[1].0));
-        entries = _mm512_add_epi8(entries, second_entries);
-    }
-    _mm512_add_epi8(
-        entries,
-        _mm512_permutexvar_epi8(high_bits, load(&tables[3].0)),
-    )
-}
-
-#[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn survivors_16(
     sums: __m512i,
     add: &[u8; 64],
     multiply: __m512,
     error: __m512,
     bound: &Bound,
+    estimates: &mut [f32; 16],
 ) -> u16 {
     // SAFETY: the array holds the 64 bytes read, and the load requires no alignment.
     let add = unsafe { _mm512_loadu_ps(add.as_ptr().cast()) };
@@ -185,12 +170,14 @@ fn survivors_16(
         _mm512_set1_ps(bound.offset),
     );
     let estimate = _mm512_fmadd_ps(multiply, t, add);
+    // SAFETY: the array has room for the 16 numbers written, and the store requires no alignment.
+    unsafe { _mm512_storeu_ps(estimates.as_mut_ptr(), estimate) };
     let lower = _mm512_fnmadd_ps(error, _mm512_set1_ps(bound.margin), estimate);
     _mm512_cmp_ps_mask::<_CMP_LT_OQ>(lower, _mm512_set1_ps(bound.limit))
 }
 
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
-fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
+#[target_feature(enable = "avx512f,avx512bw")]
+pub(super) fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let mut sums = _mm512_setzero_si512();
     let pairs = levels.as_chunks::<2>().0.iter();
     for ([first, second], codes) in pairs.zip(codes.as_chunks::<32>().0) {
@@ -201,8 +188,8 @@ fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     sum_lanes(sums)
 }
 
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
-fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
+#[target_feature(enable = "avx512f,avx512bw")]
+pub(super) fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let mut sums = _mm512_setzero_si512();
     for (levels, codes) in levels.iter().zip(codes.as_chunks::<32>().0) {
         sums = add_products(sums, levels, _mm512_cvtepu8_epi16(load_half(codes)));
@@ -212,7 +199,7 @@ fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
 
 /// Extracts the first nibble of each 16-bit lane in the lower half of the register, and the second in the upper half.
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn low_nibbles(codes: __m512i) -> __m512i {
     let shifted = _mm512_mask_srli_epi16::<4>(codes, 0xffff_0000, codes);
     _mm512_and_si512(shifted, _mm512_set1_epi16(15))
@@ -220,7 +207,7 @@ fn low_nibbles(codes: __m512i) -> __m512i {
 
 /// Adds products in pairs: a lane grows by `2 * 255 * LEVEL_MAX` at most, and has room for 514 of those.
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn add_products(sums: __m512i, levels: &Line<[i16; 32]>, codes: __m512i) -> __m512i {
     // SAFETY: the array holds the 64 bytes read, and the load requires no alignment.
     let levels = unsafe { _mm512_loadu_si512(levels.0.as_ptr().cast()) };
@@ -228,7 +215,7 @@ fn add_products(sums: __m512i, levels: &Line<[i16; 32]>, codes: __m512i) -> __m5
 }
 
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn sum_lanes(sums: __m512i) -> i64 {
     _mm512_reduce_add_epi64(_mm512_add_epi64(
         _mm512_cvtepi32_epi64(_mm512_castsi512_si256(sums)),
@@ -237,14 +224,14 @@ fn sum_lanes(sums: __m512i) -> i64 {
 }
 
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
-fn load(bytes: &[u8; 64]) -> __m512i {
+#[target_feature(enable = "avx512f,avx512bw")]
+pub(super) fn load(bytes: &[u8; 64]) -> __m512i {
     // SAFETY: the array holds the 64 bytes read, and the load requires no alignment.
     unsafe { _mm512_loadu_si512(bytes.as_ptr().cast()) }
 }
 
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn load_half(bytes: &[u8; 32]) -> __m256i {
     // SAFETY: the array holds the 32 bytes read, and the load requires no alignment.
     unsafe { _mm256_loadu_si256(bytes.as_ptr().cast()) }
@@ -252,7 +239,7 @@ fn load_half(bytes: &[u8; 32]) -> __m256i {
 
 /// Unpacks the lower and upper `bf16` of each `u32`; a `bf16` is the upper half of an `f32`.
 #[inline]
-#[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
+#[target_feature(enable = "avx512f,avx512bw")]
 fn bf16_pair(halves: &[u8; 64]) -> (__m512, __m512) {
     let halves = load(halves);
     let upper = _mm512_and_si512(halves, _mm512_set1_epi32(!0xffff));

@@ -21,6 +21,8 @@ use super::Kernels;
 pub(super) mod avx2;
 #[cfg(all(target_arch = "x86_64", not(miri)))]
 pub(super) mod avx512;
+#[cfg(all(target_arch = "x86_64", not(miri)))]
+pub(super) mod avx512_vbmi;
 #[cfg(all(target_arch = "aarch64", not(miri)))]
 pub(super) mod neon;
 pub(super) mod scalar;
@@ -91,9 +93,14 @@ pub(crate) struct Bound {
 
 /// Arranges tables, one per plane, for a set's [`SurvivorKernel`].
 pub(super) type LookupTableBuilder = fn(&[ByteTable]) -> LookupTables;
-/// Survivors of a block, as bits: planes `[dims / 8, 64]`, factors, tables, bound.
-pub(super) type SurvivorKernel =
-    unsafe fn(&[[u8; 64]], &[u8; FACTOR_BYTES], &[Line<[u8; 64]>], &Bound) -> u64;
+/// Survivors of a block, as bits: planes `[dims / 8, 64]`, factors, tables, bound, and room for the estimate of each row.
+pub(super) type SurvivorKernel = unsafe fn(
+    &[[u8; 64]],
+    &[u8; FACTOR_BYTES],
+    &[Line<[u8; 64]>],
+    &Bound,
+    &mut [f32; BLOCK_ROWS],
+) -> u64;
 /// Sum of `level * code` over all dimensions: levels `[dims]`, codes `[dims]` of 4 or 8 bits.
 pub(super) type ProductKernel = unsafe fn(&[Line<[i16; 32]>], &[u8]) -> i64;
 
@@ -125,6 +132,18 @@ impl Kernels {
         lookup_tables: &[Line<[u8; 64]>],
         bound: &Bound,
     ) -> u64 {
+        self.scan(block, lookup_tables, bound, &mut [0.0; BLOCK_ROWS])
+    }
+
+    /// Like [`Self::survivors`], and writes the estimate of every row.
+    #[inline]
+    pub(crate) fn scan(
+        &self,
+        block: &[u8],
+        lookup_tables: &[Line<[u8; 64]>],
+        bound: &Bound,
+        estimates: &mut [f32; BLOCK_ROWS],
+    ) -> u64 {
         let (planes, factors) = block
             .split_last_chunk::<FACTOR_BYTES>()
             .expect("a scan block ends with its factors");
@@ -134,7 +153,7 @@ impl Kernels {
             "a scan block must have the dimensions of the query"
         );
         // SAFETY: there are tables for every plane, and a reachable set is supported by this processor.
-        unsafe { (self.codes.survivors)(planes, factors, lookup_tables, bound) }
+        unsafe { (self.codes.survivors)(planes, factors, lookup_tables, bound, estimates) }
     }
 
     /// Sums `level * code` over codes of 4 bits: of each 32 bytes, `u16` number `i` has dimensions `i`, `16 + i`,

@@ -7,7 +7,8 @@ use std::arch::aarch64::{
     vget_high_s16, vget_high_u8, vget_low_s16, vget_low_u8, vld1q_s16, vld1q_u8, vld1q_u32,
     vmlal_s16, vmovl_u8, vqtbl1q_u8, vreinterpretq_f32_u8, vreinterpretq_f32_u32,
     vreinterpretq_s16_u16, vreinterpretq_u16_u8, vreinterpretq_u32_u8, vreinterpretq_u32_u16,
-    vshlq_n_u16, vshlq_n_u32, vshrq_n_u8, vshrq_n_u16, vshrq_n_u32, vsraq_n_u16, vsubq_u16,
+    vshlq_n_u16, vshlq_n_u32, vshrq_n_u8, vshrq_n_u16, vshrq_n_u32, vsraq_n_u16, vst1q_f32,
+    vsubq_u16,
 };
 
 use super::scalar::{nibble_table_lines, nibble_tables};
@@ -30,6 +31,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;
     let at = planes.len().min(LINES_PER_FLUSH);
@@ -44,12 +46,26 @@ fn survivors(
     }
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<16>().0, halves.as_chunks::<16>().0);
-    let mut survivors = 0;
+    let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
     for at in 0..8 {
         let (multiply, error) = (bf16_pair(&halves[at]), bf16_pair(&halves[8 + at]));
         let rows = at % 4 + at / 4 * 8;
-        let low = survivors_4(sums[rows], &add[rows], multiply.0, error.0, bound);
-        let high = survivors_4(sums[rows + 4], &add[rows + 4], multiply.1, error.1, bound);
+        let low = survivors_4(
+            sums[rows],
+            &add[rows],
+            multiply.0,
+            error.0,
+            bound,
+            &mut estimates[rows],
+        );
+        let high = survivors_4(
+            sums[rows + 4],
+            &add[rows + 4],
+            multiply.1,
+            error.1,
+            bound,
+            &mut estimates[rows + 4],
+        );
         survivors |= (u64::from(low) | u64::from(high) << 16) << (4 * rows);
     }
     survivors
@@ -119,6 +135,7 @@ fn survivors_4(
     multiply: float32x4_t,
     error: float32x4_t,
     bound: &Bound,
+    estimates: &mut [f32; 4],
 ) -> u8 {
     let t = vfmaq_f32(
         vdupq_n_f32(bound.offset),
@@ -127,6 +144,8 @@ fn survivors_4(
     );
     let add = vreinterpretq_f32_u8(load(add));
     let estimate = vfmaq_f32(add, multiply, t);
+    // SAFETY: the array has room for the 4 numbers written.
+    unsafe { vst1q_f32(estimates.as_mut_ptr(), estimate) };
     let lower = vfmsq_f32(estimate, error, vdupq_n_f32(bound.margin));
     let survives = vcltq_f32(lower, vdupq_n_f32(bound.limit));
     vaddvq_u32(vandq_u32(survives, load_u32(&[1, 2, 4, 8]))) as u8

@@ -41,6 +41,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let mut sums = [0_u32; BLOCK_ROWS];
     let tables = lookup_tables
@@ -66,6 +67,7 @@ fn survivors(
         let t = (sum as f32).mul_add(bound.scale, bound.offset);
         let estimate = from_bf16(multiply[half]).mul_add(t, f32::from_le_bytes(add[row]));
         let lower = from_bf16(error[half]).mul_add(-bound.margin, estimate);
+        estimates[row] = estimate;
         survivors |= u64::from(lower < bound.limit) << row;
     }
     survivors

@@ -84,7 +84,7 @@ fn every_scan_kernel_computes_the_exact_lookup_table_sums() {
 
 /// Different processors must select exactly the same survivors.
 #[test]
-fn every_scan_kernel_selects_the_same_rows_as_scalar() {
+fn every_scan_kernel_estimates_and_selects_the_same_rows_as_scalar() {
     let scalar = available().last().expect("the scalar set runs everywhere");
     let mut numbers = Numbers(1);
     let mut survivors = 0;
@@ -112,9 +112,15 @@ fn every_scan_kernel_selects_the_same_rows_as_scalar() {
             margin: 1.9,
             limit: 3.3,
         };
-        let found =
-            |kernels: &Kernels| kernels.survivors(&block, &kernels.lookup_tables(&tables), &bound);
-        survivors += found(scalar).count_ones();
+        let found = |kernels: &Kernels| {
+            let (lookup_tables, mut estimates) =
+                (kernels.lookup_tables(&tables), [f32::NAN; BLOCK_ROWS]);
+            (
+                kernels.scan(&block, &lookup_tables, &bound, &mut estimates),
+                estimates,
+            )
+        };
+        survivors += found(scalar).0.count_ones();
         for kernels in available() {
             assert_eq!(found(kernels), found(scalar), "{}", kernels.name());
         }

@@ -9,20 +9,20 @@ const TINY_PART: usize = 16;
 
 /// The state of a k-means run.
 #[derive(Debug)]
-pub(super) struct Lloyd<'a> {
+pub(crate) struct Lloyd<'a> {
     /// `[n, dims]`
-    pub(super) rows: &'a [f32],
-    pub(super) dims: usize,
+    pub(crate) rows: &'a [f32],
+    pub(crate) dims: usize,
     /// `[k, dims]`
-    pub(super) centroids: Vec<f32>,
+    pub(crate) centroids: Vec<f32>,
     /// The cluster of each row.
-    pub(super) nearest: Vec<u32>,
+    pub(crate) nearest: Vec<u32>,
     rng: SplitMix64,
 }
 
 impl<'a> Lloyd<'a> {
     /// Seeds the centroids with up to `count` of the rows.
-    pub(super) fn start(rows: &'a [f32], dims: usize, count: usize, seed: u64) -> Self {
+    pub(crate) fn start(rows: &'a [f32], dims: usize, count: usize, seed: u64) -> Self {
         let n_rows = rows.len() / dims;
         let mut rng = SplitMix64::new(seed);
         let chosen = rng.spread(count, n_rows);
@@ -37,12 +37,12 @@ impl<'a> Lloyd<'a> {
         }
     }
 
-    pub(super) fn clusters(&self) -> usize {
+    pub(crate) fn clusters(&self) -> usize {
         self.centroids.len() / self.dims
     }
 
     /// Assigns each row to the nearest of all centroids.
-    pub(super) fn assign(&mut self) {
+    pub(crate) fn assign(&mut self) {
         let points = Points::new(self.centroids.chunks_exact(self.dims), self.dims);
         let rows = self.rows.chunks_exact(self.dims);
         points.compare(rows, &mut Vec::new(), |row_idx, distances| {
@@ -51,7 +51,7 @@ impl<'a> Lloyd<'a> {
     }
 
     /// Moves each centroid to the mean of its rows and reseeds nearly empty clusters.
-    pub(super) fn recentre(&mut self) {
+    pub(crate) fn recentre(&mut self) {
         let dims = self.dims;
         let mut groups = vec![Group::default(); self.clusters()];
         for (row, place) in self.rows.chunks_exact(dims).zip(&self.nearest) {
@@ -111,10 +111,10 @@ struct Group {
 }
 
 /// Iterations after which centroids hardly move.
-pub(super) const ITERATIONS: usize = 8;
+pub(crate) const ITERATIONS: usize = 8;
 
 /// Trains `count` centroids, at most one per row, by exhaustive comparison.
-pub(super) fn centroids(
+pub(crate) fn centroids(
     rows: &[f32],
     dims: usize,
     count: usize,
@@ -130,7 +130,7 @@ pub(super) fn centroids(
 }
 
 /// The mean of `rows`, which must not be empty.
-pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
+pub(crate) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
     let mut mean = vec![0.0; dims];
     for row in rows.chunks_exact(dims) {
         add(&mut mean, row);
@@ -140,7 +140,7 @@ pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
 }
 
 /// Iterates over the `chosen` rows.
-pub(super) fn chosen_rows<'a>(
+pub(crate) fn chosen_rows<'a>(
     rows: &'a [f32],
     dims: usize,
     chosen: &'a [u32],

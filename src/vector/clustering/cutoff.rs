@@ -3,13 +3,13 @@
 use crate::TopK;
 
 /// Distances per SIMD operation.
-pub(super) const LANES: usize = 4;
+pub(crate) const LANES: usize = 4;
 /// Largest `k` for a sorted array. An insertion rewrites all of it without a branch, which beats the mispredictions of a heap.
 const SORTED_MAX: usize = 160;
 
 /// The k-th smallest distance so far.
 #[derive(Debug)]
-pub(super) struct Cutoff {
+pub(crate) struct Cutoff {
     k: usize,
     value: f32,
     smallest: Storage,
@@ -24,7 +24,7 @@ enum Storage {
 
 impl Cutoff {
     /// Creates an empty cutoff. Its value is infinity, or negative infinity if `k` is 0.
-    pub(super) fn new(k: usize) -> Self {
+    pub(crate) fn new(k: usize) -> Self {
         let smallest = match k {
             1..=SORTED_MAX => {
                 let rows = k.div_ceil(LANES);
@@ -45,18 +45,18 @@ impl Cutoff {
         Self { k, value, smallest }
     }
 
-    pub(super) fn k(&self) -> usize {
+    pub(crate) fn k(&self) -> usize {
         self.k
     }
 
     /// The k-th smallest distance; infinite until there are `k`.
     #[inline]
-    pub(super) fn value(&self) -> f32 {
+    pub(crate) fn value(&self) -> f32 {
         self.value
     }
 
     #[inline]
-    pub(super) fn push(&mut self, distance: f32) {
+    pub(crate) fn push(&mut self, distance: f32) {
         self.value = match &mut self.smallest {
             Storage::Array(rows) => insert(rows, distance),
             Storage::Heap(heap) => {
@@ -69,7 +69,7 @@ impl Cutoff {
 
 /// Finds the k-th smallest distance in registers, for k = `ROWS * LANES`; infinite if there are fewer.
 #[inline]
-pub(super) fn kth_smallest<const ROWS: usize>(distances: &[f32]) -> f32 {
+pub(crate) fn kth_smallest<const ROWS: usize>(distances: &[f32]) -> f32 {
     let mut rows = [[f32::INFINITY; LANES]; ROWS];
     distances
         .iter()
@@ -102,28 +102,28 @@ fn insert(rows: &mut [[f32; LANES]], distance: f32) -> f32 {
 
 /// A distance and a number in one integer, which sorts by distance first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SortKey(i64);
+pub(crate) struct SortKey(i64);
 
 impl SortKey {
     #[inline]
-    pub(super) fn new(distance: f32, number: u32) -> Self {
+    pub(crate) fn new(distance: f32, number: u32) -> Self {
         Self(i64::from(ordered(distance.to_bits().cast_signed())) << 32 | i64::from(number))
     }
 
     #[inline]
-    pub(super) fn distance(self) -> f32 {
+    pub(crate) fn distance(self) -> f32 {
         f32::from_bits(ordered((self.0 >> 32) as i32).cast_unsigned())
     }
 
     #[inline]
-    pub(super) fn number(self) -> u32 {
+    pub(crate) fn number(self) -> u32 {
         self.0 as u32
     }
 }
 
 /// Moves the keys that pass a test to the front, without a branch, and counts them.
 #[inline]
-pub(super) fn partition(keys: &mut [SortKey], test: impl Fn(SortKey) -> bool) -> usize {
+pub(crate) fn partition(keys: &mut [SortKey], test: impl Fn(SortKey) -> bool) -> usize {
     let mut count = 0;
     for at in 0..keys.len() {
         let passes = test(keys[at]);
@@ -135,7 +135,7 @@ pub(super) fn partition(keys: &mut [SortKey], test: impl Fn(SortKey) -> bool) ->
 
 /// Maps the bits of a float to an integer of the same order, and back.
 #[inline]
-pub(super) fn ordered(bits: i32) -> i32 {
+pub(crate) fn ordered(bits: i32) -> i32 {
     bits ^ ((bits >> 31).cast_unsigned() >> 1).cast_signed()
 }
 

@@ -10,7 +10,7 @@ use crate::kernel::norm_squared;
 const RATIO: f32 = 8.0;
 
 /// The outlier threshold as a squared norm, taking the `share` quantile of `squares` as ordinary. Infinite for empty input.
-pub(super) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
+pub(crate) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
     let Some(last) = squares.len().checked_sub(1) else {
         return f32::INFINITY;
     };
@@ -20,13 +20,13 @@ pub(super) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
 }
 
 /// Squared norms of `rows`, `[n, dims]`.
-pub(super) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item = f32> {
+pub(crate) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item = f32> {
     let rows = rows.chunks_exact(dims);
     rows.map(norm_squared)
 }
 
 /// The mean of `rows`, excluding outliers. `rows` must not be empty.
-pub(super) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
+pub(crate) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
     // Use a low quantile: a mean near the short rows is accurate enough for long rows, but not vice versa.
     const SHARE: f64 = 0.1;
     let squares: Vec<f32> = squared_lengths(rows, dims).collect();

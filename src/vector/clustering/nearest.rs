@@ -8,7 +8,7 @@ const TILE_ROWS: usize = 24;
 
 /// Points that many rows are compared with.
 #[derive(Debug)]
-pub(super) struct Points {
+pub(crate) struct Points {
     panels: Panels,
     /// Half the squared norm of each.
     half_norms: Vec<f32>,
@@ -16,20 +16,20 @@ pub(super) struct Points {
 
 impl Points {
     /// Arranges points of `dims` components.
-    pub(super) fn new<'a>(points: impl Iterator<Item = &'a [f32]> + Clone, dims: usize) -> Self {
+    pub(crate) fn new<'a>(points: impl Iterator<Item = &'a [f32]> + Clone, dims: usize) -> Self {
         Self {
             panels: Panels::new(points.clone(), dims),
             half_norms: points.map(half_norm).collect(),
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.half_norms.len()
     }
 
     /// Calls `each` with every row's number and its distances to all points. A distance is half the squared distance minus half
     /// the row's squared norm, which preserves the order and saves a pass. `tile` is scratch space.
-    pub(super) fn compare<'a>(
+    pub(crate) fn compare<'a>(
         &self,
         mut rows: impl Iterator<Item = &'a [f32]>,
         tile: &mut Vec<f32>,
@@ -63,7 +63,7 @@ fn half_norm(point: &[f32]) -> f32 {
 }
 
 /// The position and value of the smallest distance; the first wins a tie.
-pub(super) fn smallest(distances: &[f32]) -> (usize, f32) {
+pub(crate) fn smallest(distances: &[f32]) -> (usize, f32) {
     // A minimum of integers is vectorized, and has no branch to mispredict.
     kernel::vectorized(
         #[inline(always)]
@@ -84,7 +84,7 @@ pub(super) fn smallest(distances: &[f32]) -> (usize, f32) {
 }
 
 /// The positions of up to `most` smallest distances, unordered. `order` is scratch space.
-pub(super) fn few_nearest<'a>(
+pub(crate) fn few_nearest<'a>(
     distances: &[f32],
     most: usize,
     order: &'a mut Vec<SortKey>,

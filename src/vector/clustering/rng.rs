@@ -2,15 +2,15 @@
 
 /// A seeded splitmix64 generator.
 #[derive(Debug)]
-pub(super) struct SplitMix64(u64);
+pub(crate) struct SplitMix64(u64);
 
 impl SplitMix64 {
-    pub(super) fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
 
     /// Draws a number below `end`, which must be positive. The bias is at most `end / 2^32`.
-    pub(super) fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -21,7 +21,7 @@ impl SplitMix64 {
     /// Draws `min(count, end)` distinct numbers below `end`, in ascending order.
     ///
     /// The sample is stratified, one number from each of `count` equal ranges, so it covers ordered data evenly.
-    pub(super) fn spread(&mut self, count: usize, end: usize) -> Vec<u32> {
+    pub(crate) fn spread(&mut self, count: usize, end: usize) -> Vec<u32> {
         let count = count.min(end);
         let bound = |part: usize| (part as u64 * end as u64 / count as u64) as usize;
         (0..count)
@@ -33,7 +33,7 @@ impl SplitMix64 {
     }
 
     /// Shuffles the numbers below `end`.
-    pub(super) fn shuffled(&mut self, end: usize) -> Vec<u32> {
+    pub(crate) fn shuffled(&mut self, end: usize) -> Vec<u32> {
         let mut numbers: Vec<u32> = (0..end as u32).collect();
         for last in (1..end).rev() {
             numbers.swap(last, self.below(last + 1));

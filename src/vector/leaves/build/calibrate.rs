@@ -1,0 +1,95 @@
+//! Calibration: the stop rule is replayed for each pilot, from the ranks of the leaves that hold its neighbours.
+
+use crate::leaves::stop::{self, CALIBRATED_K, HALVINGS, Patience};
+
+/// The least patience. It keeps a search from stopping before it has seen any but the nearest few leaves.
+const MIN_PATIENCE: f32 = 2.0;
+/// The ratio between the patiences that are tried.
+const PATIENCE_STEP: f32 = 1.05;
+
+/// The state of a pilot's search after a round.
+#[derive(Debug, Clone, Copy)]
+struct Round {
+    probed: usize,
+    /// The largest patience that stops here.
+    max_patience: f32,
+    /// The number of the ten nearest rows that are not yet found.
+    missed: usize,
+}
+
+/// The searches of all pilots, each to the last leaf.
+#[derive(Debug)]
+pub(super) struct Replays {
+    searches: Vec<Vec<Round>>,
+    /// The number of neighbours of all pilots that count for recall.
+    n_neighbours: usize,
+    n_leaves: usize,
+}
+
+impl Replays {
+    /// Replays searches. `ranks` has for each pilot, for each of its neighbours from the nearest on, the rank of the first leaf
+    /// that holds it.
+    pub(super) fn new(ranks: &[Vec<u32>], n_leaves: usize) -> Self {
+        let replay = |ranks: &Vec<u32>| {
+            let ends = std::iter::successors(Some(0), |probed| {
+                (*probed < n_leaves).then(|| stop::next_round_end(*probed))
+            });
+            let round = |probed: usize| {
+                let is_found = |rank: &u32| (*rank as usize) < probed;
+                let witnesses = ranks
+                    .iter()
+                    .copied()
+                    .filter(is_found)
+                    .take(stop::witnesses(CALIBRATED_K));
+                Round {
+                    probed,
+                    max_patience: stop::max_patience(probed, stop::late_share(witnesses, probed)),
+                    missed: ranks
+                        .iter()
+                        .take(CALIBRATED_K)
+                        .filter(|rank| !is_found(rank))
+                        .count(),
+                }
+            };
+            ends.map(round).collect()
+        };
+        Self {
+            searches: ranks.iter().map(replay).collect(),
+            n_neighbours: ranks
+                .iter()
+                .map(|ranks| ranks.len().min(CALIBRATED_K))
+                .sum(),
+            n_leaves,
+        }
+    }
+
+    /// Finds the least patience for each calibrated miss rate.
+    pub(super) fn patience(&self) -> Patience {
+        let mut patience = MIN_PATIENCE;
+        Patience(std::array::from_fn::<_, HALVINGS, _>(|halving| {
+            let max_missed = self.n_neighbours >> (halving + 1);
+            let missed = |patience| {
+                self.last_rounds(patience)
+                    .map(|round| round.missed)
+                    .sum::<usize>()
+            };
+            while patience < self.n_leaves as f32 && missed(patience) > max_missed {
+                patience *= PATIENCE_STEP;
+            }
+            patience
+        }))
+    }
+
+    /// The mean number of leaves that pilots probe.
+    pub(super) fn mean_probes(&self, patience: f32) -> f32 {
+        let probes: usize = self.last_rounds(patience).map(|round| round.probed).sum();
+        probes as f32 / self.searches.len() as f32
+    }
+
+    fn last_rounds(&self, patience: f32) -> impl Iterator<Item = &Round> {
+        self.searches.iter().filter_map(move |rounds| {
+            let stopping = rounds.iter().find(|round| patience <= round.max_patience);
+            stopping.or(rounds.last())
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! The centroids while they are trained: seeded from a sample, then moved to the means of their rows.
+
+use super::order::order;
+use crate::clustering::kmeans::{self, Lloyd, chosen_rows};
+use crate::clustering::rng::SplitMix64;
+use crate::kernel::distance_squared;
+use crate::leaves::centroids::Centroids;
+use crate::leaves::ranking::{Probe, Ranking, Stage};
+use crate::rabitq::{CodeQuery, RowCodeBits};
+
+/// Sampled rows that train each parent.
+const ROWS_PER_PARENT: usize = 256;
+/// K-means iterations among the children of a parent.
+const CHILD_ITERATIONS: usize = 4;
+/// The bias of a leaf for its rows, in mean squared distances of its rows. A wide leaf has its centroid near the middle of the
+/// data, and without a bias would attract ever more rows.
+const SPREAD_BIAS: f32 = 0.3;
+/// The squared error of 4-bit centroids, relative to the spread of the leaves, above which they get 8 bits.
+const MAX_ERROR_SHARE: f64 = 0.05;
+
+/// Centroids in their order of storage.
+#[derive(Debug)]
+pub(super) struct Clustering {
+    pub(super) dims: usize,
+    /// The centroids before quantization, `[n, dims]`.
+    means: Vec<f32>,
+    /// The centroids as their codes decode, `[n, dims]`.
+    points: Vec<f32>,
+    centroids: Centroids,
+}
+
+impl Clustering {
+    /// Trains about `count` centroids on a sample, `[n, dims]`: first parents, then the children of each.
+    pub(super) fn seed(sample: Vec<f32>, dims: usize, count: usize, seed: u64) -> Self {
+        let (n_rows, n_parents) = (sample.len() / dims, count.isqrt());
+        let max_copied = (n_rows / 4).max(ROWS_PER_PARENT);
+        let copy = |rows: &[u32], count: usize| {
+            let chosen = SplitMix64::new(seed).spread(count.min(max_copied), rows.len());
+            let chosen: Vec<u32> = chosen.into_iter().map(|at| rows[at as usize]).collect();
+            chosen_rows(&sample, dims, &chosen)
+                .collect::<Vec<_>>()
+                .concat()
+        };
+        let all: Vec<u32> = (0..n_rows as u32).collect();
+        let mut parents = Lloyd::start(&sample, dims, n_parents, seed);
+        let few = copy(&all, ROWS_PER_PARENT * n_parents);
+        parents.centroids = kmeans::centroids(&few, dims, n_parents, seed, kmeans::ITERATIONS);
+        drop(few);
+        parents.assign();
+        let mut members = vec![Vec::new(); parents.clusters()];
+        for (parent, row) in parents.nearest.iter().zip(all) {
+            members[*parent as usize].push(row);
+        }
+        let mut means = Means::default();
+        for members in members.iter().filter(|members| !members.is_empty()) {
+            let n_children = (count * members.len()).div_ceil(n_rows);
+            train_children(
+                &copy(members, members.len()),
+                dims,
+                n_children,
+                seed,
+                &mut means,
+            );
+        }
+        drop(sample);
+        Self::new(means, dims)
+    }
+
+    /// Orders and quantizes centroids.
+    fn new(unordered: Means, dims: usize) -> Self {
+        let Means { vectors, spreads } = unordered;
+        let order = order(&vectors, dims);
+        let means = chosen_rows(&vectors, dims, &order)
+            .collect::<Vec<_>>()
+            .concat();
+        let biases: Vec<f32> = order
+            .iter()
+            .map(|leaf| SPREAD_BIAS * spreads[*leaf as usize])
+            .collect();
+        let mut points = vectors;
+        points.copy_from_slice(&means);
+        let mut centroids = Centroids::new(&mut points, dims, RowCodeBits::Four, biases.clone());
+        let pairs = means.chunks_exact(dims).zip(points.chunks_exact(dims));
+        let error: f64 = pairs
+            .map(|(mean, point)| f64::from(distance_squared(mean, point)))
+            .sum();
+        if error > MAX_ERROR_SHARE * spreads.into_iter().map(f64::from).sum::<f64>() {
+            points.copy_from_slice(&means);
+            centroids = Centroids::new(&mut points, dims, RowCodeBits::Eight, biases);
+        }
+        Self {
+            dims,
+            means,
+            points,
+            centroids,
+        }
+    }
+
+    /// Moves each centroid to the mean of its rows, and drops those without any.
+    pub(super) fn recentre(self, sums: Sums) -> Self {
+        if sums.spreads.iter().all(|spread| spread.rows == 0) {
+            return self;
+        }
+        let (dims, mut means) = (self.dims, Means::default());
+        sums.append_means(&self.points, &mut means);
+        drop(self);
+        Self::new(means, dims)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.centroids.len()
+    }
+
+    pub(super) fn groups(&self) -> usize {
+        self.centroids.groups()
+    }
+
+    pub(super) fn point(&self, leaf: u32) -> &[f32] {
+        &self.points[leaf as usize * self.dims..][..self.dims]
+    }
+
+    /// The key that a probe was ranked by.
+    pub(super) fn biased_distance(&self, probe: Probe) -> f32 {
+        probe.centroid_distance + self.centroids.biases[probe.leaf as usize]
+    }
+
+    /// Overwrites `probes` with the nearest leaves of a placed row, found as a search finds them.
+    pub(super) fn rank(&self, placed: &[f32], stage: Stage, probes: &mut Vec<Probe>) {
+        let query = CodeQuery::placed_at(placed.to_vec());
+        probes.clear();
+        Ranking::new(&self.centroids, &query).advance(&self.centroids, &query, stage, probes);
+    }
+
+    /// Encodes the same points with other biases.
+    pub(super) fn with_biases(&self, biases: Vec<f32>) -> Centroids {
+        Centroids::new(
+            &mut self.means.clone(),
+            self.dims,
+            self.centroids.bits,
+            biases,
+        )
+    }
+}
+
+/// Trains up to `count` centroids on the rows of a parent.
+fn train_children(rows: &[f32], dims: usize, count: usize, seed: u64, means: &mut Means) {
+    let mut children = Lloyd::start(rows, dims, count, seed);
+    for _ in 0..CHILD_ITERATIONS {
+        children.assign();
+        children.recentre();
+    }
+    children.assign();
+    let mut sums = Sums::new(children.clusters(), dims);
+    for (row, child) in rows.chunks_exact(dims).zip(&children.nearest) {
+        let centroid = &children.centroids[*child as usize * dims..][..dims];
+        sums.add(*child, row, distance_squared(row, centroid));
+    }
+    sums.append_means(&children.centroids, means);
+}
+
+/// The means of clusters.
+#[derive(Debug, Default)]
+struct Means {
+    /// `[n, dims]`
+    vectors: Vec<f32>,
+    /// The mean squared distance of the rows of each.
+    spreads: Vec<f32>,
+}
+
+/// The squared distances of a leaf's rows from its centroid.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Spread {
+    pub(super) rows: u32,
+    sum: f64,
+}
+
+impl Spread {
+    pub(super) fn add(&mut self, distance: f32) {
+        self.rows += 1;
+        self.sum += f64::from(distance);
+    }
+
+    /// The mean; 0 without rows.
+    pub(super) fn mean(self) -> f32 {
+        (self.sum / f64::from(self.rows.max(1))) as f32
+    }
+}
+
+/// The sums over the rows of each centroid.
+#[derive(Debug)]
+pub(super) struct Sums {
+    dims: usize,
+    /// `[n, dims]`
+    vectors: Vec<f32>,
+    spreads: Vec<Spread>,
+}
+
+impl Sums {
+    pub(super) fn new(count: usize, dims: usize) -> Self {
+        Self {
+            dims,
+            vectors: vec![0.0; count * dims],
+            spreads: vec![Spread::default(); count],
+        }
+    }
+
+    /// Adds a row at a squared `distance` from its centroid.
+    pub(super) fn add(&mut self, leaf: u32, placed: &[f32], distance: f32) {
+        let sum = &mut self.vectors[leaf as usize * self.dims..][..self.dims];
+        sum.iter_mut().zip(placed).for_each(|(sum, x)| *sum += x);
+        self.spreads[leaf as usize].add(distance);
+    }
+
+    /// Appends the mean of each of the `centroids` that has rows.
+    fn append_means(self, centroids: &[f32], means: &mut Means) {
+        means.vectors.reserve(self.vectors.len());
+        let sums = self.vectors.chunks_exact(self.dims).zip(&self.spreads);
+        for ((sum, spread), centroid) in sums.zip(centroids.chunks_exact(self.dims)) {
+            if spread.rows > 0 {
+                let start = means.vectors.len();
+                means
+                    .vectors
+                    .extend(sum.iter().map(|sum| sum / spread.rows as f32));
+                let moved = distance_squared(&means.vectors[start..], centroid);
+                means.spreads.push((spread.mean() - moved).max(0.0));
+            }
+        }
+    }
+}

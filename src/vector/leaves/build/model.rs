@@ -1,0 +1,169 @@
+//! The first passes of a build: a sample yields the space and first centroids, and all rows then refine these.
+
+use super::clustering::{Clustering, Sums};
+use super::options::BuildOptions;
+use crate::clustering::outliers;
+use crate::clustering::rng::SplitMix64;
+use crate::ivf::build::{RangeExecutor, space};
+use crate::kernel::norm_squared;
+use crate::leaves::ranking::Stage;
+use crate::rabitq::Space;
+
+/// Number of pilot queries. At a miss rate of 1 %, they miss about fifty neighbours.
+const PILOTS: usize = 512;
+/// Pilots take no part in training, so they must be few among the rows.
+const MIN_ROWS_PER_PILOT: usize = 8;
+/// Groups of centroids that are scanned for a row, in square roots of their number, and leaves that are then scored.
+const GROUPS_PER_ROOT: usize = 2;
+const SCORED_LEAVES: usize = 12;
+/// If long rows reach below this quantile, they are common enough to get centroids.
+const ORDINARY_SHARE: f64 = 0.9;
+
+/// All that is learned from the rows before they are assigned.
+#[derive(Debug)]
+pub(super) struct Model {
+    pub(super) space: Space,
+    pub(super) clustering: Clustering,
+    /// The squared norm of a placed row beyond which it is an outlier.
+    max_norm_squared: f32,
+    /// The rows that serve as pilot queries: the ordinal and the vector of each, by ordinal.
+    pub(super) pilots: Vec<(u32, Vec<f32>)>,
+}
+
+impl Model {
+    pub(super) fn is_outlier(&self, placed: &[f32]) -> bool {
+        norm_squared(placed) > self.max_norm_squared
+    }
+
+    /// Places `vectors`, `[n, dims]`, into `[n, padded_dims]`.
+    pub(super) fn place(&self, vectors: &[f32]) -> Vec<f32> {
+        let (dims, padded_dims) = (self.space.dims(), self.space.padded_dims());
+        let mut placed = vec![0.0; vectors.len() / dims * padded_dims];
+        for (vector, placed) in vectors
+            .chunks_exact(dims)
+            .zip(placed.chunks_exact_mut(padded_dims))
+        {
+            self.space.place(vector, placed);
+        }
+        placed
+    }
+
+    /// Adds each of `vectors`, `[n, dims]`, to the sums of its nearest centroid. They begin at the ordinal `first`.
+    pub(super) fn accumulate(
+        &self,
+        first: usize,
+        vectors: &[f32],
+        sums: &mut Sums,
+        executor: &impl RangeExecutor,
+    ) {
+        let stage = Stage {
+            groups: GROUPS_PER_ROOT * self.clustering.groups().isqrt(),
+            scored: SCORED_LEAVES,
+            ranked: 1,
+        };
+        let (dims, padded_dims) = (self.space.dims(), self.space.padded_dims());
+        let parts = executor.run(vectors.len() / dims, |part| {
+            let (placed, mut probes) = (
+                self.place(&vectors[part.start * dims..part.end * dims]),
+                Vec::new(),
+            );
+            let rows = placed
+                .chunks_exact(padded_dims)
+                .zip((first + part.start) as u32..);
+            let nearest = rows.map(|(row, ordinal)| {
+                // A pilot that had drawn a centroid towards itself would be an easier query than real ones.
+                let is_pilot = self
+                    .pilots
+                    .binary_search_by_key(&ordinal, |pilot| pilot.0)
+                    .is_ok();
+                (!is_pilot && !self.is_outlier(row)).then(|| {
+                    self.clustering.rank(row, stage, &mut probes);
+                    probes[0]
+                })
+            });
+            (nearest.collect::<Vec<_>>(), placed)
+        });
+        // In the order of the rows, so that the sums do not depend on the parts.
+        for (nearest, placed) in parts {
+            for (probe, row) in nearest.into_iter().zip(placed.chunks_exact(padded_dims)) {
+                if let Some(probe) = probe {
+                    sums.add(probe.leaf, row, probe.centroid_distance);
+                }
+            }
+        }
+    }
+}
+
+/// Rows drawn evenly from a stream.
+#[derive(Debug)]
+pub(super) struct Sample {
+    options: BuildOptions,
+    ordinals: Vec<u32>,
+    /// `[n, padded_dims]`, so that the rows can be placed where they lie.
+    vectors: Vec<f32>,
+}
+
+impl Sample {
+    pub(super) fn new(options: BuildOptions) -> Self {
+        let ordinals =
+            SplitMix64::new(options.seed).spread(options.sample_rows(), options.rows as usize);
+        let vectors = Vec::with_capacity(ordinals.len() * options.padded_dims());
+        Self {
+            options,
+            ordinals,
+            vectors,
+        }
+    }
+
+    /// Takes its share of `vectors`, `[n, dims]`, which begin at the ordinal `first`.
+    pub(super) fn push(&mut self, first: usize, vectors: &[f32]) {
+        let (dims, padded_dims) = (self.options.dims, self.options.padded_dims());
+        for ordinal in &self.ordinals[self.vectors.len() / padded_dims..] {
+            let Some(vector) = vectors.chunks_exact(dims).nth(*ordinal as usize - first) else {
+                return;
+            };
+            self.vectors.extend_from_slice(vector);
+            self.vectors
+                .extend(std::iter::repeat_n(0.0, padded_dims - dims));
+        }
+    }
+
+    pub(super) fn into_model(self) -> Model {
+        let Self {
+            options,
+            ordinals,
+            mut vectors,
+        } = self;
+        let (dims, padded_dims, seed) = (options.dims, options.padded_dims(), options.seed);
+        let vector = |at: u32| &vectors[at as usize * padded_dims..][..dims];
+        let read = |at: u32, out: &mut [f32]| out.copy_from_slice(vector(at));
+        let space = space(options.metric, dims, ordinals.len() as u32, seed, read);
+        let pilots = SplitMix64::new(seed)
+            .spread(
+                PILOTS.min(ordinals.len().div_ceil(MIN_ROWS_PER_PILOT)),
+                ordinals.len(),
+            )
+            .into_iter();
+        let pilots = pilots
+            .map(|at| (ordinals[at as usize], vector(at).to_vec()))
+            .collect();
+        let mut unplaced = vec![0.0; dims];
+        for row in vectors.chunks_exact_mut(padded_dims) {
+            unplaced.copy_from_slice(&row[..dims]);
+            space.place(&unplaced, row);
+        }
+        let squares: Vec<f32> = outliers::squared_lengths(&vectors, padded_dims).collect();
+        let max_norm_squared = outliers::limit(squares.clone(), ORDINARY_SHARE);
+        let mut is_kept = squares
+            .iter()
+            .flat_map(|square| std::iter::repeat_n(*square <= max_norm_squared, padded_dims));
+        vectors.retain(|_| is_kept.next() == Some(true));
+        let clustering = Clustering::seed(vectors, padded_dims, options.leaves(), seed);
+        Model {
+            space,
+            clustering,
+            max_norm_squared,
+            pilots,
+        }
+    }
+}

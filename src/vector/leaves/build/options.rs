@@ -1,0 +1,70 @@
+//! The parameters of a build, and the sizes that follow from them.
+
+use crate::kernel::codes::DIMS_STEP;
+use crate::types::DistanceMetric;
+
+/// Rows per leaf, not counting those spilled to it.
+const LEAF_ROWS: usize = 64;
+/// Maximum number of leaves, in square roots of the rows. From a million rows on, ranking more leaves costs more than scanning
+/// larger ones.
+const MAX_LEAVES_PER_ROOT: usize = 16;
+/// Sampled rows per leaf.
+const SAMPLE_ROWS_PER_LEAF: usize = 16;
+/// Minimum sample size, which the mean and the pilots need.
+const MIN_SAMPLE_ROWS: usize = 4_096;
+/// Copies of the centroids, as `f32`, that a build holds at once.
+const CENTROID_COPIES: usize = 4;
+/// Bytes that a build holds for each row: its assignment, and its spills listed by leaf.
+const BYTES_PER_ROW: usize = 56;
+
+/// The parameters of a build.
+#[derive(Debug, Clone, Copy)]
+pub struct BuildOptions {
+    /// The metric.
+    pub metric: DistanceMetric,
+    /// Components of a vector, at least 1.
+    pub dims: usize,
+    /// Number of rows, at least 1. Above [`Self::max_rows`], the build exceeds its memory.
+    pub rows: u32,
+    /// The seed of the rotation and the samples.
+    pub seed: u64,
+    /// The working memory, beside that for a few thousand vectors. Less means fewer leaves and more passes. A leaf is
+    /// always written whole, even a huge one of duplicates.
+    pub memory_bytes: usize,
+}
+
+impl BuildOptions {
+    /// The most rows that one index can be built of within `memory_bytes`.
+    pub fn max_rows(memory_bytes: usize) -> u32 {
+        u32::try_from(memory_bytes / 2 / BYTES_PER_ROW).unwrap_or(u32::MAX)
+    }
+
+    pub(super) fn padded_dims(&self) -> usize {
+        self.dims.next_multiple_of(DIMS_STEP)
+    }
+
+    /// The number of leaves to train. Their centroids take at most a third of the memory.
+    pub(super) fn leaves(&self) -> usize {
+        let rows = self.rows as usize;
+        let leaves = (rows / LEAF_ROWS).min(MAX_LEAVES_PER_ROOT * rows.isqrt());
+        leaves
+            .min(self.vectors_in_memory() / 3 / CENTROID_COPIES)
+            .max(1)
+    }
+
+    /// The size of the sample, which takes at most half of the memory.
+    pub(super) fn sample_rows(&self) -> usize {
+        (SAMPLE_ROWS_PER_LEAF * self.leaves())
+            .min(self.vectors_in_memory() / 2)
+            .max(MIN_SAMPLE_ROWS)
+    }
+
+    /// The bytes of leaves that one pass writes.
+    pub(super) fn run_bytes(&self) -> u64 {
+        self.memory_bytes as u64 / 3
+    }
+
+    fn vectors_in_memory(&self) -> usize {
+        self.memory_bytes / (size_of::<f32>() * self.padded_dims())
+    }
+}

@@ -1,0 +1,53 @@
+//! The order of the leaves, which keeps neighbours close together: a search then reads fewer ranges, and the mean of a group of
+//! centroids tells whether the group is worth scanning.
+
+use crate::clustering::cutoff::SortKey;
+use crate::clustering::kmeans::chosen_rows;
+use crate::kernel;
+use crate::rabitq::BLOCK_ROWS;
+
+/// Iterations that find the direction of a split.
+const SPLIT_ITERATIONS: usize = 6;
+
+/// Orders `points`, `[n, dims]`, by splitting them in two again and again. No split cuts through a group of 64.
+pub(super) fn order(points: &[f32], dims: usize) -> Vec<u32> {
+    let mut order: Vec<u32> = (0..(points.len() / dims) as u32).collect();
+    bisect(points, dims, &mut order);
+    order
+}
+
+/// Splits by 2-means with halves of fixed sizes, and then each half.
+fn bisect(points: &[f32], dims: usize, order: &mut [u32]) {
+    if order.len() <= 2 {
+        return;
+    }
+    let unit = if order.len() > BLOCK_ROWS {
+        BLOCK_ROWS
+    } else {
+        1
+    };
+    let middle = order.len().div_ceil(unit) / 2 * unit;
+    let weights = [-1.0 / middle as f32, 1.0 / (order.len() - middle) as f32];
+    for _ in 0..SPLIT_ITERATIONS {
+        let mut direction = vec![0.0_f32; dims];
+        for (at, point) in chosen_rows(points, dims, order).enumerate() {
+            let weight = weights[usize::from(at >= middle)];
+            direction
+                .iter_mut()
+                .zip(point)
+                .for_each(|(sum, x)| *sum += weight * x);
+        }
+        order.sort_by_cached_key(|number| {
+            let mut projection = [0.0];
+            kernel::active().dot(
+                &direction,
+                &points[*number as usize * dims..][..dims],
+                &mut projection,
+            );
+            SortKey::new(projection[0], *number)
+        });
+    }
+    let (first, second) = order.split_at_mut(middle);
+    bisect(points, dims, first);
+    bisect(points, dims, second);
+}

@@ -1,0 +1,205 @@
+//! The directory of a leaf index: all that a search needs before it reads leaves.
+
+use std::ops::Range;
+
+use super::block::block_bytes;
+use super::centroids::{Centroids, group_biases};
+use super::stop::{HALVINGS, Patience};
+use crate::error::{Error, Result};
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scan_bytes};
+use crate::types::DistanceMetric;
+
+/// The space, the centroids, and the position of each leaf.
+///
+/// Leaves are numbered like their centroids. One more leaf follows them and holds the outliers, around zero.
+#[derive(Debug, Clone)]
+pub struct Directory {
+    pub(super) space: Space,
+    pub(super) rows: u32,
+    /// Under dot product, the norm that queries are scaled to; otherwise 0.
+    pub(super) query_norm: f32,
+    pub(super) patience: Patience,
+    pub(super) centroids: Centroids,
+    /// The first block of each leaf, followed by the number of blocks.
+    pub(super) first_blocks: Vec<u32>,
+}
+
+impl Directory {
+    /// Number of rows.
+    pub fn rows(&self) -> u32 {
+        self.rows
+    }
+
+    /// Number of leaves.
+    pub fn leaves(&self) -> usize {
+        self.first_blocks.len() - 1
+    }
+
+    /// The range of a leaf in the bytes of all leaves. Leaves with nearby centroids mostly lie close together.
+    ///
+    /// # Panics
+    /// If there is no such leaf.
+    #[inline]
+    pub fn range(&self, leaf: u32) -> Range<u64> {
+        let size = block_bytes(self.centroids.dims) as u64;
+        let offset = |leaf: usize| size * u64::from(self.first_blocks[leaf]);
+        offset(leaf as usize)..offset(leaf as usize + 1)
+    }
+
+    /// Bytes of all leaves.
+    pub fn leaf_bytes(&self) -> u64 {
+        self.range(self.outlier_leaf()).end
+    }
+
+    /// The mean number of leaves that hold a row, counting padding, within the limits of a build.
+    pub(super) fn entries_per_row(&self) -> f32 {
+        let entries = self.first_blocks[self.leaves()] as f32 * BLOCK_ROWS as f32;
+        (entries / self.rows.max(1) as f32).clamp(1.0, 4.0)
+    }
+
+    pub(super) fn outlier_leaf(&self) -> u32 {
+        self.centroids.len() as u32
+    }
+
+    /// Prepares a query. Under dot product its norm does not affect the ranking, and codes are most accurate when it is close to
+    /// that of the nearest rows.
+    pub(super) fn query(&self, vector: &[f32]) -> CodeQuery {
+        if self.query_norm == 0.0 {
+            return CodeQuery::new(&self.space, vector);
+        }
+        let norm = vector
+            .iter()
+            .map(|x| f64::from(*x).powi(2))
+            .sum::<f64>()
+            .sqrt();
+        let scale = if norm > 0.0 {
+            f64::from(self.query_norm) / norm
+        } else {
+            1.0
+        };
+        let scaled: Vec<f32> = vector
+            .iter()
+            .map(|x| (f64::from(*x) * scale) as f32)
+            .collect();
+        CodeQuery::new(&self.space, &scaled)
+    }
+
+    /// Encodes the directory.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let (space, centroids) = (&self.space, &self.centroids);
+        let bits: u32 = match centroids.bits {
+            RowCodeBits::Four => 4,
+            RowCodeBits::Eight => 8,
+        };
+        let mut bytes = space.seed().to_le_bytes().to_vec();
+        let header = [
+            space.dims() as u32,
+            self.rows,
+            centroids.len() as u32,
+            bits,
+            self.query_norm.to_bits(),
+        ];
+        let floats = self
+            .patience
+            .0
+            .iter()
+            .chain(space.mean())
+            .chain(&centroids.biases)
+            .map(|x| x.to_bits());
+        let blocks = self.first_blocks.windows(2).map(|ends| ends[1] - ends[0]);
+        bytes.extend(
+            header
+                .into_iter()
+                .chain(floats)
+                .chain(blocks)
+                .flat_map(u32::to_le_bytes),
+        );
+        for codes in [&centroids.mean_codes, &centroids.codes, &centroids.scan] {
+            bytes.extend_from_slice(codes);
+        }
+        bytes
+    }
+
+    /// Decodes the directory of vectors of `dims` components, at least 1. Allocates about as much as `bytes` has.
+    ///
+    /// Errors: `Corrupted`.
+    pub fn from_bytes(metric: DistanceMetric, dims: usize, bytes: &[u8]) -> Result<Self> {
+        let mut reader = Reader(bytes);
+        let seed = u64::from(reader.number()?) | u64::from(reader.number()?) << 32;
+        let stored_dims = reader.number()?;
+        if stored_dims as usize != dims {
+            return Err(corrupted(format!("{dims} dimensions, found {stored_dims}")));
+        }
+        let (rows, n_centroids) = (reader.number()?, reader.number()? as usize);
+        let bits = match reader.number()? {
+            4 => RowCodeBits::Four,
+            8 => RowCodeBits::Eight,
+            other => return Err(corrupted(format!("codes of 4 or 8 bits, found {other}"))),
+        };
+        let query_norm = reader.floats(1)?[0];
+        let patience = Patience(reader.floats(HALVINGS)?.as_chunks().0[0]);
+        let space = Space::new(metric, dims, seed, &reader.floats(dims)?);
+        let biases = reader.floats(n_centroids)?;
+        let mut first_blocks = vec![0_u32];
+        for leaf in 0..=n_centroids {
+            let end = first_blocks[leaf].checked_add(reader.number()?);
+            first_blocks.push(end.ok_or_else(|| corrupted("fewer than 2^32 blocks, found more"))?);
+        }
+        let (dims, groups) = (space.padded_dims(), n_centroids.div_ceil(BLOCK_ROWS));
+        let centroids = Centroids {
+            dims,
+            bits,
+            mean_codes: reader
+                .take(groups, RowCodeBits::Eight.row_bytes(dims))?
+                .to_vec(),
+            codes: reader.take(n_centroids, bits.row_bytes(dims))?.to_vec(),
+            scan: reader.take(groups, scan_bytes(BLOCK_ROWS, dims))?.to_vec(),
+            group_biases: group_biases(&biases),
+            biases,
+        };
+        if !reader.0.is_empty() {
+            return Err(corrupted(format!(
+                "its end, found {} more bytes",
+                reader.0.len()
+            )));
+        }
+        Ok(Self {
+            space,
+            rows,
+            query_norm,
+            patience,
+            centroids,
+            first_blocks,
+        })
+    }
+}
+
+/// The bytes that are still to be decoded.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn take(&mut self, count: usize, size: usize) -> Result<&'a [u8]> {
+        let length = count.saturating_mul(size);
+        let left = self.0.len();
+        self.0
+            .split_off(..length)
+            .ok_or_else(|| corrupted(format!("{length} more bytes, found {left}")))
+    }
+
+    fn number(&mut self) -> Result<u32> {
+        Ok(u32::from_le_bytes(self.take(1, 4)?.as_chunks().0[0]))
+    }
+
+    fn floats(&mut self, count: usize) -> Result<Vec<f32>> {
+        let floats = self.take(count, 4)?.as_chunks().0.iter();
+        let floats: Vec<f32> = floats.map(|bytes| f32::from_le_bytes(*bytes)).collect();
+        match floats.iter().find(|x| !x.is_finite()) {
+            Some(x) => Err(corrupted(format!("a finite number, found {x}"))),
+            None => Ok(floats),
+        }
+    }
+}
+
+fn corrupted(expectation: impl std::fmt::Display) -> Error {
+    Error::corrupted(format!("directory of a leaf index: expected {expectation}"))
+}

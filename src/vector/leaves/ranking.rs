@@ -1,0 +1,193 @@
+//! The order in which one query probes leaves, computed in stages as far as it is needed.
+//!
+//! The means of the groups select the groups to scan, the scan codes select centroids, and their finer codes order them.
+
+use super::centroids::Centroids;
+use crate::clustering::cutoff::SortKey;
+use crate::kernel::{self, prefetch};
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits};
+
+/// A leaf to probe.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) struct Probe {
+    pub(super) leaf: u32,
+    /// Squared distance of the placed query from the centroid.
+    pub(super) centroid_distance: f32,
+}
+
+/// The work of one stage. Each number counts the earlier stages too.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stage {
+    /// Groups to scan.
+    pub(super) groups: usize,
+    /// Centroids to score by their finer codes.
+    pub(super) scored: usize,
+    /// Leaves to rank.
+    pub(super) ranked: usize,
+}
+
+/// The state of one query's ranking.
+#[derive(Debug)]
+pub(super) struct Ranking {
+    /// Squared distance of the query from the mean of each group.
+    mean_distances: Vec<f32>,
+    /// All groups; the scanned ones come first.
+    groups: Vec<SortKey>,
+    /// For each scanned group, the estimated keys of its centroids; infinite once scored.
+    estimates: Vec<[f32; BLOCK_ROWS]>,
+    /// The centroids that are scored and not yet ranked.
+    scored: Vec<SortKey>,
+    n_ranked: usize,
+}
+
+impl Ranking {
+    pub(super) fn new(centroids: &Centroids, query: &CodeQuery) -> Self {
+        let norm_squared = kernel::norm_squared(query.placed());
+        let codes = centroids
+            .mean_codes
+            .chunks_exact(RowCodeBits::Eight.row_bytes(centroids.dims));
+        let mean_distances: Vec<f32> = codes
+            .map(|code| query.distance(code, norm_squared).max(0.0))
+            .collect();
+        let keys = mean_distances.iter().zip(&centroids.group_biases).zip(0..);
+        Self {
+            groups: keys
+                .map(|((distance, bias), group)| SortKey::new(distance + bias, group))
+                .collect(),
+            mean_distances,
+            estimates: Vec::new(),
+            scored: Vec::new(),
+            n_ranked: 0,
+        }
+    }
+
+    /// Appends the leaves that a stage adds to the ranking, best first.
+    pub(super) fn advance(
+        &mut self,
+        centroids: &Centroids,
+        query: &CodeQuery,
+        stage: Stage,
+        probes: &mut Vec<Probe>,
+    ) {
+        self.scan(centroids, query, stage.groups.min(centroids.groups()));
+        let unscored = stage
+            .scored
+            .saturating_sub(self.n_ranked + self.scored.len());
+        if unscored > 0 {
+            let mut leaves = self.take_best_estimates(unscored);
+            // Only damaged codes give padding an estimate.
+            leaves.retain(|leaf| (*leaf as usize) < centroids.len());
+            self.score(centroids, query, &leaves);
+        }
+        let count = stage
+            .ranked
+            .saturating_sub(self.n_ranked)
+            .min(self.scored.len());
+        if count < self.scored.len() {
+            self.scored.select_nth_unstable(count);
+        }
+        self.scored[..count].sort_unstable();
+        self.n_ranked += count;
+        probes.extend(self.scored.drain(..count).map(|key| {
+            let leaf = key.number() as usize;
+            // Not the key less the bias, which would lose the digits of a small distance.
+            let distance =
+                query.distance(centroids.code(leaf), self.mean_distances[leaf / BLOCK_ROWS]);
+            Probe {
+                leaf: key.number(),
+                centroid_distance: distance.max(0.0),
+            }
+        }));
+    }
+
+    /// Scans further groups, until the nearest `count` are scanned.
+    fn scan(&mut self, centroids: &Centroids, query: &CodeQuery, count: usize) {
+        let first = self.estimates.len();
+        if count <= first {
+            return;
+        }
+        if count < self.groups.len() {
+            self.groups[first..].select_nth_unstable(count - first);
+        }
+        // In the order of storage, which the processor prefetches, and which is the same after any selection.
+        self.groups[first..count].sort_unstable_by_key(|group| group.number());
+        self.estimates.resize(count, [0.0; BLOCK_ROWS]);
+        for (group, estimates) in self.groups[first..]
+            .iter()
+            .zip(&mut self.estimates[first..])
+        {
+            let group = group.number() as usize;
+            let distance = self.mean_distances[group];
+            query.scan(centroids.scan_block(group), distance, 0.0, estimates);
+            kernel::vectorized(
+                #[inline(always)]
+                || {
+                    estimates
+                        .iter_mut()
+                        .for_each(|estimate| *estimate += distance)
+                },
+            );
+        }
+    }
+
+    /// Removes the best estimates, at least `count` if there are as many, and returns their leaves.
+    fn take_best_estimates(&mut self, count: usize) -> Vec<u32> {
+        let limit = self.limit(count);
+        let mut leaves = Vec::with_capacity(count + count / 2);
+        for (group, estimates) in self.groups.iter().zip(&mut self.estimates) {
+            for position in kernel::ones(kernel::at_most(estimates, limit)) {
+                estimates[position] = f32::INFINITY;
+                leaves.push(group.number() * BLOCK_ROWS as u32 + position as u32);
+            }
+        }
+        leaves
+    }
+
+    /// A finite number that `count` estimates or slightly more do not exceed.
+    ///
+    /// Selects among the minima of sets of estimates, which is several times faster than among all. There are enough sets
+    /// that few hold two of the best.
+    fn limit(&self, count: usize) -> f32 {
+        let width = (3 * count)
+            .div_ceil(BLOCK_ROWS)
+            .min(self.estimates.len())
+            .max(1);
+        let mut minima = vec![f32::MAX; width * BLOCK_ROWS];
+        kernel::vectorized(
+            #[inline(always)]
+            || {
+                for estimates in self.estimates.as_flattened().chunks(minima.len()) {
+                    for (minimum, estimate) in minima.iter_mut().zip(estimates) {
+                        *minimum = if *estimate < *minimum {
+                            *estimate
+                        } else {
+                            *minimum
+                        };
+                    }
+                }
+            },
+        );
+        if count > minima.len() {
+            return f32::MAX;
+        }
+        *minima.select_nth_unstable_by(count - 1, f32::total_cmp).1
+    }
+
+    fn score(&mut self, centroids: &Centroids, query: &CodeQuery, leaves: &[u32]) {
+        const AHEAD: usize = 8;
+        self.scored.reserve(leaves.len());
+        for (at, leaf) in leaves.iter().enumerate() {
+            if let Some(ahead) = leaves.get(at + AHEAD) {
+                prefetch(centroids.code(*ahead as usize));
+                prefetch(&centroids.biases[*ahead as usize..][..1]);
+            }
+            let number = *leaf as usize;
+            let distance = query.distance(
+                centroids.code(number),
+                self.mean_distances[number / BLOCK_ROWS],
+            );
+            self.scored
+                .push(SortKey::new(distance + centroids.biases[number], *leaf));
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The rows that may be among the nearest, judging by their scan codes.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
+use foldhash::fast::FixedState;
+
+use crate::clustering::cutoff::{Cutoff, SortKey};
+use crate::leaves::stop;
+
+/// Hits that a search for ten rows rarely exceeds.
+const INITIAL_CAPACITY: usize = 896;
+/// Maximum number of candidates: this many for each row requested, and [`EXTRA_CANDIDATES`]. Without a limit, all
+/// near-duplicates would be reranked.
+const CANDIDATES_PER_ROW: usize = 8;
+const EXTRA_CANDIDATES: usize = 1_024;
+
+/// A row that passed the scan.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Hit {
+    pub(super) row: u32,
+    /// The estimated distance.
+    pub(super) distance: f32,
+    /// The error bound of the estimate.
+    pub(super) margin: f32,
+    /// The rank of the first leaf in which the row passed.
+    pub(super) rank: u32,
+}
+
+impl Hit {
+    fn order(&self) -> SortKey {
+        SortKey::new(self.distance, self.row)
+    }
+
+    fn is_within(&self, threshold: f32) -> bool {
+        self.distance - self.margin <= threshold
+    }
+}
+
+/// Distinct rows, each with the lowest of its estimates.
+#[derive(Debug)]
+pub(super) struct Shortlist {
+    nearest: Cutoff,
+    /// The best estimates, which the stop rule looks at. They may reach beyond the candidates.
+    witnesses: Cutoff,
+    hits: Vec<Hit>,
+    /// The position of each row in `hits`.
+    positions: HashMap<u32, u32, FixedState>,
+    max_candidates: usize,
+    /// Once the list has overflowed, the smallest estimate that it dropped.
+    overflow_distance: f32,
+}
+
+impl Shortlist {
+    pub(super) fn new(k: usize) -> Self {
+        Self {
+            nearest: Cutoff::new(k),
+            witnesses: Cutoff::new(stop::witnesses(k)),
+            hits: Vec::with_capacity(INITIAL_CAPACITY),
+            positions: HashMap::with_capacity_and_hasher(INITIAL_CAPACITY, FixedState::default()),
+            max_candidates: CANDIDATES_PER_ROW * k + EXTRA_CANDIDATES,
+            overflow_distance: f32::INFINITY,
+        }
+    }
+
+    pub(super) fn k(&self) -> usize {
+        self.nearest.k()
+    }
+
+    /// The estimated distance of the k-th nearest row; infinite until there are k rows.
+    #[inline]
+    pub(super) fn threshold(&self) -> f32 {
+        self.nearest.value()
+    }
+
+    /// The largest estimate of a witness; finite, so that no padding is within it.
+    #[inline]
+    pub(super) fn witness_distance(&self) -> f32 {
+        self.witnesses.value().min(f32::MAX)
+    }
+
+    /// The ranks of the witnesses.
+    pub(super) fn witness_ranks(&self) -> impl Iterator<Item = u32> {
+        let limit = self.witness_distance();
+        self.hits
+            .iter()
+            .filter(move |hit| hit.distance <= limit)
+            .map(|hit| hit.rank)
+    }
+
+    /// Whether a hit would be a candidate or a witness.
+    #[inline]
+    pub(super) fn accepts(&self, hit: &Hit) -> bool {
+        hit.distance < self.overflow_distance
+            && (hit.is_within(self.threshold()) || hit.distance <= self.witnesses.value())
+    }
+
+    pub(super) fn push(&mut self, hit: Hit) {
+        match self.positions.entry(hit.row) {
+            Entry::Occupied(position) => {
+                let known = &mut self.hits[*position.get() as usize];
+                if hit.distance < known.distance {
+                    *known = Hit {
+                        rank: known.rank,
+                        ..hit
+                    };
+                }
+                return;
+            }
+            Entry::Vacant(position) => position.insert(self.hits.len() as u32),
+        };
+        self.hits.push(hit);
+        // The smallest of many estimates are biased low.
+        let unbiased = hit.distance + 0.5 * hit.margin;
+        if unbiased < self.nearest.value() {
+            self.nearest.push(unbiased);
+        }
+        if hit.distance < self.witnesses.value() {
+            self.witnesses.push(hit.distance);
+        }
+        if self.hits.len() >= 4 * self.max_candidates {
+            let (threshold, witness_distance) = (self.threshold(), self.witness_distance());
+            self.hits
+                .retain(|hit| hit.is_within(threshold) || hit.distance <= witness_distance);
+            self.truncate();
+            self.positions.clear();
+            self.positions
+                .extend(self.hits.iter().map(|hit| hit.row).zip(0..));
+        }
+    }
+
+    fn truncate(&mut self) {
+        if self.hits.len() > self.max_candidates {
+            let (_, dropped, _) = self
+                .hits
+                .select_nth_unstable_by_key(self.max_candidates, Hit::order);
+            self.overflow_distance = dropped.distance;
+            self.hits.truncate(self.max_candidates);
+        }
+    }
+
+    /// The rows whose lower bound is within the threshold, nearest first.
+    pub(super) fn into_candidates(mut self) -> Vec<u32> {
+        let threshold = self.threshold();
+        self.hits.retain(|hit| hit.is_within(threshold));
+        self.truncate();
+        self.hits.sort_unstable_by_key(Hit::order);
+        self.hits.iter().map(|hit| hit.row).collect()
+    }
+}

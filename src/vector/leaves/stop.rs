@@ -1,0 +1,70 @@
+//! The stop rule: a search goes on while its later leaves still yield near rows.
+//!
+//! Of the best few dozen rows so far, those first seen in the last three quarters of the probes are *late*. A search probes
+//! `patience * (1 + late)` leaves. This evens out the gain of the last probe across queries, which is the cheapest way to a mean
+//! recall. The rule needs no model of distances, so it holds for every metric, under filters, and for queries unlike the rows.
+
+/// The number of neighbours that the patience is calibrated for.
+pub(super) const CALIBRATED_K: usize = 10;
+/// Number of calibrated miss rates: 1/2, 1/4 and so on.
+pub(super) const HALVINGS: usize = 8;
+/// The share of the miss rate that pilots may lose in unprobed leaves. The rest is left for quantization, and for queries that
+/// are harder than pilots.
+const PILOT_SHARE: f64 = 0.5;
+/// Growth of the patience for each halving of the miss rate beyond the calibrated ones.
+const GROWTH_PER_HALVING: f64 = 2.5;
+/// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
+const NEIGHBOUR_EXPONENT: f32 = 0.4;
+
+/// The number of best rows that the rule looks at in a search for `k`.
+pub(super) const fn witnesses(k: usize) -> usize {
+    2 * k + 20
+}
+
+/// The number of leaves after the round that follows `probed` leaves.
+pub(super) fn next_round_end(probed: usize) -> usize {
+    probed + (probed / 6).max(4)
+}
+
+/// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
+pub(super) fn late_share(ranks: impl Iterator<Item = u32>, probed: usize) -> f32 {
+    let count = |(late, all), rank: u32| (late + u32::from(4 * rank as usize >= probed), all + 1);
+    match ranks.fold((0_u32, 0_u32), count) {
+        (_, 0) => 1.0,
+        (late, all) => late as f32 / all as f32,
+    }
+}
+
+/// The largest patience that stops after `probed` leaves; 0 while most rows are late, since the search has then not passed the
+/// region of the query.
+pub(super) fn max_patience(probed: usize, late_share: f32) -> f32 {
+    if late_share > 0.5 {
+        return 0.0;
+    }
+    probed as f32 / (1.0 + late_share * witnesses(CALIBRATED_K) as f32)
+}
+
+/// The patience at which pilot queries miss 1/2, 1/4 and so on of their neighbours.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub(super) struct Patience(pub(super) [f32; HALVINGS]);
+
+impl Patience {
+    /// The patience for ten neighbours at a miss rate.
+    pub(super) fn at(&self, miss_rate: f64) -> f32 {
+        let halvings = (-(PILOT_SHARE * miss_rate).log2() - 1.0).max(0.0);
+        let at = (halvings as usize).min(HALVINGS - 1);
+        let patience = f64::from(self.0[at]);
+        let growth = self
+            .0
+            .get(at + 1)
+            .map_or(GROWTH_PER_HALVING, |next| f64::from(*next) / patience);
+        (patience * growth.powf(halvings - at as f64)) as f32
+    }
+}
+
+/// The factor on the patience for another number of `neighbours`, which includes the nearer rows that a filter rejects.
+pub(super) fn neighbour_factor(neighbours: f32) -> f32 {
+    (neighbours / CALIBRATED_K as f32)
+        .max(1.0)
+        .powf(NEIGHBOUR_EXPONENT)
+}
