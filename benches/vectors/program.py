@@ -1,4 +1,4 @@
-"""A contender in process: any program that speaks the pipe protocol of `benches/engine/nearest.rs`."""
+"""A contender in process: any program that speaks the protocol of `benches/support/pipe.rs`."""
 
 import json
 import subprocess
