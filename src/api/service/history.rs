@@ -10,7 +10,8 @@ use super::Call;
 use super::action::{Action, check_operator};
 use super::tenant::Tenant;
 use crate::engine::{
-    BackupReport, CopyReport, Engine, Merge, Operation, Report, Snapshot, Undo, Versions,
+    BackupList, BackupReport, CopyReport, Engine, Merge, Operation, Report, Snapshot, Undo,
+    Versions,
 };
 use crate::error::Result;
 use crate::query::request::Point;
@@ -18,7 +19,6 @@ use crate::tenancy::check_result_count;
 use crate::types::NamespaceName;
 use crate::types::document::RawValue;
 use crate::wire::history::copy::CopyRequest;
-use crate::wire::history::requests::{Backups, Snapshots};
 
 /// The number of versions in a response, unless the request or a quota sets another.
 const DEFAULT_VERSIONS: u64 = 20;
@@ -47,13 +47,8 @@ impl Tenant {
     }
 
     /// Lists the snapshots, oldest first. Needs [`Action::Inspect`].
-    pub fn snapshots(&self) -> Call<'_, Snapshots> {
-        self.perform(Action::Inspect, async move {
-            let snapshots = self.engine().snapshots(self.name()).await?;
-            Ok(Snapshots {
-                snapshots: snapshots.into_iter().map(Into::into).collect(),
-            })
-        })
+    pub fn snapshots(&self) -> Call<'_, Vec<(String, Snapshot)>> {
+        self.perform(Action::Inspect, self.engine().snapshots(self.name()))
     }
 
     /// Names the current state. Needs [`Action::Write`].
@@ -88,18 +83,14 @@ impl Tenant {
     }
 
     /// Lists the backups. Needs [`Action::Maintain`]. Here and below, only an operator may choose a `url`.
-    pub fn backups<'a>(&'a self, url: Option<&'a str>) -> Call<'a, Backups> {
+    pub fn backups<'a>(&'a self, url: Option<&'a str>) -> Call<'a, BackupList> {
         self.perform(Action::Maintain, async move {
             self.check_destination(url)?;
-            let list = if self.caller().principal().is_operator() {
-                self.engine().backup_list(self.name(), url).await?
+            if self.caller().principal().is_operator() {
+                self.engine().backup_list(self.name(), url).await
             } else {
-                self.engine().tenant_backups(self.name()).await?
-            };
-            Ok(Backups {
-                backups: list.backups.into_iter().map(Into::into).collect(),
-                unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
-            })
+                self.engine().tenant_backups(self.name()).await
+            }
         })
     }
 

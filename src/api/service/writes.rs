@@ -36,7 +36,7 @@ impl Tenant {
         self.perform(Action::Write, async move {
             // A batch that is refused must not change the schema.
             self.admit_batch(&mut batch)?;
-            Box::pin(self.engine().widen_for(self.name(), &batch)).await?;
+            self.engine().widen_for(self.name(), &batch).await?;
             self.engine().write(self.name(), batch, key).await
         })
     }

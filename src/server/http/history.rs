@@ -72,7 +72,7 @@ pub(super) async fn create_snapshot(
 
 /// `GET /v1/namespaces/{ns}/snapshots`.
 pub(super) async fn snapshots(tenant: Tenant) -> Reply<Json<Snapshots>> {
-    Ok(Json(tenant.snapshots().await?))
+    Ok(Json(tenant.snapshots().await?.into()))
 }
 
 /// `DELETE /v1/namespaces/{ns}/snapshots/{name}`.
@@ -114,7 +114,8 @@ pub(super) async fn create_backup(
 
 /// `GET /v1/namespaces/{ns}/backups`.
 pub(super) async fn backups(tenant: Tenant, parameters: Parameters) -> Reply<Json<Backups>> {
-    Ok(Json(tenant.backups(destination(&parameters)?).await?))
+    let list = tenant.backups(destination(&parameters)?).await?;
+    Ok(Json(list.into()))
 }
 
 /// `DELETE /v1/namespaces/{ns}/backups/{name}`.

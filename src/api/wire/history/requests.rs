@@ -4,8 +4,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::engine::{
-    Backup, BackupReport, Commits, CopyReport, Fields, Merge, MergeReport, OnConflict, Snapshot,
-    Undo, UndoReport, Versions,
+    Backup, BackupList, BackupReport, Commits, CopyReport, Fields, Merge, MergeReport, OnConflict,
+    Snapshot, Undo, UndoReport, Versions,
 };
 use crate::error::Result;
 use crate::query::reply::Row;
@@ -211,6 +211,14 @@ pub struct Snapshots {
     pub snapshots: Vec<CheckpointView>,
 }
 
+impl From<Vec<(String, Snapshot)>> for Snapshots {
+    fn from(snapshots: Vec<(String, Snapshot)>) -> Self {
+        Self {
+            snapshots: snapshots.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
 /// The backups of a namespace in one bucket.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -220,6 +228,15 @@ pub struct Backups {
     /// The names of backups whose records cannot be read; absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<Vec<String>>,
+}
+
+impl From<BackupList> for Backups {
+    fn from(list: BackupList) -> Self {
+        Self {
+            backups: list.backups.into_iter().map(Into::into).collect(),
+            unreadable: (!list.unreadable.is_empty()).then_some(list.unreadable),
+        }
+    }
 }
 
 /// A backup that was created or verified.

@@ -6,8 +6,8 @@ use elacsym_api::wire::admin::page::Page;
 use elacsym_api::wire::admin::tenants::{parse_quotas, parse_status, parse_tenant, tiers};
 use elacsym_api::wire::history::copy::parse_branch;
 use elacsym_api::wire::history::requests::{
-    CheckpointView, RestoreReply, parse_backup, parse_backup_restore, parse_snapshot,
-    parse_snapshot_restore,
+    Backups, CheckpointView, RestoreReply, Snapshots, parse_backup, parse_backup_restore,
+    parse_snapshot, parse_snapshot_restore,
 };
 use elacsym_api::wire::namespace::metadata::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
@@ -162,7 +162,7 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
         }
         NamespaceCall::Delete => to_status(tenant.delete().await),
         NamespaceCall::Undelete => to_status(tenant.undelete().await),
-        NamespaceCall::ListSnapshots => to_json(tenant.snapshots().await?),
+        NamespaceCall::ListSnapshots => to_json(Snapshots::from(tenant.snapshots().await?)),
         NamespaceCall::CreateSnapshot(body) => {
             let name = parse(caller, body, parse_snapshot).await?;
             let snapshot = tenant.create_snapshot(&name).await?;
@@ -174,7 +174,7 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
             let report = tenant.restore_snapshot(name, target.as_ref()).await?;
             to_json(RestoreReply::new(&report, elapsed_ms()))
         }
-        NamespaceCall::ListBackups { url } => to_json(tenant.backups(url).await?),
+        NamespaceCall::ListBackups { url } => to_json(Backups::from(tenant.backups(url).await?)),
         NamespaceCall::CreateBackup(body) => {
             let (name, url, is_full) = parse(caller, body, parse_backup).await?;
             let operation = tenant.begin_backup(name, url, is_full).await?;
