@@ -10,7 +10,7 @@
 use std::io::{Read, Write};
 use std::time::Instant;
 
-/// One query of a request.
+/// A query of a request.
 pub(crate) struct Query<'a> {
     pub(crate) vector: &'a [f32],
     pub(crate) k: usize,

@@ -33,7 +33,7 @@ const MAX_COST_SHARE: f32 = 0.9;
 #[derive(Debug)]
 pub(super) struct Planner {
     assignments: Vec<Assignment>,
-    /// Of each leaf, including that of the outliers.
+    /// The spread of each leaf, including that of the outliers.
     spreads: Vec<Spread>,
     /// Negated squared norms of the rows before placement.
     longest: Cutoff,
