@@ -69,7 +69,7 @@ impl Search {
         Self {
             patience: directory.patience.at(miss_rate),
             probes: Probes::new(&directory, &query),
-            shortlist: Shortlist::new(k.min(directory.rows as usize)),
+            shortlist: Shortlist::new(k.min(directory.rows as usize), miss_rate),
             directory,
             query,
             n_scanned: 0,

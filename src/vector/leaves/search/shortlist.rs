@@ -6,6 +6,7 @@ use std::collections::hash_map::Entry;
 use foldhash::fast::FixedState;
 
 use crate::clustering::cutoff::{Cutoff, SortKey};
+use crate::ivf::DEFAULT_MISS_RATE;
 use crate::leaves::stop;
 
 /// Hits that a search for ten rows rarely exceeds.
@@ -13,7 +14,9 @@ const INITIAL_CAPACITY: usize = 896;
 /// Maximum number of candidates: this many for each row requested, and [`EXTRA_CANDIDATES`]. Without a limit, all
 /// near-duplicates would be reranked.
 const CANDIDATES_PER_ROW: usize = 8;
-const EXTRA_CANDIDATES: usize = 1_024;
+const EXTRA_CANDIDATES: f64 = 1_024.0;
+/// Below the default miss rate the extra candidates grow, up to this factor, so that the limit does not cap the recall.
+const MAX_EXTRA_GROWTH: f64 = 16.0;
 
 /// A row that passed the scan.
 #[derive(Debug, Clone, Copy)]
@@ -52,13 +55,14 @@ pub(super) struct Shortlist {
 }
 
 impl Shortlist {
-    pub(super) fn new(k: usize) -> Self {
+    pub(super) fn new(k: usize, miss_rate: f64) -> Self {
+        let growth = (DEFAULT_MISS_RATE / miss_rate).clamp(1.0, MAX_EXTRA_GROWTH);
         Self {
             nearest: Cutoff::new(k),
             witnesses: Cutoff::new(stop::witnesses(k)),
             hits: Vec::with_capacity(INITIAL_CAPACITY),
             positions: HashMap::with_capacity_and_hasher(INITIAL_CAPACITY, FixedState::default()),
-            max_candidates: CANDIDATES_PER_ROW * k + EXTRA_CANDIDATES,
+            max_candidates: CANDIDATES_PER_ROW * k + (growth * EXTRA_CANDIDATES) as usize,
             overflow_distance: f32::INFINITY,
         }
     }
