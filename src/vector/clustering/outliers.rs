@@ -19,6 +19,26 @@ pub(crate) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
     *ordinary * RATIO * RATIO
 }
 
+/// Estimates the outlier threshold, a squared norm, from a sample, `[n, dims]`.
+pub(crate) fn sample_limit(sample: &[f32], dims: usize) -> f32 {
+    // If long rows reach below this quantile, they are common enough to get centroids.
+    const ORDINARY_SHARE: f64 = 0.9;
+    limit(squared_lengths(sample, dims).collect(), ORDINARY_SHARE)
+}
+
+/// Removes the outliers of a sample, `[n, dims]`, in place, and returns their threshold.
+pub(crate) fn remove(sample: &mut Vec<f32>, dims: usize) -> f32 {
+    let (limit, mut end) = (sample_limit(sample, dims), 0);
+    for start in (0..sample.len()).step_by(dims) {
+        if norm_squared(&sample[start..start + dims]) <= limit {
+            sample.copy_within(start..start + dims, end);
+            end += dims;
+        }
+    }
+    sample.truncate(end);
+    limit
+}
+
 /// Squared norms of `rows`, `[n, dims]`.
 pub(crate) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item = f32> {
     let rows = rows.chunks_exact(dims);

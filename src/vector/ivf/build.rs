@@ -155,7 +155,8 @@ pub fn train(
     let mut placed = Vec::new();
     place(space, &sample(rows, dims, seed), &read, &mut placed);
     match shared {
-        Some(shared) => Tree::shared(shared.centroids(), dims, seed).up_to(longest(&placed, dims)),
+        Some(shared) => Tree::shared(shared.centroids(), dims, seed)
+            .up_to(outliers::sample_limit(&placed, dims)),
         None => train_on(placed, dims, cluster_count(rows), seed),
     }
 }
@@ -173,22 +174,8 @@ pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.
 pub(super) fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tree {
-    let longest = longest(&sample, dims);
-    let squares: Vec<f32> = outliers::squared_lengths(&sample, dims).collect();
-    if squares.iter().any(|square| *square > longest) {
-        let rows = sample.chunks_exact(dims).zip(squares);
-        let ordinary = rows.filter(|(_, square)| *square <= longest);
-        sample = ordinary.flat_map(|(row, _)| row).copied().collect();
-    }
+    let longest = outliers::remove(&mut sample, dims);
     Tree::train(&sample, dims, clusters, seed).up_to(longest)
-}
-
-/// Estimates the outlier threshold, a squared norm, from a sample.
-fn longest(sample: &[f32], dims: usize) -> f32 {
-    // If long rows reach below this quantile, they are common enough to get centroids.
-    const ORDINARY_SHARE: f64 = 0.9;
-    let squares = outliers::squared_lengths(sample, dims);
-    outliers::limit(squares.collect(), ORDINARY_SHARE)
 }
 
 /// Appends the cluster of each row in a range to `out`; outliers get the last cluster number plus one.

@@ -9,7 +9,7 @@ use super::search::DEFAULT_MISS_RATE;
 use super::stop::{self, StopRule};
 use crate::clustering::outliers;
 use crate::kernel;
-use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scan_bytes};
+use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
 
 /// A row count small enough to rerank exactly when codes cannot separate the rows.
@@ -326,14 +326,7 @@ impl Clusters {
     /// the nearest rows, which are the longest. Other metrics leave `vector` unchanged.
     pub fn query<'a>(all: impl Iterator<Item = &'a Self>, vector: &[f32]) -> Vec<f32> {
         let longest = all.map(|clusters| clusters.length).fold(0.0, f32::max);
-        let squares = vector.iter().map(|x| f64::from(*x) * f64::from(*x));
-        let length = squares.sum::<f64>().sqrt();
-        let scale = match longest > 0.0 && length > 0.0 {
-            true => f64::from(longest) / length,
-            false => 1.0,
-        };
-        let scaled = vector.iter().map(|x| (f64::from(*x) * scale) as f32);
-        scaled.collect()
+        scaled_to(longest, vector)
     }
 
     /// Like [`Self::query`], for a placed vector.

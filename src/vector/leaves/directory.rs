@@ -6,7 +6,7 @@ use super::block::block_bytes;
 use super::centroids::{Centroids, group_biases};
 use super::stop::{HALVINGS, Patience};
 use crate::error::{Error, Result};
-use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scan_bytes};
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
 
 /// The space, the centroids, and the position of each leaf.
@@ -64,24 +64,7 @@ impl Directory {
     /// Prepares a query. Under dot product its norm does not affect the ranking, and codes are most accurate when it is close to
     /// that of the nearest rows.
     pub(super) fn query(&self, vector: &[f32]) -> CodeQuery {
-        if self.query_norm == 0.0 {
-            return CodeQuery::new(&self.space, vector);
-        }
-        let norm = vector
-            .iter()
-            .map(|x| f64::from(*x).powi(2))
-            .sum::<f64>()
-            .sqrt();
-        let scale = if norm > 0.0 {
-            f64::from(self.query_norm) / norm
-        } else {
-            1.0
-        };
-        let scaled: Vec<f32> = vector
-            .iter()
-            .map(|x| (f64::from(*x) * scale) as f32)
-            .collect();
-        CodeQuery::new(&self.space, &scaled)
+        CodeQuery::new(&self.space, &scaled_to(self.query_norm, vector))
     }
 
     /// Encodes the directory.

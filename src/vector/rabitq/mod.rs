@@ -27,6 +27,7 @@ pub use space::Space;
 
 pub(crate) use encode::clear_block;
 pub(crate) use single::{ScanEncoder, put_scan_code, scan_code_bytes, scan_error, snap};
+pub(crate) use space::scaled_to;
 
 pub use super::kernel::codes::BLOCK_ROWS;
 

@@ -146,6 +146,19 @@ impl Space {
     }
 }
 
+/// Scales a vector to `norm`; leaves it unchanged if that or its own norm is 0.
+pub(crate) fn scaled_to(norm: f32, vector: &[f32]) -> Vec<f32> {
+    let squares = vector.iter().map(|x| f64::from(*x) * f64::from(*x));
+    let length = squares.sum::<f64>().sqrt();
+    let scale = if norm > 0.0 && length > 0.0 {
+        f64::from(norm) / length
+    } else {
+        1.0
+    };
+    let scaled = vector.iter().map(|x| (f64::from(*x) * scale) as f32);
+    scaled.collect()
+}
+
 /// The length of a vector; infinite if a component is.
 fn length(vector: &[f32]) -> f64 {
     const SAFE: std::ops::RangeInclusive<f32> = 1e-18..=1e36;

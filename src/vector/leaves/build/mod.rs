@@ -41,8 +41,8 @@ const MAX_BATCH_ROWS: usize = 2_048;
 /// }
 /// ```
 ///
-/// One pass samples, two refine the centroids, one assigns the rows, and one or more write the leaves. The bytes depend on the
-/// rows and the options, but not on the batches or the executor.
+/// The passes draw a sample, refine the centroids twice, assign the rows, and write the leaves in one or more runs. The bytes
+/// depend on the rows and the options, but not on the batches or the executor.
 #[derive(Debug)]
 pub struct Builder {
     options: BuildOptions,

@@ -16,8 +16,6 @@ const MIN_ROWS_PER_PILOT: usize = 8;
 /// Groups of centroids that are scanned for a row, in square roots of their number, and leaves that are then scored.
 const GROUPS_PER_ROOT: usize = 2;
 const SCORED_LEAVES: usize = 12;
-/// If long rows reach below this quantile, they are common enough to get centroids.
-const ORDINARY_SHARE: f64 = 0.9;
 
 /// All that is learned from the rows before they are assigned.
 #[derive(Debug)]
@@ -152,12 +150,7 @@ impl Sample {
             unplaced.copy_from_slice(&row[..dims]);
             space.place(&unplaced, row);
         }
-        let squares: Vec<f32> = outliers::squared_lengths(&vectors, padded_dims).collect();
-        let max_norm_squared = outliers::limit(squares.clone(), ORDINARY_SHARE);
-        let mut is_kept = squares
-            .iter()
-            .flat_map(|square| std::iter::repeat_n(*square <= max_norm_squared, padded_dims));
-        vectors.retain(|_| is_kept.next() == Some(true));
+        let max_norm_squared = outliers::remove(&mut vectors, padded_dims);
         let clustering = Clustering::seed(vectors, padded_dims, options.leaves(), seed);
         Model {
             space,
