@@ -109,13 +109,13 @@ impl Tenant {
         check_results(&quotas, request)?;
         if let Some(max_cost) = quotas.max_query_cost {
             request.policy = self.policy();
-            let estimate = Box::pin(engine.estimate(self.name(), request)).await;
+            let estimate = engine.estimate(self.name(), request).await;
             // The estimate reads the view as it is cached, which may lack the newest attributes.
             let estimate = match estimate {
                 Ok(estimate) => estimate,
                 Err(_) => {
-                    Box::pin(engine.describe(self.name())).await?;
-                    Box::pin(engine.estimate(self.name(), request)).await?
+                    engine.describe(self.name()).await?;
+                    engine.estimate(self.name(), request).await?
                 }
             };
             check_cost(max_cost, relative_cost(&estimate), request.policy.is_none())?;
