@@ -1,96 +1,125 @@
-//! The digests by which the log recognises a repeated write. They are the same in every process, machine and release.
+//! The digests by which the log recognises a repeated write. They are the same in every process and on every machine.
 
-use serde_json::Value as Json;
+use std::sync::Arc;
+
 use sha2::{Digest, Sha256};
 
-use super::canonical::{self, Encode, Entries};
 use super::validate::check_range;
 use crate::engine::IdempotencyKey;
 use crate::error::Result;
-use crate::types::DistanceMetric;
-use crate::types::condition::Condition;
 use crate::types::digest::shorten;
-use crate::types::document::WriteBatch;
+use crate::types::document::{RawValue, WriteBatch};
 use crate::types::limits::IDEMPOTENCY_KEY_BYTES;
 
-/// Hashes a key, as the server does, and the write that it came with. `json_condition` is the source of the batch's conditions, if
-/// they were parsed from JSON. Errors: `InvalidRequest` for the key's length.
-pub(super) fn digests(
-    key: &str,
-    batch: &WriteBatch,
-    json_condition: Option<&Json>,
-) -> Result<IdempotencyKey> {
+/// Hashes a key, as the server does, and the write that it came with. Errors: `InvalidRequest` for the key's length.
+pub(super) fn digests(key: &str, batch: &WriteBatch) -> Result<IdempotencyKey> {
     check_range(
         "bytes of an idempotency key",
         IDEMPOTENCY_KEY_BYTES,
         key.len(),
     )?;
+    let mut content = ContentHasher::default();
+    content.add_batch(batch);
     Ok(IdempotencyKey {
         key: shorten(Sha256::digest(key.as_bytes()).into()),
-        body: canonical::digest(&Content {
-            batch,
-            json_condition,
-        }),
+        body: shorten(content.0.finalize().into()),
     })
 }
 
-/// The parts of a write that a retry must repeat.
-struct Content<'a> {
-    batch: &'a WriteBatch,
-    json_condition: Option<&'a Json>,
-}
+/// Hashes values with their types and lengths, so that different writes have different input.
+#[derive(Default)]
+struct ContentHasher(Sha256);
 
-impl Encode for Content<'_> {
-    fn encode(&self, out: &mut Sha256) {
-        let batch = self.batch;
-        let delete = batch.delete_by_filter.as_ref();
-        let patch = batch.patch_by_filter.as_ref();
-        (&batch.upserts, &batch.patches, &batch.deletes).encode(out);
-        Entries(patch.map_or(&[][..], |patch| &patch.attributes[..])).encode(out);
-        options_text(batch).encode(out);
-        // Only if there are any, so that the digests of other writes equal those that stores already hold.
-        if batch.reads_documents() || batch.schema.is_some() {
-            delete
-                .map(|delete| (&delete.filter, delete.allow_partial))
-                .encode(out);
-            patch
-                .map(|patch| (&patch.filter, patch.allow_partial))
-                .encode(out);
-            for condition in [
-                &batch.upsert_condition,
-                &batch.patch_condition,
-                &batch.delete_condition,
-            ] {
-                match condition {
-                    None => "none".encode(out),
-                    Some(Condition::Fixed(filter)) => ("fixed", filter).encode(out),
-                    Some(Condition::Referring(_)) => ("referring", self.json_condition).encode(out),
-                }
+impl ContentHasher {
+    fn add_batch(&mut self, batch: &WriteBatch) {
+        for documents in [&batch.upserts, &batch.patches] {
+            self.add_length(documents.len());
+            for document in documents {
+                self.add_value(&document.id);
+                self.add_entries(&document.attributes);
             }
-            batch.schema.encode(out);
+        }
+        self.add_values(&batch.deletes);
+        let patch = batch.patch_by_filter.as_ref();
+        self.add_entries(patch.map_or(&[][..], |patch| &patch.attributes[..]));
+        // The small parts go by their `Debug` form. A change of that form would refuse retries across an upgrade, so a test pins
+        // some digests.
+        let selection = (
+            &batch.delete_by_filter,
+            patch.map(|patch| (&patch.filter, patch.allow_partial)),
+            &batch.upsert_condition,
+            &batch.patch_condition,
+            &batch.delete_condition,
+        );
+        let options = (
+            [batch.has_upserts, batch.has_patches, batch.has_deletes],
+            &batch.schema,
+            batch.distance_metric,
+            batch.ttl_seconds,
+            batch.create_namespace,
+            batch.return_affected_ids,
+        );
+        self.add_text(&format!("{selection:?}{options:?}"));
+    }
+
+    /// Sorts by name: a document that is built from a hash map has another order in each process.
+    fn add_entries(&mut self, entries: &[(Arc<str>, RawValue)]) {
+        let mut sorted: Vec<_> = entries.iter().collect();
+        sorted.sort_by(|a, b| a.0.cmp(&b.0));
+        self.add_length(sorted.len());
+        for (name, value) in sorted {
+            self.add_text(name);
+            self.add_value(value);
         }
     }
-}
 
-/// Spells the scalar options. Stored digests depend on every character, including the constant ones.
-fn options_text(batch: &WriteBatch) -> String {
-    let metric = batch.distance_metric.map(|metric| match metric {
-        DistanceMetric::Cosine => "Cosine",
-        DistanceMetric::EuclideanSquared => "EuclideanSquared",
-        DistanceMetric::DotProduct => "DotProduct",
-    });
-    format!(
-        "(None, None, None, None, None)([{}, {}, {}], None, {}, {}, {}, {})",
-        batch.has_upserts,
-        batch.has_patches,
-        batch.has_deletes,
-        option_text(metric),
-        option_text(batch.ttl_seconds),
-        option_text(batch.create_namespace),
-        batch.return_affected_ids,
-    )
-}
+    fn add_values(&mut self, values: &[RawValue]) {
+        self.add_length(values.len());
+        for value in values {
+            self.add_value(value);
+        }
+    }
 
-fn option_text(option: Option<impl std::fmt::Display>) -> String {
-    option.map_or_else(|| "None".to_owned(), |value| format!("Some({value})"))
+    fn add_value(&mut self, value: &RawValue) {
+        match value {
+            RawValue::Null => self.0.update([0_u8]),
+            RawValue::Bool(flag) => self.0.update([1, u8::from(*flag)]),
+            RawValue::Int(number) => self.add_number(2, number.to_le_bytes()),
+            RawValue::Uint(number) => self.add_number(3, number.to_le_bytes()),
+            RawValue::Float(number) => self.add_number(4, number.to_le_bytes()),
+            RawValue::String(text) => {
+                self.0.update([5_u8]);
+                self.add_text(text);
+            }
+            RawValue::Numbers { values, integers } => {
+                self.0.update([6, u8::from(*integers)]);
+                self.add_length(values.len());
+                for number in values {
+                    self.0.update(number.to_le_bytes());
+                }
+            }
+            RawValue::Array(items) => {
+                self.0.update([7_u8]);
+                self.add_values(items);
+            }
+            RawValue::Object(entries) => {
+                self.0.update([8_u8]);
+                self.add_entries(entries);
+            }
+        }
+    }
+
+    fn add_number(&mut self, tag: u8, bytes: [u8; 8]) {
+        self.0.update([tag]);
+        self.0.update(bytes);
+    }
+
+    fn add_text(&mut self, text: &str) {
+        self.add_length(text.len());
+        self.0.update(text.as_bytes());
+    }
+
+    fn add_length(&mut self, length: usize) {
+        self.0.update((length as u64).to_le_bytes());
+    }
 }

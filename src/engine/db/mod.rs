@@ -9,7 +9,6 @@ mod aggregation;
 mod attribute;
 mod backups;
 mod batch;
-mod canonical;
 mod document;
 mod feed;
 mod filter;

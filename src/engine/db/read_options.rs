@@ -1,8 +1,7 @@
 //! The options that queries and aggregations share: the state that they read, and the page.
 
-use sha2::Sha256;
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::canonical::{self, Encode};
 use super::validate;
 use crate::engine::parse_datetime;
 use crate::error::{Error, Result};
@@ -94,30 +93,23 @@ fn set_paging(subquery: &mut Subquery, paging: Paging) {
     }
 }
 
-/// Hashes the parts of a request that determine the rows and their order.
+/// Hashes what determines the rows and their order. The `Debug` form is the same in every process; if a release changes it,
+/// older cursors are refused.
 fn fingerprint(request: &QueryRequest) -> u64 {
-    let selections: Vec<_> = request.asks.iter().map(Selection).collect();
-    (canonical::digest(&(&request.since, selections)) >> 64) as u64
-}
-
-/// The parts of a subquery that must stay the same from page to page.
-struct Selection<'a>(&'a Subquery);
-
-impl Encode for Selection<'_> {
-    fn encode(&self, out: &mut Sha256) {
-        match self.0.base() {
-            Subquery::Rows(query) => ("rows", &query.rank_by).encode(out),
-            Subquery::Totals(aggregate) => {
-                ("totals", &aggregate.folds, &aggregate.groups).encode(out)
-            }
-            Subquery::Recall(_) | Subquery::Search(_) => "other".encode(out),
-        }
-        let search = match self.0 {
+    let mut text = format!("{:?}", request.since);
+    for subquery in &request.asks {
+        let search = match subquery {
             Subquery::Search(query) => query.search.as_ref(),
             _ => None,
         };
-        (search, self.0.filter()).encode(out);
+        let order = match subquery.base() {
+            Subquery::Rows(query) => format!("{:?}", query.rank_by),
+            Subquery::Totals(aggregate) => format!("{:?}", (&aggregate.folds, &aggregate.groups)),
+            Subquery::Recall(_) | Subquery::Search(_) => String::new(),
+        };
+        text.push_str(&format!("{:?}", (order, search, subquery.filter())));
     }
+    xxh3_64(text.as_bytes())
 }
 
 #[cfg(test)]
@@ -140,7 +132,7 @@ mod tests {
         };
         assert_eq!(
             fingerprint(&QueryRequest::from(query)),
-            0x69d6_7ab4_6de8_f1b1
+            0xfdd2_d1fb_8ab5_75b3
         );
     }
 }

@@ -162,19 +162,12 @@ impl Write {
 
     pub(super) fn into_keyed_batch(mut self) -> Result<(WriteBatch, Option<IdempotencyKey>)> {
         let text = self.idempotency_key.take();
-        let json_condition = self.json_condition.take();
-        let batch = self.build(json_condition.as_ref())?;
-        let key = text.map(|text| idempotency::digests(&text, &batch, json_condition.as_ref()));
+        let batch = self.into_batch()?;
+        let key = text.map(|text| idempotency::digests(&text, &batch));
         Ok((batch, key.transpose()?))
     }
 
-    pub(super) fn into_batch(mut self) -> Result<WriteBatch> {
-        let json_condition = self.json_condition.take();
-        self.build(json_condition.as_ref())
-    }
-
-    /// Borrows the JSON condition, because the digest needs it afterwards and the batch does not reveal it.
-    fn build(self, json_condition: Option<&serde_json::Value>) -> Result<WriteBatch> {
+    pub(super) fn into_batch(self) -> Result<WriteBatch> {
         let mut batch = self.batch;
         batch.default_metric = Some(DistanceMetric::Cosine);
         if let Some(filter) = self.delete_by_filter {
@@ -193,10 +186,10 @@ impl Write {
                 return Err(Error::invalid("a write has at most one `patch_by_filter`"));
             }
         }
-        let condition = match (self.condition, json_condition) {
+        let condition = match (self.condition, self.json_condition) {
             (None, None) => None,
             (Some(filter), None) => Some(Condition::from(filter.into_tree()?)),
-            (None, Some(json)) => Some(parse_json_condition(json)?),
+            (None, Some(json)) => Some(parse_json_condition(&json)?),
             (Some(_), Some(_)) => {
                 return Err(Error::invalid(
                     "a write has either `only_if` or `only_if_json`",

@@ -74,15 +74,15 @@ fn write_digests_are_pinned() -> Result<()> {
         ),
         (
             plain().only_if(Filter::eq("count", 2_i64)),
-            0xd80a_c434_5881_09a5_ae3c_2172_5288_84ef,
+            0xfd7e_08b3_8c35_8162_75ab_08fc_f09b_9cef,
         ),
         (
             plain().only_if_json(is_newer),
-            0xc5bf_7742_1649_6680_c963_8375_ffb5_a294,
+            0xab9a_6fff_5cc1_1ba6_a3ec_f149_a48c_bfcc,
         ),
         (
             plain().declare("note", Attribute::text()),
-            0x3afd_4ff8_bdd1_2ff8_bde3_9dc6_14b8_51a2,
+            0xb91b_ce1a_8388_1f58_cca2_dea7_f6a5_d63a,
         ),
     ] {
         let (_, key) = keyed(write).into_keyed_batch()?;
