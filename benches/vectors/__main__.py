@@ -48,8 +48,8 @@ def parse() -> argparse.Namespace:
     add("--states", type=partial(names, STATES), default=list(STATES), help=states)
     add("--peers", type=partial(names, PEERS), default=list(PEERS), help=f"some of {','.join(PEERS)}; none: --peers=")
     program = (
-        "a contender in process, which speaks the protocol of benches/support/pipe.rs and gets a bucket and a namespace; "
-        f"{BASE} in the command stands for a .npy file of the rows; may be repeated"
+        "a contender in process, which speaks the protocol of benches/support/pipe.rs and gets a bucket and a "
+        f"namespace; {BASE} in the command stands for a .npy file of the rows; may be repeated"
     )
     add("--program", metavar="NAME=COMMAND", type=pair, action="append", default=[], help=program)
     add("--set", metavar="KEY=VALUE", type=pair, action="append", default=[], help="a setting for every server")
