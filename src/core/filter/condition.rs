@@ -110,7 +110,7 @@ fn substitute(json: &Value, is_list_operand: bool, new: &dyn Fn(&str, bool) -> V
                 _ => false,
             };
             let items = items.iter().enumerate();
-            let items = items.map(|(at, item)| substitute(item, takes_list && at == 2, new));
+            let items = items.map(|(index, item)| substitute(item, takes_list && index == 2, new));
             Value::Array(items.collect())
         }
         Value::Object(fields) => match fields.get(REF_NEW) {

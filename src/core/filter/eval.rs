@@ -40,7 +40,7 @@ pub fn eval(filter: &BoundFilter, batch: &RecordBatch) -> RowMask {
             mask
         }
         BoundFilter::Missing(attr) => {
-            let mut mask = present(column(batch, Target::Attribute(*attr)), len);
+            let mut mask = non_null_mask(column(batch, Target::Attribute(*attr)), len);
             mask.not();
             mask
         }
@@ -80,7 +80,7 @@ fn column(batch: &RecordBatch, target: Target) -> Option<&dyn Array> {
     }
 }
 
-fn present(column: Option<&dyn Array>, len: usize) -> RowMask {
+fn non_null_mask(column: Option<&dyn Array>, len: usize) -> RowMask {
     match column.map(Array::nulls) {
         None => RowMask::none(len),
         Some(None) => RowMask::all(len),
@@ -110,13 +110,13 @@ fn compare(column: &dyn Array, comparison: Comparison, operand: &Value) -> RowMa
     let mut mask = compare_values(column, comparison, operand);
     // Override the results computed from the undefined values under nulls.
     if let Some(nulls) = column.nulls() {
-        let present = validity(nulls);
+        let valid_rows = validity(nulls);
         if matches_missing(comparison) {
-            let mut missing = present;
+            let mut missing = valid_rows;
             missing.not();
             mask.or(&missing);
         } else {
-            mask.and(&present);
+            mask.and(&valid_rows);
         }
     }
     mask
@@ -186,8 +186,8 @@ fn holds(comparison: Comparison, order: Ordering) -> bool {
 /// The elements of a row's list as a range of the child array.
 fn elements(list: &ListArray, row: usize) -> std::ops::Range<usize> {
     let offsets = list.value_offsets();
-    let at = |row: usize| usize::try_from(offsets[row]).unwrap_or(0);
-    at(row)..at(row + 1)
+    let row_start = |row: usize| usize::try_from(offsets[row]).unwrap_or(0);
+    row_start(row)..row_start(row + 1)
 }
 
 fn list_equals(list: &ListArray, row: usize, expected: &[Value]) -> bool {

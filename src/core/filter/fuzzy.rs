@@ -1,7 +1,7 @@
 //! Fuzzy substring matching by edit distance.
 
 /// Maximum query length in bytes, and therefore in characters.
-const QUERY_MAX: usize = crate::types::limits::PATTERN_BYTES_MAX;
+const QUERY_BYTES_MAX: usize = crate::types::limits::PATTERN_BYTES_MAX;
 
 /// A query and its maximum number of substitutions, insertions and deletions.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ impl FuzzyMatcher {
             query.to_owned()
         };
         Self {
-            query: query.chars().take(QUERY_MAX).collect(),
+            query: query.chars().take(QUERY_BYTES_MAX).collect(),
             edits: edits.into(),
             fold_case,
         }
@@ -30,7 +30,7 @@ impl FuzzyMatcher {
     pub(super) fn matches(&self, text: &str) -> bool {
         let n_query = self.query.len();
         // Distance from each prefix of the query to the closest substring that ends here.
-        let mut distances = [0_u16; QUERY_MAX + 1];
+        let mut distances = [0_u16; QUERY_BYTES_MAX + 1];
         for (distance, number) in distances.iter_mut().zip(0..).take(n_query + 1) {
             *distance = number;
         }

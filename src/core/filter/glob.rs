@@ -24,10 +24,10 @@ pub fn translate(glob: &str) -> Result<GlobRegex, &'static str> {
         rest: glob.chars().peekable(),
         before: None,
         tokens: Vec::new(),
-        open: Vec::new(),
+        open_groups: Vec::new(),
     };
     parser.run()?;
-    if !parser.open.is_empty() {
+    if !parser.open_groups.is_empty() {
         return Err("an opening `{` without its `}`");
     }
     Ok(anchor(&parser.tokens))
@@ -60,7 +60,7 @@ struct Parser<'a> {
     before: Option<char>,
     /// Tokens of the innermost alternative so far.
     tokens: Vec<Token>,
-    open: Vec<Group>,
+    open_groups: Vec<Group>,
 }
 
 impl Parser<'_> {
@@ -69,14 +69,14 @@ impl Parser<'_> {
             let mut last = character;
             match character {
                 '?' => self.tokens.push(Token::AnyChar),
-                '*' => last = self.stars(),
+                '*' => last = self.parse_stars(),
                 '[' => {
                     let class = self.class()?;
                     self.tokens.push(Token::Expression(class));
                     last = ']';
                 }
                 '{' => self.open_group()?,
-                ',' if !self.open.is_empty() => self.end_alternative(),
+                ',' if !self.open_groups.is_empty() => self.end_alternative(),
                 '}' => self.close_group()?,
                 '\\' => {
                     last = self.rest.next().ok_or("a `\\` with nothing after it")?;
@@ -90,14 +90,14 @@ impl Parser<'_> {
     }
 
     /// Reads what follows a `*`; returns the last character read.
-    fn stars(&mut self) -> char {
+    fn parse_stars(&mut self) -> char {
         if self.rest.next_if_eq(&'*').is_none() {
             self.tokens.push(Token::AnyText);
             return '*';
         }
         let next = self.rest.peek().copied();
         let is_at_end =
-            next.is_none() || (!self.open.is_empty() && matches!(next, Some(',' | '}')));
+            next.is_none() || (!self.open_groups.is_empty() && matches!(next, Some(',' | '}')));
         let token = match (self.tokens.is_empty(), self.before, next) {
             (true, _, None | Some('/')) => Token::AnyFolders,
             (false, Some('/'), Some('/')) => Token::FoldersBetween,
@@ -144,11 +144,11 @@ impl Parser<'_> {
             ranges.push(('-', '-'));
         }
         let mut class = String::from(if negated { "[^" } else { "[" });
-        for (from, to) in ranges {
+        for (low, high) in ranges {
             class.push_str(&format!(
                 "\\x{{{:x}}}-\\x{{{:x}}}",
-                u32::from(from),
-                u32::from(to)
+                u32::from(low),
+                u32::from(high)
             ));
         }
         class.push(']');
@@ -156,10 +156,10 @@ impl Parser<'_> {
     }
 
     fn open_group(&mut self) -> Result<(), &'static str> {
-        if self.open.len() >= limits::GLOB_DEPTH_MAX {
+        if self.open_groups.len() >= limits::GLOB_DEPTH_MAX {
             return Err("`{...}` nested too deep");
         }
-        self.open.push(Group {
+        self.open_groups.push(Group {
             before: std::mem::take(&mut self.tokens),
             alternatives: Vec::new(),
         });
@@ -170,14 +170,14 @@ impl Parser<'_> {
         let tokens = std::mem::take(&mut self.tokens);
         let expression: String = tokens.iter().map(expression).collect();
         // Empty alternatives are ignored.
-        if let Some(group) = self.open.last_mut().filter(|_| !expression.is_empty()) {
+        if let Some(group) = self.open_groups.last_mut().filter(|_| !expression.is_empty()) {
             group.alternatives.push(expression);
         }
     }
 
     fn close_group(&mut self) -> Result<(), &'static str> {
         self.end_alternative();
-        let group = self.open.pop().ok_or("a closing `}` without its `{`")?;
+        let group = self.open_groups.pop().ok_or("a closing `}` without its `{`")?;
         self.tokens = group.before;
         let mut expression = group.alternatives.join("|");
         if !expression.is_empty() {

@@ -22,7 +22,7 @@ impl RowMask {
 
     /// Creates a mask with the first `count` rows set.
     pub fn first(count: usize, len: usize) -> Self {
-        let word = |at: usize| match count.saturating_sub(at * 64) {
+        let word = |word_index: usize| match count.saturating_sub(word_index * 64) {
             0 => 0,
             rest @ 1..64 => (1 << rest) - 1,
             _ => u64::MAX,
@@ -94,8 +94,8 @@ impl RowMask {
 
     /// Intersects with `other`. Masks of one batch have the same length; a shorter one is zero-extended.
     pub fn and(&mut self, other: &Self) {
-        for (at, word) in self.bits.iter_mut().enumerate() {
-            *word &= other.bits.get(at).copied().unwrap_or(0);
+        for (word_index, word) in self.bits.iter_mut().enumerate() {
+            *word &= other.bits.get(word_index).copied().unwrap_or(0);
         }
         self.trim_and_recount();
     }
@@ -118,12 +118,12 @@ impl RowMask {
 
     /// Iterates over the set rows in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
-        self.bits.iter().enumerate().flat_map(|(at, word)| {
-            let mut rest = *word;
+        self.bits.iter().enumerate().flat_map(|(word_index, word)| {
+            let mut remaining_bits = *word;
             std::iter::from_fn(move || {
-                let bit = (rest != 0).then(|| rest.trailing_zeros() as usize)?;
-                rest &= rest - 1;
-                Some(at * 64 + bit)
+                let bit = (remaining_bits != 0).then(|| remaining_bits.trailing_zeros() as usize)?;
+                remaining_bits &= remaining_bits - 1;
+                Some(word_index * 64 + bit)
             })
         })
     }

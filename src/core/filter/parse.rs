@@ -39,11 +39,11 @@ fn operator(name: &str) -> Option<Operator> {
 }
 
 /// The fuzzy substring operator.
-const FUZZY: &str = "Fuzzy";
+const FUZZY_OPERATOR: &str = "Fuzzy";
 
 /// Whether the public API has a filter operator of this name.
 pub fn is_operator(name: &str) -> bool {
-    name == FUZZY || operator(name).is_some()
+    name == FUZZY_OPERATOR || operator(name).is_some()
 }
 
 /// Parses `filters`, in array syntax or as text (see `parse_sql`). Errors: see `parse_at`.
@@ -147,20 +147,20 @@ impl Parser {
                 Ok(Filter::Or(self.children(children, depth)?))
             }
             [Json::String(name), child] if name == "Not" => {
-                let child = self.at(1, |parser| parser.filter(child, depth + 1))?;
+                let child = self.with_path_index(1, |parser| parser.filter(child, depth + 1))?;
                 Ok(Filter::Not(Box::new(child)))
             }
-            [Json::String(name), other] if name == "And" || name == "Or" => self.at(1, |parser| {
+            [Json::String(name), other] if name == "And" || name == "Or" => self.with_path_index(1, |parser| {
                 Err(parser.malformed("a list of filters", type_name(other)))
             }),
             [Json::String(attribute), Json::String(op), operands @ ..] => {
                 self.leaf(attribute, op, operands)
             }
-            [Json::String(_), other, ..] => self.at(1, |parser| {
+            [Json::String(_), other, ..] => self.with_path_index(1, |parser| {
                 Err(parser.malformed("the name of an operator", type_name(other)))
             }),
             [Json::String(_)] => Err(self.malformed("[attribute, operator, value]", "1 element")),
-            [other, ..] => self.at(0, |parser| {
+            [other, ..] => self.with_path_index(0, |parser| {
                 Err(parser.malformed("the name of an attribute or operator", type_name(other)))
             }),
             [] => Err(self.malformed("a filter array", "an empty array")),
@@ -168,23 +168,23 @@ impl Parser {
     }
 
     fn children(&mut self, children: &[Json], depth: usize) -> Result<Vec<Filter>> {
-        self.at(1, |parser| {
+        self.with_path_index(1, |parser| {
             children
                 .iter()
                 .enumerate()
-                .map(|(at, child)| parser.at(at, |parser| parser.filter(child, depth + 1)))
+                .map(|(index, child)| parser.with_path_index(index, |parser| parser.filter(child, depth + 1)))
                 .collect()
         })
     }
 
     fn leaf(&mut self, attribute: &str, op: &str, operands: &[Json]) -> Result<Filter> {
-        if op == FUZZY {
+        if op == FUZZY_OPERATOR {
             return self.fuzzy(attribute, operands);
         }
         let Some(operator) = operator(op) else {
-            let found = format!("`{}`", op.chars().take(64).collect::<String>());
-            return self.at(1, |parser| {
-                Err(parser.malformed("the name of an operator", &found))
+            let found_text = format!("`{}`", op.chars().take(64).collect::<String>());
+            return self.with_path_index(1, |parser| {
+                Err(parser.malformed("the name of an operator", &found_text))
             });
         };
         let (operands, options) = match (operator, operands) {
@@ -195,14 +195,14 @@ impl Parser {
         };
         let last_as_prefix = match options {
             None => false,
-            Some(options) => self.at(3, |parser| parser.last_as_prefix(options))?,
+            Some(options) => self.with_path_index(3, |parser| parser.last_as_prefix(options))?,
         };
         let [operand] = operands else {
-            let found = format!("{} elements", operands.len() + 2);
-            return Err(self.malformed("[attribute, operator, value]", &found));
+            let found_text = format!("{} elements", operands.len() + 2);
+            return Err(self.malformed("[attribute, operator, value]", &found_text));
         };
         let attribute = attribute.to_owned();
-        self.at(2, |parser| match operator {
+        self.with_path_index(2, |parser| match operator {
             Operator::Tokens(op) => Ok(Filter::Tokens {
                 attribute,
                 op,
@@ -224,13 +224,13 @@ impl Parser {
             .keys()
             .find(|other| !names.contains(&other.as_str()))
         {
-            let found = format!("`{}`", other.chars().take(64).collect::<String>());
-            return self.at(3, |parser| {
-                Err(parser.malformed("`max_edit_distance` or `case_sensitive`", &found))
+            let found_text = format!("`{}`", other.chars().take(64).collect::<String>());
+            return self.with_path_index(3, |parser| {
+                Err(parser.malformed("`max_edit_distance` or `case_sensitive`", &found_text))
             });
         }
         let Some(Json::Array(steps)) = options.get("max_edit_distance") else {
-            return self.at(3, |parser| {
+            return self.with_path_index(3, |parser| {
                 let expected = "`max_edit_distance`, a list of {\"min_query_chars\", \"distance\"}";
                 Err(parser.malformed(expected, "none"))
             });
@@ -240,7 +240,7 @@ impl Parser {
             None | Some(Json::Null) => true,
             Some(Json::Bool(flag)) => *flag,
             Some(other) => {
-                return self.at(3, |parser| {
+                return self.with_path_index(3, |parser| {
                     Err(parser.malformed("a boolean `case_sensitive`", type_name(other)))
                 });
             }
@@ -249,7 +249,7 @@ impl Parser {
         for step in steps {
             let number = |name: &str| step.get(name).and_then(Json::as_u64);
             let Some((chars, distance)) = number("min_query_chars").zip(number("distance")) else {
-                return self.at(3, |parser| {
+                return self.with_path_index(3, |parser| {
                     let expected = "numbers `min_query_chars` and `distance`";
                     Err(parser.malformed(expected, type_name(step)))
                 });
@@ -271,7 +271,7 @@ impl Parser {
         }
         Ok(Filter::Fuzzy {
             attribute: attribute.to_owned(),
-            value: self.at(2, |parser| parser.operand(operand))?,
+            value: self.with_path_index(2, |parser| parser.operand(operand))?,
             edits,
             case_sensitive,
         })
@@ -293,8 +293,8 @@ impl Parser {
         };
         let name = "last_as_prefix";
         if let Some(other) = fields.keys().find(|other| *other != name) {
-            let found = format!("`{}`", other.chars().take(64).collect::<String>());
-            return Err(self.malformed(&format!("`{name}`"), &found));
+            let found_text = format!("`{}`", other.chars().take(64).collect::<String>());
+            return Err(self.malformed(&format!("`{name}`"), &found_text));
         }
         match fields.get(name) {
             None | Some(Json::Null) => Ok(false),
@@ -358,11 +358,11 @@ impl Parser {
         };
         self.count(items.len())?;
         let first = items.first().map(type_name);
-        for (at, item) in items.iter().enumerate() {
-            let found = type_name(item);
-            if Some(found) != first || matches!(found, "null" | "array" | "object") {
-                return self.at(at, |parser| {
-                    Err(parser.malformed("values of one type, none of them null", found))
+        for (index, item) in items.iter().enumerate() {
+            let found_text = type_name(item);
+            if Some(found_text) != first || matches!(found_text, "null" | "array" | "object") {
+                return self.with_path_index(index, |parser| {
+                    Err(parser.malformed("values of one type, none of them null", found_text))
                 });
             }
         }
@@ -378,7 +378,7 @@ impl Parser {
     }
 
     /// Runs `step` with `index` appended to the error path.
-    fn at<T>(&mut self, index: usize, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn with_path_index<T>(&mut self, index: usize, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let len = self.path.len();
         self.path.push_str(&format!("[{index}]"));
         let result = step(self);
@@ -386,8 +386,8 @@ impl Parser {
         result
     }
 
-    fn malformed(&self, expected: &str, found: &str) -> Error {
-        let message = format!("`{}`: expected {expected}, found {found}", self.path);
+    fn malformed(&self, expected: &str, found_text: &str) -> Error {
+        let message = format!("`{}`: expected {expected}, found {found_text}", self.path);
         Error::malformed(message).with_fact(Fact::Path(self.path.clone()))
     }
 

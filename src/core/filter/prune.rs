@@ -57,44 +57,44 @@ pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
             comparison,
             operand,
         } => Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
-            let missing = matches!(comparison, Comparison::Lt | Comparison::Lte);
-            let present =
+            let null_verdict = matches!(comparison, Comparison::Lt | Comparison::Lte);
+            let non_null_verdict =
                 range.test_distinct_values(|value| compare_value(value, *comparison, operand));
-            let present = present.unwrap_or_else(|| range.compare(*comparison, operand));
-            range.combine_with_nulls(present, Verdict::from_bool(missing))
+            let non_null_verdict = non_null_verdict.unwrap_or_else(|| range.compare(*comparison, operand));
+            range.combine_with_nulls(non_null_verdict, Verdict::from_bool(null_verdict))
         }),
         BoundFilter::In { target, members } => {
             Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
-                let present = range.test_distinct_values(|value| contains(members, value));
-                let present = present.unwrap_or_else(|| range.is_in(members));
-                range.combine_with_nulls(present, Verdict::Never)
+                let non_null_verdict = range.test_distinct_values(|value| contains(members, value));
+                let non_null_verdict = non_null_verdict.unwrap_or_else(|| range.is_in(members));
+                range.combine_with_nulls(non_null_verdict, Verdict::Never)
             })
         }
         // Statistics cover only scalars.
         BoundFilter::AnyElement { .. } | BoundFilter::Tokens { .. } => Verdict::Maybe,
         BoundFilter::Matches { target, pattern } => {
             Range::from_stats(stats, *target).map_or(Verdict::Maybe, |range| {
-                let present = range.test_distinct_values(|value| match value {
+                let non_null_verdict = range.test_distinct_values(|value| match value {
                     Bound::String(text) => Some(pattern.matches(text)),
                     _ => None,
                 });
-                let present = present.unwrap_or_else(|| range.starts_with(pattern.prefix()));
-                range.combine_with_nulls(present, Verdict::Never)
+                let non_null_verdict = non_null_verdict.unwrap_or_else(|| range.starts_with(pattern.prefix()));
+                range.combine_with_nulls(non_null_verdict, Verdict::Never)
             })
         }
     }
 }
 
 fn conjunction(verdicts: impl Iterator<Item = Verdict>) -> Verdict {
-    let mut combined = Verdict::Always;
+    let mut combined_verdict = Verdict::Always;
     for verdict in verdicts {
         match verdict {
             Verdict::Never => return Verdict::Never,
-            Verdict::Maybe => combined = Verdict::Maybe,
+            Verdict::Maybe => combined_verdict = Verdict::Maybe,
             Verdict::Always => {}
         }
     }
-    combined
+    combined_verdict
 }
 
 /// The value range of an attribute. The bounds need not occur as values.
@@ -150,18 +150,18 @@ impl<'a> Range<'a> {
     fn compare(&self, comparison: Comparison, operand: &Value) -> Verdict {
         let min = self.min.and_then(|min| order(min, operand));
         let max = self.max.and_then(|max| order(max, operand));
-        let below = |end: Option<Ordering>| end.map(Ordering::is_lt);
-        let above = |end: Option<Ordering>| end.map(Ordering::is_gt);
+        let is_below = |end: Option<Ordering>| end.map(Ordering::is_lt);
+        let is_above = |end: Option<Ordering>| end.map(Ordering::is_gt);
         match comparison {
-            Comparison::Eq if above(min) == Some(true) || below(max) == Some(true) => {
+            Comparison::Eq if is_above(min) == Some(true) || is_below(max) == Some(true) => {
                 Verdict::Never
             }
             Comparison::Eq if min == Some(Ordering::Equal) && max == min => Verdict::Always,
             Comparison::Eq => Verdict::Maybe,
-            Comparison::Lt => one_sided(below(max), below(min)),
-            Comparison::Gte => one_sided(below(max), below(min)).not(),
-            Comparison::Gt => one_sided(above(min), above(max)),
-            Comparison::Lte => one_sided(above(min), above(max)).not(),
+            Comparison::Lt => one_sided(is_below(max), is_below(min)),
+            Comparison::Gte => one_sided(is_below(max), is_below(min)).not(),
+            Comparison::Gt => one_sided(is_above(min), is_above(max)),
+            Comparison::Lte => one_sided(is_above(min), is_above(max)).not(),
         }
     }
 
@@ -170,31 +170,31 @@ impl<'a> Range<'a> {
         match members {
             Members::Bools(is_member) => {
                 let flags = [false, true].into_iter().zip(is_member);
-                let present = flags.filter(|(_, is_member)| **is_member);
-                self.any_of(present.map(|(flag, _)| Value::Bool(flag)))
+                let member_flags = flags.filter(|(_, is_member)| **is_member);
+                self.any_of(member_flags.map(|(flag, _)| Value::Bool(flag)))
             }
             Members::Ints(sorted) => match self.min {
                 Some(Bound::Datetime(_)) => {
-                    self.within(sorted, |ms| Value::Datetime(Timestamp(*ms)))
+                    self.any_in_range(sorted, |ms| Value::Datetime(Timestamp(*ms)))
                 }
-                _ => self.within(sorted, |value| Value::Int(*value)),
+                _ => self.any_in_range(sorted, |value| Value::Int(*value)),
             },
-            Members::Uints(sorted) => self.within(sorted, |value| Value::Uint(*value)),
-            Members::Floats(sorted) => self.within(sorted, |value| Value::Float(*value)),
-            Members::Uuids(sorted) => self.within(sorted, |value| Value::Uuid(*value)),
+            Members::Uints(sorted) => self.any_in_range(sorted, |value| Value::Uint(*value)),
+            Members::Floats(sorted) => self.any_in_range(sorted, |value| Value::Float(*value)),
+            Members::Uuids(sorted) => self.any_in_range(sorted, |value| Value::Uuid(*value)),
             Members::Strings(sorted) => {
-                self.within(sorted, |value| Value::String(std::sync::Arc::clone(value)))
+                self.any_in_range(sorted, |value| Value::String(std::sync::Arc::clone(value)))
             }
         }
     }
 
     /// Tests only the first member not below the minimum: if any member is in the range, that one is.
-    fn within<T>(&self, sorted: &[T], value: impl Fn(&T) -> Value) -> Verdict {
-        let from = sorted.partition_point(|member| {
+    fn any_in_range<T>(&self, sorted: &[T], value: impl Fn(&T) -> Value) -> Verdict {
+        let first_index = sorted.partition_point(|member| {
             let order = self.min.and_then(|min| order(min, &value(member)));
             order == Some(Ordering::Greater)
         });
-        self.any_of(sorted.iter().skip(from).take(1).map(value))
+        self.any_of(sorted.iter().skip(first_index).take(1).map(value))
     }
 
     /// The verdict for non-null rows, for a predicate that requires `prefix`.
@@ -216,8 +216,8 @@ impl<'a> Range<'a> {
     }
 
     fn any_of(&self, members: impl Iterator<Item = Value>) -> Verdict {
-        let others = members.map(|member| self.compare(Comparison::Eq, &member).not());
-        conjunction(others).not()
+        let not_equal_verdicts = members.map(|member| self.compare(Comparison::Eq, &member).not());
+        conjunction(not_equal_verdicts).not()
     }
 }
 

@@ -456,7 +456,7 @@ proptest! {
 }
 
 #[test]
-fn raw_of_numbers_is_flat_only_where_f64_is_exact() {
+fn json_number_array_is_stored_as_f64_only_when_lossless() {
     let flat = |values: &[f64], integers| RawValue::Numbers {
         values: values.to_vec(),
         integers,

@@ -41,15 +41,15 @@ pub fn decode(name: &str, bytes: &[u8], n_rows: u64, count: u64) -> Result<Roari
 
 /// Decodes a bitmap without checking it against a segment. Errors: `Corrupted`.
 pub fn parse(name: &str, bytes: &[u8]) -> Result<RoaringBitmap> {
-    let mut rest = bytes;
-    let rows = RoaringBitmap::deserialize_from(&mut rest)
+    let mut unread_bytes = bytes;
+    let rows = RoaringBitmap::deserialize_from(&mut unread_bytes)
         .map_err(|error| corrupt(name, "deletion bitmap", "a roaring bitmap", error))?;
-    if !rest.is_empty() {
+    if !unread_bytes.is_empty() {
         return Err(corrupt(
             name,
             "deletion bitmap",
             "no more bytes",
-            rest.len(),
+            unread_bytes.len(),
         ));
     }
     Ok(rows)
@@ -96,11 +96,11 @@ mod tests {
     #[test]
     fn bitmap_with_wrong_range_count_or_length_is_refused() {
         let bytes = encode(&[1, 5].into_iter().collect());
-        let longer = [bytes.as_slice(), &[0]].concat();
+        let padded_bytes = [bytes.as_slice(), &[0]].concat();
         let cases: [(&[u8], u64, u64, &str); 4] = [
             (&bytes, 5, 2, "expected below 5, found 5"),
             (&bytes, 6, 3, "expected 3, found 2"),
-            (&longer, 6, 2, "no more bytes"),
+            (&padded_bytes, 6, 2, "no more bytes"),
             (&bytes[..bytes.len() - 1], 6, 2, "a roaring bitmap"),
         ];
         for (bytes, n_rows, count, part) in cases {
@@ -115,9 +115,9 @@ mod tests {
         let bytes = encode(&(0..2_000).step_by(3).collect());
         for at in 0..bytes.len() {
             for bit in 0..8 {
-                let mut damaged = bytes.clone();
-                damaged[at] ^= 1 << bit;
-                if let Ok(rows) = decode("s", &damaged, 2_000, 667) {
+                let mut damaged_bytes = bytes.clone();
+                damaged_bytes[at] ^= 1 << bit;
+                if let Ok(rows) = decode("s", &damaged_bytes, 2_000, 667) {
                     assert!(rows.max() < Some(2_000) && rows.len() == 667);
                 }
             }

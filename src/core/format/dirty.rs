@@ -118,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hint_encoded_decodes_to_itself(
+        fn dirty_hint_round_trips(
             entries in proptest::collection::btree_map(any::<u128>(), ("[a-z0-9_-]{1,40}", any::<u64>()), 1..50)
         ) {
             let namespaces = entries.iter().map(|(id, (name, waited))| namespace(*id, name, *waited));

@@ -67,18 +67,18 @@ pub fn seal(kind: ObjectKind, payload: &[u8]) -> Vec<u8> {
 
 /// Wraps a payload that requires format level `level`.
 pub(super) fn seal_at(kind: ObjectKind, level: u16, payload: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEADER_BYTES + payload.len());
-    out.extend_from_slice(&MAGIC);
-    out.extend_from_slice(&(kind as u16).to_le_bytes());
-    out.extend_from_slice(&level.to_le_bytes());
-    out.extend_from_slice(&0u32.to_le_bytes());
-    out.extend_from_slice(&(payload.len() as u64).to_le_bytes());
-    out.extend_from_slice(&xxh3_128(payload).to_le_bytes());
-    out.resize(CHECKED_BYTES, 0);
-    let crc = crc32c::crc32c(&out);
-    out.extend_from_slice(&crc.to_le_bytes());
-    out.extend_from_slice(payload);
-    out
+    let mut object = Vec::with_capacity(HEADER_BYTES + payload.len());
+    object.extend_from_slice(&MAGIC);
+    object.extend_from_slice(&(kind as u16).to_le_bytes());
+    object.extend_from_slice(&level.to_le_bytes());
+    object.extend_from_slice(&0u32.to_le_bytes());
+    object.extend_from_slice(&(payload.len() as u64).to_le_bytes());
+    object.extend_from_slice(&xxh3_128(payload).to_le_bytes());
+    object.resize(CHECKED_BYTES, 0);
+    let crc = crc32c::crc32c(&object);
+    object.extend_from_slice(&crc.to_le_bytes());
+    object.extend_from_slice(payload);
+    object
 }
 
 /// Unwraps an object of level 1 and verifies it.
@@ -104,10 +104,10 @@ pub(super) fn open_any<'a>(
     let flags = header.u32()?;
     let length = header.u64()?;
     let hash = header.u128()?;
-    let checked = bytes.get(..CHECKED_BYTES);
+    let checked_bytes = bytes.get(..CHECKED_BYTES);
     let crc = bytes.get(CHECKED_BYTES..HEADER_BYTES);
-    match (checked, crc) {
-        (Some(checked), Some(crc)) if crc32c::crc32c(checked).to_le_bytes() == *crc => {}
+    match (checked_bytes, crc) {
+        (Some(checked_bytes), Some(crc)) if crc32c::crc32c(checked_bytes).to_le_bytes() == *crc => {}
         _ => return Err(header.corrupt("header checksum", "a matching crc32c", "another")),
     }
     check_known(key, level, flags)?;
@@ -143,7 +143,7 @@ pub(super) fn check_known(key: &str, level: u16, flags: u32) -> Result<()> {
     if (LEVEL..=NEWEST_LEVEL).contains(&level) && flags == 0 {
         return Ok(());
     }
-    Err(unknown(
+    Err(unknown_format(
         key,
         "level and flags",
         format_args!("level {LEVEL} to {NEWEST_LEVEL} flags 0"),
@@ -156,7 +156,7 @@ pub(super) fn check_level(key: &str, found: u16, required: u16) -> Result<()> {
     if found == required {
         return Ok(());
     }
-    Err(unknown(key, "level", required, found))
+    Err(unknown_format(key, "level", required, found))
 }
 
 /// Reads fixed-width little-endian fields from untrusted bytes.
@@ -164,7 +164,7 @@ pub(super) fn check_level(key: &str, found: u16, required: u16) -> Result<()> {
 pub(super) struct Cursor<'a> {
     key: &'a str,
     rest: &'a [u8],
-    read: usize,
+    n_read: usize,
 }
 
 impl<'a> Cursor<'a> {
@@ -172,7 +172,7 @@ impl<'a> Cursor<'a> {
         Self {
             key,
             rest: bytes,
-            read: 0,
+            n_read: 0,
         }
     }
 
@@ -187,11 +187,11 @@ impl<'a> Cursor<'a> {
 
     /// Reads reserved bytes. A nonzero value means an unknown format.
     pub(super) fn reserved(&mut self, what: &str, n: usize) -> Result<()> {
-        let found = self.bytes(n)?;
-        if found.iter().all(|byte| *byte == 0) {
+        let reserved_bytes = self.bytes(n)?;
+        if reserved_bytes.iter().all(|byte| *byte == 0) {
             return Ok(());
         }
-        Err(unknown(self.key, what, "0", found.escape_ascii()))
+        Err(unknown_format(self.key, what, "0", reserved_bytes.escape_ascii()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -200,30 +200,30 @@ impl<'a> Cursor<'a> {
 
     pub(super) fn bytes(&mut self, n: usize) -> Result<&'a [u8]> {
         let Some((head, rest)) = self.rest.split_at_checked(n) else {
-            let expected = self.read.saturating_add(n);
-            let found = self.read + self.rest.len();
-            return Err(self.corrupt("length", format_args!("{expected} bytes or more"), found));
+            let expected = self.n_read.saturating_add(n);
+            let available_bytes = self.n_read + self.rest.len();
+            return Err(self.corrupt("length", format_args!("{expected} bytes or more"), available_bytes));
         };
         self.rest = rest;
-        self.read += n;
+        self.n_read += n;
         Ok(head)
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let mut out = [0; N];
-        out.copy_from_slice(self.bytes(N)?);
-        Ok(out)
+        let mut array = [0; N];
+        array.copy_from_slice(self.bytes(N)?);
+        Ok(array)
     }
 
     pub(super) fn magic(&mut self, magic: &[u8; 8]) -> Result<()> {
-        let found = self.array::<8>()?;
-        if found == *magic {
+        let found_magic = self.array::<8>()?;
+        if found_magic == *magic {
             return Ok(());
         }
         Err(self.corrupt(
             "magic",
             magic.escape_ascii(),
-            format_args!("{}", found.escape_ascii()),
+            format_args!("{}", found_magic.escape_ascii()),
         ))
     }
 
@@ -245,7 +245,7 @@ impl<'a> Cursor<'a> {
 }
 
 /// Builds the error for data that a newer version may have written.
-pub(super) fn unknown(
+pub(super) fn unknown_format(
     key: &str,
     what: &str,
     expected: impl std::fmt::Display,

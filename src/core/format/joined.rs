@@ -27,7 +27,7 @@ pub fn encode(joined: &JoinedClusters) -> Vec<u8> {
         clusters,
     } = &joined.assignment;
     let n_bytes = 12 + 20 * joined.members.len() + 4 * (centroids.len() + clusters.len());
-    let mut out = Vec::with_capacity(n_bytes);
+    let mut payload = Vec::with_capacity(n_bytes);
     let n_clusters = centroids.len() / joined.padded_dims.max(1) as usize;
     // Row and segment counts fit in a u32.
     for number in [
@@ -35,15 +35,15 @@ pub fn encode(joined: &JoinedClusters) -> Vec<u8> {
         joined.padded_dims,
         n_clusters as u32,
     ] {
-        out.extend_from_slice(&number.to_le_bytes());
+        payload.extend_from_slice(&number.to_le_bytes());
     }
     for (hash, rows) in &joined.members {
-        out.extend_from_slice(&hash.to_le_bytes());
-        out.extend_from_slice(&rows.to_le_bytes());
+        payload.extend_from_slice(&hash.to_le_bytes());
+        payload.extend_from_slice(&rows.to_le_bytes());
     }
-    out.extend(clusters.iter().flat_map(|cluster| cluster.to_le_bytes()));
-    out.extend(centroids.iter().flat_map(|number| number.to_le_bytes()));
-    frame::seal(ObjectKind::Joined, &out)
+    payload.extend(clusters.iter().flat_map(|cluster| cluster.to_le_bytes()));
+    payload.extend(centroids.iter().flat_map(|number| number.to_le_bytes()));
+    frame::seal(ObjectKind::Joined, &payload)
 }
 
 /// Decodes and verifies an object. Errors: `Corrupted`; `Unavailable` for an unknown format.
@@ -60,15 +60,15 @@ pub fn decode(key: &str, bytes: &[u8]) -> Result<JoinedClusters> {
     if !cursor.is_empty() {
         return Err(corrupt(key, "length", "no more bytes", "more"));
     }
-    let clusters: Vec<u32> = clusters.iter().map(|at| u32::from_le_bytes(*at)).collect();
+    let clusters: Vec<u32> = clusters.iter().map(|le_bytes| u32::from_le_bytes(*le_bytes)).collect();
     let is_out_of_range = |cluster: &&u32| **cluster >= n_clusters && **cluster != Assignment::NONE;
-    if let Some(found) = clusters.iter().find(is_out_of_range) {
+    if let Some(invalid_value) = clusters.iter().find(is_out_of_range) {
         let expected = format_args!("below {n_clusters}");
-        return Err(corrupt(key, "cluster of a row", expected, found));
+        return Err(corrupt(key, "cluster of a row", expected, invalid_value));
     }
-    let centroids: Vec<f32> = centroids.iter().map(|at| f32::from_le_bytes(*at)).collect();
-    if let Some(found) = centroids.iter().find(|number| !number.is_finite()) {
-        return Err(corrupt(key, "centroid", "finite numbers", found));
+    let centroids: Vec<f32> = centroids.iter().map(|le_bytes| f32::from_le_bytes(*le_bytes)).collect();
+    if let Some(invalid_value) = centroids.iter().find(|number| !number.is_finite()) {
+        return Err(corrupt(key, "centroid", "finite numbers", invalid_value));
     }
     Ok(JoinedClusters {
         members,
@@ -127,17 +127,17 @@ mod tests {
 
     #[test]
     fn inconsistent_joined_object_is_refused() {
-        let mut strange = joined();
-        strange.assignment.clusters[0] = 2;
-        assert!(decode("k", &encode(&strange)).is_err(), "no such cluster");
-        let mut strange = joined();
-        strange.assignment.centroids[0] = f32::NAN;
-        assert!(decode("k", &encode(&strange)).is_err(), "no number");
-        let mut strange = joined();
-        strange.members[0].1 = 1;
-        assert!(decode("k", &encode(&strange)).is_err(), "rows of nobody");
-        let endless = [0, u32::MAX, u32::MAX].map(u32::to_le_bytes).concat();
-        let endless = frame::seal(ObjectKind::Joined, &endless);
-        assert!(decode("k", &endless).is_err(), "more than there can be");
+        let mut inconsistent_object = joined();
+        inconsistent_object.assignment.clusters[0] = 2;
+        assert!(decode("k", &encode(&inconsistent_object)).is_err(), "no such cluster");
+        let mut inconsistent_object = joined();
+        inconsistent_object.assignment.centroids[0] = f32::NAN;
+        assert!(decode("k", &encode(&inconsistent_object)).is_err(), "no number");
+        let mut inconsistent_object = joined();
+        inconsistent_object.members[0].1 = 1;
+        assert!(decode("k", &encode(&inconsistent_object)).is_err(), "rows of nobody");
+        let oversized_object = [0, u32::MAX, u32::MAX].map(u32::to_le_bytes).concat();
+        let oversized_object = frame::seal(ObjectKind::Joined, &oversized_object);
+        assert!(decode("k", &oversized_object).is_err(), "more than there can be");
     }
 }

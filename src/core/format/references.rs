@@ -65,8 +65,8 @@ impl References {
             ..segment.clone()
         };
         let from_segment = (segment.id, String::new())..;
-        let mut others = self.segments.range(from_segment);
-        if let Some(((id, _), (existing, existing_named_by))) = others.next()
+        let mut later_segments = self.segments.range(from_segment);
+        if let Some(((id, _), (existing, existing_named_by))) = later_segments.next()
             && *id == segment.id
             && document_fields(existing) != document_fields(&without_deletions)
         {

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::effects::Effects;
-use super::frame::{self, Cursor, corrupt, unknown};
+use super::frame::{self, Cursor, corrupt, unknown_format};
 use super::json;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::{Entry, Link, SlotHeader};
@@ -112,25 +112,25 @@ impl Body {
     }
 
     fn header(&self, header: &SlotHeader) -> Vec<u8> {
-        let mut out = Vec::with_capacity(HEADER_BYTES);
-        out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&slot_level(header, self.level).to_le_bytes());
-        out.extend_from_slice(&self.kind.to_le_bytes());
-        out.extend_from_slice(&0u32.to_le_bytes());
-        out.extend_from_slice(&header.nonce.0.to_le_bytes());
-        out.extend_from_slice(&header.seq.0.to_le_bytes());
-        out.extend_from_slice(&header.slot.block.to_le_bytes());
-        out.extend_from_slice(&header.slot.idx.to_le_bytes());
-        out.extend_from_slice(&0u32.to_le_bytes());
-        out.extend_from_slice(&header.written_at.0.to_le_bytes());
-        out.extend_from_slice(&(self.len() as u64).to_le_bytes());
-        out.extend_from_slice(&self.hash.to_le_bytes());
+        let mut header_bytes = Vec::with_capacity(HEADER_BYTES);
+        header_bytes.extend_from_slice(&MAGIC);
+        header_bytes.extend_from_slice(&slot_level(header, self.level).to_le_bytes());
+        header_bytes.extend_from_slice(&self.kind.to_le_bytes());
+        header_bytes.extend_from_slice(&0u32.to_le_bytes());
+        header_bytes.extend_from_slice(&header.nonce.0.to_le_bytes());
+        header_bytes.extend_from_slice(&header.seq.0.to_le_bytes());
+        header_bytes.extend_from_slice(&header.slot.block.to_le_bytes());
+        header_bytes.extend_from_slice(&header.slot.idx.to_le_bytes());
+        header_bytes.extend_from_slice(&0u32.to_le_bytes());
+        header_bytes.extend_from_slice(&header.written_at.0.to_le_bytes());
+        header_bytes.extend_from_slice(&(self.len() as u64).to_le_bytes());
+        header_bytes.extend_from_slice(&self.hash.to_le_bytes());
         let previous = header.link.and_then(|link| link.previous);
-        out.extend_from_slice(&previous.map_or([0; 32], |previous| previous.0));
-        out.resize(CHECKED_BYTES, 0);
-        let crc = crc32c::crc32c(&out);
-        out.extend_from_slice(&crc.to_le_bytes());
-        out
+        header_bytes.extend_from_slice(&previous.map_or([0; 32], |previous| previous.0));
+        header_bytes.resize(CHECKED_BYTES, 0);
+        let crc = crc32c::crc32c(&header_bytes);
+        header_bytes.extend_from_slice(&crc.to_le_bytes());
+        header_bytes
     }
 }
 
@@ -184,7 +184,7 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
     }
     frame::check_known(key, level, flags)?;
     if reserved != 0 {
-        return Err(unknown(key, "reserved bytes 52 to 55", 0, reserved));
+        return Err(unknown_format(key, "reserved bytes 52 to 55", 0, reserved));
     }
     let link = match level {
         Link::LEVEL.. => {
@@ -237,13 +237,13 @@ pub fn decode(key: &str, bytes: &Bytes) -> Result<Slot> {
             body.len(),
         ));
     }
-    let found = xxh3_128(body);
-    if found != header.hash {
+    let body_hash = xxh3_128(body);
+    if body_hash != header.hash {
         return Err(corrupt(
             key,
             "body hash",
             format_args!("{:032x}", header.hash),
-            format_args!("{found:032x}"),
+            format_args!("{body_hash:032x}"),
         ));
     }
     if header.slot_header.link.is_some() {
@@ -295,8 +295,8 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
     while !cursor.is_empty() {
         let frame = read_frame(key, cursor)?;
         if !matches!(entry, Entry::Write(_)) {
-            let found = format_args!("one of type {}", frame.kind);
-            return Err(corrupt(key, "frame after a non-write entry", "none", found));
+            let found_frame = format_args!("one of type {}", frame.kind);
+            return Err(corrupt(key, "frame after a non-write entry", "none", found_frame));
         }
         let element = frame_element(frame.kind);
         let rank = match frame.kind {
@@ -308,8 +308,8 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
         let order_key = (rank, frame.attr);
         if order_key <= last {
             let expected = format_args!("rows, vectors by attribute, deletes, each once");
-            let found = format_args!("type {} attribute {}", frame.kind, frame.attr);
-            return Err(corrupt(key, "frame order", expected, found));
+            let found_frame = format_args!("type {} attribute {}", frame.kind, frame.attr);
+            return Err(corrupt(key, "frame order", expected, found_frame));
         }
         last = order_key;
         match (frame.kind, element) {
@@ -342,8 +342,8 @@ fn check_no_attribute(key: &str, frame: &Frame) -> Result<()> {
     if frame.attr == 0 {
         return Ok(());
     }
-    let what = format!("attribute of a frame of type {}", frame.kind);
-    Err(corrupt(key, &what, 0, frame.attr))
+    let description = format!("attribute of a frame of type {}", frame.kind);
+    Err(corrupt(key, &description, 0, frame.attr))
 }
 
 /// The element type of a vector frame; `None` for other frames.
@@ -390,7 +390,7 @@ fn check_kind(key: &str, kind: u16) -> Result<()> {
     if matches!(kind, 1..=15 | 17..=21) {
         return Ok(());
     }
-    Err(unknown(key, "entry kind", "1 to 15 or 17 to 21", kind))
+    Err(unknown_format(key, "entry kind", "1 to 15 or 17 to 21", kind))
 }
 
 struct Frame {
@@ -407,7 +407,7 @@ fn push_frame(out: &mut Vec<u8>, kind: u16, attr: u32, raw: &[u8]) -> Result<()>
     } else {
         None
     };
-    let (codec, stored) = match &compressed {
+    let (codec, stored_bytes) = match &compressed {
         Some(compressed) if compressed.len() < raw.len() => (CODEC_ZSTD, compressed.as_slice()),
         _ => (CODEC_RAW, raw),
     };
@@ -415,8 +415,8 @@ fn push_frame(out: &mut Vec<u8>, kind: u16, attr: u32, raw: &[u8]) -> Result<()>
     out.extend_from_slice(&codec.to_le_bytes());
     out.extend_from_slice(&attr.to_le_bytes());
     out.extend_from_slice(&(raw.len() as u64).to_le_bytes());
-    out.extend_from_slice(&(stored.len() as u64).to_le_bytes());
-    out.extend_from_slice(stored);
+    out.extend_from_slice(&(stored_bytes.len() as u64).to_le_bytes());
+    out.extend_from_slice(stored_bytes);
     Ok(())
 }
 
@@ -440,10 +440,10 @@ fn read_frame(key: &str, cursor: &mut Cursor<'_>) -> Result<Frame> {
     let attr = cursor.u32()?;
     let raw_len = bounded_length(key, "frame length", cursor.u64()?)?;
     let stored_len = bounded_length(key, "stored frame length", cursor.u64()?)?;
-    let stored = cursor.bytes(stored_len)?;
+    let stored_bytes = cursor.bytes(stored_len)?;
     let bytes = match codec {
-        CODEC_RAW => stored.to_vec(),
-        CODEC_ZSTD => zstd::bulk::decompress(stored, raw_len)
+        CODEC_RAW => stored_bytes.to_vec(),
+        CODEC_ZSTD => zstd::bulk::decompress(stored_bytes, raw_len)
             .map_err(|error| corrupt(key, "compressed frame", "valid zstd", error))?,
         other => return Err(corrupt(key, "frame codec", "0 or 1", other)),
     };

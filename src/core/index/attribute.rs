@@ -100,7 +100,7 @@ impl AttributeIndex {
     }
 
     /// Whether it has this section.
-    fn has(&self, section: Section) -> bool {
+    fn has_section(&self, section: Section) -> bool {
         match section {
             Section::Column => !self.is_list,
             Section::Dictionary | Section::Lists => self.is_list || !term::is_number(self.kind),
@@ -110,17 +110,17 @@ impl AttributeIndex {
 
     /// Encodes the directory.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        let mut encoded = Vec::new();
         if let Some(column) = &self.column {
-            column.encode(&mut out);
+            column.encode(&mut encoded);
         }
         if let Some(dictionary) = &self.dictionary {
-            dictionary.encode(&mut out);
+            dictionary.encode(&mut encoded);
         }
         if let Some(missing) = &self.missing {
-            out.push(u8::from(missing.form == ListForm::Roaring));
+            encoded.push(u8::from(missing.form == ListForm::Roaring));
         }
-        out
+        encoded
     }
 
     /// Decodes the directory of an attribute that is missing in `n_missing` of `n_rows` rows. `locate_section` locates the sections.
@@ -138,18 +138,18 @@ impl AttributeIndex {
         let index = Self::empty(kind, n_rows, n_missing);
         let mut index = index.ok_or_else(|| corrupt("type", "one with an index", kind))?;
         let mut reader = Reader::new("directory of an attribute", bytes);
-        if index.has(Section::Column) {
+        if index.has_section(Section::Column) {
             let column = Column::decode(&mut reader, n_rows, locate_section(Section::Column)?)?;
             index.column = Some(column);
         }
-        if index.has(Section::Dictionary) {
+        if index.has_section(Section::Dictionary) {
             let (entries, lists) = (
                 locate_section(Section::Dictionary)?,
                 locate_section(Section::Lists)?,
             );
             index.dictionary = Some(Dictionary::decode(&mut reader, entries, lists)?);
         }
-        if index.has(Section::Missing) {
+        if index.has_section(Section::Missing) {
             let form = match reader.u8()? {
                 0 => ListForm::Varints,
                 1 => ListForm::Roaring,

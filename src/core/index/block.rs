@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::column::{BLOCK_ROWS, GroupStats, SPARSE_READ_DIVISOR, WORDS};
+use super::column::{BLOCK_ROWS, GroupStats, SPARSE_READ_DIVISOR, BLOCK_WORDS};
 use super::cursor::corrupt;
-use super::pack::{self, BLOCK};
+use super::pack::{self, BLOCK_VALUES};
 use super::pages::Pages;
 use super::zone::{NullEncoding, Zone};
 use crate::error::{Error, Result};
@@ -16,7 +16,7 @@ pub struct Values {
     /// Values; unspecified for missing rows and past the last row.
     pub numbers: Box<[u64; BLOCK_ROWS]>,
     /// Bit r is set if row r has a value.
-    pub present: [u64; WORDS],
+    pub present: [u64; BLOCK_WORDS],
 }
 
 impl Values {
@@ -45,7 +45,7 @@ impl Default for Values {
     fn default() -> Self {
         Self {
             numbers: Box::new([0; BLOCK_ROWS]),
-            present: [0; WORDS],
+            present: [0; BLOCK_WORDS],
         }
     }
 }
@@ -79,17 +79,17 @@ impl Block<'_> {
     }
 
     /// The rows of the block, as a bitmap.
-    fn row_bitmap(&self) -> [u64; WORDS] {
-        let mut words = [0; WORDS];
-        for (at, word) in words.iter_mut().enumerate() {
-            let count = self.rows.saturating_sub(at * 64).min(64);
+    fn row_bitmap(&self) -> [u64; BLOCK_WORDS] {
+        let mut words = [0; BLOCK_WORDS];
+        for (word_index, word) in words.iter_mut().enumerate() {
+            let count = self.rows.saturating_sub(word_index * 64).min(64);
             *word = u64::MAX.checked_shr(64 - count as u32).unwrap_or(0);
         }
         words
     }
 
     /// Selects the rows with a value in `low..=high`, plus missing rows if `missing` is set.
-    pub fn select(&self, low: u64, high: u64, missing: bool) -> Result<[u64; WORDS]> {
+    pub fn select(&self, low: u64, high: u64, missing: bool) -> Result<[u64; BLOCK_WORDS]> {
         let zone = &self.zone;
         let overlaps = zone.has_values() && low <= zone.max && high >= zone.min && low <= high;
         let covers_zone = overlaps && low <= zone.min && high >= zone.max;
@@ -104,12 +104,12 @@ impl Block<'_> {
         };
         match uniform_match {
             Some(true) => return Ok(self.row_bitmap()),
-            Some(false) => return Ok([0; WORDS]),
+            Some(false) => return Ok([0; BLOCK_WORDS]),
             None => {}
         }
         let bytes = self.bytes()?;
         let packed = self.packed(&bytes)?;
-        let mut hits = [0_u8; BLOCK];
+        let mut hits = [0_u8; BLOCK_VALUES];
         // Matching codes are `first..=first + span`; none match if the range does not overlap the block.
         let (first, span) = if overlaps {
             let (low, high) = (low.max(zone.min), high.min(zone.max));
@@ -118,7 +118,7 @@ impl Block<'_> {
             (u64::MAX, 0)
         };
         if zone.width <= 32 {
-            let mut codes = [0; BLOCK];
+            let mut codes = [0; BLOCK_VALUES];
             pack::unpack_narrow(packed, zone.width, &mut codes)
                 .ok_or_else(|| self.truncated_error(packed))?;
             // Codes fit in 32 bits here.
@@ -130,7 +130,7 @@ impl Block<'_> {
                 *hit = u8::from(is_in_range) | u8::from(matches_null_code && *code == 0);
             }
         } else {
-            let mut codes = [0; BLOCK];
+            let mut codes = [0; BLOCK_VALUES];
             pack::unpack(packed, zone.width, &mut codes)
                 .ok_or_else(|| self.truncated_error(packed))?;
             let matches_null_code = missing && zone.missing == NullEncoding::Zero;
@@ -141,11 +141,11 @@ impl Block<'_> {
         }
         let mut matches = pack_low_bits(&hits);
         if zone.missing == NullEncoding::Bits {
-            for (matches, absent) in matches.iter_mut().zip(self.missing_bits(&bytes)) {
+            for (matches, missing_mask) in matches.iter_mut().zip(self.missing_bits(&bytes)) {
                 *matches = if missing {
-                    *matches | absent
+                    *matches | missing_mask
                 } else {
-                    *matches & !absent
+                    *matches & !missing_mask
                 };
             }
         }
@@ -166,7 +166,7 @@ impl Block<'_> {
         match zone.missing {
             NullEncoding::None => {}
             NullEncoding::Zero => {
-                let mut hits = [0_u8; BLOCK];
+                let mut hits = [0_u8; BLOCK_VALUES];
                 for (hit, code) in hits.iter_mut().zip(into.numbers.iter()) {
                     *hit = u8::from(*code != 0);
                 }
@@ -175,8 +175,8 @@ impl Block<'_> {
                 }
             }
             NullEncoding::Bits => {
-                for (present, absent) in into.present.iter_mut().zip(self.missing_bits(&bytes)) {
-                    *present &= !absent;
+                for (present, missing_mask) in into.present.iter_mut().zip(self.missing_bits(&bytes)) {
+                    *present &= !missing_mask;
                 }
             }
         }
@@ -190,39 +190,39 @@ impl Block<'_> {
     /// Calls `visit` with the block-relative row and the value of every row in the bitmap.
     pub fn read_rows(
         &self,
-        rows: &[u64; WORDS],
+        rows: &[u64; BLOCK_WORDS],
         mut visit: impl FnMut(usize, Option<u64>),
     ) -> Result<()> {
         let zone = &self.zone;
         let bytes = self.bytes()?;
         let packed = self.packed(&bytes)?;
-        let absent = match zone.missing {
+        let missing_mask = match zone.missing {
             NullEncoding::Bits => self.missing_bits(&bytes),
-            _ => [0; WORDS],
+            _ => [0; BLOCK_WORDS],
         };
         let count: u32 = rows.iter().map(|word| word.count_ones()).sum();
         let mut unpacked = None;
-        if count as usize * SPARSE_READ_DIVISOR >= BLOCK {
-            let codes = unpacked.insert([0; BLOCK]);
+        if count as usize * SPARSE_READ_DIVISOR >= BLOCK_VALUES {
+            let codes = unpacked.insert([0; BLOCK_VALUES]);
             pack::unpack(packed, zone.width, codes).ok_or_else(|| self.truncated_error(packed))?;
         }
         let code_at = |row: usize| match &unpacked {
             Some(codes) => codes.get(row).copied(),
             None => pack::unpack_one(packed, zone.width, row),
         };
-        for (at, ((word, valid), absent)) in
-            rows.iter().zip(self.row_bitmap()).zip(absent).enumerate()
+        for (word_index, ((word, valid), missing_mask)) in
+            rows.iter().zip(self.row_bitmap()).zip(missing_mask).enumerate()
         {
-            let mut rest = word & valid;
-            while rest != 0 {
-                let bit = rest.trailing_zeros();
-                rest &= rest - 1;
-                let row = at * 64 + bit as usize;
+            let mut remaining_bits = word & valid;
+            while remaining_bits != 0 {
+                let bit = remaining_bits.trailing_zeros();
+                remaining_bits &= remaining_bits - 1;
+                let row = word_index * 64 + bit as usize;
                 let code = code_at(row).ok_or_else(|| self.truncated_error(packed))?;
                 let is_missing = match zone.missing {
                     NullEncoding::None => false,
                     NullEncoding::Zero => code == 0,
-                    NullEncoding::Bits => absent >> bit & 1 == 1,
+                    NullEncoding::Bits => missing_mask >> bit & 1 == 1,
                 };
                 let number = code.wrapping_sub(zone.base()).wrapping_add(zone.min);
                 visit(row, (!is_missing).then_some(number));
@@ -241,8 +241,8 @@ impl Block<'_> {
             .ok_or_else(|| self.truncated_error(bytes))
     }
 
-    fn missing_bits(&self, bytes: &[u8]) -> [u64; WORDS] {
-        let mut words = [0; WORDS];
+    fn missing_bits(&self, bytes: &[u8]) -> [u64; BLOCK_WORDS] {
+        let mut words = [0; BLOCK_WORDS];
         let bits = bytes
             .get(pack::packed_bytes(self.zone.width)..)
             .unwrap_or_default();
@@ -259,14 +259,14 @@ impl Block<'_> {
 }
 
 /// The lowest bit of each byte.
-fn pack_low_bits(hits: &[u8; BLOCK]) -> [u64; WORDS] {
-    let mut words = [0; WORDS];
+fn pack_low_bits(hits: &[u8; BLOCK_VALUES]) -> [u64; BLOCK_WORDS] {
+    let mut words = [0; BLOCK_WORDS];
     let (chunks, _) = hits.as_chunks::<64>();
     for (word, chunk) in words.iter_mut().zip(chunks) {
-        for (at, eight) in chunk.as_chunks::<8>().0.iter().enumerate() {
+        for (byte_index, eight) in chunk.as_chunks::<8>().0.iter().enumerate() {
             // Gathers the lowest bits of eight bytes in the highest byte.
             let gathered = u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) >> 56;
-            *word |= gathered << (at * 8);
+            *word |= gathered << (byte_index * 8);
         }
     }
     words

@@ -287,14 +287,14 @@ impl<'a> Terms<'a> {
         let mut next = starts.clone();
         let mut rows = vec![0_u32; sum as usize];
         let mut push_row = |row: u32, term_id: u32| {
-            if let Some(at) = next
+            if let Some(term_offset) = next
                 .get_mut(term_id as usize)
                 .filter(|_| term_id != NO_TERM)
             {
-                if let Some(slot) = rows.get_mut(*at as usize) {
+                if let Some(slot) = rows.get_mut(*term_offset as usize) {
                     *slot = row;
                 }
-                *at += 1;
+                *term_offset += 1;
             }
         };
         match &self.row_ends {
@@ -316,8 +316,8 @@ impl<'a> Terms<'a> {
         }
         let mut distinct: Vec<u32> = Vec::new();
         for (key, term_id) in &self.keys {
-            let at = |term_id: usize| starts.get(term_id).map_or(0, |start| *start as usize);
-            let range = at(*term_id as usize)..at(*term_id as usize + 1);
+            let term_offset = |term_id: usize| starts.get(term_id).map_or(0, |start| *start as usize);
+            let range = term_offset(*term_id as usize)..term_offset(*term_id as usize + 1);
             let rows = rows.get(range).unwrap_or_default();
             distinct.clear();
             distinct.extend(rows);

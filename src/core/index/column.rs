@@ -8,25 +8,25 @@ use std::ops::Range;
 
 use super::block::Block;
 use super::cursor::{Reader, corrupt};
-use super::pack::{self, BLOCK};
+use super::pack::{self, BLOCK_VALUES};
 use super::pages::Pages;
 use super::zone::{NullEncoding, Zone, min_max};
 use crate::error::Result;
 
 /// Rows per block.
-pub const BLOCK_ROWS: usize = BLOCK;
+pub const BLOCK_ROWS: usize = BLOCK_VALUES;
 /// Blocks per group.
 const GROUP_BLOCKS: usize = 16;
 /// Rows per group.
 pub const GROUP_ROWS: usize = BLOCK_ROWS * GROUP_BLOCKS;
 /// Words per block bitmap.
-pub(super) const WORDS: usize = BLOCK_ROWS / 64;
+pub(super) const BLOCK_WORDS: usize = BLOCK_ROWS / 64;
 /// Encoded size of a zone.
 const ZONE_BYTES: usize = 18;
 /// Rows are decoded individually if fewer than one in this many are selected.
 pub(super) const SPARSE_READ_DIVISOR: usize = 16;
 /// Bytes of the bitmap of missing rows.
-pub(super) const MISSING_BYTES: usize = WORDS * 8;
+pub(super) const MISSING_BYTES: usize = BLOCK_WORDS * 8;
 
 /// A streaming column writer. Buffers one group on top of the output.
 #[derive(Debug, Default)]
@@ -56,14 +56,14 @@ impl ColumnWriter {
             zone.encode(&mut self.bytes);
         }
         for (zone, numbers) in zones.iter().zip(self.pending.chunks(BLOCK_ROWS)) {
-            let mut codes = [0; BLOCK];
-            let mut missing = [0_u64; WORDS];
-            for (at, (code, number)) in codes.iter_mut().zip(numbers).enumerate() {
+            let mut codes = [0; BLOCK_VALUES];
+            let mut missing = [0_u64; BLOCK_WORDS];
+            for (row_in_block, (code, number)) in codes.iter_mut().zip(numbers).enumerate() {
                 match number {
                     Some(number) => *code = number - zone.min + zone.base(),
                     None => {
-                        if let Some(word) = missing.get_mut(at / 64) {
-                            *word |= 1 << (at % 64);
+                        if let Some(word) = missing.get_mut(row_in_block / 64) {
+                            *word |= 1 << (row_in_block % 64);
                         }
                     }
                 }
@@ -159,20 +159,20 @@ impl Column {
 
     /// The file range of a group.
     pub fn range(&self, group: usize) -> Range<u64> {
-        let at = |group: usize| {
+        let group_offset = |group: usize| {
             let offset = self
                 .groups
                 .get(group)
                 .map(|group| self.section.start + group.offset);
             offset.unwrap_or(self.section.end)
         };
-        at(group)..at(group + 1)
+        group_offset(group)..group_offset(group + 1)
     }
 
     /// The rows of a group.
     pub fn group_rows(&self, group: usize) -> Range<usize> {
-        let at = |group: usize| (group * GROUP_ROWS).min(self.rows);
-        at(group)..at(group + 1)
+        let first_row = |group: usize| (group * GROUP_ROWS).min(self.rows);
+        first_row(group)..first_row(group + 1)
     }
 
     /// Parses the blocks of a loaded group. Errors: `Corrupted`; from `Pages`.
@@ -185,13 +185,13 @@ impl Column {
         let mut zones = Reader::new("zones of a column", &zones);
         let mut start = header.end;
         let mut blocks = Vec::with_capacity(n_blocks);
-        for at in 0..n_blocks {
+        for block_index in 0..n_blocks {
             let zone = Zone::decode(&mut zones)?;
             let end = start + zone.bytes() as u64;
             if end > range.end {
                 return Err(corrupt("end of a block", range.end, end));
             }
-            let first = rows.start + at * BLOCK_ROWS;
+            let first = rows.start + block_index * BLOCK_ROWS;
             blocks.push(Block {
                 zone,
                 first_row: first,
@@ -222,7 +222,7 @@ impl Column {
         let rows = rows as usize;
         let mut groups = Vec::with_capacity(rows.div_ceil(GROUP_ROWS));
         let mut last = 0;
-        for at in 0..rows.div_ceil(GROUP_ROWS) {
+        for group_index in 0..rows.div_ceil(GROUP_ROWS) {
             let group = Group {
                 offset: reader.u64()?,
                 min: reader.u64()?,
@@ -233,7 +233,7 @@ impl Column {
                     other => return Err(corrupt("mark of missing values", "0 or 1", other)),
                 },
             };
-            let ascends = if at == 0 {
+            let ascends = if group_index == 0 {
                 group.offset == 0
             } else {
                 group.offset > last

@@ -20,7 +20,7 @@ const BLOCK_BYTES: usize = 16 << 10;
 const RESTART_INTERVAL: usize = 16;
 /// Size of a restart point: the offsets of its entry and of the next stored list.
 const RESTART_BYTES: usize = 8;
-const WHAT: &str = "dictionary";
+const ERROR_SUBJECT: &str = "dictionary";
 
 /// The directory entry of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +126,7 @@ impl Dictionary {
 
     /// The blocks that may contain keys in the range.
     pub(super) fn blocks(&self, keys: &KeyRange) -> Range<usize> {
-        let from = self
+        let first_block = self
             .block_metas
             .partition_point(|meta| *meta.separator <= *keys.from);
         let until = match &keys.until {
@@ -135,42 +135,42 @@ impl Dictionary {
                 .block_metas
                 .partition_point(|meta| *meta.separator < **until),
         };
-        let from = from.saturating_sub(1);
-        from..until.max(from)
+        let first_block = first_block.saturating_sub(1);
+        first_block..until.max(first_block)
     }
 
     /// The block that may contain `key`.
     pub(super) fn block_for_key(&self, key: &[u8]) -> Option<usize> {
-        let after = self
+        let next_block = self
             .block_metas
             .partition_point(|meta| *meta.separator <= *key);
-        after.checked_sub(1)
+        next_block.checked_sub(1)
     }
 
     /// The block that contains `ordinal`.
     pub(super) fn block_for_ordinal(&self, ordinal: u32) -> Option<usize> {
-        let after = self
+        let next_block = self
             .block_metas
             .partition_point(|meta| meta.ordinal <= ordinal);
-        after.checked_sub(1)
+        next_block.checked_sub(1)
     }
 
     /// The file range of a block.
     pub(super) fn range(&self, block: usize) -> Range<u64> {
-        let at = |block: usize| {
+        let block_offset = |block: usize| {
             let meta = self.block_metas.get(block);
             meta.map_or(self.entries.end, |meta| self.entries.start + meta.offset)
         };
-        at(block)..at(block + 1)
+        block_offset(block)..block_offset(block + 1)
     }
 
     /// The size in bytes of the posting lists of `blocks`.
     pub(super) fn list_bytes(&self, blocks: &Range<usize>) -> u64 {
-        let at = |block: usize| {
+        let lists_offset = |block: usize| {
             let meta = self.block_metas.get(block);
             meta.map_or(self.lists.end, |meta| self.lists.start + meta.lists)
         };
-        at(blocks.end).saturating_sub(at(blocks.start))
+        lists_offset(blocks.end).saturating_sub(lists_offset(blocks.start))
     }
 
     /// Calls `visit` in order for a block's entries within `keys`, until it returns `false`.
@@ -241,26 +241,26 @@ impl Dictionary {
             return Ok(0);
         };
         let next = self.block_metas.get(block + 1);
-        let mut below = next.map_or(self.n_values, |next| next.ordinal);
+        let mut n_below = next.map_or(self.n_values, |next| next.ordinal);
         let keys = KeyRange {
             from: key.to_vec(),
             until: None,
         };
         self.walk(block, &keys, pages, |_, entry| {
-            below = entry.ordinal;
+            n_below = entry.ordinal;
             Ok(false)
         })?;
-        Ok(below)
+        Ok(n_below)
     }
 
     fn parse<'a>(&'a self, block: usize, bytes: &'a [u8]) -> Result<ParsedBlock<'a>> {
         let meta = self.block_metas.get(block);
-        let meta = meta.ok_or_else(|| corrupt(WHAT, "a block", block))?;
+        let meta = meta.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", block))?;
         let next = self.block_metas.get(block + 1);
         let expected = next.map_or(self.n_values, |next| next.ordinal) - meta.ordinal;
         let (rest, count) = bytes
             .split_last_chunk::<4>()
-            .ok_or_else(|| corrupt(WHAT, "4 bytes", bytes.len()))?;
+            .ok_or_else(|| corrupt(ERROR_SUBJECT, "4 bytes", bytes.len()))?;
         let count = u32::from_le_bytes(*count);
         if count != expected {
             return Err(corrupt("values of a block", expected, count));
@@ -269,8 +269,8 @@ impl Dictionary {
         let (entries, restarts) = rest
             .len()
             .checked_sub(restarts)
-            .and_then(|at| rest.split_at_checked(at))
-            .ok_or_else(|| corrupt(WHAT, format_args!("{restarts} bytes"), rest.len()))?;
+            .and_then(|offset| rest.split_at_checked(offset))
+            .ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{restarts} bytes"), rest.len()))?;
         let lists_end = next.map_or(self.lists.end, |next| self.lists.start + next.lists);
         Ok(ParsedBlock {
             meta,
@@ -312,7 +312,7 @@ impl Dictionary {
         let mut block_metas: Vec<BlockMeta> = Vec::new();
         let (mut offset, mut ordinal, mut list_start) = (0_u64, 0_u64, 0_u64);
         let mut separator: Vec<u8> = Vec::new();
-        for at in 0..n_blocks {
+        for block_index in 0..n_blocks {
             let (shared, suffix_len) = (reader.count()?, reader.count()?);
             if shared > separator.len() {
                 return Err(corrupt("separator", separator.len(), shared));
@@ -326,8 +326,8 @@ impl Dictionary {
             let is_valid = offset < entries.end - entries.start
                 && ordinal < u64::from(n_values)
                 && list_start <= lists.end - lists.start
-                && (at == 0) == (deltas.0 == 0)
-                && (at == 0) == (deltas.1 == 0)
+                && (block_index == 0) == (deltas.0 == 0)
+                && (block_index == 0) == (deltas.1 == 0)
                 && block_metas
                     .last()
                     .is_none_or(|last| *last.separator < *separator);
@@ -335,7 +335,7 @@ impl Dictionary {
                 return Err(corrupt(
                     "block of a dictionary",
                     "one within its sections",
-                    at,
+                    block_index,
                 ));
             }
             block_metas.push(BlockMeta {
@@ -383,7 +383,7 @@ struct ParsedBlock<'a> {
 impl<'a> ParsedBlock<'a> {
     fn restart(&self, group: usize) -> Result<(usize, u64)> {
         let restart = self.restarts.get(group);
-        let [a, b, c, d, e, f, g, h] = *restart.ok_or_else(|| corrupt(WHAT, "a restart", group))?;
+        let [a, b, c, d, e, f, g, h] = *restart.ok_or_else(|| corrupt(ERROR_SUBJECT, "a restart", group))?;
         let entry = u32::from_le_bytes([a, b, c, d]) as usize;
         Ok((entry, u64::from(u32::from_le_bytes([e, f, g, h]))))
     }
@@ -393,8 +393,8 @@ impl<'a> ParsedBlock<'a> {
         let (mut low, mut high) = (0, self.restarts.len());
         while high - low > 1 {
             let middle = (low + high) / 2;
-            let (at, _) = self.restart(middle)?;
-            let mut reader = Reader::new(WHAT, self.entries.get(at..).unwrap_or_default());
+            let (offset, _) = self.restart(middle)?;
+            let mut reader = Reader::new(ERROR_SUBJECT, self.entries.get(offset..).unwrap_or_default());
             reader.varint()?;
             let length = reader.count()?;
             if reader.bytes(length)? <= key {
@@ -415,17 +415,17 @@ impl<'a> ParsedBlock<'a> {
         if self.count == 0 {
             return Ok(());
         }
-        let (at, lists) = self.restart(group)?;
-        let mut reader = Reader::new(WHAT, self.entries.get(at..).unwrap_or_default());
+        let (offset, lists) = self.restart(group)?;
+        let mut reader = Reader::new(ERROR_SUBJECT, self.entries.get(offset..).unwrap_or_default());
         let mut list_start = self.lists.start.saturating_add(lists);
         let mut key: Vec<u8> = Vec::with_capacity(64);
-        for number in group * RESTART_INTERVAL..self.count {
-            if number % RESTART_INTERVAL == 0 {
+        for entry_index in group * RESTART_INTERVAL..self.count {
+            if entry_index % RESTART_INTERVAL == 0 {
                 let position = (
                     self.entries.len() - reader.remaining(),
                     list_start - self.lists.start,
                 );
-                let expected = self.restart(number / RESTART_INTERVAL)?;
+                let expected = self.restart(entry_index / RESTART_INTERVAL)?;
                 if position != expected {
                     return Err(corrupt("restart of a block", expected.0, position.0));
                 }
@@ -457,7 +457,7 @@ impl<'a> ParsedBlock<'a> {
                 List::Stored(form, range)
             };
             // Bounded by the dictionary's value count, a u32.
-            let ordinal = self.meta.ordinal + number as u32;
+            let ordinal = self.meta.ordinal + entry_index as u32;
             let entry = Entry {
                 ordinal,
                 count,

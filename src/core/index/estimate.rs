@@ -53,7 +53,7 @@ pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Esti
     let bytes = |estimates: &[Estimate]| {
         estimates
             .iter()
-            .map(|part| part.bytes)
+            .map(|child_estimate| child_estimate.bytes)
             .fold(0, u64::saturating_add)
     };
     match filter {
@@ -61,18 +61,18 @@ pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Esti
         BoundFilter::And(parts) => {
             let estimates = children(parts);
             Estimate::new(
-                estimates.iter().map(|part| part.share).product(),
+                estimates.iter().map(|child_estimate| child_estimate.share).product(),
                 bytes(&estimates),
             )
         }
         BoundFilter::Or(parts) => {
             let estimates = children(parts);
-            let miss_share: f64 = estimates.iter().map(|part| 1.0 - part.share).product();
+            let miss_share: f64 = estimates.iter().map(|child_estimate| 1.0 - child_estimate.share).product();
             Estimate::new(1.0 - miss_share, bytes(&estimates))
         }
         BoundFilter::Not(child) => {
-            let part = estimate(child, stats, lookup);
-            Estimate::new(1.0 - part.share, part.bytes)
+            let child_estimate = estimate(child, stats, lookup);
+            Estimate::new(1.0 - child_estimate.share, child_estimate.bytes)
         }
         leaf => match rule::leaf_test(leaf, lookup) {
             None => Estimate::new(DEFAULT_SELECTIVITY, 0),
@@ -176,14 +176,14 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
 fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
     let n_rows = f64::from(index.n_rows.max(1));
     let missing = f64::from(index.n_missing) / n_rows;
-    let present = 1.0 - missing;
+    let present_share = 1.0 - missing;
     let missing_list = index.missing.as_ref();
     let missing_bytes = missing_list.map_or(0, |list| list.range.end - list.range.start);
     match (rule, &index.column, &index.dictionary) {
         (Rule::Missing, ..) => Estimate::new(missing, missing_bytes),
         (Rule::Numbers { low, high, missing }, Some(column), _) => {
             let estimate = estimate_range(column, index.kind, (*low, *high));
-            let missing_share = if *missing { 1.0 - present } else { 0.0 };
+            let missing_share = if *missing { 1.0 - present_share } else { 0.0 };
             Estimate::new(estimate.share + missing_share, estimate.bytes)
         }
         (Rule::NumberSet(numbers), Some(column), _) => {
@@ -206,7 +206,7 @@ fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
             let lists = dictionary.list_bytes(&dictionary.blocks(&KeyRange::all())) as f64 * share;
             let entries = blocks.iter().map(|block| dictionary.range(*block));
             let entries: u64 = entries.map(|range| range.end - range.start).sum();
-            Estimate::new(present * share, entries.saturating_add(lists as u64))
+            Estimate::new(present_share * share, entries.saturating_add(lists as u64))
         }
         (
             Rule::Keys {
@@ -218,9 +218,9 @@ fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
             Some(dictionary),
         ) => {
             let mut estimate = estimate_keys(dictionary, range, column.as_ref(), pattern.is_some());
-            estimate.share *= present;
+            estimate.share *= present_share;
             if *missing {
-                estimate.share += 1.0 - present;
+                estimate.share += 1.0 - present_share;
                 estimate.bytes = estimate.bytes.saturating_add(missing_bytes);
             }
             Estimate::new(estimate.share, estimate.bytes)

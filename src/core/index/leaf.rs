@@ -144,25 +144,25 @@ impl Leaf {
     fn read_groups(&mut self, column: &Column, pages: &mut Pages) -> Result<Progress> {
         let mut groups: Vec<usize> = Vec::new();
         let mut bytes = 0;
-        let mut at = self.next;
-        while at < column.n_groups() && bytes < WINDOW_BYTES {
-            let uniform_match = self.uniform_match(column, at);
+        let mut group_index = self.next;
+        while group_index < column.n_groups() && bytes < WINDOW_BYTES {
+            let uniform_match = self.uniform_match(column, group_index);
             match uniform_match {
                 Some(false) => {}
                 Some(true) => {
-                    for row in column.group_rows(at).step_by(64) {
+                    for row in column.group_rows(group_index).step_by(64) {
                         if let Some(word) = self.words.get_mut(row / 64) {
                             *word = u64::MAX;
                         }
                     }
                 }
                 None => {
-                    groups.push(at);
-                    let range = column.range(at);
+                    groups.push(group_index);
+                    let range = column.range(group_index);
                     bytes += range.end - range.start;
                 }
             }
-            at += 1;
+            group_index += 1;
         }
         if !pages.request(groups.iter().map(|group| column.range(*group))) {
             return Ok(Progress::NeedsBytes);
@@ -177,8 +177,8 @@ impl Leaf {
                 }
             }
         }
-        self.next = at;
-        Ok(if at < column.n_groups() {
+        self.next = group_index;
+        Ok(if group_index < column.n_groups() {
             Progress::More
         } else {
             Progress::Done
@@ -232,7 +232,7 @@ impl Leaf {
         }
         block.read(values)?;
         let (words, _) = values.numbers.as_chunks::<64>();
-        for ((matches, present), chunk) in matches.iter_mut().zip(values.present).zip(words) {
+        for ((matches, present_bits), chunk) in matches.iter_mut().zip(values.present).zip(words) {
             let may_contain = |number| {
                 self.sieve
                     .as_ref()
@@ -242,13 +242,13 @@ impl Leaf {
             for (bit, number) in chunk.iter().enumerate() {
                 candidates |= u64::from(may_contain(*number)) << bit;
             }
-            candidates &= present;
+            candidates &= present_bits;
             while candidates != 0 {
                 let bit = candidates.trailing_zeros();
                 candidates &= candidates - 1;
                 let number = chunk.get(bit as usize);
-                let is_in = number.is_some_and(|number| numbers.binary_search(number).is_ok());
-                *matches |= u64::from(is_in) << bit;
+                let is_member = number.is_some_and(|number| numbers.binary_search(number).is_ok());
+                *matches |= u64::from(is_member) << bit;
             }
         }
         Ok(matches)
@@ -262,12 +262,12 @@ impl Leaf {
         let mut window: Vec<(usize, KeyRange)> = Vec::new();
         let mut ranges: Vec<Range<u64>> = Vec::new();
         let mut bytes = 0;
-        let mut at = self.next;
+        let mut key_index = self.next;
         for key in keys.iter().skip(self.next) {
             if bytes >= WINDOW_BYTES {
                 break;
             }
-            at += 1;
+            key_index += 1;
             let Some(block) = dictionary.block_for_key(key) else {
                 continue;
             };
@@ -285,11 +285,11 @@ impl Leaf {
         if !pages.request(ranges) {
             return Ok(Progress::NeedsBytes);
         }
-        let is_done = at == keys.len();
+        let is_done = key_index == keys.len();
         for (block, key_range) in window {
             self.add_block(dictionary, block, &key_range, pages, |_| true)?;
         }
-        self.next = at;
+        self.next = key_index;
         Ok(if is_done {
             Progress::Done
         } else {
@@ -412,9 +412,9 @@ fn entry_bytes(dictionary: &Dictionary, blocks: &Range<usize>) -> u64 {
 
 /// The part of sorted `numbers` within `min..=max`.
 fn slice_between(numbers: &[u64], min: u64, max: u64) -> &[u64] {
-    let from = numbers.partition_point(|number| *number < min);
+    let start = numbers.partition_point(|number| *number < min);
     let until = numbers.partition_point(|number| *number <= max);
-    numbers.get(from..until).unwrap_or_default()
+    numbers.get(start..until).unwrap_or_default()
 }
 
 /// The outcome of one evaluation step.

@@ -39,13 +39,13 @@ impl Work for OrdinalLookup {
             return Err(corrupt("values of a column", "a dictionary", "none"));
         };
         loop {
-            let rest = self.ordinals.get(self.values.len()..).unwrap_or_default();
-            if rest.is_empty() {
+            let remaining_ordinals = self.ordinals.get(self.values.len()..).unwrap_or_default();
+            if remaining_ordinals.is_empty() {
                 return Ok(Some(std::mem::take(&mut self.values)));
             }
             let mut ranges: Vec<Range<u64>> = Vec::new();
             let (mut bytes, mut count) = (0, 0);
-            for ordinal in rest {
+            for ordinal in remaining_ordinals {
                 let block = dictionary.block_for_ordinal(*ordinal);
                 let block = block
                     .ok_or_else(|| corrupt("number of a value", dictionary.n_values(), ordinal))?;
@@ -62,7 +62,7 @@ impl Work for OrdinalLookup {
             if !pages.request(ranges) {
                 return Ok(None);
             }
-            for ordinal in rest.iter().take(count) {
+            for ordinal in remaining_ordinals.iter().take(count) {
                 let mut value = None;
                 dictionary.with_key(*ordinal, pages, |key| {
                     value = term::decode_key(index.kind, key);

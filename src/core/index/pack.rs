@@ -8,7 +8,7 @@
 )]
 
 /// Values per block.
-pub(super) const BLOCK: usize = 1_024;
+pub(super) const BLOCK_VALUES: usize = 1_024;
 /// Bytes of one word of all lanes.
 const LINE_BYTES: usize = 128;
 /// Maximum bit width for u32 lanes.
@@ -27,23 +27,23 @@ pub(super) fn packed_bytes(width: u32) -> usize {
 }
 
 /// Appends a block. Every value must fit in `width` bits, at most 64.
-pub(super) fn pack(numbers: &[u64; BLOCK], width: u32, out: &mut Vec<u8>) {
+pub(super) fn pack(numbers: &[u64; BLOCK_VALUES], width: u32, out: &mut Vec<u8>) {
     let start = out.len();
     out.resize(start + packed_bytes(width), 0);
     let bytes = &mut out[start..];
     let (lanes, word_bits) = lane_layout(width);
     let word_bytes = word_bits as usize / 8;
-    for (at, number) in numbers.iter().enumerate() {
-        let (lane_position, lane) = (at / lanes, at % lanes);
+    for (position, number) in numbers.iter().enumerate() {
+        let (lane_position, lane) = (position / lanes, position % lanes);
         let bit = lane_position as u32 * width;
         // A value spans one or two words.
         let spread = u128::from(*number) << (bit % word_bits);
         let words = spread.to_le_bytes();
         let first = (bit / word_bits) as usize;
-        for (part, word) in words.chunks(word_bytes).take(2).enumerate() {
-            let offset = ((first + part) * lanes + lane) * word_bytes;
-            for (to, from) in bytes.iter_mut().skip(offset).zip(word) {
-                *to |= from;
+        for (line_offset, word) in words.chunks(word_bytes).take(2).enumerate() {
+            let offset = ((first + line_offset) * lanes + lane) * word_bytes;
+            for (target, source) in bytes.iter_mut().skip(offset).zip(word) {
+                *target |= source;
             }
         }
     }
@@ -58,7 +58,7 @@ fn lane_layout(width: u32) -> (usize, u32) {
 }
 
 /// Unpacks a block at most 32 bits wide; `None` if it is malformed.
-pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK]) -> Option<()> {
+pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK_VALUES]) -> Option<()> {
     if width == 0 || width > NARROW_MAX {
         out.fill(0);
         return (width == 0).then_some(());
@@ -66,15 +66,15 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK]) ->
     let lines = lines(bytes, width)?;
     let mask = u32::MAX >> (32 - width);
     let word = |line: &Line, lane: usize| {
-        let at = lane * 4;
-        u32::from_le_bytes([line[at], line[at + 1], line[at + 2], line[at + 3]])
+        let offset = lane * 4;
+        u32::from_le_bytes([line[offset], line[offset + 1], line[offset + 2], line[offset + 3]])
     };
     for (lane_position, numbers) in out.as_chunks_mut::<32>().0.iter_mut().enumerate() {
         let bit = lane_position as u32 * width;
-        let (at, shift) = ((bit / 32) as usize, bit % 32);
-        let low = &lines[at];
+        let (offset, shift) = ((bit / 32) as usize, bit % 32);
+        let low = &lines[offset];
         if shift + width > 32 {
-            let high = &lines[at + 1];
+            let high = &lines[offset + 1];
             for (lane, number) in numbers.iter_mut().enumerate() {
                 let merged = (word(low, lane) >> shift) | (word(high, lane) << (32 - shift));
                 *number = merged & mask;
@@ -89,9 +89,9 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK]) ->
 }
 
 /// Unpacks a block of any width; `None` if it is malformed.
-pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK]) -> Option<()> {
+pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK_VALUES]) -> Option<()> {
     if width <= NARROW_MAX {
-        let mut narrow = [0; BLOCK];
+        let mut narrow = [0; BLOCK_VALUES];
         unpack_narrow(bytes, width, &mut narrow)?;
         for (number, narrow) in out.iter_mut().zip(&narrow) {
             *number = u64::from(*narrow);
@@ -102,10 +102,10 @@ pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK]) -> Option
     let mask = u64::MAX >> (64 - width);
     for (lane_position, numbers) in out.as_chunks_mut::<16>().0.iter_mut().enumerate() {
         let bit = lane_position as u32 * width;
-        let (at, shift) = ((bit / 64) as usize, bit % 64);
-        let low = &lines[at];
+        let (line_index, shift) = ((bit / 64) as usize, bit % 64);
+        let low = &lines[line_index];
         if shift + width > 64 {
-            let high = &lines[at + 1];
+            let high = &lines[line_index + 1];
             for (lane, number) in numbers.iter_mut().enumerate() {
                 let merged =
                     (wide_word(low, lane) >> shift) | (wide_word(high, lane) << (64 - shift));
@@ -120,24 +120,24 @@ pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK]) -> Option
     Some(())
 }
 
-/// Unpacks one value; `None` if the block is malformed or `at` is out of range.
-pub(super) fn unpack_one(bytes: &[u8], width: u32, at: usize) -> Option<u64> {
-    if width == 0 || at >= BLOCK {
-        return (at < BLOCK).then_some(0);
+/// Unpacks one value; `None` if the block is malformed or `position` is out of range.
+pub(super) fn unpack_one(bytes: &[u8], width: u32, position: usize) -> Option<u64> {
+    if width == 0 || position >= BLOCK_VALUES {
+        return (position < BLOCK_VALUES).then_some(0);
     }
     let lines = lines(bytes, width)?;
     let (lanes, word_bits) = lane_layout(width);
-    let (lane_position, lane) = (at / lanes, at % lanes);
+    let (lane_position, lane) = (position / lanes, position % lanes);
     let bit = lane_position as u32 * width;
     let (line, shift) = ((bit / word_bits) as usize, bit % word_bits);
     let word = |line: &Line| match word_bits {
         32 => {
-            let at = lane * 4;
+            let position = lane * 4;
             u64::from(u32::from_le_bytes([
-                line[at],
-                line[at + 1],
-                line[at + 2],
-                line[at + 3],
+                line[position],
+                line[position + 1],
+                line[position + 2],
+                line[position + 3],
             ]))
         }
         _ => wide_word(line, lane),
@@ -169,22 +169,22 @@ mod tests {
     fn bit_packing_round_trips_at_every_width() {
         for width in 0..=64_u32 {
             let most = u64::MAX.checked_shr(64 - width).unwrap_or(0);
-            let mut numbers = [0; BLOCK];
-            for (at, number) in numbers.iter_mut().enumerate() {
-                *number = (at as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & most;
+            let mut numbers = [0; BLOCK_VALUES];
+            for (position, number) in numbers.iter_mut().enumerate() {
+                *number = (position as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) & most;
             }
             numbers[7] = most;
             let mut bytes = Vec::new();
             pack(&numbers, width, &mut bytes);
             assert_eq!(bytes.len(), packed_bytes(width));
-            let mut found = [1; BLOCK];
+            let mut found = [1; BLOCK_VALUES];
             unpack(&bytes, width, &mut found).expect("a block");
             assert_eq!(found, numbers, "{width}");
-            for at in [0, 1, 31, 32, 500, BLOCK - 1] {
-                assert_eq!(unpack_one(&bytes, width, at), Some(numbers[at]), "{width}");
+            for position in [0, 1, 31, 32, 500, BLOCK_VALUES - 1] {
+                assert_eq!(unpack_one(&bytes, width, position), Some(numbers[position]), "{width}");
             }
             if width <= NARROW_MAX {
-                let mut found = [1; BLOCK];
+                let mut found = [1; BLOCK_VALUES];
                 unpack_narrow(&bytes, width, &mut found).expect("a block");
                 assert!(found.iter().zip(&numbers).all(|(a, b)| u64::from(*a) == *b));
             }
@@ -193,11 +193,11 @@ mod tests {
 
     #[test]
     fn unpack_refuses_wrong_length_width_or_position() {
-        let mut out = [0; BLOCK];
+        let mut out = [0; BLOCK_VALUES];
         assert!(unpack(&[0; 127], 1, &mut out).is_none());
         assert!(unpack(&[0; 256], 1, &mut out).is_none());
         assert!(unpack(&[0; 128 * 65], 65, &mut out).is_none());
         assert!(unpack_one(&[0; 128], 2, 0).is_none());
-        assert!(unpack_one(&[0; 128], 1, BLOCK).is_none());
+        assert!(unpack_one(&[0; 128], 1, BLOCK_VALUES).is_none());
     }
 }

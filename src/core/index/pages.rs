@@ -48,9 +48,9 @@ impl Pages {
     /// The blocks of a file that ranges touch.
     #[cfg(test)]
     pub(super) fn blocks_for(file: &Bytes, ranges: &[Range<u64>]) -> BTreeMap<u32, Bytes> {
-        let whole = Self::whole(file);
-        let wanted = ranges.iter().flat_map(touched_blocks);
-        let blocks = wanted.filter_map(|block| Some((block, whole.blocks.get(&block)?.clone())));
+        let all_pages = Self::whole(file);
+        let block_numbers = ranges.iter().flat_map(touched_blocks);
+        let blocks = block_numbers.filter_map(|block| Some((block, all_pages.blocks.get(&block)?.clone())));
         blocks.collect()
     }
 
@@ -86,22 +86,22 @@ impl Pages {
     pub(super) fn get(&self, range: Range<u64>) -> Result<Cow<'_, [u8]>> {
         let mut block_numbers = touched_blocks(&range);
         let is_single_block = block_numbers.end - block_numbers.start <= 1;
-        let mut joined = Vec::new();
-        for number in &mut block_numbers {
-            let start = u64::from(number) * FILE_BLOCK_BYTES;
-            let piece = self.blocks.get(&number).and_then(|block| {
-                let from = range.start.saturating_sub(start) as usize;
-                let to = (range.end - start).min(FILE_BLOCK_BYTES) as usize;
-                block.get(from..to)
+        let mut joined_bytes = Vec::new();
+        for block_number in &mut block_numbers {
+            let start = u64::from(block_number) * FILE_BLOCK_BYTES;
+            let piece = self.blocks.get(&block_number).and_then(|block| {
+                let piece_start = range.start.saturating_sub(start) as usize;
+                let piece_end = (range.end - start).min(FILE_BLOCK_BYTES) as usize;
+                block.get(piece_start..piece_end)
             });
             let piece = piece.ok_or_else(|| not_requested_error(&range))?;
             if is_single_block {
                 return Ok(Cow::Borrowed(piece));
             }
-            joined.reserve((range.end - range.start) as usize - joined.len());
-            joined.extend_from_slice(piece);
+            joined_bytes.reserve((range.end - range.start) as usize - joined_bytes.len());
+            joined_bytes.extend_from_slice(piece);
         }
-        Ok(Cow::Owned(joined))
+        Ok(Cow::Owned(joined_bytes))
     }
 }
 

@@ -77,12 +77,12 @@ impl Rows<'_> {
         let words = self.words.get_mut(first / 64..=last / 64);
         let words = words.ok_or_else(|| row_out_of_range(self.n_rows, last))?;
         let n_words = words.len();
-        for (at, word) in words.iter_mut().enumerate() {
+        for (word_index, word) in words.iter_mut().enumerate() {
             let mut bits = u64::MAX;
-            if at == 0 {
+            if word_index == 0 {
                 bits &= u64::MAX << (first % 64);
             }
-            if at + 1 == n_words {
+            if word_index + 1 == n_words {
                 bits &= u64::MAX >> (63 - last % 64);
             }
             *word |= bits;
@@ -92,27 +92,27 @@ impl Rows<'_> {
 
     /// ORs in whole words, starting at the word-aligned row `first`.
     fn add_words(&mut self, first: usize, bytes: &[u8]) -> Result<()> {
-        let mut rest = bytes
+        let mut remaining_words = bytes
             .as_chunks::<8>()
             .0
             .iter()
             .map(|word| u64::from_le_bytes(*word));
-        let at = first / 64;
-        for (at, word) in self.words.iter_mut().enumerate().skip(at) {
-            let Some(bits) = rest.next() else {
+        let word_index = first / 64;
+        for (word_index, word) in self.words.iter_mut().enumerate().skip(word_index) {
+            let Some(bits) = remaining_words.next() else {
                 return Ok(());
             };
             // The last word has rows up to `n_rows`.
-            let valid_bits = match self.n_rows.saturating_sub(at * 64) {
+            let valid_bits = match self.n_rows.saturating_sub(word_index * 64) {
                 n_valid if n_valid >= 64 => u64::MAX,
                 n_valid => (1 << n_valid) - 1,
             };
             if bits & !valid_bits != 0 {
-                return Err(row_out_of_range(self.n_rows, at * 64 + 63));
+                return Err(row_out_of_range(self.n_rows, word_index * 64 + 63));
             }
             *word |= bits;
         }
-        if rest.all(|bits| bits == 0) {
+        if remaining_words.all(|bits| bits == 0) {
             Ok(())
         } else {
             Err(row_out_of_range(self.n_rows, self.n_rows))
@@ -137,9 +137,9 @@ pub(super) fn each_varint(
 ) -> Result<()> {
     let mut reader = Reader::new("rows of a value", bytes);
     let mut row = 0_u64;
-    for at in 0..count {
+    for position in 0..count {
         let delta = reader.varint()?;
-        if at > 0 && delta == 0 {
+        if position > 0 && delta == 0 {
             return Err(corrupt("row of a value", "a later one", row));
         }
         row = row.saturating_add(delta);
@@ -158,8 +158,8 @@ pub(super) fn add(form: ListForm, bytes: &[u8], count: u32, rows: &mut Rows<'_>)
 
 /// Reads a serialized roaring bitmap in place; deserializing it first is many times slower.
 fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
-    const WHAT: &str = "roaring bitmap of a value";
-    let mut reader = Reader::new(WHAT, bytes);
+    const ERROR_SUBJECT: &str = "roaring bitmap of a value";
+    let mut reader = Reader::new(ERROR_SUBJECT, bytes);
     let cookie = reader.u32()?;
     let (n_containers, runs) = if cookie == COOKIE_WITHOUT_RUNS {
         (reader.u32()? as usize, None)
@@ -167,10 +167,10 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
         let n_containers = (cookie >> 16) as usize + 1;
         (n_containers, Some(reader.bytes(n_containers.div_ceil(8))?))
     } else {
-        return Err(corrupt(WHAT, "its first bytes", cookie));
+        return Err(corrupt(ERROR_SUBJECT, "its first bytes", cookie));
     };
     if n_containers > 1 << 16 {
-        return Err(corrupt(WHAT, "at most 65536 containers", n_containers));
+        return Err(corrupt(ERROR_SUBJECT, "at most 65536 containers", n_containers));
     }
     let headers = reader.bytes(4 * n_containers)?;
     if runs.is_none() || n_containers >= OFFSET_HEADER_CONTAINERS_MIN {
@@ -179,18 +179,18 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     let u16_at = |pair: &[u8; 2]| usize::from(u16::from_le_bytes(*pair));
     let mut total_rows = 0;
     let mut last = None;
-    for (at, header) in headers.as_chunks::<4>().0.iter().enumerate() {
+    for (container_index, header) in headers.as_chunks::<4>().0.iter().enumerate() {
         let [a, b, c, d] = *header;
         let (key, n_rows) = (u16_at(&[a, b]), u16_at(&[c, d]) + 1);
         if last.is_some_and(|last| key <= last) {
-            return Err(corrupt(WHAT, "containers in order", key));
+            return Err(corrupt(ERROR_SUBJECT, "containers in order", key));
         }
         last = Some(key);
         total_rows += n_rows;
         let base = key << 16;
         let is_runs = runs
-            .and_then(|runs| runs.get(at / 8))
-            .is_some_and(|byte| byte >> (at % 8) & 1 == 1);
+            .and_then(|runs| runs.get(container_index / 8))
+            .is_some_and(|byte| byte >> (container_index % 8) & 1 == 1);
         if is_runs {
             let pair = reader.bytes(2)?.first_chunk::<2>().map(u16_at);
             for run in reader.bytes(4 * pair.unwrap_or(0))?.as_chunks::<4>().0 {

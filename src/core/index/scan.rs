@@ -51,17 +51,17 @@ impl ColumnScan {
         let n_groups = self.rows.len().div_ceil(GROUP_ROWS);
         while self.next < n_groups {
             let (mut window, mut ranges) = (Vec::new(), Vec::new());
-            let (mut bytes, mut at) = (0, self.next);
-            while at < n_groups && bytes < WINDOW_BYTES {
-                if any_selected(&self.rows, at * GROUP_ROWS, GROUP_ROWS) {
-                    window.push(at);
+            let (mut bytes, mut group_index) = (0, self.next);
+            while group_index < n_groups && bytes < WINDOW_BYTES {
+                if any_selected(&self.rows, group_index * GROUP_ROWS, GROUP_ROWS) {
+                    window.push(group_index);
                     for column in self.columns.iter().filter_map(column_of) {
-                        let range = column.range(at);
+                        let range = column.range(group_index);
                         bytes += range.end - range.start;
                         ranges.push(range);
                     }
                 }
-                at += 1;
+                group_index += 1;
             }
             if !pages.request(ranges) {
                 return Ok(false);
@@ -69,7 +69,7 @@ impl ColumnScan {
             for group in window {
                 self.read_group(group, pages, &mut visit)?;
             }
-            self.next = at;
+            self.next = group_index;
         }
         Ok(true)
     }
@@ -86,14 +86,14 @@ impl ColumnScan {
             blocks.map(Option::transpose).collect::<Result<_>>()?;
         let first = group * GROUP_ROWS;
         let end = self.rows.len().min(first + GROUP_ROWS);
-        for (at, first_row) in (first..end).step_by(BLOCK_ROWS).enumerate() {
+        for (block_index, first_row) in (first..end).step_by(BLOCK_ROWS).enumerate() {
             let words = block_words(&self.rows, first_row);
             list_rows(&words, &mut self.picked);
             if self.picked.is_empty() {
                 continue;
             }
             for (values, blocks) in self.values.iter_mut().zip(&blocks) {
-                match blocks.as_ref().and_then(|blocks| blocks.get(at)) {
+                match blocks.as_ref().and_then(|blocks| blocks.get(block_index)) {
                     None => values.present = Default::default(),
                     Some(block) if self.picked.len() * SPARSE_READ_DIVISOR < BLOCK_ROWS => {
                         block.read_rows(&words, |row, number| values.put(row, number))?;
@@ -124,22 +124,22 @@ pub(super) fn any_selected(rows: &RowMask, first: usize, count: usize) -> bool {
 /// The mask words of the block that starts at `first_row`.
 pub(super) fn block_words(rows: &RowMask, first_row: usize) -> [u64; BLOCK_ROWS / 64] {
     let mut words = [0; BLOCK_ROWS / 64];
-    let part = rows.words().iter().skip(first_row / 64);
+    let mask_words = rows.words().iter().skip(first_row / 64);
     words
         .iter_mut()
-        .zip(part)
+        .zip(mask_words)
         .for_each(|(to, from)| *to = *from);
     words
 }
 
 /// Lists the rows of a block's bitmap.
-pub(super) fn list_rows(words: &[u64; BLOCK_ROWS / 64], picked: &mut Vec<u16>) {
-    picked.clear();
-    for (at, word) in words.iter().enumerate() {
-        let mut rest = *word;
-        while rest != 0 {
-            picked.push((at * 64) as u16 + rest.trailing_zeros() as u16);
-            rest &= rest - 1;
+pub(super) fn list_rows(words: &[u64; BLOCK_ROWS / 64], row_offsets: &mut Vec<u16>) {
+    row_offsets.clear();
+    for (word_index, word) in words.iter().enumerate() {
+        let mut remaining_bits = *word;
+        while remaining_bits != 0 {
+            row_offsets.push((word_index * 64) as u16 + remaining_bits.trailing_zeros() as u16);
+            remaining_bits &= remaining_bits - 1;
         }
     }
 }

@@ -66,9 +66,9 @@ pub fn split(
     filter: &BoundFilter,
     sources: Sources<'_>,
 ) -> (Option<BoundFilter>, Option<BoundFilter>) {
-    let (mut indexed, mut residual) = (Vec::new(), Vec::new());
-    split_into(filter, sources, &mut indexed, &mut residual);
-    (conjunction(indexed), conjunction(residual))
+    let (mut indexed_filters, mut residual) = (Vec::new(), Vec::new());
+    split_into(filter, sources, &mut indexed_filters, &mut residual);
+    (conjunction(indexed_filters), conjunction(residual))
 }
 
 fn conjunction(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
@@ -82,17 +82,17 @@ fn conjunction(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
 fn split_into(
     filter: &BoundFilter,
     sources: Sources<'_>,
-    indexed: &mut Vec<BoundFilter>,
+    indexed_filters: &mut Vec<BoundFilter>,
     residual: &mut Vec<BoundFilter>,
 ) {
     if is_indexed(filter, sources) {
-        indexed.push(filter.clone());
+        indexed_filters.push(filter.clone());
         return;
     }
     match filter {
         BoundFilter::And(children) => {
             for child in children {
-                split_into(child, sources, indexed, residual);
+                split_into(child, sources, indexed_filters, residual);
             }
         }
         // An equal list must contain each element.
@@ -106,11 +106,11 @@ fn split_into(
                 comparison: Comparison::Eq,
                 operand: element.clone(),
             });
-            indexed.extend(element_leaves.filter(|leaf| is_indexed(leaf, sources)));
+            indexed_filters.extend(element_leaves.filter(|leaf| is_indexed(leaf, sources)));
             residual.push(filter.clone());
         }
         other => {
-            indexed.extend(without_positions(other).filter(|relaxed| is_indexed(relaxed, sources)));
+            indexed_filters.extend(without_positions(other).filter(|relaxed| is_indexed(relaxed, sources)));
             residual.push(other.clone());
         }
     }
@@ -262,12 +262,12 @@ fn fold(
     pages: &mut Pages,
     mut fold: impl FnMut(RowMask) -> bool,
 ) -> Result<()> {
-    let mut at = 0;
-    while let Some(node) = nodes.get_mut(at) {
+    let mut node_index = 0;
+    while let Some(node) = nodes.get_mut(node_index) {
         match node.step(pages)? {
-            None => at += 1,
+            None => node_index += 1,
             Some(rows) => {
-                nodes.swap_remove(at);
+                nodes.swap_remove(node_index);
                 if !fold(rows) {
                     nodes.clear();
                 }

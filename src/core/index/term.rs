@@ -95,8 +95,8 @@ pub(super) fn encode_numbers(kind: ScalarType, members: &Members) -> Option<Vec<
         }
         (ScalarType::Bool, Members::Bools(is_member)) => {
             let flags = [0, 1].into_iter().zip(is_member);
-            let present = flags.filter(|(_, is_member)| **is_member);
-            present.map(|(number, _)| number).collect()
+            let member_flags = flags.filter(|(_, is_member)| **is_member);
+            member_flags.map(|(number, _)| number).collect()
         }
         _ => return None,
     })

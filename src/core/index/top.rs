@@ -113,18 +113,18 @@ impl ColumnTop {
         let index = Arc::clone(&self.first);
         let keys = self.others.clone();
         let first = column_of(&index)?.blocks(group, pages)?;
-        let mut others: Vec<SecondaryKey<'_>> = Vec::with_capacity(keys.len());
+        let mut secondary_keys: Vec<SecondaryKey<'_>> = Vec::with_capacity(keys.len());
         for key in &keys {
-            others.push(match key {
+            secondary_keys.push(match key {
                 TopKey::Row { descending } => SecondaryKey::Row(*descending),
                 TopKey::Column { index, descending } => {
                     SecondaryKey::Column(column_of(index)?.blocks(group, pages)?, *descending)
                 }
             });
         }
-        let mut picked = Vec::with_capacity(BLOCK_ROWS);
-        let mut competitive: Vec<(Rank, u16)> = Vec::new();
-        for (at, block) in first.iter().enumerate() {
+        let mut row_offsets = Vec::with_capacity(BLOCK_ROWS);
+        let mut competitive_rows: Vec<(Rank, u16)> = Vec::new();
+        for (position, block) in first.iter().enumerate() {
             let words = block_words(&self.rows, block.first_row);
             let block_bound = best_rank(block.stats(), self.descending);
             if words.iter().all(|word| *word == 0)
@@ -135,34 +135,34 @@ impl ColumnTop {
                 continue;
             }
             let worst_rank = self.worst_rank().unwrap_or(Rank::MAX);
-            competitive.clear();
+            competitive_rows.clear();
             let descending = self.descending;
             block.read_rows(&words, |row, number| {
                 let rank = rank(number, descending);
                 if rank <= worst_rank {
-                    competitive.push((rank, row as u16));
+                    competitive_rows.push((rank, row as u16));
                 }
             })?;
-            if competitive.is_empty() {
+            if competitive_rows.is_empty() {
                 continue;
             }
             // Read the secondary keys only for competitive rows.
             let mut selected = [0; BLOCK_ROWS / 64];
-            for (_, row) in &competitive {
+            for (_, row) in &competitive_rows {
                 if let Some(word) = selected.get_mut(usize::from(*row) / 64) {
                     *word |= 1 << (row % 64);
                 }
             }
-            list_rows(&selected, &mut picked);
-            let mut ranks: Vec<Vec<Rank>> = Vec::with_capacity(others.len());
-            for other in &others {
-                ranks.push(other.ranks(at, block, &selected)?);
+            list_rows(&selected, &mut row_offsets);
+            let mut ranks: Vec<Vec<Rank>> = Vec::with_capacity(secondary_keys.len());
+            for other in &secondary_keys {
+                ranks.push(other.ranks(position, block, &selected)?);
             }
-            for (at, (first, row)) in competitive.iter().enumerate() {
-                let others = ranks.iter().filter_map(|ranks| ranks.get(at).copied());
+            for (position, (first, row)) in competitive_rows.iter().enumerate() {
+                let secondary_ranks = ranks.iter().filter_map(|ranks| ranks.get(position).copied());
                 self.offer(Candidate {
                     first: *first,
-                    others: others.collect(),
+                    others: secondary_ranks.collect(),
                     row: (block.first_row + usize::from(*row)) as u32,
                 });
             }
@@ -191,16 +191,16 @@ impl SecondaryKey<'_> {
     /// The ranks of a block's selected rows, in row order.
     fn ranks(
         &self,
-        at: usize,
-        first: &Block<'_>,
+        block_index: usize,
+        primary_block: &Block<'_>,
         selected: &[u64; BLOCK_ROWS / 64],
     ) -> Result<Vec<Rank>> {
         let mut ranks = Vec::new();
         match self {
             Self::Column(blocks, descending) => {
-                let block = blocks.get(at);
+                let block = blocks.get(block_index);
                 let block =
-                    block.ok_or_else(|| corrupt("blocks of a column", at + 1, blocks.len()))?;
+                    block.ok_or_else(|| corrupt("blocks of a column", block_index + 1, blocks.len()))?;
                 block.read_rows(selected, |_, number| ranks.push(rank(number, *descending)))?;
             }
             Self::Row(descending) => {
@@ -208,7 +208,7 @@ impl SecondaryKey<'_> {
                 list_rows(selected, &mut rows);
                 let rows = rows
                     .iter()
-                    .map(|row| first.first_row as u64 + u64::from(*row));
+                    .map(|row| primary_block.first_row as u64 + u64::from(*row));
                 ranks.extend(rows.map(|row| rank(Some(row), *descending)));
             }
         }
@@ -240,11 +240,11 @@ impl Work for ColumnTop {
                     break;
                 }
                 window.push(*group);
-                let others = self.others.iter().filter_map(|key| match key {
+                let secondary_indexes = self.others.iter().filter_map(|key| match key {
                     TopKey::Column { index, .. } => Some(index),
                     TopKey::Row { .. } => None,
                 });
-                for index in std::iter::once(&self.first).chain(others) {
+                for index in std::iter::once(&self.first).chain(secondary_indexes) {
                     let range = column_of(index)?.range(*group);
                     bytes += range.end - range.start;
                     ranges.push(range);

@@ -68,11 +68,11 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
                         n_rows,
                     };
                     postings::add(form, &pages.get(range)?, entry.count, &mut rows)?;
-                    for (at, word) in words.iter_mut().enumerate() {
-                        let mut rest = std::mem::take(word);
-                        while rest != 0 {
-                            add(at * 64 + rest.trailing_zeros() as usize)?;
-                            rest &= rest - 1;
+                    for (word_index, word) in words.iter_mut().enumerate() {
+                        let mut remaining_bits = std::mem::take(word);
+                        while remaining_bits != 0 {
+                            add(word_index * 64 + remaining_bits.trailing_zeros() as usize)?;
+                            remaining_bits &= remaining_bits - 1;
                         }
                     }
                 }

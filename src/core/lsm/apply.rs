@@ -28,11 +28,11 @@ impl State {
             )));
         }
         chain::check(self.slot_hash, header)?;
-        let before = self.clone_for_check();
+        let state_before = self.clone_for_check();
         self.advance_position(header, entry.counted_bytes(header));
         let outcome = self.apply_entry(header, entry);
         self.remember_batch(header.seq, entry);
-        if let Err(violation) = invariant::check(self, before.as_ref()) {
+        if let Err(violation) = invariant::check(self, state_before.as_ref()) {
             debug_assert!(false, "{violation}");
             return Err(Error::corrupted(violation));
         }
@@ -219,8 +219,8 @@ impl State {
     fn with_deletions(&self, updates: &[DeletionUpdate]) -> Option<Vec<Arc<Segment>>> {
         let mut segments = self.segments.clone();
         for update in updates {
-            let at = self.segment_at(update.segment)?;
-            let segment = Arc::make_mut(segments.get_mut(at)?);
+            let segment_index = self.segment_at(update.segment)?;
+            let segment = Arc::make_mut(segments.get_mut(segment_index)?);
             if segment.deletions.generation != update.base {
                 return None;
             }
@@ -236,8 +236,8 @@ impl State {
         if self.claims.get(&claim) != Some(&ClaimKind::IndexBuild) {
             return ApplyOutcome::NoOp("the claim is not active");
         }
-        let at = self.segment_at(built.segment);
-        let Some(live) = at.and_then(|at| self.segments.get_mut(at)) else {
+        let segment_index = self.segment_at(built.segment);
+        let Some(live) = segment_index.and_then(|segment_index| self.segments.get_mut(segment_index)) else {
             return ApplyOutcome::NoOp("the segment is not live");
         };
         if live.index.path != built.base {

@@ -14,10 +14,10 @@ pub(super) fn check(last: Option<SlotHash>, slot: &SlotHeader) -> Result<()> {
     if link.previous == Some(last) {
         return Ok(());
     }
-    let found = link.previous.map(|previous| previous.to_string());
+    let found_previous = link.previous.map(|previous| previous.to_string());
     Err(Error::corrupted(format!(
         "log slot {} does not follow the one before it: expected the hash {last}, found {}",
         slot.seq,
-        found.as_deref().unwrap_or("none")
+        found_previous.as_deref().unwrap_or("none")
     )))
 }

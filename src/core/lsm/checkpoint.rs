@@ -80,15 +80,15 @@ impl Checkpoint {
     /// Returns the checkpoint with each object under the key that `new_key` gives it.
     #[must_use]
     pub fn relocated(&self, mut new_key: impl FnMut(&ObjectRef) -> String) -> Self {
-        let mut moved = self.clone();
-        for segment in moved.segments.iter_mut().map(Arc::make_mut) {
+        let mut checkpoint = self.clone();
+        for segment in checkpoint.segments.iter_mut().map(Arc::make_mut) {
             segment.parquet.path = new_key(&segment.parquet);
             segment.index.path = new_key(&segment.index);
             if let BitmapLocation::Stored(object) = &mut segment.deletions.bitmap {
                 object.path = new_key(object);
             }
         }
-        moved
+        checkpoint
     }
 }
 

@@ -54,7 +54,7 @@ fn filterable(schema: &NamespaceSchema) -> BTreeSet<AttrId> {
     filterable.map(|attribute| attribute.id).collect()
 }
 
-/// Checks that a read may fall back to scanning the segments that lack a filter index for `needed` or a text index for
+/// Checks that a read may fall back to scanning the segments that lack a filter index for `needed_attrs` or a text index for
 /// `texts`. Attributes that are not filterable in `schema` never get a filter index and are ignored.
 ///
 /// Errors: `Unavailable` with code `index_building` if those segments have more live rows than one read may scan; the
@@ -62,10 +62,10 @@ fn filterable(schema: &NamespaceSchema) -> BTreeSet<AttrId> {
 pub fn check_unindexed_scan(
     state: &State,
     schema: &NamespaceSchema,
-    needed: &BTreeSet<AttrId>,
+    needed_attrs: &BTreeSet<AttrId>,
     texts: &BTreeSet<AttrId>,
 ) -> Result<()> {
-    let mut counted = needed.clone();
+    let mut counted = needed_attrs.clone();
     counted.retain(|attr| {
         let attribute = schema.by_id(*attr);
         attribute.is_some_and(|attribute| attribute.filterable)
@@ -90,26 +90,26 @@ pub fn check_unindexed_scan(
         return Ok(());
     }
     let rows = count_rows(&|_| true);
-    let indexed = rows.saturating_sub(unindexed_rows);
-    let lacks = |attr: &&AttrId| {
-        let single = BTreeSet::from([**attr]);
+    let indexed_rows = rows.saturating_sub(unindexed_rows);
+    let lacks_index = |attr: &&AttrId| {
+        let single_attr = BTreeSet::from([**attr]);
         let mut segments = state.segments.iter();
         segments.any(|segment| {
-            segment.lacks(&single) || (texts.contains(*attr) && lacks_text(segment, attr))
+            segment.lacks(&single_attr) || (texts.contains(*attr) && lacks_text(segment, attr))
         })
     };
-    let names = counted.union(texts).filter(lacks);
+    let names = counted.union(texts).filter(lacks_index);
     let names: Vec<&str> = names.filter_map(|attr| schema.name_of(*attr)).collect();
     let names = names.join("`, `");
     Err(Error::new(
         ErrorKind::Unavailable,
         Code::IndexBuilding,
         format!(
-            "indexes of `{names}` are being built ({indexed} of {rows} rows done): expected at most {} unindexed rows, found {unindexed_rows}",
+            "indexes of `{names}` are being built ({indexed_rows} of {rows} rows done): expected at most {} unindexed rows, found {unindexed_rows}",
             limits::UNINDEXED_ROWS_MAX
         ),
     )
-    .with_fact(Fact::RowsIndexed(indexed))
+    .with_fact(Fact::RowsIndexed(indexed_rows))
     .with_fact(Fact::Rows(rows))
     .with_retry_after_ms(RETRY_AFTER_MS))
 }

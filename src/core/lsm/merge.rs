@@ -61,8 +61,8 @@ impl State {
         if self.claims.get(&claim) != Some(&ClaimKind::Compact) {
             return ApplyOutcome::NoOp("the claim is not active");
         }
-        let claimed = self.merging.get(&claim).into_iter().flatten();
-        if !inputs.iter().map(|input| &input.segment).eq(claimed) {
+        let claimed_inputs = self.merging.get(&claim).into_iter().flatten();
+        if !inputs.iter().map(|input| &input.segment).eq(claimed_inputs) {
             return ApplyOutcome::NoOp("the inputs are not those of the claim");
         }
         let is_ascending = outputs.is_sorted_by(|a, b| a.id < b.id);

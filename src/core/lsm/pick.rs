@@ -101,7 +101,7 @@ struct Shape {
 }
 
 impl Shape {
-    fn of(segment: &Segment) -> Self {
+    fn from_segment(segment: &Segment) -> Self {
         Self {
             id: Some(segment.id),
             rows: segment.rows,
@@ -143,9 +143,9 @@ impl Policy {
     }
 
     fn is_mostly_dead(&self, shape: &Shape) -> bool {
-        let dead = shape.dead_rows();
-        dead >= self.dead_rows.max(1)
-            && u128::from(dead) * 100 >= u128::from(shape.rows) * u128::from(self.dead_percent)
+        let dead_rows = shape.dead_rows();
+        dead_rows >= self.dead_rows.max(1)
+            && u128::from(dead_rows) * 100 >= u128::from(shape.rows) * u128::from(self.dead_percent)
     }
 
     /// Normalised size of a segment in bytes, including deleted rows.
@@ -161,7 +161,7 @@ impl Policy {
 
     /// The level of a segment: 0 up to 64 KiB of live rows, plus one for each factor of `fan_in`.
     pub fn level(&self, segment: &Segment) -> u32 {
-        let mut size = Shape::of(segment).size(self);
+        let mut size = Shape::from_segment(segment).size(self);
         let mut level = 0;
         while size > LEVEL_BYTES {
             size /= self.fan_in.max(2) as u64;
@@ -185,55 +185,55 @@ impl Policy {
 /// Picks the most urgent merge, if any. Ignores segments that are already claimed or in `skipped`.
 pub fn pick(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let unclaimed = unclaimed(state, skipped);
-    let (chosen, reason) = choose(&unclaimed, policy)?;
-    job(&unclaimed, &chosen, reason)
+    let (chosen_inputs, reason) = choose(&unclaimed, policy)?;
+    job(&unclaimed, &chosen_inputs, reason)
 }
 
 /// Picks the next merge of a full compaction (fewest segments, no deleted rows); `None` once that is complete.
 pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let unclaimed = unclaimed(state, skipped);
     let mut candidates: Vec<usize> = (0..unclaimed.len())
-        .filter(|at| !policy.is_whole(&unclaimed[*at]) || unclaimed[*at].dead_rows() > 0)
+        .filter(|position| !policy.is_whole(&unclaimed[*position]) || unclaimed[*position].dead_rows() > 0)
         .collect();
-    candidates.sort_by_key(|at| (unclaimed[*at].size(policy), unclaimed[*at].id));
+    candidates.sort_by_key(|position| (unclaimed[*position].size(policy), unclaimed[*position].id));
     candidates.truncate(policy.fan_in.max(2));
     match candidates.as_slice() {
         [] => None,
         [only] if unclaimed[*only].dead_rows() == 0 => None,
-        chosen => job(&unclaimed, chosen, Reason::Asked),
+        chosen_inputs => job(&unclaimed, chosen_inputs, Reason::Asked),
     }
 }
 
 /// Picks the smallest of the small segments, however much their sizes differ; `None` if there are fewer than two.
 pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let unclaimed = unclaimed(state, skipped);
-    let mut small: Vec<usize> = (0..unclaimed.len())
-        .filter(|at| !policy.is_whole(&unclaimed[*at]))
+    let mut small_segments: Vec<usize> = (0..unclaimed.len())
+        .filter(|position| !policy.is_whole(&unclaimed[*position]))
         .collect();
-    small.sort_by_key(|at| (unclaimed[*at].size(policy), unclaimed[*at].id));
-    small.truncate(policy.fan_in.max(2));
-    match small.len() {
+    small_segments.sort_by_key(|position| (unclaimed[*position].size(policy), unclaimed[*position].id));
+    small_segments.truncate(policy.fan_in.max(2));
+    match small_segments.len() {
         0 | 1 => None,
-        _ => job(&unclaimed, &small, Reason::Reads),
+        _ => job(&unclaimed, &small_segments, Reason::Reads),
     }
 }
 
 /// Number of reads at which their overhead equals the cost of [`pick_small`]. Merging at that point costs at most twice
 /// the optimum (ski rental). `None` if there is nothing to merge.
 pub fn break_even_reads(state: &State, policy: &Policy) -> Option<u64> {
-    let mut small = all_shapes(state);
-    small.retain(|shape| !policy.is_whole(shape));
-    let saved = small.len().checked_sub(1).filter(|saved| *saved > 0)? as u64;
-    let bytes = small.iter().map(|shape| shape.live_bytes);
+    let mut small_segments = all_shapes(state);
+    small_segments.retain(|shape| !policy.is_whole(shape));
+    let n_segments_saved = small_segments.len().checked_sub(1).filter(|n_segments_saved| *n_segments_saved > 0)? as u64;
+    let bytes = small_segments.iter().map(|shape| shape.live_bytes);
     let bytes = bytes.fold(0, u64::saturating_add);
-    Some((bytes / BYTES_PER_READ / saved).max(READS_MIN))
+    Some((bytes / BYTES_PER_READ / n_segments_saved).max(READS_MIN))
 }
 
 /// Number of segments under half the target size.
 pub fn n_small(state: &State, policy: &Policy) -> usize {
     let segments = state.segments.iter();
-    let small = segments.filter(|segment| !policy.is_whole(&Shape::of(segment)));
-    small.count()
+    let small_segments = segments.filter(|segment| !policy.is_whole(&Shape::from_segment(segment)));
+    small_segments.count()
 }
 
 /// Whether a merge is due, ignoring active claims.
@@ -247,48 +247,48 @@ pub fn debt(state: &State, policy: &Policy) -> u64 {
     let mut debt = 0_u64;
     // Each merge leaves fewer segments to merge, or fewer dead rows.
     for _ in 0..2 * shapes.len() {
-        let Some((chosen, _)) = choose(&shapes, policy) else {
+        let Some((chosen_inputs, _)) = choose(&shapes, policy) else {
             break;
         };
         let sum = |field: fn(&Shape) -> u64| {
-            let chosen = chosen.iter().filter_map(|at| shapes.get(*at));
-            chosen.map(field).fold(0, u64::saturating_add)
+            let chosen_inputs = chosen_inputs.iter().filter_map(|position| shapes.get(*position));
+            chosen_inputs.map(field).fold(0, u64::saturating_add)
         };
         let (rows, bytes) = (sum(|shape| shape.live_rows), sum(|shape| shape.live_bytes));
         debt = debt.saturating_add(bytes);
-        let mut at = 0;
+        let mut position = 0;
         shapes.retain(|_| {
-            at += 1;
-            !chosen.contains(&(at - 1))
+            position += 1;
+            !chosen_inputs.contains(&(position - 1))
         });
         if rows == 0 {
             continue;
         }
         let parts = policy.parts(rows, bytes);
-        let part = Shape {
+        let output_shape = Shape {
             id: None,
             rows: rows / parts,
             live_rows: rows / parts,
             live_bytes: bytes / parts,
         };
-        shapes.extend((0..parts).map(|_| part));
+        shapes.extend((0..parts).map(|_| output_shape));
     }
     debt
 }
 
 fn all_shapes(state: &State) -> Vec<Shape> {
     let segments = state.segments.iter();
-    segments.map(|segment| Shape::of(segment)).collect()
+    segments.map(|segment| Shape::from_segment(segment)).collect()
 }
 
 fn unclaimed(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
     let segments = state.segments.iter();
-    let free = segments.filter(|s| !skipped.contains(&s.id) && !state.is_merging(s.id));
-    free.map(|segment| Shape::of(segment)).collect()
+    let free_segments = segments.filter(|s| !skipped.contains(&s.id) && !state.is_merging(s.id));
+    free_segments.map(|segment| Shape::from_segment(segment)).collect()
 }
 
-fn job(shapes: &[Shape], chosen: &[usize], reason: Reason) -> Option<Job> {
-    let ids = chosen.iter().map(|at| shapes.get(*at)?.id);
+fn job(shapes: &[Shape], chosen_inputs: &[usize], reason: Reason) -> Option<Job> {
+    let ids = chosen_inputs.iter().map(|position| shapes.get(*position)?.id);
     let mut inputs = ids.collect::<Option<Vec<SegmentId>>>()?;
     inputs.sort_unstable();
     Some(Job { inputs, reason })
@@ -299,38 +299,38 @@ fn choose(shapes: &[Shape], policy: &Policy) -> Option<(Vec<usize>, Reason)> {
     let positions = 0..shapes.len();
     let fully_deleted: Vec<usize> = positions
         .clone()
-        .filter(|at| shapes[*at].live_rows == 0)
+        .filter(|position| shapes[*position].live_rows == 0)
         .collect();
     if !fully_deleted.is_empty() {
         return Some((fully_deleted, Reason::DeadRows));
     }
-    let mut dead = positions
+    let mut mostly_dead = positions
         .clone()
-        .filter(|at| policy.is_mostly_dead(&shapes[*at]));
-    if let Some(dead) = dead.next() {
-        return Some((vec![dead], Reason::DeadRows));
+        .filter(|position| policy.is_mostly_dead(&shapes[*position]));
+    if let Some(mostly_dead) = mostly_dead.next() {
+        return Some((vec![mostly_dead], Reason::DeadRows));
     }
-    let mut small: Vec<usize> = positions
-        .filter(|at| !policy.is_whole(&shapes[*at]))
+    let mut small_segments: Vec<usize> = positions
+        .filter(|position| !policy.is_whole(&shapes[*position]))
         .collect();
-    small.sort_by_key(|at| (shapes[*at].size(policy), shapes[*at].id));
-    let sizes: Vec<u64> = small.iter().map(|at| shapes[*at].size(policy)).collect();
+    small_segments.sort_by_key(|position| (shapes[*position].size(policy), shapes[*position].id));
+    let sizes: Vec<u64> = small_segments.iter().map(|position| shapes[*position].size(policy)).collect();
     let (window, reason) = match similar_window(&sizes, policy) {
         Some(window) => (window, Reason::Sizes),
         None => (cheapest_window(&sizes, policy)?, Reason::Crowded),
     };
-    Some((small.get(window)?.to_vec(), reason))
+    Some((small_segments.get(window)?.to_vec(), reason))
 }
 
 /// Finds the smallest `fan_in` segments of similar size; `sizes` must be ascending.
 fn similar_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usize>> {
     let fan_in = policy.fan_in.max(2);
     let mut windows = sizes.windows(fan_in);
-    let from = windows.position(|window| match (window.first(), window.last()) {
+    let window_start = windows.position(|window| match (window.first(), window.last()) {
         (Some(first), Some(last)) => *last <= (*first).max(1).saturating_mul(fan_in as u64),
         _ => false,
     })?;
-    Some(from..from + fan_in)
+    Some(window_start..window_start + fan_in)
 }
 
 /// Finds the merge with the best cost-benefit ratio if there are too many segments; `sizes` must be ascending.
@@ -344,9 +344,9 @@ fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usi
     let max_inputs = policy.fan_in.clamp(2, 64).min(sizes.len());
     let min_inputs = CROWDED_INPUTS_MIN.min(max_inputs);
     let mut best: Option<((u128, u128), std::ops::Range<usize>)> = None;
-    for from in 0..sizes.len() {
+    for window_start in 0..sizes.len() {
         for k in min_inputs..=max_inputs {
-            let Some(window) = sizes.get(from..from + k) else {
+            let Some(window) = sizes.get(window_start..window_start + k) else {
                 break;
             };
             let bytes: u64 = window.iter().fold(0, |sum, size| sum.saturating_add(*size));
@@ -357,7 +357,7 @@ fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usi
                 cost.0 * denominator < numerator * cost.1
             });
             if is_better {
-                best = Some((cost, from..from + k));
+                best = Some((cost, window_start..window_start + k));
             }
         }
     }
@@ -449,7 +449,7 @@ mod tests {
 
     #[test]
     fn exceeding_the_segment_limit_compacts_the_smallest_segments() {
-        let growing: Vec<(u64, u64)> = (0..17).map(|at| (1 << (at / 2 * 2), 0)).collect();
+        let growing: Vec<(u64, u64)> = (0..17).map(|position| (1 << (position / 2 * 2), 0)).collect();
         let growing: Vec<(u64, u64)> = growing
             .iter()
             .map(|(rows, _)| (*rows.min(&4_000), 0))
@@ -530,7 +530,7 @@ mod tests {
             target_rows: 1 << 40,
             ..POLICY
         };
-        let mut at = state(&[]);
+        let mut current_state = state(&[]);
         let (mut flushed, mut written, mut most, mut claim) = (0, 0, 0, 0);
         let mut made = |rows: u64| {
             claim += 1;
@@ -543,24 +543,24 @@ mod tests {
         for _ in 0..flushes {
             let new = made(rows_of());
             flushed += new.logical_bytes;
-            at.segments.push(new);
-            let owed = debt(&at, &policy);
+            current_state.segments.push(new);
+            let owed = debt(&current_state, &policy);
             let before = written;
-            while let Some(job) = pick(&at, &policy, &BTreeSet::new()) {
+            while let Some(job) = pick(&current_state, &policy, &BTreeSet::new()) {
                 let is_input = |one: &Arc<Segment>| job.inputs.contains(&one.id);
-                let rows = at
+                let rows = current_state
                     .segments
                     .iter()
                     .filter(|one| is_input(one))
                     .map(|one| one.rows)
                     .sum();
-                at.segments.retain(|one| !is_input(one));
+                current_state.segments.retain(|one| !is_input(one));
                 let merged = made(rows);
                 written += merged.logical_bytes;
-                at.segments.push(merged);
+                current_state.segments.push(merged);
             }
             assert_eq!(written - before, owed, "the debt is what is then written");
-            most = most.max(at.segments.len());
+            most = most.max(current_state.segments.len());
         }
         ((flushed + written) as f64 / flushed as f64, most)
     }
@@ -580,10 +580,10 @@ mod tests {
                 ("equal", &mut || 100),
                 ("spread", &mut spread),
                 ("even", &mut {
-                    let mut at = 0;
+                    let mut extra_rows = 0;
                     move || {
-                        at = (at + 77) % 200;
-                        at + 1
+                        extra_rows = (extra_rows + 77) % 200;
+                        extra_rows + 1
                     }
                 }),
             ];

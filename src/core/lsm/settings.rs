@@ -22,11 +22,11 @@ pub const MERGE_LINEAGE: &str = "merge.lineage.";
 /// The key, in a source, that a merge changes to stop those that it replaces.
 pub const MERGE_FENCE: &str = "merge.fence";
 /// The value of an enabled flag.
-const ON: &str = "true";
+const FLAG_ON: &str = "true";
 
 /// Parses the settings stored in a state.
 pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
-    let is_on = |name: &str| config.get(name).is_some_and(|value| value == ON);
+    let is_on = |name: &str| config.get(name).is_some_and(|value| value == FLAG_ON);
     Settings {
         read_only: is_on(READ_ONLY),
         pinning: parse_setting(config, PINNING).map(|replicas| Pinning { replicas }),
@@ -55,7 +55,7 @@ fn parse_setting<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> O
 pub fn to_config(change: SettingsChange) -> BTreeMap<String, Option<String>> {
     let mut settings = BTreeMap::new();
     if let Some(read_only) = change.read_only {
-        let value = read_only.then(|| ON.to_owned());
+        let value = read_only.then(|| FLAG_ON.to_owned());
         settings.insert(READ_ONLY.to_owned(), value);
     }
     if let Some(pinning) = change.pinning {

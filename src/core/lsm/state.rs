@@ -249,8 +249,8 @@ impl State {
 
     /// Whether the manifest at `seq` has not been released by a truncation.
     pub fn retains(&self, seq: WalSeq) -> bool {
-        let newest = self.retained.last();
-        newest.is_none_or(|newest| seq > *newest) || self.retained.contains(&seq)
+        let newest_retained = self.retained.last();
+        newest_retained.is_none_or(|newest_retained| seq > *newest_retained) || self.retained.contains(&seq)
     }
 
     /// Whether the manifest at `seq` may be deleted: no future state retains it or can pin it.

@@ -2,7 +2,7 @@
 //!
 //! Rows are stored in immutable chunks. A commit adds a small chunk; neighbours are merged while the left one is small
 //! and no larger than the right one, so a row is copied O(log n) times and chunks stay few. Each row carries the sequence
-//! that inserted it (`born`) and, once superseded, the one that deleted it (`dead`): a view at sequence s sees the rows
+//! that inserted it (`insert_seqs`) and, once superseded, the one that deleted it (`delete_seqs`): a view at sequence s sees the rows
 //! with born <= s < dead. A view's chunks change only through later deletes, which it does not see, so readers take no
 //! lock.
 //!
@@ -29,17 +29,17 @@ use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limi
 /// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, and large commits avoid a copy.
 const UNMERGED_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 8;
 
-/// The `dead` value of a live row.
-const ALIVE: u64 = u64::MAX;
+/// The `delete_seqs` value of a live row.
+const NOT_DELETED: u64 = u64::MAX;
 
 /// A run of tail rows, in commit order.
 #[derive(Debug)]
 pub struct Chunk {
     first_ordinal: u64,
     rows: RecordBatch,
-    born: InsertSeqs,
+    insert_seqs: InsertSeqs,
     /// The delete sequence of each row; allocated on the first delete.
-    dead: OnceLock<Box<[AtomicU64]>>,
+    delete_seqs: OnceLock<Box<[AtomicU64]>>,
     derived: TextIndexCache,
 }
 
@@ -66,12 +66,12 @@ impl fmt::Debug for TextIndexCache {
 }
 
 impl Chunk {
-    fn new(first_ordinal: u64, rows: RecordBatch, born: WalSeq) -> Self {
+    fn new(first_ordinal: u64, rows: RecordBatch, insert_seq: WalSeq) -> Self {
         Self {
             first_ordinal,
             rows,
-            born: InsertSeqs::Uniform(born.0),
-            dead: OnceLock::new(),
+            insert_seqs: InsertSeqs::Uniform(insert_seq.0),
+            delete_seqs: OnceLock::new(),
             derived: TextIndexCache::default(),
         }
     }
@@ -99,42 +99,42 @@ impl Chunk {
         make: impl FnOnce() -> Result<(T, u64)>,
     ) -> Result<Arc<T>> {
         let mut indexes = self.derived.indexes.lock();
-        let cached = indexes.get(&key).map(Arc::clone);
-        if let Some(cached) = cached.and_then(|cached| cached.downcast::<T>().ok()) {
-            return Ok(cached);
+        let cached_index = indexes.get(&key).map(Arc::clone);
+        if let Some(cached_index) = cached_index.and_then(|cached_index| cached_index.downcast::<T>().ok()) {
+            return Ok(cached_index);
         }
-        let (built, bytes) = make()?;
-        let built = Arc::new(built);
+        let (new_index, bytes) = make()?;
+        let new_index = Arc::new(new_index);
         self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
-        indexes.insert(key, Arc::clone(&built) as Arc<dyn Any + Send + Sync>);
-        Ok(built)
+        indexes.insert(key, Arc::clone(&new_index) as Arc<dyn Any + Send + Sync>);
+        Ok(new_index)
     }
 
     fn memory_bytes(&self) -> u64 {
-        let born = match &self.born {
+        let insert_seq_bytes = match &self.insert_seqs {
             InsertSeqs::Uniform(_) => 0,
             InsertSeqs::PerRow(seqs) => size_of_val::<[u64]>(seqs),
         };
-        let dead = self.dead.get().map_or(0, |_| self.dead_bytes());
-        (rows::memory_bytes(&self.rows) + born + dead + size_of::<Self>()) as u64
+        let delete_seq_bytes = self.delete_seqs.get().map_or(0, |_| self.dead_bytes());
+        (rows::memory_bytes(&self.rows) + insert_seq_bytes + delete_seq_bytes + size_of::<Self>()) as u64
     }
 
-    /// Size of the `dead` array.
+    /// Size of the `delete_seqs` array.
     fn dead_bytes(&self) -> usize {
         self.len() * size_of::<AtomicU64>()
     }
 
     /// The position of the entry that wrote a row.
     pub fn born_at(&self, row: usize) -> u64 {
-        match &self.born {
+        match &self.insert_seqs {
             InsertSeqs::Uniform(seq) => *seq,
             InsertSeqs::PerRow(seqs) => seqs[row],
         }
     }
 
     fn dead_at(&self, row: usize) -> u64 {
-        let dead = self.dead.get();
-        dead.map_or(ALIVE, |dead| dead[row].load(Ordering::Acquire))
+        let delete_seqs = self.delete_seqs.get();
+        delete_seqs.map_or(NOT_DELETED, |delete_seqs| delete_seqs[row].load(Ordering::Acquire))
     }
 
     /// Whether a view at `seq` sees the row.
@@ -145,11 +145,11 @@ impl Chunk {
     /// Whether a view at `seq` is guaranteed to see all rows.
     pub fn is_all_visible(&self, seq: WalSeq) -> bool {
         // Rows are ordered by insert sequence.
-        let born = self
+        let last_insert_seq = self
             .len()
             .checked_sub(1)
             .map_or(0, |last| self.born_at(last));
-        self.dead.get().is_none() && born <= seq.0
+        self.delete_seqs.get().is_none() && last_insert_seq <= seq.0
     }
 
     /// The rows that a view at `seq` sees.
@@ -162,7 +162,7 @@ impl Chunk {
     fn inserted_after(&self, seq: WalSeq, first_ordinal: u64) -> Result<Option<Self>> {
         let is_live_and_later = |row: &u32| {
             let row = *row as usize;
-            self.born_at(row) > seq.0 && self.dead_at(row) == ALIVE
+            self.born_at(row) > seq.0 && self.dead_at(row) == NOT_DELETED
         };
         let rows: Vec<u32> = (0..self.len() as u32).filter(is_live_and_later).collect();
         if rows.is_empty() {
@@ -178,23 +178,23 @@ impl Chunk {
         Ok(Some(Self {
             first_ordinal,
             rows: batch,
-            born: InsertSeqs::PerRow(rows.iter().map(|row| self.born_at(*row as usize)).collect()),
-            dead: OnceLock::new(),
+            insert_seqs: InsertSeqs::PerRow(rows.iter().map(|row| self.born_at(*row as usize)).collect()),
+            delete_seqs: OnceLock::new(),
             derived: TextIndexCache::default(),
         }))
     }
 
     fn merge(left: &Self, right: &Self, schema: &NamespaceSchema) -> Result<Self> {
         let rows = rows::concat(&[left.rows.clone(), right.rows.clone()], schema)?;
-        let both = || [left, right].into_iter();
-        let all_rows = || both().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
-        let has_dead = both().any(|chunk| chunk.dead.get().is_some());
+        let both_chunks = || [left, right].into_iter();
+        let all_rows = || both_chunks().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
+        let has_dead = both_chunks().any(|chunk| chunk.delete_seqs.get().is_some());
         let delete_seq = |(chunk, row): (&Self, usize)| AtomicU64::new(chunk.dead_at(row));
         Ok(Self {
             first_ordinal: left.first_ordinal,
             rows,
-            born: InsertSeqs::PerRow(all_rows().map(|(chunk, row)| chunk.born_at(row)).collect()),
-            dead: if has_dead {
+            insert_seqs: InsertSeqs::PerRow(all_rows().map(|(chunk, row)| chunk.born_at(row)).collect()),
+            delete_seqs: if has_dead {
                 OnceLock::from(all_rows().map(delete_seq).collect::<Box<[_]>>())
             } else {
                 OnceLock::new()
@@ -212,9 +212,9 @@ impl TouchedIds {
     /// Returns the sequence and id column of the entries with `after < seq <= up_to`.
     pub fn between(&self, after: WalSeq, up_to: WalSeq) -> Vec<(WalSeq, ArrayRef)> {
         let entries = self.0.read();
-        let from = entries.partition_point(|(seq, _)| *seq <= after);
-        let to = entries.partition_point(|(seq, _)| *seq <= up_to);
-        entries.get(from..to).unwrap_or_default().to_vec()
+        let start = entries.partition_point(|(seq, _)| *seq <= after);
+        let end = entries.partition_point(|(seq, _)| *seq <= up_to);
+        entries.get(start..end).unwrap_or_default().to_vec()
     }
 
     fn is_empty(&self) -> bool {
@@ -356,11 +356,11 @@ impl Tail {
             return;
         };
         let bytes = rows::row_bytes(&chunk.rows, row);
-        if chunk.dead.get().is_none() {
+        if chunk.delete_seqs.get().is_none() {
             self.chunk_bytes += chunk.dead_bytes() as u64;
         }
-        let all_live = || (0..chunk.len()).map(|_| AtomicU64::new(ALIVE)).collect();
-        chunk.dead.get_or_init(all_live)[row].store(seq.0, Ordering::Release);
+        let all_live = || (0..chunk.len()).map(|_| AtomicU64::new(NOT_DELETED)).collect();
+        chunk.delete_seqs.get_or_init(all_live)[row].store(seq.0, Ordering::Release);
         self.live_bytes = self.live_bytes.saturating_sub(bytes);
         self.live_rows = self.live_rows.saturating_sub(1);
     }
@@ -369,13 +369,13 @@ impl Tail {
     ///
     /// Errors: `Internal` if rows cannot be copied; the tail must then be discarded.
     pub fn forget(&mut self, up_to: WalSeq, schema: &NamespaceSchema) -> Result<()> {
-        let old = std::mem::take(self);
-        let rest = old.touched.between(up_to, WalSeq(u64::MAX));
-        self.touched_bytes = rest.iter().map(|(_, ids)| weight::ids(ids)).sum();
-        self.touched = Arc::new(TouchedIds(RwLock::new(rest)));
-        self.id_index = old.id_index;
+        let old_tail = std::mem::take(self);
+        let later_ids = old_tail.touched.between(up_to, WalSeq(u64::MAX));
+        self.touched_bytes = later_ids.iter().map(|(_, ids)| weight::ids(ids)).sum();
+        self.touched = Arc::new(TouchedIds(RwLock::new(later_ids)));
+        self.id_index = old_tail.id_index;
         self.id_index.forget(up_to);
-        for chunk in &old.chunks {
+        for chunk in &old_tail.chunks {
             if let Some(chunk) = chunk.inserted_after(up_to, self.next_ordinal)? {
                 self.adopt_chunk(chunk);
                 self.merge_small(schema)?;
@@ -451,16 +451,16 @@ impl Tail {
 
     /// Memory usage in bytes: rows, per-row overhead, text indexes and the id index.
     pub fn memory_bytes(&self) -> u64 {
-        let derived = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
-        let derived: u64 = self.chunks.iter().map(derived).sum();
-        self.chunk_bytes + derived + self.touched_bytes + self.id_index.memory_bytes()
+        let index_bytes = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
+        let index_bytes: u64 = self.chunks.iter().map(index_bytes).sum();
+        self.chunk_bytes + index_bytes + self.touched_bytes + self.id_index.memory_bytes()
     }
 }
 
 /// Resolves an ordinal to its chunk and the row within it.
 fn locate(chunks: &[Arc<Chunk>], ordinal: u64) -> Option<(&Arc<Chunk>, usize)> {
-    let after = chunks.partition_point(|chunk| chunk.first_ordinal <= ordinal);
-    let chunk = chunks.get(after.checked_sub(1)?)?;
+    let next_chunk = chunks.partition_point(|chunk| chunk.first_ordinal <= ordinal);
+    let chunk = chunks.get(next_chunk.checked_sub(1)?)?;
     let row = usize::try_from(ordinal - chunk.first_ordinal).ok()?;
     (row < chunk.len()).then_some((chunk, row))
 }

@@ -25,10 +25,10 @@ pub fn n_young(manifests: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u6
     // A future timestamp (clock skew) counts as age zero.
     let age_ms = |written: &Timestamp| now.0.saturating_sub(written.0).max(0);
     let is_young = |written: &Timestamp| age_ms(written) < history_ms;
-    let young = manifests
+    let young_manifests = manifests
         .iter()
         .take_while(|(_, written)| is_young(written));
-    young.count()
+    young_manifests.count()
 }
 
 /// The last block that may be deleted, or `None`.
@@ -40,13 +40,13 @@ pub fn floor_below(protected: &[State], current: &State, keep_blocks: u64) -> Op
     if protected.is_empty() {
         return None;
     }
-    let newest = current.blocks.last()?.number;
+    let newest_block = current.blocks.last()?.number;
     let oldest_needed = protected
         .iter()
         .chain([current])
         .map(|state| state.blocks.first().map_or(0, |block| block.number))
         .min()?;
-    let oldest_kept = (newest + 1).saturating_sub(keep_blocks);
+    let oldest_kept = (newest_block + 1).saturating_sub(keep_blocks);
     oldest_needed.min(oldest_kept).checked_sub(1)
 }
 

@@ -163,9 +163,9 @@ fn bind_rank(
             "`distance_metric` needs a ranking by vector",
         ));
     }
-    let per = query.per.as_ref().map(|per| bind_per(per, query, schema));
-    let per = per.transpose()?;
-    let by = match &query.rank_by {
+    let group_limit = query.per.as_ref().map(|per| bind_per(per, query, schema));
+    let group_limit = group_limit.transpose()?;
+    let order_by = match &query.rank_by {
         RankBy::Id => OrderBy::Keys(Vec::new()),
         RankBy::Order(keys) => OrderBy::Keys(order::bind_order(keys, schema)?),
         RankBy::Score(expr) => OrderBy::Score(BoundScore::bind(expr, schema, texts)?),
@@ -177,7 +177,7 @@ fn bind_rank(
             if *exact && query.filter.is_none() {
                 return Err(Error::invalid("`kNN` needs `filters`"));
             }
-            if per.is_some() {
+            if group_limit.is_some() {
                 return Err(Error::invalid(
                     "`limit.per` needs an order by attributes or a score, not by a vector",
                 ));
@@ -191,7 +191,7 @@ fn bind_rank(
             });
         }
     };
-    Ok(BoundRank::Order(Arc::new(BoundOrder { by, per })))
+    Ok(BoundRank::Order(Arc::new(BoundOrder { by: order_by, per: group_limit })))
 }
 
 fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<BoundPer> {
@@ -265,17 +265,17 @@ fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) ->
 
 /// Returns the namespace's metric; a requested metric must match it.
 pub(super) fn bind_metric(
-    requested: Option<DistanceMetric>,
+    requested_metric: Option<DistanceMetric>,
     schema: &NamespaceSchema,
 ) -> Result<DistanceMetric> {
     let metric = schema
         .metric
         .ok_or_else(|| Error::internal("a vector attribute without a distance metric"))?;
-    match requested {
-        Some(requested) if requested != metric => Err(Error::invalid(format!(
+    match requested_metric {
+        Some(requested_metric) if requested_metric != metric => Err(Error::invalid(format!(
             "`distance_metric`: expected {}, found {}",
             metric.name(),
-            requested.name()
+            requested_metric.name()
         ))),
         _ => Ok(metric),
     }
@@ -302,12 +302,12 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
             .filter(|(name, _)| !names.iter().any(|path| schema.nesting.covers(path, name)))
             .collect()),
         Include::Only(names) => {
-            let mut included = Vec::with_capacity(names.len());
+            let mut included_attributes = Vec::with_capacity(names.len());
             for name in names.iter().filter(|name| *name != "id") {
                 match schema.get(name) {
-                    Some(attribute) => included.push((Arc::from(name.as_str()), attribute.id)),
+                    Some(attribute) => included_attributes.push((Arc::from(name.as_str()), attribute.id)),
                     None if schema.nesting.get(name) == Some(Container::Object) => {
-                        included.extend(
+                        included_attributes.extend(
                             all_attributes()
                                 .filter(|(inner, _)| schema.nesting.covers(name, inner)),
                         );
@@ -316,9 +316,9 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
                     None => return Err(order::not_found(name)),
                 }
             }
-            included.sort();
-            included.dedup();
-            Ok(included)
+            included_attributes.sort();
+            included_attributes.dedup();
+            Ok(included_attributes)
         }
     }
 }

@@ -152,11 +152,11 @@ impl BoundCompute {
                 let Some(vectors) = rows::vectors(batch, *attribute) else {
                     return vec![None; batch.num_rows()];
                 };
-                let absent = rows::vector_nulls(batch, *attribute);
+                let vector_nulls = rows::vector_nulls(batch, *attribute);
                 let query = PreparedQuery::new(*metric, vector);
                 let mut scratch = Vec::new();
                 let distances = (0..vectors.len()).map(|row| {
-                    let is_absent = absent.is_some_and(|nulls| nulls.is_null(row));
+                    let is_absent = vector_nulls.is_some_and(|nulls| nulls.is_null(row));
                     let vector = vectors.rows(row..row + 1, &mut scratch);
                     // Both vectors have the attribute's dimensions.
                     let distance = || Dist::Distance(query.finite_distance(vector));

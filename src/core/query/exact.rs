@@ -1,7 +1,7 @@
 //! Order-independent float summation.
 
 /// Values from 2^900 up are scaled down and summed separately, to avoid intermediate overflow.
-const LARGE: f64 = f64::from_bits((900 + 1_023) << 52);
+const LARGE_VALUE_MIN: f64 = f64::from_bits((900 + 1_023) << 52);
 /// The scale factor, 2^-100, and its inverse.
 const SCALE_DOWN: f64 = f64::from_bits((1_023 - 100) << 52);
 const SCALE_UP: f64 = f64::from_bits((1_023 + 100) << 52);
@@ -21,7 +21,7 @@ pub struct ExactSum {
 impl ExactSum {
     /// Adds a finite number.
     pub fn add(&mut self, value: f64) {
-        if value.abs() < LARGE {
+        if value.abs() < LARGE_VALUE_MIN {
             grow_expansion(&mut self.parts, value);
         } else {
             grow_expansion(&mut self.large, value * SCALE_DOWN);
@@ -47,26 +47,26 @@ impl ExactSum {
             return round_expansion(&self.parts) + 0.0;
         }
         // Values below 1 could lose bits when scaled down.
-        let (mut small, others): (Vec<f64>, Vec<f64>) =
+        let (mut small_parts, other_parts): (Vec<f64>, Vec<f64>) =
             self.parts.iter().partition(|part| part.abs() < 1.0);
         let mut scaled = self.large.clone();
-        others
+        other_parts
             .iter()
             .for_each(|part| grow_expansion(&mut scaled, part * SCALE_DOWN));
         if scaled
             .last()
-            .is_none_or(|top| top.abs() < LARGE * SCALE_DOWN)
+            .is_none_or(|top| top.abs() < LARGE_VALUE_MIN * SCALE_DOWN)
         {
             // The large parts cancelled out, so the rest needs no scaling.
             scaled
                 .iter()
-                .for_each(|part| grow_expansion(&mut small, part * SCALE_UP));
-            return round_expansion(&small);
+                .for_each(|part| grow_expansion(&mut small_parts, part * SCALE_UP));
+            return round_expansion(&small_parts);
         }
         // Parts this small only break rounding ties, by their sign.
-        let below = round_expansion(&small);
-        if below != 0.0 {
-            grow_expansion(&mut scaled, STICKY_BIT.copysign(below));
+        let small_sum = round_expansion(&small_parts);
+        if small_sum != 0.0 {
+            grow_expansion(&mut scaled, STICKY_BIT.copysign(small_sum));
         }
         round_expansion(&scaled) * SCALE_UP
     }
@@ -76,8 +76,8 @@ impl ExactSum {
 fn grow_expansion(parts: &mut Vec<f64>, value: f64) {
     let mut high = value;
     let mut n_kept = 0;
-    for at in 0..parts.len() {
-        let mut low = parts[at];
+    for index in 0..parts.len() {
+        let mut low = parts[index];
         if high.abs() < low.abs() {
             (high, low) = (low, high);
         }
@@ -94,25 +94,25 @@ fn grow_expansion(parts: &mut Vec<f64>, value: f64) {
 }
 
 fn round_expansion(parts: &[f64]) -> f64 {
-    let Some((last, mut rest)) = parts.split_last() else {
+    let Some((last, mut lower_parts)) = parts.split_last() else {
         return 0.0;
     };
     let mut high = *last;
     let mut low = 0.0;
-    while let Some((next, before)) = rest.split_last() {
+    while let Some((next, remaining_parts)) = lower_parts.split_last() {
         let sum = high + next;
         low = next - (sum - high);
-        (high, rest) = (sum, before);
+        (high, lower_parts) = (sum, remaining_parts);
         if low != 0.0 {
             break;
         }
     }
     // On a rounding tie, the lower parts decide.
-    let below = rest.last().copied().unwrap_or(0.0);
-    if (low < 0.0 && below < 0.0) || (low > 0.0 && below > 0.0) {
-        let twice = low * 2.0;
-        let sum = high + twice;
-        if sum - high == twice {
+    let next_part = lower_parts.last().copied().unwrap_or(0.0);
+    if (low < 0.0 && next_part < 0.0) || (low > 0.0 && next_part > 0.0) {
+        let doubled_low = low * 2.0;
+        let sum = high + doubled_low;
+        if sum - high == doubled_low {
             high = sum;
         }
     }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn sum_of_numbers_far_apart_is_exact() {
+    fn sum_of_very_different_magnitudes_is_exact() {
         assert_eq!(sum_of(&[]).to_bits(), 0.0_f64.to_bits());
         assert_eq!(sum_of(&[-0.0]).to_bits(), 0.0_f64.to_bits());
         assert_eq!(sum_of(&[0.1; 10]), 1.0);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn sum_of_large_numbers_and_the_smallest_is_exact() {
+    fn sum_of_huge_and_tiny_numbers_is_exact() {
         let two_to = |exponent: i32| 2.0_f64.powi(exponent);
         let (large, half, next) = (two_to(900), two_to(847), two_to(900) + two_to(848));
         for small in [1e-3, 1.0, 1e-300, 5e-324] {
@@ -178,7 +178,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sum_of_parts_in_any_order_is_the_same(
+        fn partial_sums_merge_to_the_same_total_in_any_order(
             values in proptest::collection::vec(
                 prop_oneof![-1e3..1e3_f64, -1e300..1e300_f64, Just(1e-300), Just(f64::MAX), Just(-f64::MAX)],
                 0..60,
@@ -199,7 +199,7 @@ mod tests {
         }
 
         #[test]
-        fn sum_of_small_integers_is_that_of_integers(values in proptest::collection::vec(-1_000_000_i64..1_000_000, 0..100)) {
+        fn sum_of_small_integers_equals_the_integer_sum(values in proptest::collection::vec(-1_000_000_i64..1_000_000, 0..100)) {
             let floats: Vec<f64> = values.iter().map(|value| *value as f64).collect();
             prop_assert_eq!(sum_of(&floats), values.iter().sum::<i64>() as f64);
         }

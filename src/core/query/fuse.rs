@@ -114,11 +114,11 @@ fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
 /// Merges in the same row from another list.
 fn join(row: &mut Row, other: Row) {
     for (name, value) in other.attributes {
-        if let Err(at) = row
+        if let Err(position) = row
             .attributes
             .binary_search_by(|(existing, _)| existing.cmp(&name))
         {
-            row.attributes.insert(at, (name, value));
+            row.attributes.insert(position, (name, value));
         }
     }
     for (name, value) in other.computed {

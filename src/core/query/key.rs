@@ -51,22 +51,22 @@ pub(super) fn encode_value(value: &Value, out: &mut Vec<u8>) {
 
 /// Consumes a value of type `kind` from the front of a key; `None` if it is malformed.
 pub(super) fn decode(kind: ScalarType, key: &mut &[u8]) -> Option<Value> {
-    if take::<1>(key)? == [0] {
+    if take_bytes::<1>(key)? == [0] {
         return Some(Value::Null);
     }
     let from_signed = |bytes| order_bits::to_int(u64::from_be_bytes(bytes));
     Some(match kind {
-        ScalarType::Bool => Value::Bool(take::<1>(key)? == [1]),
-        ScalarType::Int => Value::Int(from_signed(take(key)?)),
-        ScalarType::Datetime => Value::Datetime(Timestamp(from_signed(take(key)?))),
-        ScalarType::Uint => Value::Uint(u64::from_be_bytes(take(key)?)),
-        ScalarType::Float => Value::Float(order_bits::to_float(u64::from_be_bytes(take(key)?))),
-        ScalarType::Uuid => Value::Uuid(Uuid::from_bytes(take(key)?)),
+        ScalarType::Bool => Value::Bool(take_bytes::<1>(key)? == [1]),
+        ScalarType::Int => Value::Int(from_signed(take_bytes(key)?)),
+        ScalarType::Datetime => Value::Datetime(Timestamp(from_signed(take_bytes(key)?))),
+        ScalarType::Uint => Value::Uint(u64::from_be_bytes(take_bytes(key)?)),
+        ScalarType::Float => Value::Float(order_bits::to_float(u64::from_be_bytes(take_bytes(key)?))),
+        ScalarType::Uuid => Value::Uuid(Uuid::from_bytes(take_bytes(key)?)),
         ScalarType::String => Value::String(take_text(key)?.into()),
     })
 }
 
-fn take<const N: usize>(key: &mut &[u8]) -> Option<[u8; N]> {
+fn take_bytes<const N: usize>(key: &mut &[u8]) -> Option<[u8; N]> {
     let (front, rest) = key.split_first_chunk::<N>()?;
     *key = rest;
     Some(*front)

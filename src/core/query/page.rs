@@ -61,24 +61,24 @@ pub(super) fn narrow(
     };
     let values =
         decode(keys, position).ok_or_else(|| invalid("expected a position in this sort order"))?;
-    let after = after(keys, &values);
+    let after_filter = after_filter(keys, &values);
     Ok(Some(match filter {
-        None => after,
-        Some(filter) => BoundFilter::And(vec![after, filter]),
+        None => after_filter,
+        Some(filter) => BoundFilter::And(vec![after_filter, filter]),
     }))
 }
 
 /// Decodes a position into one value per key; `None` if it does not fit the keys.
 fn decode(keys: &[PageKey], position: &[u8]) -> Option<Vec<Value>> {
     let inverted: Vec<u8> = position.iter().map(|byte| !byte).collect();
-    let mut at = 0;
+    let mut offset = 0;
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
         // A descending value is inverted bit by bit.
         let bytes: &[u8] = if key.descending { &inverted } else { position };
-        let mut unread = bytes.get(at..)?;
-        let value = key::decode(key.kind, &mut unread)?;
-        at = position.len() - unread.len();
+        let mut unread_bytes = bytes.get(offset..)?;
+        let value = key::decode(key.kind, &mut unread_bytes)?;
+        offset = position.len() - unread_bytes.len();
         let is_nan = matches!(value, Value::Float(value) if value.is_nan());
         let is_null_id = key.target == Target::Id && value == Value::Null;
         if is_nan || is_null_id {
@@ -86,11 +86,11 @@ fn decode(keys: &[PageKey], position: &[u8]) -> Option<Vec<Value>> {
         }
         values.push(value);
     }
-    (at == position.len()).then_some(values)
+    (offset == position.len()).then_some(values)
 }
 
 /// A filter for the rows that sort lexicographically after `values`.
-fn after(keys: &[PageKey], values: &[Value]) -> BoundFilter {
+fn after_filter(keys: &[PageKey], values: &[Value]) -> BoundFilter {
     let (Some((key, keys)), Some((value, values))) = (keys.split_first(), values.split_first())
     else {
         return BoundFilter::Constant(false);
@@ -99,7 +99,7 @@ fn after(keys: &[PageKey], values: &[Value]) -> BoundFilter {
     if keys.is_empty() {
         return strictly_after;
     }
-    let equal_and_after = BoundFilter::And(vec![equal(*key, value), after(keys, values)]);
+    let equal_and_after = BoundFilter::And(vec![equal(*key, value), after_filter(keys, values)]);
     BoundFilter::Or(vec![strictly_after, equal_and_after])
 }
 
@@ -109,7 +109,7 @@ fn strictly_after(key: PageKey, value: &Value) -> BoundFilter {
         comparison,
         operand: value.clone(),
     };
-    match (key.descending, missing(key.target, value)) {
+    match (key.descending, missing_filter(key.target, value)) {
         (false, None) => compare(Comparison::Gt),
         (true, None) => compare(Comparison::Lt),
         (false, Some(missing)) => BoundFilter::Not(Box::new(missing)),
@@ -118,7 +118,7 @@ fn strictly_after(key: PageKey, value: &Value) -> BoundFilter {
 }
 
 fn equal(key: PageKey, value: &Value) -> BoundFilter {
-    missing(key.target, value).unwrap_or_else(|| BoundFilter::Compare {
+    missing_filter(key.target, value).unwrap_or_else(|| BoundFilter::Compare {
         target: key.target,
         comparison: Comparison::Eq,
         operand: value.clone(),
@@ -126,7 +126,7 @@ fn equal(key: PageKey, value: &Value) -> BoundFilter {
 }
 
 /// A filter for missing rows, if `value` is null. Ids are never missing.
-fn missing(target: Target, value: &Value) -> Option<BoundFilter> {
+fn missing_filter(target: Target, value: &Value) -> Option<BoundFilter> {
     match (target, value) {
         (Target::Attribute(attr), Value::Null) => Some(BoundFilter::Missing(attr)),
         _ => None,

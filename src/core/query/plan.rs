@@ -123,8 +123,8 @@ impl fmt::Display for CostInputs {
             self.share, self.rows, self.filter_bytes, self.rest_bytes
         )?;
         if let Some(rank_bytes) = self.rank_bytes {
-            let absent = self.absent_bytes;
-            write!(f, "; ranking bytes {rank_bytes}, not in memory {absent}")?;
+            let absent_bytes = self.absent_bytes;
+            write!(f, "; ranking bytes {rank_bytes}, not in memory {absent_bytes}")?;
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ mod tests {
     };
 
     #[test]
-    fn plan_of_each_situation_is_the_cheapest() {
+    fn planner_chooses_the_cheapest_plan() {
         let no_index = CostInputs {
             share_by_index: 1.0,
             filter_bytes: 0,

@@ -305,18 +305,18 @@ impl Totals {
         let list = keys.iter().position(KeyColumn::is_each);
         let mut scratch = Scratch::default();
         for row in mask {
-            let Some(at) = list else {
+            let Some(list_key_index) = list else {
                 scratch.key.clear();
                 keys.iter()
                     .for_each(|column| column.encode(row, &mut scratch.key));
                 self.add_to_group(&plan, &scratch.key, &folds, row)?;
                 continue;
             };
-            scratch.encode_elements(&keys[at], row);
+            scratch.encode_elements(&keys[list_key_index], row);
             for element in &scratch.ranges {
                 scratch.key.clear();
                 for (position, column) in keys.iter().enumerate() {
-                    if position == at {
+                    if position == list_key_index {
                         scratch.key.extend(&scratch.elements[element.clone()])
                     } else {
                         column.encode(row, &mut scratch.key)
@@ -416,9 +416,9 @@ impl Totals {
         }
         let groups = self.groups.iter().skip(plan.offset);
         let groups = groups.map(|(key, group)| {
-            let mut rest = &**key;
+            let mut unread_key = &**key;
             let parts = plan.groups.iter();
-            let key = parts.map(|part| key::decode(part.kind, &mut rest));
+            let key = parts.map(|part| key::decode(part.kind, &mut unread_key));
             let key: Option<Vec<_>> = key.collect();
             Ok(Group {
                 key: key.ok_or_else(|| Error::internal("the key of a group does not decode"))?,

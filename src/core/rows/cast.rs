@@ -44,16 +44,16 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
         let missing_column =
             || Error::internal(format!("no column for the cast of `{}`", cast.name));
         let kind = schema.by_id(cast.to).ok_or_else(missing_column)?.kind;
-        let at = aligned.schema_ref().index_of(&layout::column_name(cast.to));
-        let column = at.ok().and_then(|at| columns.get_mut(at));
+        let column_index = aligned.schema_ref().index_of(&layout::column_name(cast.to));
+        let column = column_index.ok().and_then(|column_index| columns.get_mut(column_index));
         let mut values = ColumnBuilder::new(kind, rows.num_rows());
         for row in 0..rows.num_rows() {
-            let old = cell::value_at(rows, cast.from, row);
+            let old_value = cell::value_at(rows, cast.from, row);
             let new = if kind.is_vector() {
-                list_to_vector(kind, &old)
+                list_to_vector(kind, &old_value)
                     .map_err(|found| format!("a vector: expected {kind}, found {found}"))
             } else {
-                floats_of(&old)
+                floats_of(&old_value)
                     .map_err(|found| format!("{kind}: expected integers up to 2^53, found {found}"))
             };
             let new = new.map_err(|reason| {

@@ -6,13 +6,13 @@ use super::{cast, cell};
 use crate::types::{AttrId, AttributeSchema, AttributeType, NamespaceSchema, ScalarType, Value};
 
 const FLOAT: AttributeType = AttributeType::Scalar(ScalarType::Float);
-const INTS: AttributeType = AttributeType::Array(ScalarType::Int);
-const UINTS: AttributeType = AttributeType::Array(ScalarType::Uint);
-const FLOATS: AttributeType = AttributeType::Array(ScalarType::Float);
+const INT_ARRAY: AttributeType = AttributeType::Array(ScalarType::Int);
+const UINT_ARRAY: AttributeType = AttributeType::Array(ScalarType::Uint);
+const FLOAT_ARRAY: AttributeType = AttributeType::Array(ScalarType::Float);
 
 /// Whether an attribute can change from one type to the other and keep its values. It gets a new number then.
 pub fn is_conversion(from: AttributeType, to: AttributeType) -> bool {
-    cast::widened(from) == Some(to) || (matches!(from, INTS | UINTS | FLOATS) && to.is_vector())
+    cast::widened(from) == Some(to) || (matches!(from, INT_ARRAY | UINT_ARRAY | FLOAT_ARRAY) && to.is_vector())
 }
 
 /// The attributes whose types changed, as a conversion changes them, in the entry that replaced one schema with the other.
@@ -21,8 +21,8 @@ pub fn retyped<'a>(
     new: &'a NamespaceSchema,
 ) -> impl Iterator<Item = (&'a str, &'a AttributeSchema, &'a AttributeSchema)> {
     old.attributes.iter().filter_map(|(name, from)| {
-        let to = new.get(name)?;
-        is_conversion(from.kind, to.kind).then_some((name.as_str(), from, to))
+        let new_attribute = new.get(name)?;
+        is_conversion(from.kind, new_attribute.kind).then_some((name.as_str(), from, new_attribute))
     })
 }
 
@@ -35,7 +35,7 @@ pub fn skips_a_number(old: &NamespaceSchema, new: &NamespaceSchema) -> bool {
 pub fn is_unconverted(kind: AttributeType, value: &Value) -> bool {
     match (kind, value) {
         (AttributeType::Vector { .. }, Value::Array(_)) | (FLOAT, Value::Int(_)) => true,
-        (FLOATS, Value::Array(items)) => matches!(items.first(), Some(Value::Int(_))),
+        (FLOAT_ARRAY, Value::Array(items)) => matches!(items.first(), Some(Value::Int(_))),
         _ => false,
     }
 }
@@ -43,14 +43,14 @@ pub fn is_unconverted(kind: AttributeType, value: &Value) -> bool {
 /// Converts the values of a document to the types of a later schema. Those that do not fit stay as they are.
 pub fn convert(schema: &NamespaceSchema, fields: &mut Fields) {
     for (name, value) in fields {
-        let converted = match schema.get(name).map(|attribute| attribute.kind) {
+        let converted_value = match schema.get(name).map(|attribute| attribute.kind) {
             Some(kind) if !is_unconverted(kind, value) => None,
             Some(kind) if kind.is_vector() => stored_vector(kind, value),
             Some(_) => cast::floats_of(value).ok(),
             None => None,
         };
-        if let Some(converted) = converted {
-            *value = converted;
+        if let Some(converted_value) = converted_value {
+            *value = converted_value;
         }
     }
 }

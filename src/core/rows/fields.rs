@@ -59,7 +59,7 @@ pub fn fields_bytes(fields: &Fields) -> usize {
 }
 
 fn value_bytes(value: &Value) -> usize {
-    let owned = match value {
+    let heap_bytes = match value {
         Value::String(text) => text.len(),
         Value::Bytes(bytes) => bytes.len(),
         Value::Vector(numbers) => size_of_val(&numbers[..]),
@@ -76,7 +76,7 @@ fn value_bytes(value: &Value) -> usize {
         | Value::Datetime(_)
         | Value::Uuid(_) => 0,
     };
-    size_of::<Value>() + owned
+    size_of::<Value>() + heap_bytes
 }
 
 /// Builds the rows of documents. Fields that `schema` lacks are left out. Errors: `Internal` for a value of another type.

@@ -36,7 +36,7 @@ pub fn overlay(
     let mut columns = current.columns().to_vec();
     for attribute in patched {
         let name = layout::column_name(attribute.attr);
-        let at = current.schema_ref().index_of(&name).map_err(arrow_error)?;
+        let column_index = current.schema_ref().index_of(&name).map_err(arrow_error)?;
         let source = layout::column(patches, attribute.attr)
             .ok_or_else(|| Error::internal(format!("patches have no column `{name}`")))?;
         let is_patched = |row: u32| attribute.rows.binary_search(&row).is_ok();
@@ -58,8 +58,8 @@ pub fn overlay(
                 }
             })
             .collect();
-        let sources = [columns[at].as_ref(), source.as_ref()];
-        columns[at] = interleave::interleave(&sources, &indices).map_err(arrow_error)?;
+        let sources = [columns[column_index].as_ref(), source.as_ref()];
+        columns[column_index] = interleave::interleave(&sources, &indices).map_err(arrow_error)?;
     }
     RecordBatch::try_new(current.schema(), columns).map_err(arrow_error)
 }

@@ -98,12 +98,12 @@ pub fn number(kind: ScalarType, number: f64, integers: bool) -> Result<Value, Mi
         _ => None,
     };
     value.ok_or_else(|| {
-        let found = if integers {
+        let found_text = if integers {
             format!("integer {number}")
         } else {
             show_float(kind, number)
         };
-        Mismatch::new(expectation(kind), found)
+        Mismatch::new(expectation(kind), found_text)
     })
 }
 
@@ -155,7 +155,7 @@ pub fn infer_scalar(raw: &RawValue) -> Option<ScalarType> {
 /// Errors: a mismatch for anything else, a byte length not divisible by 4, numbers that are not finite as f32, or an
 /// empty vector.
 pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
-    const EXPECTED: &str = "numbers or base64 of little-endian f32";
+    const EXPECTED_FORM: &str = "numbers or base64 of little-endian f32";
     out.clear();
     match raw {
         RawValue::Numbers { values, .. } => out.extend(values.iter().map(|value| *value as f32)),
@@ -167,7 +167,7 @@ pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
                     RawValue::Float(value) => *value as f32,
                     other => {
                         return Err(Mismatch::new(
-                            EXPECTED,
+                            EXPECTED_FORM,
                             format!("an element that is {}", show(other)),
                         ));
                     }
@@ -175,9 +175,9 @@ pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
             }
         }
         RawValue::String(text) => {
-            decode_base64(text.as_bytes(), out).map_err(|found| Mismatch::new(EXPECTED, found))?;
+            decode_base64(text.as_bytes(), out).map_err(|found| Mismatch::new(EXPECTED_FORM, found))?;
         }
-        other => return Err(Mismatch::new(EXPECTED, show(other))),
+        other => return Err(Mismatch::new(EXPECTED_FORM, show(other))),
     }
     if out.is_empty() || out.len() > limits::VECTOR_DIMS_MAX {
         return Err(Mismatch::new(
@@ -191,9 +191,9 @@ pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
     }
     match out.iter().position(|value| !value.is_finite()) {
         None => Ok(()),
-        Some(at) => Err(Mismatch::new(
+        Some(position) => Err(Mismatch::new(
             "finite 32-bit floats",
-            format!("{} at position {at}", out[at]),
+            format!("{} at position {position}", out[position]),
         )),
     }
 }
@@ -212,22 +212,22 @@ pub fn vector_of(
         VectorElement::F16 => "numbers that round to finite 16-bit floats",
         VectorElement::I8 => "whole numbers from -128 to 127",
     };
-    let reject = |found: &dyn std::fmt::Display, at: usize| {
-        Err(Mismatch::new(expected, format!("{found} at position {at}")))
+    let reject = |found: &dyn std::fmt::Display, position: usize| {
+        Err(Mismatch::new(expected, format!("{found} at position {position}")))
     };
     // Check the f64 input: conversion to f32 may round a fraction to an integer.
     if let (VectorElement::I8, RawValue::Numbers { values, .. }) = (element, raw)
-        && let Some((at, number)) = values
+        && let Some((position, number)) = values
             .iter()
             .enumerate()
             .find(|(_, number)| number.fract() != 0.0)
     {
-        return reject(number, at);
+        return reject(number, position);
     }
     let mut numbers = out.iter().enumerate();
     match numbers.find(|(_, number)| !holds(element, **number)) {
         None => Ok(()),
-        Some((at, number)) => reject(number, at),
+        Some((position, number)) => reject(number, position),
     }
 }
 
@@ -260,16 +260,16 @@ fn decode_base64(text: &[u8], out: &mut Vec<f32>) -> Result<(), String> {
 
 /// Decodes bytes: base64 text, padded or not. Errors: a mismatch for anything else.
 pub fn bytes(raw: &RawValue) -> Result<Vec<u8>, Mismatch> {
-    const EXPECTED: &str = "bytes as base64 text";
+    const EXPECTED_FORM: &str = "bytes as base64 text";
     let RawValue::String(text) = raw else {
-        return Err(Mismatch::new(EXPECTED, show(raw)));
+        return Err(Mismatch::new(EXPECTED_FORM, show(raw)));
     };
     let form = match text.len() % 4 {
         0 => base64_simd::STANDARD,
         _ => base64_simd::STANDARD_NO_PAD,
     };
-    let decoded = form.decode_to_vec(text.as_bytes());
-    decoded.map_err(|_| Mismatch::new(EXPECTED, describe_base64(text.as_bytes())))
+    let decoded_bytes = form.decode_to_vec(text.as_bytes());
+    decoded_bytes.map_err(|_| Mismatch::new(EXPECTED_FORM, describe_base64(text.as_bytes())))
 }
 
 /// Like `sparse_query`, but for a sparse vector that will be stored.
@@ -293,9 +293,9 @@ pub fn sparse(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
 ///
 /// Errors: a mismatch for anything else, too many entries, a duplicate name, or a weight that is not finite as f32.
 pub fn sparse_query(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
-    const EXPECTED: &str = "an object of numbers, such as {\"word\": 0.5}";
+    const EXPECTED_FORM: &str = "an object of numbers, such as {\"word\": 0.5}";
     let RawValue::Object(entries) = raw else {
-        return Err(Mismatch::new(EXPECTED, show(raw)));
+        return Err(Mismatch::new(EXPECTED_FORM, show(raw)));
     };
     if entries.len() > limits::SPARSE_ENTRIES_MAX {
         let expected = format!("at most {} entries", limits::SPARSE_ENTRIES_MAX);
@@ -308,13 +308,13 @@ pub fn sparse_query(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
             RawValue::Uint(value) => *value as f32,
             RawValue::Float(value) => *value as f32,
             other => {
-                let found = format!("{} under `{}`", show(other), clip(name));
-                return Err(Mismatch::new(EXPECTED, found));
+                let found_text = format!("{} under `{}`", show(other), clip(name));
+                return Err(Mismatch::new(EXPECTED_FORM, found_text));
             }
         };
         if !number.is_finite() {
-            let found = format!("{number} under `{}`", clip(name));
-            return Err(Mismatch::new("finite 32-bit floats", found));
+            let found_text = format!("{number} under `{}`", clip(name));
+            return Err(Mismatch::new("finite 32-bit floats", found_text));
         }
         sparse.push((Arc::clone(name), number));
     }
@@ -323,8 +323,8 @@ pub fn sparse_query(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
     match pairs.find(|(a, b)| a.0 == b.0) {
         None => Ok(sparse),
         Some(((name, _), _)) => {
-            let found = format!("`{}` twice", clip(name));
-            Err(Mismatch::new("each name once", found))
+            let found_text = format!("`{}` twice", clip(name));
+            Err(Mismatch::new("each name once", found_text))
         }
     }
 }
@@ -399,20 +399,20 @@ pub fn of_id(id: &DocId) -> RawValue {
 /// Parses ISO 8601 text: the date is mandatory, time (`T` or a space before it) and zone are optional;
 /// without a zone it is UTC. Truncates to milliseconds.
 pub fn datetime(text: &str) -> Option<Timestamp> {
-    let (date, rest) = text.split_at_checked(10)?;
+    let (date, time_text) = text.split_at_checked(10)?;
     let &[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = date.as_bytes() else {
         return None;
     };
     let year = i32::try_from(digits(&[y1, y2, y3, y4])?).ok()?;
     let date = NaiveDate::from_ymd_opt(year, digits(&[m1, m2])?, digits(&[d1, d2])?)?;
-    if rest.is_empty() {
+    if time_text.is_empty() {
         return Some(Timestamp(
             date.and_hms_opt(0, 0, 0)?.and_utc().timestamp_millis(),
         ));
     }
-    let rest = rest.strip_prefix(['T', 't', ' '])?;
-    let zone_at = rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len());
-    let (time, zone) = rest.split_at(zone_at);
+    let time_text = time_text.strip_prefix(['T', 't', ' '])?;
+    let zone_at = time_text.find(['Z', 'z', '+', '-']).unwrap_or(time_text.len());
+    let (time, zone) = time_text.split_at(zone_at);
     let (clock, millis) = match time.split_once(['.', ',']) {
         Some((clock, fraction)) => (clock, fraction_ms(fraction)?),
         None => (time, 0),
@@ -449,7 +449,7 @@ fn zone_ms(zone: &str) -> Option<i64> {
 fn fraction_ms(fraction: &str) -> Option<u32> {
     let bytes = fraction.as_bytes();
     let is_valid = (1..=9).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_digit);
-    let digit = |at: usize| bytes.get(at).map_or(0, |byte| u32::from(byte - b'0'));
+    let digit = |position: usize| bytes.get(position).map_or(0, |byte| u32::from(byte - b'0'));
     is_valid.then(|| digit(0) * 100 + digit(1) * 10 + digit(2))
 }
 

@@ -31,9 +31,9 @@ pub fn row_bytes(batch: &RecordBatch, row: usize) -> u64 {
 pub fn memory_bytes(batch: &RecordBatch) -> usize {
     let columns = batch.columns().iter();
     let bytes = columns.map(|column| {
-        let part = column.to_data().get_slice_memory_size();
+        let slice_bytes = column.to_data().get_slice_memory_size();
         // The fallback applies only to types that no column uses.
-        size_of::<ArrayData>() + part.unwrap_or_else(|_| column.get_buffer_memory_size())
+        size_of::<ArrayData>() + slice_bytes.unwrap_or_else(|_| column.get_buffer_memory_size())
     });
     bytes.sum()
 }
@@ -91,9 +91,9 @@ fn range_bytes(column: &dyn Array, start: usize, end: usize) -> u64 {
 }
 
 fn span(offsets: &[i32], start: usize, end: usize) -> Option<(usize, usize)> {
-    let from = usize::try_from(*offsets.get(start)?).ok()?;
-    let to = usize::try_from(*offsets.get(end)?).ok()?;
-    (from <= to).then_some((from, to))
+    let start_offset = usize::try_from(*offsets.get(start)?).ok()?;
+    let end_offset = usize::try_from(*offsets.get(end)?).ok()?;
+    (start_offset <= end_offset).then_some((start_offset, end_offset))
 }
 
 #[cfg(test)]
@@ -107,7 +107,7 @@ mod tests {
     use crate::types::VectorElement;
 
     #[test]
-    fn memory_of_slices_adds_up_to_about_that_of_their_batch() {
+    fn slice_memory_sizes_sum_to_about_the_batch_size() {
         const ROWS: usize = 1_000;
         let text = StringArray::from_iter_values((0..ROWS).map(|row| format!("{row:050}")));
         let vectors = VectorBuilder::nulls(8, VectorElement::F32, ROWS).expect("a column");

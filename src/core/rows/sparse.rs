@@ -79,9 +79,9 @@ impl<'a> SparseColumn<'a> {
     /// The entries of a row, ascending by the bytes of their names. Panics if `row` is out of range.
     pub fn entries(self, row: usize) -> impl Iterator<Item = (&'a str, f32)> {
         let offsets = self.map.value_offsets();
-        let end = |at: usize| usize::try_from(offsets[at]).unwrap_or(0);
+        let end = |index: usize| usize::try_from(offsets[index]).unwrap_or(0);
         let entries = end(row)..end(row + 1);
-        entries.map(move |at| (self.dims.value(at), self.weights.value(at).to_f32()))
+        entries.map(move |index| (self.dims.value(index), self.weights.value(index).to_f32()))
     }
 }
 

@@ -100,13 +100,13 @@ fn merge_containers(
     ours: &NamespaceSchema,
     theirs: &NamespaceSchema,
 ) -> Result<()> {
-    let added: Vec<&String> = theirs
+    let added_names: Vec<&String> = theirs
         .attributes
         .keys()
         .filter(|name| ours.get(name).is_none() && merged.get(name).is_some())
         .collect();
     for (path, container) in &theirs.nesting.0 {
-        let holds_added = added
+        let holds_added = added_names
             .iter()
             .any(|name| *name == path || is_below(name, path));
         if base.nesting.get(path) == Some(*container) && !holds_added {
@@ -161,12 +161,12 @@ fn check_lists(
                 .is_some_and(|attribute| attribute.kind != AttributeType::ArrayUnknown)
         };
         let is_moved = merged.nesting.source_list(name) != ours.nesting.source_list(name);
-        let what = || format!("attribute `{name}`");
+        let subject = || format!("attribute `{name}`");
         if has_values(ours) && is_moved {
-            return Err(mismatch(&what(), role(ours, name), role(merged, name)));
+            return Err(mismatch(&subject(), role(ours, name), role(merged, name)));
         }
         if has_values(theirs) && role(merged, name) != role(theirs, name) {
-            return Err(mismatch(&what(), role(merged, name), role(theirs, name)));
+            return Err(mismatch(&subject(), role(merged, name), role(theirs, name)));
         }
     }
     Ok(())
@@ -273,22 +273,22 @@ fn common_type(ours: AttributeType, theirs: AttributeType) -> Option<AttributeTy
 }
 
 fn merge_setting<T: Copy + PartialEq>(
-    what: &str,
+    subject: &str,
     ours: Option<T>,
     theirs: Option<T>,
     name: impl Fn(T) -> &'static str,
 ) -> Result<Option<T>> {
     match (ours, theirs) {
         (Some(ours), Some(theirs)) if ours != theirs => {
-            Err(mismatch(what, name(ours), name(theirs)))
+            Err(mismatch(subject, name(ours), name(theirs)))
         }
         _ => Ok(ours.or(theirs)),
     }
 }
 
-fn mismatch(what: &str, ours: impl std::fmt::Display, theirs: impl std::fmt::Display) -> Error {
+fn mismatch(subject: &str, ours: impl std::fmt::Display, theirs: impl std::fmt::Display) -> Error {
     Error::invalid(format!(
-        "cannot merge: {what} is {ours} in the namespace and {theirs} in the branch; make the schemas agree first"
+        "cannot merge: {subject} is {ours} in the namespace and {theirs} in the branch; make the schemas agree first"
     ))
 }
 
@@ -356,8 +356,8 @@ impl Revert {
                     before.get(unit) != after.get(unit)
                 };
                 reverted.retain(|name, _| !is_changed(name));
-                let changed = after.iter().filter(|(name, _)| is_changed(name));
-                reverted.extend(changed.map(|(name, value)| (name.clone(), value.clone())));
+                let changed_fields = after.iter().filter(|(name, _)| is_changed(name));
+                reverted.extend(changed_fields.map(|(name, value)| (name.clone(), value.clone())));
             }
             _ => self.reverted.clone_from(&version),
         }

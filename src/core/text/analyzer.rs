@@ -65,12 +65,12 @@ impl Analyzer {
 
     /// Creates a query analyzer, which emits a unigram only where there is no bigram.
     pub(super) fn for_query(analysis: &Analysis) -> Self {
-        let stored = Self::new(analysis);
-        let grams = match stored.grams {
+        let document_analyzer = Self::new(analysis);
+        let grams = match document_analyzer.grams {
             Grams::LettersAndPairs => Grams::Pairs,
             grams => grams,
         };
-        Self { grams, ..stored }
+        Self { grams, ..document_analyzer }
     }
 
     /// Calls `visit` with every term of a text, in order.
@@ -94,13 +94,13 @@ impl Analyzer {
                 return;
             }
             Tokenizer::CjkBigram => {
-                let mut added = 0;
+                let mut n_added_positions = 0;
                 self.pipeline.analyze(text, &mut self.buffer, |token| {
                     pairs(token.text, |pair, number| {
-                        added += usize::from(number > 0);
+                        n_added_positions += usize::from(number > 0);
                         visit(Token {
                             text: pair,
-                            position: token.position + added,
+                            position: token.position + n_added_positions,
                             position_length: 1,
                             range: token.byte_range.clone(),
                         })
@@ -130,12 +130,12 @@ impl Analyzer {
         let mut next = 0;
         for piece in pieces::split(text, ideographs_alone, emoji) {
             let start = piece.range.start;
-            let part = text.get(piece.range.clone()).unwrap_or_default();
+            let piece_text = text.get(piece.range.clone()).unwrap_or_default();
             if piece.bypasses_pipeline {
                 let folded = if self.case_sensitive {
-                    part.to_owned()
+                    piece_text.to_owned()
                 } else {
-                    part.to_lowercase()
+                    piece_text.to_lowercase()
                 };
                 let token = Token {
                     text: &folded,
@@ -152,7 +152,7 @@ impl Analyzer {
             let (first, mut should_continue) = (next, true);
             // A removed token still takes a position.
             next += 1;
-            self.pipeline.analyze(part, &mut self.buffer, |token| {
+            self.pipeline.analyze(piece_text, &mut self.buffer, |token| {
                 next = next.max(first + token.position + 1);
                 should_continue = visit(Token {
                     text: token.text,
@@ -175,14 +175,14 @@ impl Analyzer {
         let filtered = filter.text();
         // Replace each unspaced run with a placeholder word, so that the pipeline counts positions across the whole text.
         let parts = (0..filter.n_parts()).map(|part| match part % 2 {
-            0 => &filtered[filter.part(part)],
+            0 => &filtered[filter.part_range(part)],
             _ => "0",
         });
-        let mut added = 0;
+        let mut n_added_positions = 0;
         self.pipeline
             .analyze_inputs(parts, &mut self.buffer, |token| {
-                let part = filter.part(token.input_index);
-                let position = token.position + added;
+                let part = filter.part_range(token.input_index);
+                let position = token.position + n_added_positions;
                 let mut emit = |text, position, position_length, range: Range<usize>| {
                     visit(Token {
                         text,
@@ -199,7 +199,7 @@ impl Analyzer {
                     let text = &run[gram.range.clone()];
                     emit(text, position + gram.position, gram.length, gram.range)
                 });
-                added += letters.unwrap_or(1) - 1;
+                n_added_positions += letters.unwrap_or(1) - 1;
                 letters.is_some()
             });
     }

@@ -32,7 +32,7 @@ const ITALIAN_ELISIONS: &[&str] = &[
 const ELISION_MAX: usize = 6;
 
 /// The zero of each script with contiguous digits.
-const ZEROS: [char; 16] = [
+const ZERO_DIGITS: [char; 16] = [
     '\u{660}', '\u{6f0}', '\u{966}', '\u{9e6}', '\u{a66}', '\u{ae6}', '\u{b66}', '\u{be6}',
     '\u{c66}', '\u{ce6}', '\u{d66}', '\u{e50}', '\u{ed0}', '\u{f20}', '\u{1040}', '\u{17e0}',
 ];
@@ -57,7 +57,7 @@ impl Edits {
     }
 
     /// Maps a range of the new text to the old text, widened to cover any replacement it overlaps.
-    fn old(&self, new: Range<usize>) -> Range<usize> {
+    fn to_old_range(&self, new: Range<usize>) -> Range<usize> {
         let count = self.0.partition_point(|edit| edit.new.start <= new.start);
         let start = match self.0[..count].last() {
             None => new.start,
@@ -162,9 +162,9 @@ impl CharFilter {
     }
 
     /// Byte range of a part, by its number.
-    pub(super) fn part(&self, number: usize) -> Range<usize> {
-        let run = number / 2;
-        if number % 2 == 1 {
+    pub(super) fn part_range(&self, index: usize) -> Range<usize> {
+        let run = index / 2;
+        if index % 2 == 1 {
             return self.runs[run].clone();
         }
         let start = run.checked_sub(1).map_or(0, |before| self.runs[before].end);
@@ -178,64 +178,64 @@ impl CharFilter {
 
     /// Maps a byte range of the filtered text to the original text.
     pub(super) fn original(&self, range: Range<usize>) -> Range<usize> {
-        self.compositions.old(self.edits.old(range))
+        self.compositions.to_old_range(self.edits.to_old_range(range))
     }
 
     fn fold(&mut self, text: &str) {
-        let mut at = 0;
-        while let Some(plain) = text[at..].find(|letter| !self.is_plain_letter(letter)) {
-            self.text.push_str(&text[at..at + plain]);
-            at += plain;
-            let Some(letter) = text[at..].chars().next() else {
+        let mut offset = 0;
+        while let Some(plain_len) = text[offset..].find(|letter| !self.is_plain_letter(letter)) {
+            self.text.push_str(&text[offset..offset + plain_len]);
+            offset += plain_len;
+            let Some(letter) = text[offset..].chars().next() else {
                 break;
             };
-            let (end, new) = (at + letter.len_utf8(), self.text.len());
-            at = match letter {
+            let (end, new) = (offset + letter.len_utf8(), self.text.len());
+            offset = match letter {
                 '\'' | '\u{2019}' | '\u{2bc}' | '\u{ff07}' if self.folds_letters => {
-                    self.push_apostrophe(at, end, &text[end..])
+                    self.push_apostrophe(offset, end, &text[end..])
                 }
                 _ => {
                     self.push(letter);
-                    self.edits.add(at..end, new..self.text.len());
+                    self.edits.add(offset..end, new..self.text.len());
                     end
                 }
             };
         }
-        self.text.push_str(&text[at..]);
+        self.text.push_str(&text[offset..]);
     }
 
     /// Applies the language's apostrophe rules and returns the input offset at which to resume.
-    fn push_apostrophe(&mut self, at: usize, end: usize, rest: &str) -> usize {
+    fn push_apostrophe(&mut self, offset: usize, end: usize, following_text: &str) -> usize {
         let new = self.text.len();
         let elisions = match self.language {
             Language::French => FRENCH_ELISIONS,
             Language::Italian => ITALIAN_ELISIONS,
             _ => &[],
         };
-        let is_followed = rest.chars().next().is_some_and(char::is_alphabetic);
-        let before = self.text.char_indices().rev();
-        let word = before.take_while(|(_, letter)| letter.is_alphanumeric());
+        let is_followed = following_text.chars().next().is_some_and(char::is_alphabetic);
+        let preceding_letters = self.text.char_indices().rev();
+        let word = preceding_letters.take_while(|(_, letter)| letter.is_alphanumeric());
         let word = word.take(ELISION_MAX + 1).map(|(start, _)| start);
         let start = word.last().unwrap_or(new);
         let is_elided = |elided: &&str| self.text[start..].eq_ignore_ascii_case(elided);
         if is_followed && elisions.iter().any(is_elided) {
-            let old = self.edits.old(start..new).start;
+            let original_start = self.edits.to_old_range(start..new).start;
             let n_kept = self.edits.0.partition_point(|edit| edit.new.start < start);
             self.edits.0.truncate(n_kept);
             self.text.truncate(start);
             self.text.push(' ');
-            self.edits.add(old..end, start..start + 1);
+            self.edits.add(original_start..end, start..start + 1);
             return end;
         }
         // Turkish separates a name from its suffix with an apostrophe; a single letter before it indicates a foreign name.
         if self.language == Language::Turkish && self.text[start..].chars().nth(1).is_some() {
-            let ending = rest.find(|letter: char| !letter.is_alphanumeric());
-            let end = end + ending.unwrap_or(rest.len());
-            self.edits.add(at..end, new..new);
+            let ending = following_text.find(|letter: char| !letter.is_alphanumeric());
+            let end = end + ending.unwrap_or(following_text.len());
+            self.edits.add(offset..end, new..new);
             return end;
         }
         self.text.push('\'');
-        self.edits.add(at..end, new..new + 1);
+        self.edits.add(offset..end, new..new + 1);
         end
     }
 
@@ -312,8 +312,8 @@ impl CharFilter {
 
     /// Appends or drops a combining mark that does not compose with the previous letter.
     fn push_mark(&mut self, mark: char) {
-        let before = self.text.chars().next_back().filter(|_| self.folds_letters);
-        let is_dropped = match before {
+        let previous_letter = self.text.chars().next_back().filter(|_| self.folds_letters);
+        let is_dropped = match previous_letter {
             // The combining dot left by lowercasing `İ`.
             Some('i') => mark == '\u{307}',
             // Iota subscript becomes a full iota in upper case.
@@ -360,7 +360,7 @@ fn compose(text: &str, composed: &mut String, edits: &mut Edits) {
             }
             letters.next();
         }
-        let end = letters.peek().map_or(text.len(), |(at, _)| *at);
+        let end = letters.peek().map_or(text.len(), |(offset, _)| *offset);
         let new = composed.len();
         // Writing to a `String` cannot fail.
         let _ = NFC.normalize_to(&text[start..end], composed);
@@ -409,7 +409,7 @@ pub fn is_unspaced(letter: char) -> bool {
 }
 
 fn digit(letter: char) -> Option<char> {
-    let count = ZEROS.partition_point(|zero| *zero <= letter);
-    let zero = ZEROS[..count].last()?;
+    let count = ZERO_DIGITS.partition_point(|zero| *zero <= letter);
+    let zero = ZERO_DIGITS[..count].last()?;
     char::from_digit(letter as u32 - *zero as u32, 10)
 }

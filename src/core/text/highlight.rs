@@ -75,7 +75,7 @@ struct OffsetConverter<'a> {
 }
 
 impl OffsetConverter<'_> {
-    fn at(&mut self, byte: usize) -> usize {
+    fn convert(&mut self, byte: usize) -> usize {
         if byte >= self.byte {
             self.count += self.unit.length(&self.text[self.byte..byte])
         } else {
@@ -86,7 +86,7 @@ impl OffsetConverter<'_> {
     }
 
     fn range(&mut self, bytes: &Range<usize>) -> Range<usize> {
-        self.at(bytes.start)..self.at(bytes.end)
+        self.convert(bytes.start)..self.convert(bytes.end)
     }
 }
 
@@ -171,7 +171,7 @@ pub fn highlight(
     score: impl Fn(&[Vec<u32>], u32) -> f64,
 ) -> Vec<Fragment> {
     let mut analyzer = Analyzer::new(analysis);
-    let mut scored: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
+    let mut scored_fragments: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
     for (element, text) in texts.iter().enumerate() {
         let matching = candidates(&mut analyzer, text, clauses, form.by);
         let matching = matching
@@ -183,7 +183,7 @@ pub fn highlight(
             byte: 0,
             count: 0,
         });
-        scored.extend(matching.map(|candidate| {
+        scored_fragments.extend(matching.map(|candidate| {
             let offsets = converter.as_mut().map(|converter| FragmentOffsets {
                 range: converter.range(&candidate.range),
                 matches: candidate
@@ -201,13 +201,13 @@ pub fn highlight(
         }));
     }
     // The sort is stable, so ties stay in text order.
-    scored.sort_by(|(a, ..), (b, ..)| b.total_cmp(a));
-    scored.truncate(form.limit);
+    scored_fragments.sort_by(|(a, ..), (b, ..)| b.total_cmp(a));
+    scored_fragments.truncate(form.limit);
     let to_fragment = |(_, text, offsets): (f64, &str, _)| Fragment {
         text: text.to_owned(),
         place: offsets,
     };
-    scored.into_iter().map(to_fragment).collect()
+    scored_fragments.into_iter().map(to_fragment).collect()
 }
 
 /// Splits a text into candidate fragments and collects their matches.
@@ -223,7 +223,7 @@ fn candidates(
             .map(|clause| vec![0; clause.tokens.len() + 1]);
         counts.collect::<Vec<_>>()
     };
-    let mut parts: Vec<Candidate> = parts(text, by)
+    let mut fragments: Vec<Candidate> = fragment_ranges(text, by)
         .into_iter()
         .map(|range| Candidate {
             range,
@@ -231,7 +231,7 @@ fn candidates(
             ..Candidate::default()
         })
         .collect();
-    let mut at = 0;
+    let mut fragment_index = 0;
     analyzer.each(text, |token| {
         let mut counts = zero_counts();
         let mut is_match = false;
@@ -256,41 +256,41 @@ fn candidates(
             if !is_match {
                 return true;
             }
-            if parts.last().is_none_or(is_new) {
-                parts.push(Candidate {
+            if fragments.last().is_none_or(is_new) {
+                fragments.push(Candidate {
                     range: token.range.clone(),
                     length: 1,
                     matches: vec![token.range],
                     counts,
                 });
-            } else if let Some(last) = parts.last_mut() {
+            } else if let Some(last) = fragments.last_mut() {
                 last.range.end = last.range.end.max(token.range.end);
                 last.length += 1;
                 last.add(token.range, &counts);
             }
             return true;
         }
-        while parts
-            .get(at)
-            .is_some_and(|part| part.range.end <= token.range.start)
+        while fragments
+            .get(fragment_index)
+            .is_some_and(|fragment| fragment.range.end <= token.range.start)
         {
-            at += 1;
+            fragment_index += 1;
         }
-        let Some(part) = parts.get_mut(at) else {
+        let Some(fragment) = fragments.get_mut(fragment_index) else {
             return false;
         };
-        part.length += 1;
+        fragment.length += 1;
         // A match that spans two fragments counts for neither.
-        if is_match && token.range.end <= part.range.end {
-            part.add(token.range, &counts);
+        if is_match && token.range.end <= fragment.range.end {
+            fragment.add(token.range, &counts);
         }
         true
     });
-    parts
+    fragments
 }
 
 /// The trimmed byte ranges of a text's fragments; empty for word fragments, which are found during tokenization.
-fn parts(text: &str, by: FragmentBy) -> Vec<Range<usize>> {
+fn fragment_ranges(text: &str, by: FragmentBy) -> Vec<Range<usize>> {
     let mut ends = Vec::new();
     match by {
         FragmentBy::Word => return Vec::new(),
@@ -302,28 +302,28 @@ fn parts(text: &str, by: FragmentBy) -> Vec<Range<usize>> {
             });
         }
         FragmentBy::Paragraph => {
-            let mut at = 0;
+            let mut offset = 0;
             for line in text.split_inclusive('\n') {
                 if line.trim().is_empty() {
-                    ends.push(at);
+                    ends.push(offset);
                 }
-                at += line.len();
+                offset += line.len();
             }
         }
     }
     ends.push(text.len());
     let mut start = 0;
-    let mut parts = Vec::with_capacity(ends.len());
+    let mut ranges = Vec::with_capacity(ends.len());
     for end in ends {
-        let part = text.get(start..end).unwrap_or_default();
-        let before = part.len() - part.trim_start().len();
-        let trimmed = start + before..start + before + part.trim().len();
+        let fragment = text.get(start..end).unwrap_or_default();
+        let leading_bytes = fragment.len() - fragment.trim_start().len();
+        let trimmed = start + leading_bytes..start + leading_bytes + fragment.trim().len();
         if !trimmed.is_empty() {
-            parts.push(trimmed);
+            ranges.push(trimmed);
         }
         start = end.max(start);
     }
-    parts
+    ranges
 }
 
 #[cfg(test)]
@@ -391,7 +391,7 @@ mod tests {
         let all = found(&[&text], FragmentBy::None, Some(OffsetUnit::Codepoints));
         let place = all[0].place.clone().expect("asked for");
         assert_eq!(place.range, 0..599_999);
-        let expected = (0..100_000).map(|at| 6 * at + 2..6 * at + 5);
+        let expected = (0..100_000).map(|index| 6 * index + 2..6 * index + 5);
         assert!(place.matches.into_iter().eq(expected));
     }
 }

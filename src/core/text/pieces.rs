@@ -58,10 +58,10 @@ pub(super) fn split(
                 Kind::Emoji | Kind::Other => false,
             };
             while !is_alone
-                && let Some((at, next)) =
+                && let Some((offset, next)) =
                     characters.next_if(|(_, character)| joins(kind(*character)))
             {
-                end = at + next.len_utf8();
+                end = offset + next.len_utf8();
                 bypasses_pipeline |= kind(next) == Kind::Ideograph;
             }
             return Some(Piece {

@@ -73,7 +73,7 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
     let mut tokens = tokenize(analysis);
     let mut prefix = None;
     if last_as_prefix {
-        let plain = Analysis {
+        let plain_analysis = Analysis {
             stemming: false,
             remove_stopwords: false,
             ..*analysis
@@ -83,7 +83,7 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
             analysis.tokenizer == Tokenizer::MultilingualV1
                 && token.chars().next().is_some_and(is_unspaced)
         };
-        prefix = tokenize(&plain).pop().filter(|last| !is_gram(last));
+        prefix = tokenize(&plain_analysis).pop().filter(|last| !is_gram(last));
         if let Some((position, _)) = &prefix {
             tokens.retain(|(other, _)| other != position);
         }

@@ -68,9 +68,9 @@ impl<'a> Lexer<'a> {
 
     /// Consumes the next token.
     pub(super) fn advance(&mut self) -> Result<()> {
-        let rest = self.text[self.end..].trim_start();
-        self.start = self.text.len() - rest.len();
-        let (token, len) = self.scan_token(rest)?;
+        let remaining_text = self.text[self.end..].trim_start();
+        self.start = self.text.len() - remaining_text.len();
+        let (token, len) = self.scan_token(remaining_text)?;
         self.next = token;
         self.end = self.start + len;
         Ok(())
@@ -104,12 +104,12 @@ impl<'a> Lexer<'a> {
 
     /// Builds the error for an unexpected token.
     pub(super) fn expected(&self, what: &str) -> Error {
-        let found: String = self.text[self.start..self.end].chars().take(64).collect();
-        let found = match self.next {
+        let found_text: String = self.text[self.start..self.end].chars().take(64).collect();
+        let found_text = match self.next {
             Token::End => "the end".to_owned(),
-            _ => format!("`{found}`"),
+            _ => format!("`{found_text}`"),
         };
-        self.malformed(&format!("expected {what}, found {found}"))
+        self.malformed(&format!("expected {what}, found {found_text}"))
     }
 
     fn malformed(&self, what: &str) -> Error {
@@ -118,28 +118,28 @@ impl<'a> Lexer<'a> {
             .with_fact(Fact::Path(root.into()))
     }
 
-    fn scan_token(&self, rest: &'a str) -> Result<(Token<'a>, usize)> {
-        let Some(first) = rest.chars().next() else {
+    fn scan_token(&self, remaining_text: &'a str) -> Result<(Token<'a>, usize)> {
+        let Some(first) = remaining_text.chars().next() else {
             return Ok((Token::End, 0));
         };
         match first {
             '\'' => {
-                let (text, len) = self.quoted(rest, '\'')?;
+                let (text, len) = self.quoted(remaining_text, '\'')?;
                 Ok((Token::Text(text), len))
             }
             '"' => {
-                let (name, len) = self.quoted(rest, '"')?;
+                let (name, len) = self.quoted(remaining_text, '"')?;
                 Ok((Token::Name(name), len))
             }
             '0'..='9' | '-' => {
-                let follows_exponent = |at: usize| rest[..at].ends_with(['e', 'E']);
-                let is_part = |at: usize, character: char| {
+                let follows_exponent = |offset: usize| remaining_text[..offset].ends_with(['e', 'E']);
+                let is_part = |offset: usize, character: char| {
                     character.is_ascii_alphanumeric()
                         || character == '.'
-                        || (matches!(character, '+' | '-') && (at == 0 || follows_exponent(at)))
+                        || (matches!(character, '+' | '-') && (offset == 0 || follows_exponent(offset)))
                 };
-                let len = prefix_len(rest, is_part);
-                let number = rest[..len].parse();
+                let len = prefix_len(remaining_text, is_part);
+                let number = remaining_text[..len].parse();
                 let number = number.map_err(|_| self.malformed("expected a number"))?;
                 Ok((Token::Number(number), len))
             }
@@ -147,11 +147,11 @@ impl<'a> Lexer<'a> {
                 let is_part = |_, character: char| {
                     character.is_alphanumeric() || matches!(character, '_' | '.')
                 };
-                let len = prefix_len(rest, is_part);
-                Ok((Token::Word(&rest[..len]), len))
+                let len = prefix_len(remaining_text, is_part);
+                Ok((Token::Word(&remaining_text[..len]), len))
             }
             other => {
-                let symbol = SYMBOLS.into_iter().find(|symbol| rest.starts_with(symbol));
+                let symbol = SYMBOLS.into_iter().find(|symbol| remaining_text.starts_with(symbol));
                 let symbol = symbol
                     .ok_or_else(|| self.malformed(&format!("unexpected character `{other}`")))?;
                 Ok((Token::Symbol(symbol), symbol.len()))
@@ -163,11 +163,11 @@ impl<'a> Lexer<'a> {
     fn quoted(&self, rest: &str, quote: char) -> Result<(String, usize)> {
         let mut inner = String::new();
         let mut chars = rest.char_indices().skip(1).peekable();
-        while let Some((at, character)) = chars.next() {
+        while let Some((offset, character)) = chars.next() {
             let is_doubled =
                 character == quote && chars.next_if(|(_, next)| *next == quote).is_some();
             if character == quote && !is_doubled {
-                return Ok((inner, at + 1));
+                return Ok((inner, offset + 1));
             }
             inner.push(character);
         }
@@ -179,6 +179,6 @@ impl<'a> Lexer<'a> {
 fn prefix_len(rest: &str, is_part: impl Fn(usize, char) -> bool) -> usize {
     let end = rest
         .char_indices()
-        .find(|(at, character)| !is_part(*at, *character));
-    end.map_or(rest.len(), |(at, _)| at)
+        .find(|(offset, character)| !is_part(*offset, *character));
+    end.map_or(rest.len(), |(offset, _)| offset)
 }

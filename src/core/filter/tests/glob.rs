@@ -9,7 +9,7 @@ fn glob(pattern: &str, fold_case: bool) -> Pattern {
 }
 
 #[test]
-fn glob_of_table_matches_as_globset_does() {
+fn glob_examples_match_as_in_globset() {
     for (pattern, yes, no) in [
         ("", &[""][..], &["a", "\n"][..]),
         ("*", &["", "a/b", "\n"], &[]),

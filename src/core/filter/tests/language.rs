@@ -11,7 +11,7 @@ use crate::types::limits::{
 };
 
 #[test]
-fn bind_with_null_operand_follows_null_table() {
+fn comparison_with_null_binds_to_a_presence_test_or_constant() {
     let schema = schema(IdKind::Uint);
     let missing = BoundFilter::Missing(schema.get("int").expect("declared").id);
     let present = BoundFilter::Not(Box::new(missing.clone()));

@@ -172,7 +172,7 @@ fn comparison_pruning_uses_min_max_and_null_count() {
 }
 
 #[test]
-fn prune_of_membership_looks_for_a_member_within_the_range() {
+fn in_filter_pruning_looks_for_a_member_between_min_and_max() {
     use crate::filter::Members;
     let is_in = |target, members| BoundFilter::In { target, members };
     let stats = int_stats(0, Some((4, 6)));

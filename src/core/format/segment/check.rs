@@ -16,7 +16,7 @@ pub struct FileCheck<'a> {
     file: &'a ObjectRef,
     sums: Option<&'a BlockSums>,
     hash: Xxh3,
-    read: u64,
+    bytes_read: u64,
 }
 
 impl<'a> FileCheck<'a> {
@@ -25,39 +25,39 @@ impl<'a> FileCheck<'a> {
 
     /// Begins at the start of the file.
     pub fn new(file: &'a ObjectRef, sums: Option<&'a BlockSums>) -> Self {
-        let (hash, read) = (Xxh3::new(), 0);
+        let (hash, bytes_read) = (Xxh3::new(), 0);
         Self {
             file,
             sums,
             hash,
-            read,
+            bytes_read,
         }
     }
 
     /// The next bytes to read; `None` at the end.
     pub fn next(&self) -> Option<std::ops::Range<u64>> {
-        let end = self.file.bytes.min(self.read + Self::PIECE_BYTES);
-        (self.read < end).then_some(self.read..end)
+        let end = self.file.bytes.min(self.bytes_read + Self::PIECE_BYTES);
+        (self.bytes_read < end).then_some(self.bytes_read..end)
     }
 
     /// Verifies the bytes of the range from `next`. Errors: `Corrupted` naming object, offset, expected and found.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
         let expected = self.next().map_or(0, |range| range.end - range.start);
         if bytes.len() as u64 != expected {
-            let found = self.read + bytes.len() as u64;
-            return Err(corrupt(&self.file.path, "length", self.file.bytes, found));
+            let actual_end = self.bytes_read + bytes.len() as u64;
+            return Err(corrupt(&self.file.path, "length", self.file.bytes, actual_end));
         }
         if let Some(sums) = self.sums {
-            let first = self.read / SUM_BLOCK_BYTES as u64;
-            let covered = sums.bytes().saturating_sub(self.read);
-            let covered = usize::try_from(covered).unwrap_or(usize::MAX);
-            let covered = bytes.get(..covered).unwrap_or(bytes);
-            for (block, bytes) in (first..).zip(covered.chunks(SUM_BLOCK_BYTES)) {
+            let first = self.bytes_read / SUM_BLOCK_BYTES as u64;
+            let checksummed = sums.bytes().saturating_sub(self.bytes_read);
+            let checksummed = usize::try_from(checksummed).unwrap_or(usize::MAX);
+            let checksummed = bytes.get(..checksummed).unwrap_or(bytes);
+            for (block, bytes) in (first..).zip(checksummed.chunks(SUM_BLOCK_BYTES)) {
                 sums.verify(&self.file.path, block, bytes)?;
             }
         }
         self.hash.update(bytes);
-        self.read += expected;
+        self.bytes_read += expected;
         Ok(())
     }
 
@@ -67,13 +67,13 @@ impl<'a> FileCheck<'a> {
             let expected = self.file.bytes;
             return Err(corrupt(&self.file.path, "length", expected, "more"));
         }
-        let found = self.hash.digest128();
-        if found != self.file.hash {
+        let actual_hash = self.hash.digest128();
+        if actual_hash != self.file.hash {
             return Err(corrupt(
                 &self.file.path,
                 "hash",
                 format_args!("{:032x}", self.file.hash),
-                format_args!("{found:032x}"),
+                format_args!("{actual_hash:032x}"),
             ));
         }
         Ok(())
@@ -84,7 +84,7 @@ impl fmt::Debug for FileCheck<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FileCheck")
             .field("file", self.file)
-            .field("read", &self.read)
+            .field("read", &self.bytes_read)
             .finish_non_exhaustive()
     }
 }

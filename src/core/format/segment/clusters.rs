@@ -43,11 +43,11 @@ pub(super) fn build_vector_indexes(
     shared: &SharedClusters,
 ) -> BTreeMap<AttrId, Sections> {
     let vectors = schema.vectors().into_iter();
-    let built = vectors.filter_map(|(_, attribute)| {
+    let indexes = vectors.filter_map(|(_, attribute)| {
         let sections = build(chunks, attribute.id, schema.metric?, shared)?;
         Some((attribute.id, sections))
     });
-    built.collect()
+    indexes.collect()
 }
 
 /// Builds the index of one vector attribute; `None` if it has too few vectors.
@@ -62,7 +62,7 @@ fn build(
         return None;
     }
     let n_vectors = u32::try_from(vectors.rows.len()).ok()?;
-    let read = |at: u32, out: &mut [f32]| vectors.read(at, out);
+    let read = |vector_index: u32, out: &mut [f32]| vectors.read(vector_index, out);
     let shared = shared.get(&attr).filter(|shared| {
         let shape = (shared.space.metric(), shared.space.dims());
         shape == (metric, vectors.dims) && shared.is_reusable(n_vectors)
@@ -93,7 +93,7 @@ fn build(
             .get(clusters.slots(cluster))
             .into_iter()
             .flatten();
-        for row in members.filter_map(|at| vectors.row(*at)) {
+        for row in members.filter_map(|vector_index| vectors.row(*vector_index)) {
             scan.extend_from_slice(&row.to_le_bytes());
         }
     }
@@ -144,38 +144,38 @@ struct Vectors<'a> {
 
 impl<'a> Vectors<'a> {
     fn from_chunks(chunks: &'a [RecordBatch], attr: AttrId) -> Self {
-        let mut collected = Self {
+        let mut all_vectors = Self {
             dims: 0,
             row_bytes: 0,
             chunks: Vec::with_capacity(chunks.len()),
             rows: Vec::new(),
         };
         let mut start = 0;
-        for (number, chunk) in (0..).zip(chunks) {
+        for (chunk_number, chunk) in (0..).zip(chunks) {
             let vectors = rows::vectors(chunk, attr);
             let nulls = rows::vector_nulls(chunk, attr);
             if let Some(vectors) = &vectors {
-                collected.dims = vectors.dims();
-                collected.row_bytes = vectors.dims() * vectors.element().bytes();
+                all_vectors.dims = vectors.dims();
+                all_vectors.row_bytes = vectors.dims() * vectors.element().bytes();
                 let has_vector = |row: &usize| nulls.is_none_or(|nulls| nulls.is_valid(*row));
-                let present = (0..vectors.len()).filter(has_vector);
+                let vector_rows = (0..vectors.len()).filter(has_vector);
                 // A segment's row count fits in a u32.
-                collected
+                all_vectors
                     .rows
-                    .extend(present.map(|row| (number, start + row as u32)));
+                    .extend(vector_rows.map(|row| (chunk_number, start + row as u32)));
             }
-            collected.chunks.push((start, vectors));
+            all_vectors.chunks.push((start, vectors));
             start += chunk.num_rows() as u32;
         }
-        collected
+        all_vectors
     }
 
-    fn row(&self, at: u32) -> Option<u32> {
-        self.rows.get(at as usize).map(|(_, row)| *row)
+    fn row(&self, vector_index: u32) -> Option<u32> {
+        self.rows.get(vector_index as usize).map(|(_, row)| *row)
     }
 
-    fn read(&self, at: u32, out: &mut [f32]) {
-        let Some((chunk, row)) = self.rows.get(at as usize) else {
+    fn read(&self, vector_index: u32, out: &mut [f32]) {
+        let Some((chunk, row)) = self.rows.get(vector_index as usize) else {
             return;
         };
         if let Some((start, Some(vectors))) = self.chunks.get(*chunk as usize) {
@@ -194,20 +194,20 @@ fn encode_head(space: &Space, bits: RowCodeBits, index: &ivf::Index) -> Vec<u8> 
         space.dims() as u32,
         index.clusters.len() as u32,
     ];
-    let mut out = space.seed().to_le_bytes().to_vec();
+    let mut head = space.seed().to_le_bytes().to_vec();
     let reach = index.reach.clusters.iter().flatten();
     for number in numbers.iter().chain(reach) {
-        out.extend_from_slice(&number.to_le_bytes());
+        head.extend_from_slice(&number.to_le_bytes());
     }
     for cluster in &index.clusters {
-        out.extend_from_slice(&cluster.rows.to_le_bytes());
-        out.extend_from_slice(&cluster.radius.to_le_bytes());
-        out.extend_from_slice(&cluster.spread.to_le_bytes());
+        head.extend_from_slice(&cluster.rows.to_le_bytes());
+        head.extend_from_slice(&cluster.radius.to_le_bytes());
+        head.extend_from_slice(&cluster.spread.to_le_bytes());
     }
     for number in space.mean().iter().chain(&index.centroids) {
-        out.extend_from_slice(&number.to_le_bytes());
+        head.extend_from_slice(&number.to_le_bytes());
     }
-    out
+    head
 }
 
 fn metric_code(metric: DistanceMetric) -> u32 {
@@ -298,28 +298,28 @@ impl VectorClusters {
         let n_components = (n_clusters as usize).saturating_mul(space.padded_dims());
         let centroids = read_floats(&mut cursor, n_components)?;
         let clusters = Clusters::new(&space, bits, centroids, clusters, reach);
-        let mut decoded = Self {
+        let mut vector_clusters = Self {
             space,
             clusters: Arc::new(clusters),
             ranges: ranges.clone(),
             pieces: Vec::new(),
         };
-        let last = decoded.clusters.len() - 1;
-        let ends = (decoded.scan_codes(last).end, decoded.row_codes(last).end);
+        let last = vector_clusters.clusters.len() - 1;
+        let ends = (vector_clusters.scan_codes(last).end, vector_clusters.row_codes(last).end);
         let expected = (ranges.scan_codes.end, ranges.row_codes.end);
         let is_in_order = ranges.scan_codes.end <= ranges.row_codes.start;
         if ends != expected || !is_in_order || !cursor.is_empty() {
             let (expected, found) = (format!("{expected:?}"), format!("{ends:?}"));
             return Err(corrupt(key, "ends of codes", expected, found));
         }
-        let scan = decoded.runs(PIECE_BYTES, Self::scan_codes);
-        let rows = decoded.runs(PIECE_BYTES, Self::row_codes);
-        decoded.pieces = scan
+        let scan = vector_clusters.runs(PIECE_BYTES, Self::scan_codes);
+        let rows = vector_clusters.runs(PIECE_BYTES, Self::row_codes);
+        vector_clusters.pieces = scan
             .into_iter()
             .chain(rows)
             .map(|(_, codes)| codes)
             .collect();
-        Ok(decoded)
+        Ok(vector_clusters)
     }
 
     /// Ranges of the index file that hold the scan codes and the row codes of all clusters.
@@ -342,10 +342,10 @@ impl VectorClusters {
             self.clusters.scan_range(cluster),
             self.clusters.slots(cluster),
         );
-        let at = |codes: usize, slot: usize| {
+        let code_offset = |codes: usize, slot: usize| {
             self.ranges.scan_codes.start + codes as u64 + slot as u64 * ROW_NUMBER_BYTES
         };
-        at(codes.start, slots.start)..at(codes.end, slots.end)
+        code_offset(codes.start, slots.start)..code_offset(codes.end, slots.end)
     }
 
     /// Groups clusters into runs of at most `max_bytes`, but at least one cluster, and returns them with their byte ranges.
@@ -371,10 +371,10 @@ impl VectorClusters {
 
     /// The piece that contains a cluster's codes.
     pub fn piece_of(&self, codes: &Range<u64>) -> Range<u64> {
-        let at = self
+        let piece_index = self
             .pieces
             .partition_point(|piece| piece.end <= codes.start);
-        self.pieces.get(at).unwrap_or(codes).clone()
+        self.pieces.get(piece_index).unwrap_or(codes).clone()
     }
 
     /// The index file range of a cluster's row codes.

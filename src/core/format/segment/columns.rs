@@ -82,7 +82,7 @@ impl ColumnRead {
                 }
             }
         };
-        let requested: BTreeSet<AttrId> = attrs.iter().copied().collect();
+        let requested_attrs: BTreeSet<AttrId> = attrs.iter().copied().collect();
         let mut roots = Vec::new();
         let mut fields: Vec<FieldRef> = Vec::new();
         if with_id {
@@ -94,7 +94,7 @@ impl ColumnRead {
         for column in footer
             .columns()
             .iter()
-            .filter(|column| requested.contains(&column.attr))
+            .filter(|column| requested_attrs.contains(&column.attr))
         {
             roots.push(column.root);
             fields.push(Arc::clone(&column.field));
@@ -116,7 +116,7 @@ impl ColumnRead {
     /// Advances as far as the bytes fed so far allow. Errors: `Corrupted` if they fail to decode.
     pub fn step(&mut self) -> Result<ColumnStep> {
         let Some(decoder) = &mut self.decoder else {
-            let rows = self.rows.take(self.batch_rows);
+            let rows = self.rows.take_next(self.batch_rows);
             if rows.is_empty() {
                 return Ok(ColumnStep::Done);
             }
@@ -128,7 +128,7 @@ impl ColumnRead {
         {
             DecodeResult::NeedsData(ranges) => Ok(ColumnStep::Need(ranges)),
             DecodeResult::Data(batch) => {
-                let rows = self.rows.take(batch.num_rows());
+                let rows = self.rows.take_next(batch.num_rows());
                 self.batch(batch.columns(), rows).map(ColumnStep::Batch)
             }
             DecodeResult::Finished => match self.rows.remaining() {
@@ -191,13 +191,13 @@ impl Rows {
     }
 
     /// The numbers of the next `count` rows, fewer at the end.
-    fn take(&mut self, count: usize) -> Vec<u32> {
+    fn take_next(&mut self, count: usize) -> Vec<u32> {
         match self {
             Self::All(range) => range.by_ref().take(count).collect(),
             Self::Some { rows, next } => {
-                let taken: Vec<u32> = rows.iter().skip(*next).take(count).copied().collect();
-                *next += taken.len();
-                taken
+                let next_rows: Vec<u32> = rows.iter().skip(*next).take(count).copied().collect();
+                *next += next_rows.len();
+                next_rows
             }
         }
     }

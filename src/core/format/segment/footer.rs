@@ -170,13 +170,13 @@ impl Footer {
                 bytes.len(),
             ));
         }
-        let found = xxh3_128(bytes);
-        if found != footer_ref.hash {
+        let actual_hash = xxh3_128(bytes);
+        if actual_hash != footer_ref.hash {
             return Err(corrupt(
                 key,
                 "hash of the footer",
                 format_args!("{:032x}", footer_ref.hash),
-                format_args!("{found:032x}"),
+                format_args!("{actual_hash:032x}"),
             ));
         }
         let footer = Self::decode(key, bytes)?;
@@ -246,7 +246,7 @@ impl Footer {
 
     /// Creates a footer for reading the columns of a Parquet file without its index file. It supports no id, vector or index
     /// lookups, and `head` has no parts. Errors: `Corrupted` naming `key` if the columns do not match `head`.
-    pub(super) fn bare(key: &str, file: &Bytes, head: Head) -> Result<Self> {
+    pub(super) fn from_parquet(key: &str, file: &Bytes, head: Head) -> Result<Self> {
         let rows = u32::try_from(head.rows)
             .ok()
             .filter(|rows| *rows > 0 && head.rows <= limits::SEGMENT_ROWS_MAX)
@@ -280,8 +280,8 @@ impl Footer {
     /// Errors: like `decode`.
     pub fn find(key: &str, end: &[u8]) -> Result<Option<Self>> {
         let mut starts = end.windows(frame::MAGIC.len()).enumerate().rev();
-        let footer = starts.find_map(|(at, magic)| {
-            let footer = end.get(at..).filter(|_| magic == frame::MAGIC)?;
+        let footer = starts.find_map(|(offset, magic)| {
+            let footer = end.get(offset..).filter(|_| magic == frame::MAGIC)?;
             frame::is_complete(ObjectKind::Footer, footer).then_some(footer)
         });
         footer.map(|footer| Self::decode(key, footer)).transpose()
@@ -334,10 +334,10 @@ impl Footer {
 
     /// Finds an attribute's column; `None` if no row can have a value.
     pub fn column(&self, attr: AttrId) -> Option<&Column> {
-        let at = self
+        let column_index = self
             .columns
             .binary_search_by_key(&attr, |column| column.attr);
-        self.columns.get(at.ok()?)
+        self.columns.get(column_index.ok()?)
     }
 
     /// The uncompressed size of these columns, optionally with the ids. Used to size reads.
@@ -477,15 +477,15 @@ fn vectors(key: &str, rows: u32, head: &Head, parts: &Parts<'_>) -> Result<Vec<V
     vectors
         .map(|(attr, shape)| {
             let pages = parts.get(&format!("{}{}", names::PAGES, attr.0))?;
-            let present = format!("{}{}", names::PRESENT, attr.0);
-            let present = if head.parts.contains_key(&present) {
-                Some(parts.get(&present)?)
+            let validity_part = format!("{}{}", names::PRESENT, attr.0);
+            let validity_part = if head.parts.contains_key(&validity_part) {
+                Some(parts.get(&validity_part)?)
             } else {
                 None
             };
             let checks = section(key, &head.sections, &format!("{}{}", names::CHECKS, attr.0))?;
             let shape = (attr, shape, rows);
-            VectorPages::decode(key, shape, pages, present, checks, head.parquet_bytes)
+            VectorPages::decode(key, shape, pages, validity_part, checks, head.parquet_bytes)
         })
         .collect()
 }

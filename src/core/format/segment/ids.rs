@@ -64,8 +64,8 @@ impl IdFilter {
 
     fn insert(&mut self, id: &[u8]) {
         let hash = xxh3_64(id);
-        let at = self.block(hash);
-        if let Some(block) = self.words.get_mut(at) {
+        let block_index = self.block(hash);
+        if let Some(block) = self.words.get_mut(block_index) {
             for (word, mask) in block.iter_mut().zip(masks(hash)) {
                 *word |= mask;
             }
@@ -159,10 +159,10 @@ impl IdDirectory {
 
     pub(super) fn reads(&self, ids: &[DocId]) -> Vec<IdRead> {
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-        for (at, id) in ids.iter().enumerate() {
-            let after = self.blocks.partition_point(|meta| meta.first <= *id);
-            if after > 0 && self.may_contain(id) {
-                reads.entry(after - 1).or_default().push(at);
+        for (position, id) in ids.iter().enumerate() {
+            let next_block = self.blocks.partition_point(|meta| meta.first <= *id);
+            if next_block > 0 && self.may_contain(id) {
+                reads.entry(next_block - 1).or_default().push(position);
             }
         }
         reads
@@ -183,13 +183,13 @@ impl IdDirectory {
             IdKind::String => return None,
         };
         let mut reads = Vec::new();
-        let (mut first_row, mut rest) = (0, rows);
+        let (mut first_row, mut remaining_rows) = (0, rows);
         for meta in &self.blocks {
             // A count, then for each id its bytes and its row.
             let ids = (meta.range.end - meta.range.start).saturating_sub(4) / (width + 4);
             let end = first_row + u32::try_from(ids).ok()?;
             let within;
-            (within, rest) = rest.split_at(rest.partition_point(|row| *row < end));
+            (within, remaining_rows) = remaining_rows.split_at(remaining_rows.partition_point(|row| *row < end));
             if !within.is_empty() {
                 reads.push(RowIdRead {
                     range: meta.range.clone(),
@@ -197,7 +197,7 @@ impl IdDirectory {
                     rows: within.to_vec(),
                 });
             }
-            if rest.is_empty() {
+            if remaining_rows.is_empty() {
                 break;
             }
             first_row = end;
@@ -207,21 +207,21 @@ impl IdDirectory {
 
     /// The last block that starts at or before `id`, if any.
     pub(super) fn block_before(&self, id: &DocId) -> Option<Range<u64>> {
-        let after = self.blocks.partition_point(|meta| meta.first <= *id);
-        Some(self.blocks.get(after.checked_sub(1)?)?.range.clone())
+        let next_block = self.blocks.partition_point(|meta| meta.first <= *id);
+        Some(self.blocks.get(next_block.checked_sub(1)?)?.range.clone())
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        let mut encoded = Vec::new();
         for meta in &self.blocks {
             let bytes = (meta.range.end - meta.range.start) as u32;
-            out.extend_from_slice(&bytes.to_le_bytes());
+            encoded.extend_from_slice(&bytes.to_le_bytes());
             with_bytes(&meta.first, |id| {
-                out.extend_from_slice(&(id.len() as u16).to_le_bytes());
-                out.extend_from_slice(id);
+                encoded.extend_from_slice(&(id.len() as u16).to_le_bytes());
+                encoded.extend_from_slice(id);
             });
         }
-        out
+        encoded
     }
 
     pub(super) fn decode(
@@ -281,8 +281,8 @@ fn decode_id(key: &str, kind: IdKind, bytes: &[u8]) -> Result<DocId> {
     id.ok_or_else(|| corrupt(key, "id", kind.name(), bytes.escape_ascii()))
 }
 
-/// Builds the id section, which starts at offset `at`, and its directory.
-pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], at: u64) -> (Vec<u8>, IdDirectory) {
+/// Builds the id section, which starts at offset `section_offset`, and its directory.
+pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], section_offset: u64) -> (Vec<u8>, IdDirectory) {
     let rows = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
     let mut filter = IdFilter::new(rows);
     let mut section = Vec::new();
@@ -296,7 +296,7 @@ pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], at: u64) -> (Vec<u8>, 
             with_bytes(&id, |bytes| {
                 filter.insert(bytes);
                 if open_block.bytes() + bytes.len() + 8 > ID_BLOCK_BYTES_MAX {
-                    open_block.close(kind, at, &mut section, &mut blocks);
+                    open_block.close(kind, section_offset, &mut section, &mut blocks);
                 }
                 open_block.push(bytes, row);
             });
@@ -304,7 +304,7 @@ pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], at: u64) -> (Vec<u8>, 
             row += 1;
         }
     }
-    open_block.close(kind, at, &mut section, &mut blocks);
+    open_block.close(kind, section_offset, &mut section, &mut blocks);
     let directory = IdDirectory {
         kind,
         filter,
@@ -334,19 +334,19 @@ impl OpenBlock {
         self.rows.push(row);
     }
 
-    fn close(&mut self, kind: IdKind, at: u64, section: &mut Vec<u8>, blocks: &mut Vec<BlockMeta>) {
+    fn close(&mut self, kind: IdKind, section_offset: u64, section: &mut Vec<u8>, blocks: &mut Vec<BlockMeta>) {
         let Some(first) = self.first.take() else {
             return;
         };
         let block = std::mem::take(self);
-        let start = at + section.len() as u64;
+        let start = section_offset + section.len() as u64;
         section.extend_from_slice(&(block.rows.len() as u32).to_le_bytes());
         if kind == IdKind::String {
             section.extend(block.ends.iter().flat_map(|end| end.to_le_bytes()));
         }
         section.extend_from_slice(&block.ids);
         section.extend(block.rows.iter().flat_map(|row| row.to_le_bytes()));
-        let range = start..at + section.len() as u64;
+        let range = start..section_offset + section.len() as u64;
         blocks.push(BlockMeta { first, range });
     }
 }
@@ -367,11 +367,11 @@ impl<'a> IdBlock<'a> {
     /// Errors: `Corrupted` if a length is wrong, an id out of order or a row out of range.
     pub fn decode(key: &'a str, kind: IdKind, rows: u64, bytes: &'a [u8]) -> Result<Self> {
         let block = Self::open(key, kind, bytes)?;
-        let is_ascending = (0..block.count).all(|at| block.id(at).is_some())
-            && (1..block.count).all(|at| block.id(at - 1) < block.id(at));
+        let is_ascending = (0..block.count).all(|position| block.id(position).is_some())
+            && (1..block.count).all(|position| block.id(position - 1) < block.id(position));
         let mut positions = 0..block.count;
         if !is_ascending
-            || !positions.all(|at| block.row(at).is_some_and(|row| u64::from(row) < rows))
+            || !positions.all(|position| block.row(position).is_some_and(|row| u64::from(row) < rows))
         {
             return Err(corrupt(
                 key,
@@ -415,8 +415,8 @@ impl<'a> IdBlock<'a> {
 
     /// Returns the id of `row`, given the block's `first_row`. Errors: `Corrupted` if the row is not at its expected position.
     pub fn id_of_row(&self, key: &str, first_row: u32, row: u32) -> Result<DocId> {
-        let at = row.wrapping_sub(first_row) as usize;
-        match (self.row(at) == Some(row), self.id(at)) {
+        let position = row.wrapping_sub(first_row) as usize;
+        match (self.row(position) == Some(row), self.id(position)) {
             (true, Some(id)) => decode_id(key, self.kind, id),
             _ => Err(corrupt(
                 key,
@@ -429,17 +429,17 @@ impl<'a> IdBlock<'a> {
 
     /// Returns the row of an id; `None` if it is not in this block.
     pub fn find(&self, id: &DocId) -> Option<u32> {
-        let at = self.binary_search(id)?.ok()?;
-        self.row(at)
+        let position = self.binary_search(id)?.ok()?;
+        self.row(position)
     }
 
     /// Returns the last row of this block whose id is less than `id`, or equal to it with `or_equal`; `None` if there is none.
     pub fn last_before(&self, id: &DocId, or_equal: bool) -> Option<u32> {
-        let below = match self.binary_search(id)? {
-            Ok(at) => at + usize::from(or_equal),
-            Err(at) => at,
+        let n_before = match self.binary_search(id)? {
+            Ok(position) => position + usize::from(or_equal),
+            Err(position) => position,
         };
-        self.row(below.checked_sub(1)?)
+        self.row(n_before.checked_sub(1)?)
     }
 
     /// Binary-searches the block for an id; `None` for an id of another kind.
@@ -461,26 +461,26 @@ impl<'a> IdBlock<'a> {
         })
     }
 
-    fn id(&self, at: usize) -> Option<&'a [u8]> {
+    fn id(&self, position: usize) -> Option<&'a [u8]> {
         let range = match self.kind {
-            IdKind::Uint => at * 8..at * 8 + 8,
-            IdKind::Uuid => at * 16..at * 16 + 16,
+            IdKind::Uint => position * 8..position * 8 + 8,
+            IdKind::Uuid => position * 16..position * 16 + 16,
             IdKind::String => {
-                let start = at
+                let start = position
                     .checked_sub(1)
                     .map_or(Some(0), |before| word(self.ends, before));
-                start? as usize..word(self.ends, at)? as usize
+                start? as usize..word(self.ends, position)? as usize
             }
         };
         self.ids.get(range)
     }
 
-    fn row(&self, at: usize) -> Option<u32> {
-        word(self.rows, at)
+    fn row(&self, position: usize) -> Option<u32> {
+        word(self.rows, position)
     }
 }
 
-fn word(words: &[u8], at: usize) -> Option<u32> {
-    let bytes = words.get(at * 4..)?.first_chunk::<4>()?;
+fn word(words: &[u8], position: usize) -> Option<u32> {
+    let bytes = words.get(position * 4..)?.first_chunk::<4>()?;
     Some(u32::from_le_bytes(*bytes))
 }

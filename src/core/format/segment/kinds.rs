@@ -12,7 +12,7 @@ use crate::format::frame::corrupt;
 use crate::rows::layout;
 use crate::types::{AttrId, AttributeType, IdKind, NamespaceSchema, ScalarType, VectorElement};
 
-const SCALARS: [ScalarType; 7] = [
+const SCALAR_TYPES: [ScalarType; 7] = [
     ScalarType::String,
     ScalarType::Int,
     ScalarType::Uint,
@@ -57,9 +57,9 @@ pub(super) fn infer_column_types(
 
 /// Infers an attribute type from the file's Arrow type, preferring `declared` if its storage matches.
 fn infer_type(stored_type: &DataType, declared: Option<AttributeType>) -> Option<AttributeType> {
-    let scalars = SCALARS.into_iter().map(AttributeType::Scalar);
-    let arrays = SCALARS.into_iter().map(AttributeType::Array);
-    let others = [
+    let scalars = SCALAR_TYPES.into_iter().map(AttributeType::Scalar);
+    let arrays = SCALAR_TYPES.into_iter().map(AttributeType::Array);
+    let other_types = [
         AttributeType::ArrayUnknown,
         AttributeType::Bytes,
         AttributeType::Sparse,
@@ -75,7 +75,7 @@ fn infer_type(stored_type: &DataType, declared: Option<AttributeType>) -> Option
     });
     let mut candidates = declared
         .into_iter()
-        .chain(others)
+        .chain(other_types)
         .chain(scalars)
         .chain(arrays)
         .chain(vectors);
@@ -97,8 +97,8 @@ mod tests {
             AttributeType::Bytes,
             AttributeType::Sparse,
         ];
-        let scalars = SCALARS.into_iter().map(AttributeType::Scalar);
-        let arrays = SCALARS.into_iter().map(AttributeType::Array);
+        let scalars = SCALAR_TYPES.into_iter().map(AttributeType::Scalar);
+        let arrays = SCALAR_TYPES.into_iter().map(AttributeType::Array);
         for kind in scalars.chain(arrays).chain(vectors).chain(others) {
             let stored_type = file_type(&layout::attribute_type(kind));
             assert_eq!(infer_type(&stored_type, Some(kind)), Some(kind));

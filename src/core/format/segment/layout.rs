@@ -243,14 +243,14 @@ fn lay_out(
             Size::Fixed(bytes) => (fixed + bytes, shares),
             Size::Share(weight) => (fixed, shares + weight),
         });
-    let rest = (file_bytes as f64 - fixed).max(file_bytes as f64 / 100.0);
+    let variable_bytes = (file_bytes as f64 - fixed).max(file_bytes as f64 / 100.0);
     let scale =
-        file_bytes as f64 / n_groups as f64 / (fixed + if shares > 0.0 { rest } else { 0.0 });
+        file_bytes as f64 / n_groups as f64 / (fixed + if shares > 0.0 { variable_bytes } else { 0.0 });
     let mut start = 0;
     for (region, size) in (0..n_groups).flat_map(|_| sizes) {
         let bytes = match size {
             Size::Fixed(bytes) => *bytes,
-            Size::Share(weight) => rest * weight / shares,
+            Size::Share(weight) => variable_bytes * weight / shares,
         };
         let end = (start + (bytes * scale) as u64).min(file_bytes);
         regions.entry(*region).or_default().push(start..end);

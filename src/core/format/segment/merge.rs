@@ -50,13 +50,13 @@ impl MergePart {
 
     /// The sorted rows taken from each of the `inputs` inputs.
     pub fn taken(&self, inputs: usize) -> Vec<Vec<u32>> {
-        let mut taken = vec![Vec::new(); inputs];
+        let mut rows_by_input = vec![Vec::new(); inputs];
         for origin in &self.origins {
-            if let Some(rows) = taken.get_mut(usize::from(origin.input)) {
+            if let Some(rows) = rows_by_input.get_mut(usize::from(origin.input)) {
                 rows.push(origin.row);
             }
         }
-        taken
+        rows_by_input
     }
 
     /// Maps the inputs' deleted rows to this output's row numbers.
@@ -75,7 +75,7 @@ struct Cursor<'a> {
     source: &'a MergeSource,
     chunk: usize,
     /// Position within the chunk.
-    at: usize,
+    row_in_chunk: usize,
     /// Row number within the input.
     row: u32,
     last: Option<DocId>,
@@ -85,12 +85,12 @@ impl Cursor<'_> {
     /// Returns the next live row. Errors: `Corrupted` if ids are out of order.
     fn next(&mut self) -> Result<Option<(DocId, u32)>> {
         while let Some(ids) = self.source.ids.get(self.chunk) {
-            if self.at == ids.len() {
-                (self.chunk, self.at) = (self.chunk + 1, 0);
+            if self.row_in_chunk == ids.len() {
+                (self.chunk, self.row_in_chunk) = (self.chunk + 1, 0);
                 continue;
             }
-            let (id, row) = (rows::id_at(ids, self.at), self.row);
-            (self.at, self.row) = (self.at + 1, row.saturating_add(1));
+            let (id, row) = (rows::id_at(ids, self.row_in_chunk), self.row);
+            (self.row_in_chunk, self.row) = (self.row_in_chunk + 1, row.saturating_add(1));
             if self.last.as_ref().is_some_and(|last| *last >= id) {
                 return Err(Error::corrupted(format!(
                     "segment {}: expected ascending ids, found `{id}` in row {row} out of order",
@@ -148,13 +148,13 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
                 name(input)
             )));
         }
-        let part = weight * u128::from(parts.max(1)) / total.max(1);
-        if current_part != Some(part) {
-            current_part = Some(part);
+        let output = weight * u128::from(parts.max(1)) / total.max(1);
+        if current_part != Some(output) {
+            current_part = Some(output);
             outputs.push(MergePart::default());
         }
-        if let Some(part) = outputs.last_mut() {
-            part.origins.push(Origin { input, row });
+        if let Some(output) = outputs.last_mut() {
+            output.origins.push(Origin { input, row });
         }
         weight += weights.get(usize::from(input)).copied().unwrap_or(0);
         last = Some((id, input));
@@ -172,7 +172,7 @@ fn cursor(source: &MergeSource) -> Cursor<'_> {
     Cursor {
         source,
         chunk: 0,
-        at: 0,
+        row_in_chunk: 0,
         row: 0,
         last: None,
     }
@@ -233,11 +233,11 @@ mod tests {
             [vec![0, 1, 3], vec![0, 1, 3], vec![], vec![]]
         );
         // Later deletions in the inputs, including rows that the merge dropped.
-        let died = [
+        let later_deletions = [
             [1_u32, 2].into_iter().collect(),
             RoaringBitmap::from([0, 2, 3]),
         ];
-        assert_eq!(plan[0].gone(&died), RoaringBitmap::from([1, 3, 5]));
+        assert_eq!(plan[0].gone(&later_deletions), RoaringBitmap::from([1, 3, 5]));
         assert!(plan[0].gone(&[]).is_empty());
     }
 

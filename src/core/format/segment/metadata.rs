@@ -64,8 +64,8 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
         .map_err(decode_error)?;
     match decoder.try_decode().map_err(decode_error)? {
         DecodeResult::Data(metadata) => {
-            if !metadata.row_groups().iter().enumerate().all(|(at, group)| {
-                let pages = metadata.page_index_for_row_group(at);
+            if !metadata.row_groups().iter().enumerate().all(|(group_index, group)| {
+                let pages = metadata.page_index_for_row_group(group_index);
                 let mut columns = group.columns().iter().enumerate();
                 columns.all(|(leaf, column)| {
                     let locations = pages.page_locations(leaf);
@@ -101,17 +101,17 @@ fn pages_are_in_order(
     let start = column.dictionary_page_offset().unwrap_or(data);
     let end = start.saturating_add(column.compressed_size());
     let fits_file = u64::try_from(end).is_ok_and(|end| end <= file_bytes);
-    let (mut at, mut row) = (data, -1);
+    let (mut previous_end, mut row) = (data, -1);
     let starts_at_zero = locations
         .first()
         .is_some_and(|first| first.first_row_index == 0);
     let mut page_checks = locations.iter().map(|location| {
-        let follows_previous = location.first_row_index > row && location.offset >= at;
+        let follows_previous = location.first_row_index > row && location.offset >= previous_end;
         row = location.first_row_index;
-        at = location
+        previous_end = location
             .offset
             .saturating_add(i64::from(location.compressed_page_size));
-        follows_previous && location.compressed_page_size > 0 && at <= end
+        follows_previous && location.compressed_page_size > 0 && previous_end <= end
     });
     let is_ordered = page_checks.all(|is_ordered| is_ordered);
     fits_file && 0 <= start && start <= data && starts_at_zero && is_ordered && row < rows
@@ -233,12 +233,12 @@ pub(super) fn pages(
         .ok_or_else(invalid)?;
     let mut pages = Vec::new();
     let mut group_start = 0_u32;
-    for (at, group) in metadata.row_groups().iter().enumerate() {
-        let index = metadata.page_index_for_row_group(at);
+    for (position, group) in metadata.row_groups().iter().enumerate() {
+        let index = metadata.page_index_for_row_group(position);
         let locations = index.page_locations(leaf).ok_or_else(invalid)?;
         let rows = u32::try_from(group.num_rows()).map_err(|_| invalid())?;
-        for (at, location) in locations.iter().enumerate() {
-            let next = locations.get(at + 1).map(|next| next.first_row_index);
+        for (position, location) in locations.iter().enumerate() {
+            let next = locations.get(position + 1).map(|next| next.first_row_index);
             let first = u32::try_from(location.first_row_index).map_err(|_| invalid())?;
             let last = next
                 .map_or(Ok(rows), u32::try_from)

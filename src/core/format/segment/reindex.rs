@@ -65,26 +65,26 @@ pub fn reindex(
         sections: BTreeMap::new(),
         parts: BTreeMap::new(),
     };
-    let documents = Footer::bare(key, file, head)?;
+    let documents = Footer::from_parquet(key, file, head)?;
     let attrs: Vec<AttrId> = kinds.keys().copied().collect();
     let mut read = ColumnRead::new(&documents, &attrs, true, None)?;
     let chunks = columns::read_all(&mut read, file)?;
     let schema = segment_schema(id_kind, &kinds, schema);
     let codes = clusters::build_vector_indexes(&chunks, &schema, shared);
     let head = build_head(file, &chunks, &schema)?;
-    let derived = derive(file, head, &chunks, &schema, codes)?;
+    let index_file = derive(file, head, &chunks, &schema, codes)?;
     let expected = (segment.rows, segment.logical_bytes);
-    let found = (derived.rows, derived.logical_bytes);
+    let found = (index_file.rows, index_file.logical_bytes);
     if found != expected {
         let (expected, found) = (format!("{expected:?}"), format!("{found:?}"));
         return Err(corrupt(key, "row count and logical bytes", expected, found));
     }
     Ok(RebuiltIndex {
-        index: derived.index,
-        footer: derived.footer,
-        stats: derived.stats,
-        unindexed: derived.unindexed,
-        texts: derived.texts,
+        index: index_file.index,
+        footer: index_file.footer,
+        stats: index_file.stats,
+        unindexed: index_file.unindexed,
+        texts: index_file.texts,
     })
 }
 

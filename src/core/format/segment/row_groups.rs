@@ -30,8 +30,8 @@ pub(super) fn write(
         .first()
         .map(|batch| batch.schema_ref().fields().clone())
         .unwrap_or_default();
-    for (number, batches) in groups(batches, group_rows).iter().enumerate() {
-        let mut leaf_writers = factory.create_column_writers(number)?.into_iter();
+    for (group_index, batches) in groups(batches, group_rows).iter().enumerate() {
+        let mut leaf_writers = factory.create_column_writers(group_index)?.into_iter();
         let mut group = file.next_row_group()?;
         for (root, (field, leaves)) in fields.iter().zip(roots.chunk_by(|a, b| a == b)).enumerate()
         {
@@ -93,7 +93,7 @@ fn write_vectors(mut column: SerializedColumnWriter<'_>, parts: &[(&[f32], usize
     let dims = parts.first().map_or(1, |(_, dims)| *dims);
     let definition_levels = vec![writer.get_descriptor().max_def_level(); WRITE_BATCH_ROWS * dims];
     // Repetition level 0 starts a row.
-    let repetition_levels: Vec<i16> = (0..dims).map(|at| i16::from(at > 0)).collect();
+    let repetition_levels: Vec<i16> = (0..dims).map(|component| i16::from(component > 0)).collect();
     let repetition_levels = repetition_levels.repeat(WRITE_BATCH_ROWS);
     for components in parts
         .iter()

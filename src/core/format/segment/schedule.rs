@@ -14,9 +14,9 @@ use crate::rows;
 use crate::types::{AttrId, Bound, DocId, FooterRef, Timestamp};
 
 /// Rows of a stored schedule. A full segment has about as many Parquet pages, so beyond it the column is worth reading.
-const STORED_ROWS: usize = 1_024;
+const STORED_ROWS_MAX: usize = 1_024;
 /// Upper bound on the JSON of a stored schedule, even if every byte of every id is escaped.
-const JSON_BYTES_MAX: usize = 512 * STORED_ROWS;
+const JSON_BYTES_MAX: usize = 512 * STORED_ROWS_MAX;
 
 /// A stored row: time, row number and id.
 type StoredRow = (Timestamp, u32, Bound);
@@ -45,17 +45,17 @@ impl Schedule {
         }
         let text = zstd::bulk::decompress(bytes, JSON_BYTES_MAX)
             .map_err(|error| corrupt(key, "schedule", "zstd", error))?;
-        let stored: Vec<StoredRow> = json::decode(key, "schedule", &text)?;
-        let ids: Option<Vec<DocId>> = stored.iter().map(|(.., id)| id.to_id()).collect();
+        let stored_rows: Vec<StoredRow> = json::decode(key, "schedule", &text)?;
+        let ids: Option<Vec<DocId>> = stored_rows.iter().map(|(.., id)| id.to_id()).collect();
         Ok(Self {
-            rows: stored.iter().map(|(time, row, _)| (*time, *row)).collect(),
+            rows: stored_rows.iter().map(|(time, row, _)| (*time, *row)).collect(),
             ids: Some(ids.ok_or_else(|| corrupt(key, "schedule", "ids", "another type"))?),
         })
     }
 
     /// Whether the schedule lists every row up to `until`, and the next one if there is any.
     pub fn covers(&self, until: Timestamp) -> bool {
-        self.ids.is_none() || self.rows.len() < STORED_ROWS || self.next_after(until).is_some()
+        self.ids.is_none() || self.rows.len() < STORED_ROWS_MAX || self.next_after(until).is_some()
     }
 
     /// The rows whose time is at most `until`.
@@ -99,8 +99,8 @@ pub(super) fn append(
         return Ok(());
     }
     entries.sort_unstable_by_key(|(time, row, ..)| (*time, *row));
-    let earliest = entries.into_iter().take(STORED_ROWS);
-    let stored: Vec<StoredRow> = earliest
+    let earliest = entries.into_iter().take(STORED_ROWS_MAX);
+    let stored_rows: Vec<StoredRow> = earliest
         .map(|(time, row, chunk, at)| {
             (
                 time,
@@ -109,7 +109,7 @@ pub(super) fn append(
             )
         })
         .collect();
-    let bytes = zstd::bulk::compress(&json::encode(&stored)?, zstd::DEFAULT_COMPRESSION_LEVEL)
+    let bytes = zstd::bulk::compress(&json::encode(&stored_rows)?, zstd::DEFAULT_COMPRESSION_LEVEL)
         .map_err(|error| Error::internal("cannot compress a schedule").with_source(error))?;
     let stats = draft
         .head

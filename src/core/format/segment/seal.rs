@@ -80,7 +80,7 @@ pub fn seal_with_clusters(
     schema: &NamespaceSchema,
     shared: &SharedClusters,
 ) -> Result<SealedSegment> {
-    let chunks = sort::sorted(batches, schema)?;
+    let chunks = sort::sort_by_id(batches, schema)?;
     let build = || clusters::build_vector_indexes(&chunks, schema, shared);
     let (codes, documents) = if schema.vectors().is_empty() {
         (build(), write_documents(&chunks, schema))
@@ -104,7 +104,7 @@ impl SegmentDraft {
         schema: &NamespaceSchema,
         shared: &SharedClusters,
     ) -> Result<Self> {
-        let chunks = sort::sorted(batches, schema)?;
+        let chunks = sort::sort_by_id(batches, schema)?;
         let codes = clusters::build_vector_indexes(&chunks, schema, shared);
         Ok(Self { chunks, codes })
     }
@@ -134,17 +134,17 @@ fn finish(
     schema: &NamespaceSchema,
     codes: Codes,
 ) -> Result<SealedSegment> {
-    let derived = derive(&file, head, chunks, schema, codes)?;
+    let index_file = derive(&file, head, chunks, schema, codes)?;
     Ok(SealedSegment {
-        hashes: [xxh3_128(&file), xxh3_128(&derived.index)],
+        hashes: [xxh3_128(&file), xxh3_128(&index_file.index)],
         parquet: file,
-        index: derived.index,
-        footer: derived.footer,
-        rows: derived.rows,
-        logical_bytes: derived.logical_bytes,
-        stats: derived.stats,
-        unindexed: derived.unindexed,
-        texts: derived.texts,
+        index: index_file.index,
+        footer: index_file.footer,
+        rows: index_file.rows,
+        logical_bytes: index_file.logical_bytes,
+        stats: index_file.stats,
+        unindexed: index_file.unindexed,
+        texts: index_file.texts,
     })
 }
 
@@ -267,7 +267,7 @@ pub(super) fn build_head(
     schema: &NamespaceSchema,
 ) -> Result<Head> {
     let rows: u64 = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
-    let stats = stats::of(chunks, schema).filter(|_| rows <= limits::SEGMENT_ROWS_MAX);
+    let stats = stats::compute(chunks, schema).filter(|_| rows <= limits::SEGMENT_ROWS_MAX);
     let Some(stats) = stats else {
         return Err(Error::internal(format!(
             "rows of a segment: expected 1 to {}, found {rows}",
@@ -327,11 +327,11 @@ fn add_vectors(
     chunks: &[RecordBatch],
     (attr, shape): (AttrId, (u32, VectorElement)),
 ) -> Result<()> {
-    let decoded = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
+    let parquet_metadata = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
     let root = draft.head.columns.range(..attr).count() + 1;
-    let extents = metadata::pages(PLACEHOLDER_KEY, decoded.metadata(), attr, root)?;
+    let extents = metadata::pages(PLACEHOLDER_KEY, parquet_metadata.metadata(), attr, root)?;
     let mut vectors = chunks.iter().flat_map(|chunk| vector_bytes(chunk, attr));
-    let mut present = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
+    let mut validity = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
     let (mut pages, mut value, mut checks) = (Vec::new(), 0_u32, Vec::new());
     let mut expected: Vec<u8> = Vec::new();
     for extent in extents {
@@ -346,7 +346,7 @@ fn add_vectors(
             expected.extend_from_slice(&vector);
             let bytes = expected.get(start..).unwrap_or_default();
             checks.extend_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
-            if let Some(word) = present.get_mut((row / 64) as usize) {
+            if let Some(word) = validity.get_mut((row / 64) as usize) {
                 *word |= 1 << (row % 64);
             }
             value += 1;
@@ -368,14 +368,14 @@ fn add_vectors(
     index.extend_from_slice(&checks);
     let checks = start..index.len() as u64;
     let rows = draft.head.rows as u32;
-    let present = (value != rows).then_some(present);
-    let pages = VectorPages::new(attr, shape, rows, pages, present, checks);
+    let validity = (value != rows).then_some(validity);
+    let pages = VectorPages::new(attr, shape, rows, pages, validity, checks);
     let span = (pages.checks().start, pages.checks().end);
     let name = format!("{}{}", names::CHECKS, attr.0);
     draft.head.sections.insert(name, span);
     draft.part(format!("{}{}", names::PAGES, attr.0), &pages.encode_pages());
-    if let Some(present) = pages.encode_present() {
-        draft.part(format!("{}{}", names::PRESENT, attr.0), &present);
+    if let Some(validity) = pages.encode_present() {
+        draft.part(format!("{}{}", names::PRESENT, attr.0), &validity);
     }
     Ok(())
 }
@@ -424,17 +424,17 @@ fn add_attribute(
 ) -> Result<()> {
     let attr = attribute.id;
     let start = index.len() as u64;
-    let built = match attribute.kind {
+    let index_draft = match attribute.kind {
         AttributeType::Sparse => {
-            let built = index::build_sparse(chunks, attr, start)?;
-            built.map(|built| (built.sections, built.index.encode()))
+            let index_draft = index::build_sparse(chunks, attr, start)?;
+            index_draft.map(|index_draft| (index_draft.sections, index_draft.index.encode()))
         }
         kind => {
-            let built = index::build(chunks, attr, kind, start)?;
-            built.map(|built| (built.sections, built.index.encode()))
+            let index_draft = index::build(chunks, attr, kind, start)?;
+            index_draft.map(|index_draft| (index_draft.sections, index_draft.index.encode()))
         }
     };
-    let Some((sections, directory)) = built else {
+    let Some((sections, directory)) = index_draft else {
         return Ok(());
     };
     for (section, bytes) in sections {
@@ -453,18 +453,18 @@ fn add_text(
     (attr, analysis): (AttrId, &Analysis),
 ) -> Result<(usize, TextSums)> {
     let mut analyzer = Analyzer::new(analysis);
-    let built = index::build_text(chunks, attr, index.len() as u64, |text, on_token| {
+    let index_draft = index::build_text(chunks, attr, index.len() as u64, |text, on_token| {
         analyzer.each_token(text, on_token);
     })?;
     let mut lists_end = index.len();
-    for (section, bytes) in built.sections {
+    for (section, bytes) in index_draft.sections {
         draft.section(text_section_name(attr, section), index, &bytes);
         if section == TextSection::Lists {
             lists_end = index.len();
         }
     }
-    draft.part(format!("{}{}", names::TEXT, attr.0), &built.index.encode());
-    Ok((lists_end, built.sums))
+    draft.part(format!("{}{}", names::TEXT, attr.0), &index_draft.index.encode());
+    Ok((lists_end, index_draft.sums))
 }
 
 /// The bytes of the vectors of a chunk, row by row; `None` for a row without one.

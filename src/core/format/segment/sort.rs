@@ -14,18 +14,18 @@ const PASS_THROUGH_ROWS_MIN: usize = 1_024;
 /// Aligns batches to the schema and sorts their rows by id. Large, already sorted batches are not copied.
 ///
 /// Errors: `Internal` if an id occurs twice, and like `rows::align`.
-pub(super) fn sorted(
+pub(super) fn sort_by_id(
     batches: &[RecordBatch],
     schema: &NamespaceSchema,
 ) -> Result<Vec<RecordBatch>> {
-    let aligned = batches
+    let aligned_batches = batches
         .iter()
         .map(|batch| rows::align(batch, schema))
         .collect::<Result<Vec<_>>>()?;
     let mut order: Vec<(DocId, usize, usize)> = Vec::new();
-    for (at, batch) in aligned.iter().enumerate() {
+    for (batch_index, batch) in aligned_batches.iter().enumerate() {
         let ids = rows::ids_of(rows::id_column(batch));
-        order.extend(ids.into_iter().enumerate().map(|(row, id)| (id, at, row)));
+        order.extend(ids.into_iter().enumerate().map(|(row, id)| (id, batch_index, row)));
     }
     order.sort_unstable();
     let duplicate = order
@@ -38,16 +38,16 @@ pub(super) fn sorted(
             id.0
         )));
     }
-    let order: Vec<(usize, usize)> = order.into_iter().map(|(_, at, row)| (at, row)).collect();
-    let logical = aligned.iter().map(rows::logical_bytes).sum();
+    let order: Vec<(usize, usize)> = order.into_iter().map(|(_, batch_index, row)| (batch_index, row)).collect();
+    let logical = aligned_batches.iter().map(rows::logical_bytes).sum();
     let max_rows = super::batch_rows(logical);
-    if order.is_sorted() && order.len() >= PASS_THROUGH_ROWS_MIN * aligned.len() {
-        return Ok(aligned
+    if order.is_sorted() && order.len() >= PASS_THROUGH_ROWS_MIN * aligned_batches.len() {
+        return Ok(aligned_batches
             .iter()
             .flat_map(|batch| split_batch(batch, max_rows))
             .collect());
     }
-    let sources: Vec<&RecordBatch> = aligned.iter().collect();
+    let sources: Vec<&RecordBatch> = aligned_batches.iter().collect();
     order
         .chunks(max_rows)
         .map(|indices| {

@@ -11,7 +11,7 @@ use crate::types::{
 };
 
 /// Computes the stats of sorted rows; `None` if there are none.
-pub(super) fn of(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Stats> {
+pub(super) fn compute(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Stats> {
     let (first, last) = (chunks.first()?, chunks.last()?);
     let last_row = last.num_rows().checked_sub(1)?;
     let attributes = layout::attributes_in_order(schema)
@@ -21,7 +21,7 @@ pub(super) fn of(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Option<Sta
         })
         .enumerate()
         // Readers take a system attribute without statistics for one without values.
-        .filter(|(at, (name, _))| *at < limits::SEGMENT_STATS_MAX || system::is_attribute(name))
+        .filter(|(position, (name, _))| *position < limits::SEGMENT_STATS_MAX || system::is_attribute(name))
         .map(|(_, (_, attribute))| attribute);
     let mut attributes: Vec<AttributeStats> = attributes
         .map(|attribute| {
@@ -152,9 +152,9 @@ fn summarize<T: Ord + Copy>(
     for value in values {
         (low, high) = (low.min(value), high.max(value));
         if let Some(sorted) = &mut distinct
-            && let Err(at) = sorted.binary_search(&value)
+            && let Err(position) = sorted.binary_search(&value)
         {
-            sorted.insert(at, value);
+            sorted.insert(position, value);
         }
         distinct.take_if(|sorted| sorted.len() > limits::STATS_VALUES_MAX);
     }
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_listed_where_they_are_few_and_short() {
+    fn distinct_values_are_listed_only_when_few_and_short() {
         let ints = |values: Vec<Option<i64>>| -> ArrayRef { Arc::new(Int64Array::from(values)) };
         let texts = |values: &[&str]| -> ArrayRef { Arc::new(StringArray::from(values.to_vec())) };
         let (few, many) = (limits::STATS_VALUES_MAX, limits::STATS_VALUES_MAX + 1);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn values_of_all_attributes_together_are_bounded() {
+    fn listed_distinct_values_are_capped_across_attributes() {
         let listing = |attr: u32, n: usize| AttributeStats {
             attr: AttrId(attr),
             nulls: 0,
@@ -297,7 +297,7 @@ mod tests {
             schedule: None,
         };
         let sizes = [16, 16, 16, 16, 16, 16, 16, 15, 2, 1, 1, 0];
-        let mut attributes: Vec<_> = (0..).zip(sizes).map(|(at, n)| listing(at, n)).collect();
+        let mut attributes: Vec<_> = (0..).zip(sizes).map(|(position, n)| listing(position, n)).collect();
         drop_excess_values(&mut attributes);
         let kept: Vec<Option<usize>> = attributes
             .iter()

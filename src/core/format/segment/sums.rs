@@ -38,24 +38,24 @@ impl BlockSums {
     pub fn verify(&self, key: &str, block: u64, bytes: &[u8]) -> Result<()> {
         let start = block.saturating_mul(SUM_BLOCK_BYTES as u64);
         let length = self.bytes.saturating_sub(start).min(SUM_BLOCK_BYTES as u64);
-        let sum = usize::try_from(block).ok().and_then(|at| self.sums.get(at));
+        let sum = usize::try_from(block).ok().and_then(|index| self.sums.get(index));
         let Some(sum) = sum.filter(|_| length == bytes.len() as u64) else {
-            let what = format!("block at offset {start}");
+            let description = format!("block at offset {start}");
             return Err(corrupt(
                 key,
-                &what,
+                &description,
                 format_args!("{length} bytes"),
                 bytes.len(),
             ));
         };
-        let found = crc32c::crc32c(bytes);
-        if found != *sum {
-            let what = format!("crc32c of the block at offset {start}");
+        let actual_sum = crc32c::crc32c(bytes);
+        if actual_sum != *sum {
+            let description = format!("crc32c of the block at offset {start}");
             return Err(corrupt(
                 key,
-                &what,
+                &description,
                 format_args!("{sum:08x}"),
-                format_args!("{found:08x}"),
+                format_args!("{actual_sum:08x}"),
             ));
         }
         Ok(())

@@ -102,16 +102,16 @@ impl VectorPages {
         let Some(words) = &self.present else {
             return Some(row);
         };
-        let present = count_ones(words, row, row + 1) == 1;
-        present.then(|| page.first_value + count_ones(words, page.first_row, row))
+        let has_vector = count_ones(words, row, row + 1) == 1;
+        has_vector.then(|| page.first_value + count_ones(words, page.first_row, row))
     }
 
     /// Returns the byte range of a row's vector in the Parquet file; `None` as for `value_of`.
     pub fn range_of(&self, row: u32) -> Option<Range<u64>> {
         let value = self.value_of(row)?;
         let (page, _) = self.find_page(row)?;
-        let before = u64::from(value - page.first_value);
-        let start = page.values_offset + before * self.vector_bytes();
+        let n_values_before = u64::from(value - page.first_value);
+        let start = page.values_offset + n_values_before * self.vector_bytes();
         Some(start..start + self.vector_bytes())
     }
 
@@ -130,32 +130,32 @@ impl VectorPages {
 
     /// Lists the pages in row order.
     pub fn pages(&self) -> impl Iterator<Item = VectorPage> {
-        (0..self.pages.len()).filter_map(|at| self.page(at))
+        (0..self.pages.len()).filter_map(|page_index| self.page(page_index))
     }
 
     /// Returns the index file range of the 4-byte checksums for a range of vector numbers.
     pub fn check_range(&self, values: Range<u32>) -> Range<u64> {
-        let at = |value: u32| self.checks.start + u64::from(value) * CHECK_BYTES;
-        at(values.start)..at(values.end)
+        let checksum_offset = |value: u32| self.checks.start + u64::from(value) * CHECK_BYTES;
+        checksum_offset(values.start)..checksum_offset(values.end)
     }
 
     /// Verifies a vector against its checksum. Errors: `Corrupted` naming `key` and row.
     pub fn verify(&self, key: &str, row: u32, vector: &[u8], check: &[u8]) -> Result<()> {
-        let found = crc32c::crc32c(vector);
-        if found.to_le_bytes() == check && vector.len() as u64 == self.vector_bytes() {
+        let actual_crc = crc32c::crc32c(vector);
+        if actual_crc.to_le_bytes() == check && vector.len() as u64 == self.vector_bytes() {
             return Ok(());
         }
-        let what = format!("crc32c of the vector of row {row}");
+        let description = format!("crc32c of the vector of row {row}");
         let expected = check.iter().rev();
         let expected: String = expected.map(|byte| format!("{byte:02x}")).collect();
-        Err(corrupt(key, &what, expected, format_args!("{found:08x}")))
+        Err(corrupt(key, &description, expected, format_args!("{actual_crc:08x}")))
     }
 
-    fn page(&self, at: usize) -> Option<VectorPage> {
-        let page = self.pages.get(at)?;
+    fn page(&self, page_index: usize) -> Option<VectorPage> {
+        let page = self.pages.get(page_index)?;
         let (end_row, end_value) = self
             .pages
-            .get(at + 1)
+            .get(page_index + 1)
             .map_or((self.rows, self.values), |next| {
                 (next.first_row, next.first_value)
             });
@@ -171,11 +171,11 @@ impl VectorPages {
         if row >= self.rows {
             return None;
         }
-        let at = self
+        let page_index = self
             .pages
             .partition_point(|page| page.first_row <= row)
             .checked_sub(1)?;
-        Some((*self.pages.get(at)?, at))
+        Some((*self.pages.get(page_index)?, page_index))
     }
 
     pub(super) fn checks(&self) -> &Range<u64> {
@@ -188,13 +188,13 @@ impl VectorPages {
     }
 
     pub(super) fn encode_pages(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.pages.len() * 16);
+        let mut encoded = Vec::with_capacity(self.pages.len() * 16);
         for page in &self.pages {
-            out.extend_from_slice(&page.first_row.to_le_bytes());
-            out.extend_from_slice(&page.first_value.to_le_bytes());
-            out.extend_from_slice(&page.values_offset.to_le_bytes());
+            encoded.extend_from_slice(&page.first_row.to_le_bytes());
+            encoded.extend_from_slice(&page.first_value.to_le_bytes());
+            encoded.extend_from_slice(&page.values_offset.to_le_bytes());
         }
-        out
+        encoded
     }
 
     pub(super) fn encode_present(&self) -> Option<Vec<u8>> {
@@ -215,15 +215,15 @@ impl VectorPages {
             .map(|part| decode_present(key, rows, part))
             .transpose()?;
         let mut cursor = Cursor::new(key, pages);
-        let mut decoded = Vec::with_capacity(pages.len() / 16);
+        let mut decoded_pages = Vec::with_capacity(pages.len() / 16);
         while !cursor.is_empty() {
-            decoded.push(Page {
+            decoded_pages.push(Page {
                 first_row: cursor.u32()?,
                 first_value: cursor.u32()?,
                 values_offset: cursor.u64()?,
             });
         }
-        let directory = Self::new(attr, shape, rows, decoded, present, checks);
+        let directory = Self::new(attr, shape, rows, decoded_pages, present, checks);
         directory.check(key, parquet_bytes)?;
         Ok(directory)
     }
@@ -252,15 +252,15 @@ impl VectorPages {
             return Err(invalid("bytes of checksums", &expected, &check_bytes));
         }
         let (mut row, mut value, mut end) = (0, 0, 0);
-        for (at, page) in self.pages.iter().enumerate() {
-            let next = self.pages.get(at + 1);
+        for (page_index, page) in self.pages.iter().enumerate() {
+            let next = self.pages.get(page_index + 1);
             let next_row = next.map_or(self.rows, |next| next.first_row);
             let is_in_order = page.first_row == row && next_row > row && next_row <= self.rows;
             if !is_in_order || page.first_value != value || page.values_offset < end {
                 return Err(invalid(
                     "pages",
                     &"rows, vectors and offsets in order",
-                    &format!("page {at}"),
+                    &format!("page {page_index}"),
                 ));
             }
             value += match &self.present {
@@ -315,12 +315,12 @@ fn count_ones(words: &[u64], from: u32, to: u32) -> u32 {
     }
     let (first, last) = ((from / 64) as usize, ((to - 1) / 64) as usize);
     let mut count = 0;
-    for (at, word) in words.iter().enumerate().take(last + 1).skip(first) {
+    for (word_index, word) in words.iter().enumerate().take(last + 1).skip(first) {
         let mut word = *word;
-        if at == first {
+        if word_index == first {
             word &= u64::MAX << (from % 64);
         }
-        if at == last {
+        if word_index == last {
             word &= mask_below(to);
         }
         count += word.count_ones();

@@ -28,16 +28,16 @@ pub(super) fn verify_documents(
     schema: &NamespaceSchema,
 ) -> Result<()> {
     const DECODED_VECTORS_MAX: u32 = 1_024;
-    let documents = Footer::bare(PLACEHOLDER_KEY, file, head)?;
+    let documents = Footer::from_parquet(PLACEHOLDER_KEY, file, head)?;
     let columns = documents.columns().iter();
-    let (vectors, others): (Vec<AttrId>, Vec<AttrId>) =
+    let (vectors, other_attrs): (Vec<AttrId>, Vec<AttrId>) =
         columns.map(|column| column.attr).partition(|attr| {
             schema
                 .vectors()
                 .iter()
                 .any(|(_, attribute)| attribute.id == *attr)
         });
-    verify_columns(&documents, file, chunks, &others, None)?;
+    verify_columns(&documents, file, chunks, &other_attrs, None)?;
     if vectors.is_empty() {
         return Ok(());
     }
@@ -55,13 +55,13 @@ fn verify_columns(
 ) -> Result<()> {
     let mut read = ColumnRead::new(documents, attrs, true, first_rows)?;
     let mut expected = chunks.iter();
-    let mut rest: Option<RecordBatch> = None;
+    let mut leftover_batch: Option<RecordBatch> = None;
     let mut remaining = first_rows.map_or(documents.rows() as usize, <[u32]>::len);
     columns::read_each(&mut read, file, |mut decoded| {
         remaining = remaining.saturating_sub(decoded.num_rows());
         while decoded.num_rows() > 0 {
-            let chunk = match rest.take() {
-                Some(rest) => rest,
+            let chunk = match leftover_batch.take() {
+                Some(leftover_batch) => leftover_batch,
                 None => project_columns(expected.next(), &decoded)?,
             };
             let count = decoded.num_rows().min(chunk.num_rows());
@@ -69,7 +69,7 @@ fn verify_columns(
                 return Err(mismatch("rows"));
             }
             decoded = decoded.slice(count, decoded.num_rows() - count);
-            rest = (count < chunk.num_rows()).then(|| chunk.slice(count, chunk.num_rows() - count));
+            leftover_batch = (count < chunk.num_rows()).then(|| chunk.slice(count, chunk.num_rows() - count));
         }
         Ok(())
     })?;
@@ -104,17 +104,17 @@ pub(super) fn verify(
     let footer = Footer::open(PLACEHOLDER_KEY, footer_ref, footer)?;
     let pages = Pages::whole(index);
     for column in footer.columns() {
-        if let IndexCoverage::By(built) = footer.indexed(column.attr) {
-            index::verify(&built, chunks, column.attr, &pages)?;
+        if let IndexCoverage::By(stored_index) = footer.indexed(column.attr) {
+            index::verify(&stored_index, chunks, column.attr, &pages)?;
         }
-        if let Some(built) = footer.sparse(column.attr) {
-            index::verify_sparse(built, chunks, column.attr, &pages)?;
+        if let Some(stored_index) = footer.sparse(column.attr) {
+            index::verify_sparse(stored_index, chunks, column.attr, &pages)?;
         }
         verify_clusters(&footer, index, column.attr, schema.metric)?;
     }
     for (attr, sums) in text_sums {
-        let built = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;
-        index::verify_text(built, sums, index)?;
+        let stored_index = footer.text(*attr).ok_or_else(|| mismatch("texts"))?;
+        index::verify_text(stored_index, sums, index)?;
     }
     Ok(())
 }
@@ -132,11 +132,11 @@ fn verify_clusters(
     };
     let head = slice_file(index, ranges.clusters.clone())?;
     let shape = (metric, pages.dims(), pages.values());
-    let decoded = VectorClusters::decode(PLACEHOLDER_KEY, &ranges, shape, head)?;
+    let stored_clusters = VectorClusters::decode(PLACEHOLDER_KEY, &ranges, shape, head)?;
     let mut clustered_rows = Vec::with_capacity(pages.values() as usize);
-    for cluster in 0..decoded.clusters.len() {
-        let codes = slice_file(index, decoded.scan_codes(cluster))?;
-        let (_, rows) = decoded.split(cluster, codes);
+    for cluster in 0..stored_clusters.clusters.len() {
+        let codes = slice_file(index, stored_clusters.scan_codes(cluster))?;
+        let (_, rows) = stored_clusters.split(cluster, codes);
         clustered_rows.extend(
             rows.as_chunks()
                 .0

@@ -23,15 +23,15 @@ pub(super) fn push_rows(out: &mut Vec<u8>, rows: &RecordBatch) -> Result<()> {
     let is_raw = |column: &ArrayRef| {
         matches!(column.data_type(), DataType::FixedSizeList(..)) && column.null_count() == 0
     };
-    let rest: Vec<usize> = rows
+    let ipc_columns: Vec<usize> = rows
         .columns()
         .iter()
         .enumerate()
         .filter(|(_, column)| !is_raw(column))
         .map(|(position, _)| position)
         .collect();
-    let rest = rows.project(&rest).map_err(encode_error)?;
-    push_frame(out, FRAME_ROWS, 0, &ipc_bytes(&rest)?)?;
+    let ipc_columns = rows.project(&ipc_columns).map_err(encode_error)?;
+    push_frame(out, FRAME_ROWS, 0, &ipc_bytes(&ipc_columns)?)?;
     for (field, column) in schema.fields().iter().zip(rows.columns()) {
         if is_raw(column) {
             let attr = attr_of(field.name()).ok_or_else(|| {

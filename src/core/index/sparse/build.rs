@@ -30,7 +30,7 @@ pub fn build_sparse(
     start: u64,
 ) -> Result<Option<SparseDraft>> {
     let n_rows: usize = chunks.iter().map(RecordBatch::num_rows).sum();
-    let n_rows = u32::try_from(n_rows).map_err(|_| too_many())?;
+    let n_rows = u32::try_from(n_rows).map_err(|_| too_many_entries_error())?;
     let mut ids_by_dim: RowMap<&str, u32> = RowMap::default();
     let mut dim_ids: Vec<u32> = Vec::new();
     let mut counts: Vec<usize> = Vec::new();
@@ -50,7 +50,7 @@ pub fn build_sparse(
     if !all_finite {
         return Ok(None);
     }
-    u32::try_from(dim_ids.len()).map_err(|_| too_many())?;
+    u32::try_from(dim_ids.len()).map_err(|_| too_many_entries_error())?;
     // The write position of each dimension.
     let mut positions = Vec::with_capacity(counts.len());
     let mut end = 0;
@@ -65,8 +65,8 @@ pub fn build_sparse(
             let Some(position) = positions.get_mut(dim_id as usize) else {
                 continue;
             };
-            if let Some((to, bits)) = rows.get_mut(*position).zip(weights.get_mut(*position)) {
-                (*to, *bits) = (row, half::f16::from_f32(weight).to_bits());
+            if let Some((row_slot, bits)) = rows.get_mut(*position).zip(weights.get_mut(*position)) {
+                (*row_slot, *bits) = (row, half::f16::from_f32(weight).to_bits());
             }
             *position += 1;
         }
@@ -112,17 +112,17 @@ pub(super) fn each_row<'a>(
     for chunk in chunks {
         let column = rows::column(chunk, attr);
         let column = column.and_then(|column| SparseColumn::of(column.as_ref()));
-        for at in 0..chunk.num_rows() {
-            let column = column.filter(|column| !column.is_null(at));
+        for chunk_row in 0..chunk.num_rows() {
+            let column = column.filter(|column| !column.is_null(chunk_row));
             visit(
                 row,
-                &mut column.into_iter().flat_map(|column| column.entries(at)),
+                &mut column.into_iter().flat_map(|column| column.entries(chunk_row)),
             );
             row = row.saturating_add(1);
         }
     }
 }
 
-fn too_many() -> Error {
+fn too_many_entries_error() -> Error {
     Error::internal("too many entries for a sparse index")
 }

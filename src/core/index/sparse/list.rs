@@ -18,7 +18,7 @@ const BLOCK_HEADER_BYTES: usize = 10;
 const CHUNK_HEADER_BYTES: usize = 12;
 /// Bytes of the rows of a block, at 32 bits each.
 const ROWS_BYTES_MAX: usize = BLOCK_ENTRIES * 4;
-const WHAT: &str = "list of a dimension";
+const ERROR_SUBJECT: &str = "list of a dimension";
 
 /// The last row and weight bounds of a run of entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,9 +41,9 @@ fn weight_sort_key(weight: u16) -> u16 {
 #[inline]
 pub(super) fn weight_to_f64(weight: u16) -> f64 {
     // 2^112: the difference between the exponent biases.
-    const SCALE: f32 = f32::from_bits(0x7780_0000);
+    const EXPONENT_SCALE: f32 = f32::from_bits(0x7780_0000);
     let bits = u32::from(weight & 0x7fff) << 13 | u32::from(weight >> 15) << 31;
-    f64::from(f32::from_bits(bits) * SCALE)
+    f64::from(f32::from_bits(bits) * EXPONENT_SCALE)
 }
 
 impl BlockBounds {
@@ -94,18 +94,18 @@ impl BlockBounds {
         out.extend(self.max_weight.to_le_bytes());
     }
 
-    /// Errors: `Corrupted` unless the last row is above `after` and below `n_rows` and the weight bounds are ordered.
-    fn read(reader: &mut Reader<'_>, after: Option<u32>, n_rows: u32) -> Result<Self> {
+    /// Errors: `Corrupted` unless the last row is above `previous_row` and below `n_rows` and the weight bounds are ordered.
+    fn read(reader: &mut Reader<'_>, previous_row: Option<u32>, n_rows: u32) -> Result<Self> {
         let (last, weights) = (reader.u32()?, reader.u32()?);
         let bounds = Self {
             last,
             min_weight: weights as u16,
             max_weight: (weights >> 16) as u16,
         };
-        if last >= n_rows || after.is_some_and(|after| last <= after) {
+        if last >= n_rows || previous_row.is_some_and(|previous_row| last <= previous_row) {
             return Err(corrupt(
                 "last row of a block",
-                format_args!("one after {after:?} and below {n_rows}"),
+                format_args!("one after {previous_row:?} and below {n_rows}"),
                 last,
             ));
         }
@@ -153,7 +153,7 @@ pub(super) struct Block {
 impl Block {
     /// The lowest row the block can contain.
     pub(super) fn first(&self) -> u32 {
-        self.after.map_or(0, |after| after + 1)
+        self.after.map_or(0, |previous_row| previous_row + 1)
     }
 }
 
@@ -185,13 +185,13 @@ impl List {
         if end <= self.range.end {
             Ok(self.range.start..end)
         } else {
-            Err(corrupt(WHAT, format_args!("{length} bytes"), "fewer"))
+            Err(corrupt(ERROR_SUBJECT, format_args!("{length} bytes"), "fewer"))
         }
     }
 
     /// Parses the chunk directory. Errors: `Corrupted`.
     pub(super) fn open(&mut self, bytes: &[u8], n_rows: u32) -> Result<()> {
-        let mut reader = Reader::new(WHAT, bytes);
+        let mut reader = Reader::new(ERROR_SUBJECT, bytes);
         let mut chunks: Vec<Chunk> = Vec::with_capacity(self.n_chunks());
         let mut start = self.range.start;
         if self.n_chunks() == 1 {
@@ -207,8 +207,8 @@ impl List {
         } else {
             start = start.saturating_add(bytes.len() as u64);
             for _ in 0..self.n_chunks() {
-                let after = chunks.last().map(|chunk| chunk.bounds.last);
-                let bounds = BlockBounds::read(&mut reader, after, n_rows)?;
+                let previous_row = chunks.last().map(|chunk| chunk.bounds.last);
+                let bounds = BlockBounds::read(&mut reader, previous_row, n_rows)?;
                 chunks.push(Chunk { start, bounds });
                 start = start.saturating_add(u64::from(reader.u32()?));
             }
@@ -227,67 +227,67 @@ impl List {
 
     /// The chunks that may contain any of `rows`.
     pub(super) fn chunks_overlapping(&self, rows: &Range<u32>) -> Range<usize> {
-        let from = self
+        let first_chunk = self
             .chunks
             .partition_point(|chunk| chunk.bounds.last < rows.start);
         // The first chunk that reaches the end of `rows` is the last one needed.
         let last = self
             .chunks
             .partition_point(|chunk| chunk.bounds.last < rows.end.saturating_sub(1));
-        from..self.chunks.len().min(last + 1).max(from)
+        first_chunk..self.chunks.len().min(last + 1).max(first_chunk)
     }
 
     /// The file range of a chunk.
-    pub(super) fn chunk_range(&self, at: usize) -> Range<u64> {
-        let start = |at: usize| {
-            let chunk = self.chunks.get(at);
+    pub(super) fn chunk_range(&self, chunk_index: usize) -> Range<u64> {
+        let start = |chunk_index: usize| {
+            let chunk = self.chunks.get(chunk_index);
             chunk.map_or(self.range.end, |chunk| chunk.start)
         };
-        start(at)..start(at + 1)
+        start(chunk_index)..start(chunk_index + 1)
     }
 
     /// Parses the block headers of a loaded chunk. Errors: `Corrupted`.
-    pub(super) fn blocks(&self, at: usize, bytes: &[u8]) -> Result<Vec<Block>> {
-        let chunk = self.chunks.get(at);
-        let chunk = chunk.ok_or_else(|| corrupt(WHAT, "a chunk", at))?;
-        let before = at.checked_sub(1).and_then(|at| self.chunks.get(at));
-        let mut after = before.map(|chunk| chunk.bounds.last);
-        let mut remaining = self.count.saturating_sub(at * CHUNK_ENTRIES);
+    pub(super) fn blocks(&self, chunk_index: usize, bytes: &[u8]) -> Result<Vec<Block>> {
+        let chunk = self.chunks.get(chunk_index);
+        let chunk = chunk.ok_or_else(|| corrupt(ERROR_SUBJECT, "a chunk", chunk_index))?;
+        let previous_chunk = chunk_index.checked_sub(1).and_then(|chunk_index| self.chunks.get(chunk_index));
+        let mut previous_row = previous_chunk.map(|chunk| chunk.bounds.last);
+        let mut remaining = self.count.saturating_sub(chunk_index * CHUNK_ENTRIES);
         remaining = remaining.min(CHUNK_ENTRIES);
         let n_blocks = remaining.div_ceil(BLOCK_ENTRIES);
-        let mut reader = Reader::new(WHAT, bytes);
-        let mut block_headers = Reader::new(WHAT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
+        let mut reader = Reader::new(ERROR_SUBJECT, bytes);
+        let mut block_headers = Reader::new(ERROR_SUBJECT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
         let mut blocks = Vec::with_capacity(n_blocks);
         let mut start = n_blocks * BLOCK_HEADER_BYTES;
         for _ in 0..n_blocks {
             // The chunk's last row is already known to be within the segment.
             let bounds = BlockBounds::read(
                 &mut block_headers,
-                after,
+                previous_row,
                 chunk.bounds.last.saturating_add(1),
             )?;
             let length = block_headers.bytes(2)?.first_chunk::<2>();
             let end = start + length.map_or(0, |length| usize::from(u16::from_le_bytes(*length)));
             blocks.push(Block {
-                after,
+                after: previous_row,
                 bounds,
                 bytes: start..end,
                 count: remaining.min(BLOCK_ENTRIES),
             });
-            after = Some(bounds.last);
+            previous_row = Some(bounds.last);
             remaining = remaining.saturating_sub(BLOCK_ENTRIES);
             start = end;
         }
-        if start != bytes.len() || after != Some(chunk.bounds.last) {
+        if start != bytes.len() || previous_row != Some(chunk.bounds.last) {
             return Err(corrupt("end of a chunk", bytes.len(), start));
         }
         Ok(blocks)
     }
 }
 
-/// Appends a block. `rows` must be sorted and greater than `after`.
-pub(super) fn put_block(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], weights: &[u16]) {
-    let mut next = after.map_or(0, |after| u64::from(after) + 1);
+/// Appends a block. `rows` must be sorted and greater than `previous_row`.
+pub(super) fn put_block(out: &mut Vec<u8>, previous_row: Option<u32>, rows: &[u32], weights: &[u16]) {
+    let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     let gaps: Vec<u64> = rows
         .iter()
         .map(|row| {
@@ -324,7 +324,7 @@ pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
         .zip(weights.chunks(CHUNK_ENTRIES));
     let has_several_chunks = rows.len() > CHUNK_ENTRIES;
     let (mut chunk_headers, mut body) = (Vec::new(), Vec::new());
-    let mut after = None;
+    let mut previous_row = None;
     for (rows, weights) in parts {
         let (mut block_headers, mut blocks) = (Vec::new(), Vec::new());
         let bounds = BlockBounds::from_entries(rows, weights);
@@ -333,13 +333,13 @@ pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
             .zip(weights.chunks(BLOCK_ENTRIES));
         for (rows, weights) in parts {
             let start = blocks.len();
-            put_block(&mut blocks, after, rows, weights);
+            put_block(&mut blocks, previous_row, rows, weights);
             if let Some(bounds) = BlockBounds::from_entries(rows, weights) {
                 bounds.put(&mut block_headers);
             }
             // At most 1 + 128 x (4 + 2).
             block_headers.extend(((blocks.len() - start) as u16).to_le_bytes());
-            after = rows.last().copied();
+            previous_row = rows.last().copied();
         }
         if let Some(bounds) = bounds {
             bounds.put(&mut chunk_headers);
@@ -383,9 +383,9 @@ impl Entries {
 
     /// The entries within `rows`.
     #[inline]
-    pub(super) fn within(&self, rows: &Range<u32>) -> impl Iterator<Item = (u32, u16)> {
+    pub(super) fn in_range(&self, rows: &Range<u32>) -> impl Iterator<Item = (u32, u16)> {
         let block_rows = self.rows();
-        let from = match block_rows.first() {
+        let first_entry = match block_rows.first() {
             Some(first) if *first >= rows.start => 0,
             _ => block_rows.partition_point(|row| *row < rows.start),
         };
@@ -393,7 +393,7 @@ impl Entries {
             Some(last) if *last < rows.end => block_rows.len(),
             _ => block_rows.partition_point(|row| *row < rows.end),
         };
-        let (rows, weights) = (block_rows.get(from..until), self.weights().get(from..until));
+        let (rows, weights) = (block_rows.get(first_entry..until), self.weights().get(first_entry..until));
         let (rows, weights) = (rows.unwrap_or_default(), weights.unwrap_or_default());
         rows.iter().copied().zip(weights.iter().copied())
     }
@@ -403,10 +403,10 @@ impl Entries {
         &mut self,
         bytes: &[u8],
         count: usize,
-        (after, n_rows): (Option<u32>, u32),
+        (previous_row, n_rows): (Option<u32>, u32),
     ) -> Result<()> {
         self.count = 0;
-        let mut reader = Reader::new(WHAT, bytes);
+        let mut reader = Reader::new(ERROR_SUBJECT, bytes);
         let width = usize::from(reader.u8()?);
         if width > 32 || count > BLOCK_ENTRIES {
             return Err(corrupt("bits of a row", "at most 32", width));
@@ -425,9 +425,9 @@ impl Entries {
             used => last >> used,
         });
         let mask = (1_u64 << width) - 1;
-        let mut next = after.map_or(0, |after| u64::from(after) + 1);
-        for (at, row) in self.rows.iter_mut().take(count).enumerate() {
-            let bit = at * width;
+        let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
+        for (entry_index, row) in self.rows.iter_mut().take(count).enumerate() {
+            let bit = entry_index * width;
             let word = padded.get(bit / 8..).and_then(|rest| rest.first_chunk());
             let word = u64::from_le_bytes(*word.unwrap_or(&[0; 8]));
             next += word >> (bit % 8) & mask;
@@ -442,8 +442,8 @@ impl Entries {
             ));
         }
         let weights = weights.as_chunks::<2>().0;
-        for (to, from) in self.weights.iter_mut().zip(weights) {
-            *to = u16::from_le_bytes(*from);
+        for (target, source) in self.weights.iter_mut().zip(weights) {
+            *target = u16::from_le_bytes(*source);
         }
         self.count = count;
         Ok(())
@@ -452,7 +452,7 @@ impl Entries {
     /// Decodes a block of a chunk. Errors: `Corrupted`, including when its last row differs from the header.
     pub(super) fn read_block(&mut self, block: &Block, chunk: &[u8]) -> Result<()> {
         let bytes = chunk.get(block.bytes.clone());
-        let bytes = bytes.ok_or_else(|| corrupt(WHAT, "a block", chunk.len()))?;
+        let bytes = bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", chunk.len()))?;
         let row_limits = (block.after, block.bounds.last.saturating_add(1));
         self.read(bytes, block.count, row_limits)?;
         if self.rows().last() == Some(&block.bounds.last) {

@@ -44,9 +44,9 @@ impl SparseIndex {
 
     /// Encodes the directory.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        self.dictionary.encode(&mut out);
-        out
+        let mut encoded = Vec::new();
+        self.dictionary.encode(&mut encoded);
+        encoded
     }
 
     /// Decodes the directory for a segment of `n_rows` rows. `locate_section` locates the sections. Errors: `Corrupted`.

@@ -29,20 +29,20 @@ impl Window {
 
     /// Whether `first..=last` contains a candidate.
     fn has_candidate_in(&self, first: u32, last: u32) -> bool {
-        let from = first.max(self.rows.start) - self.rows.start;
-        let to = last.min(self.rows.end.saturating_sub(1));
-        let Some(to) = to.checked_sub(self.rows.start).filter(|to| from <= *to) else {
+        let first_bit = first.max(self.rows.start) - self.rows.start;
+        let last_bit = last.min(self.rows.end.saturating_sub(1));
+        let Some(last_bit) = last_bit.checked_sub(self.rows.start).filter(|last_bit| first_bit <= *last_bit) else {
             return false;
         };
-        let (from, to) = (from as usize, to as usize);
-        let words = self.candidates.get(from / 64..=to / 64).unwrap_or_default();
-        words.iter().enumerate().any(|(at, word)| {
+        let (first_bit, last_bit) = (first_bit as usize, last_bit as usize);
+        let words = self.candidates.get(first_bit / 64..=last_bit / 64).unwrap_or_default();
+        words.iter().enumerate().any(|(word_index, word)| {
             let mut bits = u64::MAX;
-            if at == 0 {
-                bits &= u64::MAX << (from % 64);
+            if word_index == 0 {
+                bits &= u64::MAX << (first_bit % 64);
             }
-            if at == to / 64 - from / 64 {
-                bits &= u64::MAX >> (63 - to % 64);
+            if word_index == last_bit / 64 - first_bit / 64 {
+                bits &= u64::MAX >> (63 - last_bit % 64);
             }
             word & bits != 0
         })
@@ -71,7 +71,7 @@ pub(super) enum EntrySource {
 }
 
 impl Term {
-    pub(super) fn stored(weight: f64, list: List) -> Self {
+    pub(super) fn from_stored_list(weight: f64, list: List) -> Self {
         Self {
             weight,
             source: EntrySource::Stored(list),
@@ -81,7 +81,7 @@ impl Term {
     }
 
     /// Creates a term from an inline list. Errors: `Corrupted`.
-    pub(super) fn inline(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
+    pub(super) fn from_inline_list(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
         let mut entries: Box<Entries> = Box::default();
         entries.read(bytes, count, (None, n_rows))?;
         let bounds = BlockBounds::from_entries(entries.rows(), entries.weights());
@@ -126,7 +126,7 @@ impl Term {
     }
 
     fn max_entry_score(&self, rows: &Range<u32>) -> f64 {
-        let products = self.entries.within(rows);
+        let products = self.entries.in_range(rows);
         let products = products.map(|(_, weight)| self.weight * weight_to_f64(weight));
         products.fold(0.0, f64::max)
     }
@@ -150,12 +150,12 @@ impl Term {
                 },
             }),
             EntrySource::Stored(list) => {
-                for at in chunks.iter().cloned().flatten() {
-                    let chunk = pages.get(list.chunk_range(at))?;
-                    let first = at * super::list::CHUNK_BLOCKS;
-                    let chunk_blocks = list.blocks(at, &chunk)?.into_iter().enumerate();
-                    blocks.extend(chunk_blocks.map(|(at, block)| LoadedBlock {
-                        block_index: first + at,
+                for position in chunks.iter().cloned().flatten() {
+                    let chunk = pages.get(list.chunk_range(position))?;
+                    let first = position * super::list::CHUNK_BLOCKS;
+                    let chunk_blocks = list.blocks(position, &chunk)?.into_iter().enumerate();
+                    blocks.extend(chunk_blocks.map(|(position, block)| LoadedBlock {
+                        block_index: first + position,
                         chunk: bytes.len(),
                         block,
                     }));
@@ -212,8 +212,8 @@ impl Cursor<'_> {
         let skipped = skipped.take_while(|loaded| loaded.block.bounds.last < rows.start);
         self.next += skipped.count();
         let mut stats = WindowStats::default();
-        let mut at = self.next;
-        while let Some(loaded) = self.blocks.get(at) {
+        let mut block_position = self.next;
+        while let Some(loaded) = self.blocks.get(block_position) {
             let (first, bounds) = (loaded.block.first(), loaded.block.bounds);
             if first >= rows.end {
                 break;
@@ -224,13 +224,13 @@ impl Cursor<'_> {
                 let entries = loaded.block.count as u64 * u64::from(overlap) / block_span;
                 (bounds.max_score(self.term.weight), entries as usize)
             } else {
-                self.decode(at)?;
-                let entries = self.term.entries.within(rows).count();
+                self.decode(block_position)?;
+                let entries = self.term.entries.in_range(rows).count();
                 (self.term.max_entry_score(rows), entries)
             };
             stats.max_score = stats.max_score.max(max_score);
             stats.entries += entries;
-            at += 1;
+            block_position += 1;
         }
         Ok(stats)
     }
@@ -241,24 +241,24 @@ impl Cursor<'_> {
         window: &Window,
         mut visit: impl FnMut(u32, u16),
     ) -> Result<()> {
-        let mut at = self.next;
-        while let Some(loaded) = self.blocks.get(at) {
+        let mut block_position = self.next;
+        while let Some(loaded) = self.blocks.get(block_position) {
             let (first, last) = (loaded.block.first(), loaded.block.bounds.last);
             if first >= window.rows.end {
                 break;
             }
             if window.has_candidate_in(first, last) {
-                self.decode(at)?;
-                let entries = self.term.entries.within(&window.rows);
+                self.decode(block_position)?;
+                let entries = self.term.entries.in_range(&window.rows);
                 entries.for_each(|(row, weight)| visit(row, weight));
             }
-            at += 1;
+            block_position += 1;
         }
         Ok(())
     }
 
-    fn decode(&mut self, at: usize) -> Result<()> {
-        let Some(loaded) = self.blocks.get(at) else {
+    fn decode(&mut self, block_position: usize) -> Result<()> {
+        let Some(loaded) = self.blocks.get(block_position) else {
             return Ok(());
         };
         if self.term.block_index == Some(loaded.block_index) {

@@ -186,10 +186,10 @@ impl SparseTop {
                     continue;
                 };
                 let chunks = list.chunks_overlapping(&rows);
-                let from = planned.last().map_or(0, |last| last.end).max(chunks.start);
-                if from < chunks.end {
-                    planned.push(from..chunks.end);
-                    let ranges = (from..chunks.end).map(|chunk| list.chunk_range(chunk));
+                let first_chunk = planned.last().map_or(0, |last| last.end).max(chunks.start);
+                if first_chunk < chunks.end {
+                    planned.push(first_chunk..chunks.end);
+                    let ranges = (first_chunk..chunks.end).map(|chunk| list.chunk_range(chunk));
                     for range in ranges {
                         bytes += range.end - range.start;
                         plan.ranges.push(range);
@@ -227,8 +227,8 @@ impl SparseTop {
                     candidates: [0; WINDOW_WORDS],
                 };
                 let words = self.rows.words().iter().skip(start as usize / 64);
-                for (to, from) in window.candidates.iter_mut().zip(words) {
-                    *to = *from;
+                for (target, source) in window.candidates.iter_mut().zip(words) {
+                    *target = *source;
                 }
                 if !window.is_empty() {
                     self.score_window(window, &mut cursors, &mut sums)?;
@@ -271,9 +271,9 @@ impl SparseTop {
                 .filter(|(_, is_essential)| **is_essential)
             {
                 cursor.each_entry(&window, |row, _| {
-                    let at = (row - start) as usize;
-                    if let Some(word) = essential_rows.get_mut(at / 64) {
-                        *word |= 1 << (at % 64);
+                    let position = (row - start) as usize;
+                    if let Some(word) = essential_rows.get_mut(position / 64) {
+                        *word |= 1 << (position % 64);
                     }
                 })?;
             }
@@ -294,11 +294,11 @@ impl SparseTop {
                 }
             })?;
         }
-        for (at, word) in window.candidates.iter().enumerate() {
-            let mut rest = *word;
-            while rest != 0 {
-                let row = at * 64 + rest.trailing_zeros() as usize;
-                rest &= rest - 1;
+        for (position, word) in window.candidates.iter().enumerate() {
+            let mut remaining_bits = *word;
+            while remaining_bits != 0 {
+                let row = position * 64 + remaining_bits.trailing_zeros() as usize;
+                remaining_bits &= remaining_bits - 1;
                 let sum = sums.get(row).copied().unwrap_or(0.0);
                 if sum > threshold {
                     self.push_top(sum, start + row as u32);
@@ -330,7 +330,7 @@ fn find_term(
         from: dim.to_vec(),
         until: None,
     };
-    let mut located = None;
+    let mut found_term = None;
     dictionary.walk(block, &keys, pages, |key, entry| {
         if key != dim {
             return Ok(false);
@@ -339,10 +339,10 @@ fn find_term(
             return Err(corrupt("rows of a dimension", n_rows, entry.count));
         }
         let count = entry.count as usize;
-        located = Some(match entry.list {
-            dictionary::List::Inline(bytes) => Term::inline(weight, bytes, count, n_rows)?,
+        found_term = Some(match entry.list {
+            dictionary::List::Inline(bytes) => Term::from_inline_list(weight, bytes, count, n_rows)?,
             dictionary::List::Stored(ListForm::Varints, range) => {
-                Term::stored(weight, List::new(count, range))
+                Term::from_stored_list(weight, List::new(count, range))
             }
             dictionary::List::Stored(ListForm::Roaring, _) => {
                 return Err(corrupt("form of a list", "0", "1"));
@@ -350,7 +350,7 @@ fn find_term(
         });
         Ok(false)
     })?;
-    Ok(located)
+    Ok(found_term)
 }
 
 /// Marks the essential dimensions: the bounds of the others sum to at most `threshold`. `None` if all bounds together do.
@@ -362,18 +362,18 @@ fn mark_essential(max_scores: &[f64], threshold: f64) -> Option<Vec<bool>> {
     {
         return None;
     }
-    let mut ascending: Vec<(f64, usize)> = max_scores.iter().copied().zip(0..).collect();
-    ascending.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+    let mut terms_by_max_score: Vec<(f64, usize)> = max_scores.iter().copied().zip(0..).collect();
+    terms_by_max_score.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     let mut sum = 0.0;
-    let non_essential = ascending.iter().take_while(|(max_score, _)| {
+    let non_essential = terms_by_max_score.iter().take_while(|(max_score, _)| {
         sum += max_score;
         sum <= threshold
     });
     let mut n_non_essential = non_essential.count();
     loop {
         let mut is_essential = vec![true; max_scores.len()];
-        for (_, at) in ascending.iter().take(n_non_essential) {
-            if let Some(is_essential) = is_essential.get_mut(*at) {
+        for (_, term_index) in terms_by_max_score.iter().take(n_non_essential) {
+            if let Some(is_essential) = is_essential.get_mut(*term_index) {
                 *is_essential = false;
             }
         }
@@ -417,11 +417,11 @@ impl Work for SparseTop {
                     let plan = self.plan();
                     if plan.strides.is_empty() {
                         let heap = std::mem::take(&mut self.heap).into_sorted_vec().into_iter();
-                        let scored = heap.map(|(Reverse(bits), row)| ScoredRow {
+                        let scored_rows = heap.map(|(Reverse(bits), row)| ScoredRow {
                             row,
                             score: f64::from_bits(bits),
                         });
-                        return Ok(Some(scored.collect()));
+                        return Ok(Some(scored_rows.collect()));
                     }
                     if !pages.request(plan.ranges.iter().cloned()) {
                         return Ok(None);

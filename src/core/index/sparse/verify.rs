@@ -68,7 +68,7 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
             last = Some(key.to_vec());
             let hash = xxh3_64(key);
             let mut add = |entries: &Entries| {
-                for (row, weight) in entries.within(&(0..n_rows)) {
+                for (row, weight) in entries.in_range(&(0..n_rows)) {
                     if let Some(sum) = sums.get_mut(row as usize) {
                         *sum = sum.wrapping_add(entry_hash(hash, weight));
                     }
@@ -86,10 +86,10 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
             };
             let mut list = List::new(count, range);
             list.open(&pages.get(list.directory()?)?, n_rows)?;
-            for (at, chunk) in list.chunks().iter().enumerate() {
-                let bytes = pages.get(list.chunk_range(at))?;
+            for (chunk_index, chunk) in list.chunks().iter().enumerate() {
+                let bytes = pages.get(list.chunk_range(chunk_index))?;
                 let (mut rows, mut weights) = (Vec::new(), Vec::new());
-                for block in list.blocks(at, &bytes)? {
+                for block in list.blocks(chunk_index, &bytes)? {
                     entries.read_block(&block, &bytes)?;
                     if BlockBounds::from_entries(entries.rows(), entries.weights())
                         != Some(block.bounds)

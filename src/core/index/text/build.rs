@@ -53,7 +53,7 @@ impl PostingsBuffer {
         self.count = 0;
     }
 
-    fn take(&mut self, rows: &mut Vec<u32>, counts: &mut Vec<u32>) -> Result<()> {
+    fn drain_into(&mut self, rows: &mut Vec<u32>, counts: &mut Vec<u32>) -> Result<()> {
         self.close();
         rows.clear();
         counts.clear();
@@ -119,7 +119,7 @@ pub fn build_text(
     let (mut rows, mut counts) = (Vec::new(), Vec::new());
     for (token, (token_id, _)) in tokens {
         if let Some(buffer) = buffers.get_mut(token_id as usize) {
-            buffer.take(&mut rows, &mut counts)?;
+            buffer.drain_into(&mut rows, &mut counts)?;
             buffer.bytes = Vec::new();
         }
         writer.push_list(token.as_bytes(), rows.len(), |out, is_inline| {

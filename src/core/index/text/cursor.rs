@@ -49,7 +49,7 @@ impl<'a> Cursor<'a> {
 
     /// The lowest row a block can contain.
     fn first(&self, block: usize) -> u32 {
-        self.list.after(block).map_or(0, |after| after + 1)
+        self.list.last_row_before(block).map_or(0, |row| row + 1)
     }
 
     fn read(&mut self, block: usize) -> Result<()> {
@@ -84,37 +84,37 @@ impl<'a> Cursor<'a> {
         {
             return;
         }
-        let mut at = self.next;
-        while let Some(bound) = self.bounds.get(at)
-            && self.first(at) < window.end
+        let mut block_index = self.next;
+        while let Some(bound) = self.bounds.get(block_index)
+            && self.first(block_index) < window.end
         {
             self.max_score = self.max_score.max(*bound);
-            at += 1;
+            block_index += 1;
         }
     }
 
     /// Calls `visit` with the row and term frequency of the window's postings, restricted to `candidates` if given. Skips blocks
     /// whose maximum score is at most `threshold`. Errors: `Corrupted`.
     #[inline]
-    pub(super) fn each(
+    pub(super) fn each_posting(
         &mut self,
         window: &Range<u32>,
         candidates: Option<&RowMask>,
         threshold: f64,
         mut visit: impl FnMut(u32, u32),
     ) -> Result<()> {
-        let mut at = self.next;
-        while let Some(header) = self.list.headers().get(at)
-            && self.first(at) < window.end
+        let mut block_index = self.next;
+        while let Some(header) = self.list.headers().get(block_index)
+            && self.first(block_index) < window.end
         {
             let (first, last) = (
-                self.first(at).max(window.start),
+                self.first(block_index).max(window.start),
                 header.last.min(window.end - 1),
             );
-            let is_competitive = self.bounds.get(at).is_none_or(|bound| *bound > threshold)
+            let is_competitive = self.bounds.get(block_index).is_none_or(|bound| *bound > threshold)
                 && candidates.is_none_or(|rows| any_bit_in(rows.words(), first, last));
             if is_competitive {
-                self.read(at)?;
+                self.read(block_index)?;
                 self.block.skip_to(window.start);
                 let entries = self.block.entries(window);
                 match candidates {
@@ -124,7 +124,7 @@ impl<'a> Cursor<'a> {
                         .for_each(|(row, count)| visit(row, count)),
                 }
             }
-            at += 1;
+            block_index += 1;
         }
         Ok(())
     }

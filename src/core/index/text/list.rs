@@ -14,7 +14,7 @@ use crate::index::cursor::{Reader, corrupt, put_varint};
 pub(super) const BLOCK_ROWS: usize = BitPacker4x::BLOCK_LEN;
 /// Last row u32, start u32, maximum frequency u16, minimum length u16.
 const HEADER_BYTES: usize = 12;
-const WHAT: &str = "list of a token";
+const ERROR_SUBJECT: &str = "list of a token";
 
 /// A block header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,10 +40,10 @@ impl BlockHeader {
     }
 }
 
-/// Appends rows greater than `after` as varints: the gap shifted left by one, with the low bit set if a count follows. A count
+/// Appends rows greater than `previous_row` as varints: the gap shifted left by one, with the low bit set if a count follows. A count
 /// of 1 is omitted.
-pub(super) fn put_varints(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
-    let mut next = after.map_or(0, |after| u64::from(after) + 1);
+pub(super) fn put_varints(out: &mut Vec<u8>, previous_row: Option<u32>, rows: &[u32], counts: &[u32]) {
+    let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     for (row, count) in rows.iter().zip(counts) {
         let gap = u64::from(*row).saturating_sub(next);
         put_varint(out, gap << 1 | u64::from(*count > 1));
@@ -62,7 +62,7 @@ pub(super) fn put_list(
     length: impl Fn(u32) -> u32,
 ) {
     let (mut headers, mut body) = (Vec::new(), Vec::new());
-    let mut after = None;
+    let mut previous_row = None;
     for (rows, counts) in rows.chunks(BLOCK_ROWS).zip(counts.chunks(BLOCK_ROWS)) {
         let last = rows.last().copied().unwrap_or(0);
         let max_frequency = counts.iter().copied().max().unwrap_or(0);
@@ -77,26 +77,26 @@ pub(super) fn put_list(
         );
         headers.extend(u16::try_from(min_length).unwrap_or(u16::MAX).to_le_bytes());
         if rows.len() == BLOCK_ROWS {
-            put_packed(&mut body, after, rows, counts)
+            put_packed(&mut body, previous_row, rows, counts)
         } else {
-            put_varints(&mut body, after, rows, counts)
+            put_varints(&mut body, previous_row, rows, counts)
         }
-        after = Some(last);
+        previous_row = Some(last);
     }
     out.append(&mut headers);
     out.append(&mut body);
 }
 
-fn put_packed(out: &mut Vec<u8>, after: Option<u32>, rows: &[u32], counts: &[u32]) {
+fn put_packed(out: &mut Vec<u8>, previous_row: Option<u32>, rows: &[u32], counts: &[u32]) {
     let packer = BitPacker4x::new();
     let counts_minus_one: Vec<u32> = counts.iter().map(|count| count.saturating_sub(1)).collect();
     let widths = [
-        packer.num_bits_strictly_sorted(after, rows),
+        packer.num_bits_strictly_sorted(previous_row, rows),
         packer.num_bits(&counts_minus_one),
     ];
     out.extend(widths);
     let mut packed = [0; 4 * BLOCK_ROWS];
-    let n_bytes = packer.compress_strictly_sorted(after, rows, &mut packed, widths[0]);
+    let n_bytes = packer.compress_strictly_sorted(previous_row, rows, &mut packed, widths[0]);
     out.extend(packed.iter().take(n_bytes));
     let n_bytes = packer.compress(&counts_minus_one, &mut packed, widths[1]);
     out.extend(packed.iter().take(n_bytes));
@@ -153,14 +153,14 @@ impl Block {
         entries.map(|(row, count)| (*row, *count))
     }
 
-    fn read_varints(&mut self, bytes: &[u8], after: Option<u32>, len: usize) -> Result<()> {
-        let mut reader = Reader::new(WHAT, bytes);
-        let mut next = after.map_or(0, |after| u64::from(after) + 1);
+    fn read_varints(&mut self, bytes: &[u8], previous_row: Option<u32>, len: usize) -> Result<()> {
+        let mut reader = Reader::new(ERROR_SUBJECT, bytes);
+        let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
         let entries = self.rows.iter_mut().zip(&mut self.counts);
         for (row, count) in entries.take(len) {
             let gap = reader.varint()?;
             next = next.saturating_add(gap >> 1);
-            *row = u32::try_from(next).map_err(|_| corrupt(WHAT, "a row", next))?;
+            *row = u32::try_from(next).map_err(|_| corrupt(ERROR_SUBJECT, "a row", next))?;
             *count = match gap & 1 {
                 0 => 1,
                 _ => reader.varint()?.min(u64::from(u32::MAX)) as u32,
@@ -171,8 +171,8 @@ impl Block {
     }
 
     /// Decodes a packed block; returns whether the rows ascend, as corrupt ones may not.
-    fn read_packed(&mut self, bytes: &[u8], after: Option<u32>) -> Result<bool> {
-        let mut reader = Reader::new(WHAT, bytes);
+    fn read_packed(&mut self, bytes: &[u8], previous_row: Option<u32>) -> Result<bool> {
+        let mut reader = Reader::new(ERROR_SUBJECT, bytes);
         let widths = (reader.u8()?, reader.u8()?);
         if widths.0 > 32 || widths.1 > 32 {
             return Err(corrupt(
@@ -183,7 +183,7 @@ impl Block {
         }
         let packer = BitPacker4x::new();
         let packed = reader.bytes(BitPacker4x::compressed_block_size(widths.0))?;
-        packer.decompress_strictly_sorted(after, packed, &mut self.rows, widths.0);
+        packer.decompress_strictly_sorted(previous_row, packed, &mut self.rows, widths.0);
         let packed = reader.bytes(BitPacker4x::compressed_block_size(widths.1))?;
         packer.decompress(packed, &mut self.counts, widths.1);
         for count in &mut self.counts {
@@ -206,7 +206,7 @@ pub(super) struct List {
 
 impl List {
     /// Opens an inline list; `length` returns a row's token count. Errors: `Corrupted`.
-    pub(super) fn inline(
+    pub(super) fn open_inline(
         bytes: Bytes,
         count: u32,
         n_rows: u32,
@@ -214,7 +214,7 @@ impl List {
     ) -> Result<Self> {
         let mut block = Block::default();
         if count as usize >= BLOCK_ROWS {
-            return Err(corrupt(WHAT, "few rows", count));
+            return Err(corrupt(ERROR_SUBJECT, "few rows", count));
         }
         block.read_varints(&bytes, None, count as usize)?;
         block.len = count as usize;
@@ -238,11 +238,11 @@ impl List {
     }
 
     /// Opens a stored list. Errors: `Corrupted`.
-    pub(super) fn stored(bytes: Bytes, count: u32, n_rows: u32) -> Result<Self> {
+    pub(super) fn open_stored(bytes: Bytes, count: u32, n_rows: u32) -> Result<Self> {
         let n_headers = (count as usize).div_ceil(BLOCK_ROWS);
         let split = n_headers * HEADER_BYTES;
         let raw = bytes.get(..split);
-        let raw = raw.ok_or_else(|| corrupt(WHAT, format_args!("{split} bytes"), bytes.len()))?;
+        let raw = raw.ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{split} bytes"), bytes.len()))?;
         let raw = raw.as_chunks::<HEADER_BYTES>().0;
         let headers: Vec<BlockHeader> = raw
             .iter()
@@ -265,26 +265,26 @@ impl List {
     }
 
     /// The last row before a block.
-    pub(super) fn after(&self, block: usize) -> Option<u32> {
+    pub(super) fn last_row_before(&self, block: usize) -> Option<u32> {
         let before = block.checked_sub(1)?;
         self.headers.get(before).map(|header| header.last)
     }
 
     /// Decodes a block. Errors: `Corrupted`, including when its last row differs from the header.
-    pub(super) fn read(&self, at: usize, block: &mut Block) -> Result<()> {
+    pub(super) fn read(&self, block_index: usize, block: &mut Block) -> Result<()> {
         (block.from, block.len) = (0, 0);
-        let header = self.headers.get(at);
-        let header = header.ok_or_else(|| corrupt(WHAT, "a block", at))?;
-        let next = self.headers.get(at + 1);
+        let header = self.headers.get(block_index);
+        let header = header.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", block_index))?;
+        let next = self.headers.get(block_index + 1);
         let end = next.map_or(self.body.len(), |next| next.start as usize);
         let bytes = self.body.get(header.start as usize..end);
-        let bytes = bytes.ok_or_else(|| corrupt(WHAT, "bytes of a block", self.body.len()))?;
-        let remaining = (self.count as usize).saturating_sub(at * BLOCK_ROWS);
-        let after = self.after(at);
+        let bytes = bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "bytes of a block", self.body.len()))?;
+        let remaining = (self.count as usize).saturating_sub(block_index * BLOCK_ROWS);
+        let previous_row = self.last_row_before(block_index);
         let ascends = if remaining >= BLOCK_ROWS {
-            block.read_packed(bytes, after)?
+            block.read_packed(bytes, previous_row)?
         } else {
-            block.read_varints(bytes, after, remaining).map(|()| true)?
+            block.read_varints(bytes, previous_row, remaining).map(|()| true)?
         };
         block.len = remaining.min(BLOCK_ROWS);
         // Ensures that no row exceeds `head.last`, even for corrupt input.
@@ -298,22 +298,22 @@ impl List {
 
     /// Whether the list contains `row`. Errors: `Corrupted`.
     pub(super) fn has(&self, row: u32) -> Result<bool> {
-        let at = self.headers.partition_point(|header| header.last < row);
-        if at == self.headers.len() {
+        let block_index = self.headers.partition_point(|header| header.last < row);
+        if block_index == self.headers.len() {
             return Ok(false);
         }
         let mut block = Block::default();
-        self.read(at, &mut block)?;
+        self.read(block_index, &mut block)?;
         Ok(block.rows().binary_search(&row).is_ok())
     }
 
     /// Counts the postings in `rows`, skipping blocks that have none. Errors: `Corrupted`.
     pub(super) fn count_in(&self, rows: &RowMask) -> Result<u64> {
         let (mut block, mut count) = (Block::default(), 0);
-        for (at, header) in self.headers.iter().enumerate() {
-            let first = self.after(at).map_or(0, |after| after + 1);
+        for (block_index, header) in self.headers.iter().enumerate() {
+            let first = self.last_row_before(block_index).map_or(0, |previous_row| previous_row + 1);
             if any_bit_in(rows.words(), first, header.last) {
-                self.read(at, &mut block)?;
+                self.read(block_index, &mut block)?;
                 let block_rows = block.rows().iter();
                 count += block_rows
                     .filter(|row| rows.contains(**row as usize))
@@ -324,10 +324,10 @@ impl List {
     }
 
     /// Calls `visit` for every posting in order. Errors: `Corrupted`.
-    pub(super) fn each(&self, mut visit: impl FnMut(u32, u32)) -> Result<()> {
+    pub(super) fn each_posting(&self, mut visit: impl FnMut(u32, u32)) -> Result<()> {
         let mut block = Block::default();
-        for at in 0..self.headers.len() {
-            self.read(at, &mut block)?;
+        for block_index in 0..self.headers.len() {
+            self.read(block_index, &mut block)?;
             for (row, count) in block.rows().iter().zip(block.counts()) {
                 visit(*row, *count);
             }
@@ -338,15 +338,15 @@ impl List {
 
 /// Whether any bit in `first..=last` is set.
 pub(super) fn any_bit_in(words: &[u64], first: u32, last: u32) -> bool {
-    let (from, to) = (first as usize / 64, last as usize / 64);
-    let words = words.get(from..=to).unwrap_or_default();
+    let (first_word, last_word) = (first as usize / 64, last as usize / 64);
+    let words = words.get(first_word..=last_word).unwrap_or_default();
     let n_words = words.len();
-    words.iter().enumerate().any(|(at, word)| {
+    words.iter().enumerate().any(|(word_index, word)| {
         let mut word = *word;
-        if at == 0 {
+        if word_index == 0 {
             word &= u64::MAX << (first % 64);
         }
-        if at + 1 == n_words {
+        if word_index + 1 == n_words {
             word &= u64::MAX >> (63 - last % 64);
         }
         word != 0

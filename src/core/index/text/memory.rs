@@ -51,13 +51,13 @@ impl TextInMemory {
                 self.part(&self.index.lengths()),
             )
         };
-        search().map_err(unreadable)
+        search().map_err(unreadable_error)
     }
 
     /// Lists the terms that start with `prefix` and pass `keep`. Errors: as `postings`.
     pub fn terms(&self, prefix: &str, keep: impl Fn(&str) -> bool) -> Result<Vec<Box<str>>> {
         let blocks = self.parts(self.index.blocks(&[], Some(prefix)));
-        self.index.terms(prefix, &blocks, keep).map_err(unreadable)
+        self.index.terms(prefix, &blocks, keep).map_err(unreadable_error)
     }
 
     fn parts(&self, ranges: Vec<Range<u64>>) -> Vec<(Range<u64>, Bytes)> {
@@ -79,6 +79,6 @@ impl TextInMemory {
     }
 }
 
-fn unreadable(error: Error) -> Error {
+fn unreadable_error(error: Error) -> Error {
     Error::internal("cannot read an in-memory text index").with_source(error)
 }

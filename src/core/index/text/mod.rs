@@ -88,12 +88,12 @@ impl TermInfos {
     /// The file ranges of the lists to read, sorted and distinct.
     pub fn lists(&self) -> Vec<Range<u64>> {
         let prefixed = self.prefixed.iter().flatten();
-        let located = self.tokens.iter().flatten().chain(prefixed);
-        let stored = located.filter_map(|(_, location)| match location {
+        let term_infos = self.tokens.iter().flatten().chain(prefixed);
+        let list_ranges = term_infos.filter_map(|(_, location)| match location {
             ListLocation::Inline(_) => None,
             ListLocation::Stored(range) => Some(range.clone()),
         });
-        let mut ranges: Vec<Range<u64>> = stored.collect();
+        let mut ranges: Vec<Range<u64>> = list_ranges.collect();
         ranges.sort_unstable_by_key(|range| range.start);
         ranges.dedup();
         ranges
@@ -219,12 +219,12 @@ impl TextIndex {
 
     /// Encodes the directory.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        let mut encoded = Vec::new();
         for number in [self.texts.into(), self.tokens, self.width.into()] {
-            put_varint(&mut out, number);
+            put_varint(&mut encoded, number);
         }
-        self.dictionary.encode(&mut out);
-        out
+        self.dictionary.encode(&mut encoded);
+        encoded
     }
 
     /// Decodes the directory for a segment of `n_rows` rows. `locate_section` locates the sections. Errors: `Corrupted`.

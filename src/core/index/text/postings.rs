@@ -33,17 +33,17 @@ pub(super) struct Lengths {
 impl Lengths {
     #[inline]
     pub(super) fn get(&self, row: u32) -> u32 {
-        let at = row as usize;
+        let index = row as usize;
         match self.width {
-            1 => self.bytes.get(at).copied().map_or(0, u32::from),
+            1 => self.bytes.get(index).copied().map_or(0, u32::from),
             2 => {
                 let pairs = self.bytes.as_chunks::<2>().0;
-                let pair = pairs.get(at).copied();
+                let pair = pairs.get(index).copied();
                 pair.map_or(0, |pair| u32::from(u16::from_le_bytes(pair)))
             }
             _ => {
-                let fours = self.bytes.as_chunks::<4>().0;
-                fours.get(at).copied().map_or(0, u32::from_le_bytes)
+                let quads = self.bytes.as_chunks::<4>().0;
+                quads.get(index).copied().map_or(0, u32::from_le_bytes)
             }
         }
     }
@@ -103,16 +103,16 @@ impl Postings {
         };
         let open = |count: u32, location: ListLocation| match location {
             ListLocation::Inline(bytes) => {
-                List::inline(bytes, count, n_rows, |row| lengths.get(row))
+                List::open_inline(bytes, count, n_rows, |row| lengths.get(row))
             }
             ListLocation::Stored(range) => {
-                let at =
+                let position =
                     lists.partition_point(|(loaded_range, _)| loaded_range.start < range.start);
                 let read = lists
-                    .get(at)
+                    .get(position)
                     .filter(|(loaded_range, _)| *loaded_range == range);
                 let (_, bytes) = read.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;
-                List::stored(bytes.clone(), count, n_rows)
+                List::open_stored(bytes.clone(), count, n_rows)
             }
         };
         let mut token_lists = Vec::with_capacity(term_infos.tokens.len());
@@ -125,7 +125,7 @@ impl Postings {
             Some(locations) => {
                 let mut rows = RowMask::none(n_rows as usize);
                 for (count, location) in locations {
-                    open(count, location)?.each(|row, _| rows.set(row as usize, true))?;
+                    open(count, location)?.each_posting(|row, _| rows.set(row as usize, true))?;
                 }
                 Some(rows)
             }
@@ -178,20 +178,20 @@ impl Postings {
             tokens: self.tokens,
             having: Vec::with_capacity(self.lists.len()),
         };
-        let dead = (live.count() < self.n_rows()).then(|| {
-            let mut dead = live.clone();
-            dead.not();
-            dead
+        let dead_rows = (live.count() < self.n_rows()).then(|| {
+            let mut dead_rows = live.clone();
+            dead_rows.not();
+            dead_rows
         });
-        for row in dead.iter().flat_map(RowMask::iter) {
+        for row in dead_rows.iter().flat_map(RowMask::iter) {
             let length = self.length(row as u32);
             corpus.texts = corpus.texts.saturating_sub(u64::from(length > 0));
             corpus.tokens = corpus.tokens.saturating_sub(u64::from(length));
         }
         for list in &self.lists {
             let doc_freq = list.as_ref().map_or(0, |list| u64::from(list.count));
-            let n_dead = match list.as_ref().zip(dead.as_ref()) {
-                Some((list, dead)) => list.count_in(dead)?,
+            let n_dead = match list.as_ref().zip(dead_rows.as_ref()) {
+                Some((list, dead_rows)) => list.count_in(dead_rows)?,
                 None => 0,
             };
             corpus.having.push(doc_freq.saturating_sub(n_dead));
@@ -219,7 +219,7 @@ impl Postings {
         for list in &self.lists {
             let mut words = vec![0_u64; n_rows.div_ceil(64)];
             if let Some(list) = list {
-                list.each(|row, _| {
+                list.each_posting(|row, _| {
                     if let Some(word) = words.get_mut(row as usize / 64) {
                         *word |= 1 << (row % 64);
                     }

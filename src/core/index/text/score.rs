@@ -78,8 +78,8 @@ impl Scorer {
             .zip(&self.weights)
             .filter(|(count, _)| **count > 0);
         let scores = scores.map(|(count, weight)| self.term_score(*weight, *count, length));
-        let prefixed = counts.get(self.weights.len()).copied().unwrap_or(0);
-        scores.sum::<f64>() + f64::from(u8::from(prefixed > 0))
+        let prefix_count = counts.get(self.weights.len()).copied().unwrap_or(0);
+        scores.sum::<f64>() + f64::from(u8::from(prefix_count > 0))
     }
 
     /// The weight of a token.
@@ -128,9 +128,9 @@ impl Scorer {
 
 /// A power of two at least twice `number`, which is at least 1. On overflow, returns one that disables rounding.
 fn power_above(number: f64) -> f64 {
-    const EXPONENT: u64 = 0x7ff << 52;
+    const EXPONENT_MASK: u64 = 0x7ff << 52;
     if number < f64::MAX / 8.0 {
-        4.0 * f64::from_bits(number.to_bits() & EXPONENT)
+        4.0 * f64::from_bits(number.to_bits() & EXPONENT_MASK)
     } else {
         f64::MIN_POSITIVE / f64::EPSILON
     }

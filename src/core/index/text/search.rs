@@ -25,7 +25,7 @@ const INITIAL_CAPACITY_MAX: usize = 1_024;
 trait Collector {
     /// The score a row must exceed to be collected.
     fn threshold(&self) -> f64;
-    fn keep(&mut self, row: u32, score: f64);
+    fn offer(&mut self, row: u32, score: f64);
 }
 
 /// Collects every match.
@@ -34,7 +34,7 @@ impl Collector for Vec<ScoredRow> {
         0.0
     }
 
-    fn keep(&mut self, row: u32, score: f64) {
+    fn offer(&mut self, row: u32, score: f64) {
         self.push(ScoredRow { row, score });
     }
 }
@@ -54,7 +54,7 @@ impl Collector for TopCollector {
         last.max(self.floor)
     }
 
-    fn keep(&mut self, row: u32, score: f64) {
+    fn offer(&mut self, row: u32, score: f64) {
         let entry = (Reverse(score.to_bits()), row);
         if self.heap.len() < self.k {
             self.heap.push(entry);
@@ -85,18 +85,18 @@ impl Postings {
         };
         self.search(scorer, rows, &mut best)?;
         let sorted = best.heap.into_sorted_vec().into_iter();
-        let scored = |(Reverse(bits), row)| ScoredRow {
+        let to_scored_row = |(Reverse(bits), row)| ScoredRow {
             row,
             score: f64::from_bits(bits),
         };
-        Ok(sorted.map(scored).collect())
+        Ok(sorted.map(to_scored_row).collect())
     }
 
     /// Scores all of `rows` that match any token, in row order. Errors: `Corrupted`.
     pub fn all(&self, scorer: &Scorer, rows: &RowMask) -> Result<Vec<ScoredRow>> {
-        let mut all = Vec::new();
-        self.search(scorer, rows, &mut all)?;
-        Ok(all)
+        let mut scored_rows = Vec::new();
+        self.search(scorer, rows, &mut scored_rows)?;
+        Ok(scored_rows)
     }
 
     fn search(
@@ -176,19 +176,19 @@ impl Search<'_> {
         {
             let (postings, scorer, weight) = (self.postings, self.scorer, cursor.weight);
             let mut threshold = threshold;
-            return cursor.each(window, self.candidates, threshold, |row, count| {
+            return cursor.each_posting(window, self.candidates, threshold, |row, count| {
                 let score = scorer.term_score(weight, count, postings.length(row));
                 if score > threshold {
-                    collector.keep(row, score);
+                    collector.offer(row, score);
                     threshold = collector.threshold();
                 }
             });
         }
         mark_essential(&mut self.cursors, threshold);
         self.accumulate(window)?;
-        self.sums.take(threshold, |at, sum| {
+        self.sums.drain(threshold, |row_offset, sum| {
             if sum > collector.threshold() {
-                collector.keep(window.start + at as u32, sum);
+                collector.offer(window.start + row_offset as u32, sum);
             }
         });
         Ok(())
@@ -202,13 +202,13 @@ impl Search<'_> {
             |weight, row, count| scorer.term_score(weight, count, postings.length(row));
         if let Some(prefixed) = &self.prefixed {
             let words = prefixed.words().iter().skip(window.start as usize / 64);
-            for (at, word) in words.take(WINDOW_WORDS).enumerate() {
-                each_bit(*word, |bit| sums.add(at * 64 + bit, PREFIX_SCORE));
+            for (word_index, word) in words.take(WINDOW_WORDS).enumerate() {
+                each_bit(*word, |bit| sums.add(word_index * 64 + bit, PREFIX_SCORE));
             }
         }
         for cursor in self.cursors.iter_mut().filter(|cursor| cursor.is_essential) {
             let weight = cursor.weight;
-            cursor.each(window, self.candidates, 0.0, |row, count| {
+            cursor.each_posting(window, self.candidates, 0.0, |row, count| {
                 sums.add(window_offset(row), term_score(weight, row, count));
             })?;
         }
@@ -218,8 +218,8 @@ impl Search<'_> {
             .filter(|cursor| !cursor.is_essential)
         {
             let weight = cursor.weight;
-            cursor.each(window, None, 0.0, |row, count| {
-                if sums.has(window_offset(row)) {
+            cursor.each_posting(window, None, 0.0, |row, count| {
+                if sums.has_score(window_offset(row)) {
                     sums.add(window_offset(row), term_score(weight, row, count));
                 }
             })?;
@@ -250,6 +250,6 @@ fn mark_essential(cursors: &mut [Cursor<'_>], threshold: f64) {
 
 /// The only token that can occur in the window, if there is exactly one.
 fn sole_cursor<'a, 'b>(cursors: &'a mut [Cursor<'b>]) -> Option<&'a mut Cursor<'b>> {
-    let mut occurring = cursors.iter_mut().filter(|cursor| cursor.max_score > 0.0);
-    occurring.next().filter(|_| occurring.next().is_none())
+    let mut active_cursors = cursors.iter_mut().filter(|cursor| cursor.max_score > 0.0);
+    active_cursors.next().filter(|_| active_cursors.next().is_none())
 }

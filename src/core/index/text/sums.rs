@@ -24,26 +24,26 @@ impl Default for Sums {
 
 impl Sums {
     #[inline]
-    pub(super) fn has(&self, at: usize) -> bool {
-        self.sums.get(at).is_some_and(|sum| *sum > 0.0)
+    pub(super) fn has_score(&self, row_offset: usize) -> bool {
+        self.sums.get(row_offset).is_some_and(|sum| *sum > 0.0)
     }
 
-    /// Adds to the score at window offset `at`.
+    /// Adds to the score at window offset `row_offset`.
     #[inline]
-    pub(super) fn add(&mut self, at: usize, score: f64) {
-        if let Some(sum) = self.sums.get_mut(at) {
+    pub(super) fn add(&mut self, row_offset: usize, score: f64) {
+        if let Some(sum) = self.sums.get_mut(row_offset) {
             let is_new = *sum == 0.0;
             *sum += score;
             // Write unconditionally, even for a row already seen: cheaper than a branch.
             if let Some(offset) = self.offsets.get_mut(self.n_offsets) {
-                *offset = at as u16;
+                *offset = row_offset as u16;
             }
             self.n_offsets += usize::from(is_new);
         }
     }
 
     /// Calls `visit` in row order for scores above `threshold`, and resets all scores.
-    pub(super) fn take(&mut self, threshold: f64, mut visit: impl FnMut(usize, f64)) {
+    pub(super) fn drain(&mut self, threshold: f64, mut visit: impl FnMut(usize, f64)) {
         let mut competitive = [0_u64; WINDOW_WORDS];
         let mut has_competitive = false;
         for offset in self
@@ -51,11 +51,11 @@ impl Sums {
             .iter()
             .take(std::mem::take(&mut self.n_offsets))
         {
-            let at = usize::from(*offset);
-            if let Some((sum, word)) = self.sums.get_mut(at).zip(competitive.get_mut(at / 64)) {
+            let position = usize::from(*offset);
+            if let Some((sum, word)) = self.sums.get_mut(position).zip(competitive.get_mut(position / 64)) {
                 // Rarely true after the first window or two.
                 if *sum > threshold {
-                    *word |= 1 << (at % 64);
+                    *word |= 1 << (position % 64);
                     has_competitive = true;
                 } else {
                     *sum = 0.0
@@ -63,10 +63,10 @@ impl Sums {
             }
         }
         if has_competitive {
-            for (at, word) in competitive.into_iter().enumerate() {
+            for (position, word) in competitive.into_iter().enumerate() {
                 each_bit(word, |bit| {
-                    let at = at * 64 + bit;
-                    visit(at, self.sums.get_mut(at).map_or(0.0, std::mem::take));
+                    let position = position * 64 + bit;
+                    visit(position, self.sums.get_mut(position).map_or(0.0, std::mem::take));
                 });
             }
         }

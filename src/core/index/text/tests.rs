@@ -313,9 +313,9 @@ fn corrupt_posting_list_is_refused_or_stays_within_row_bounds() {
     let mut bytes = Vec::new();
     put_list(&mut bytes, &rows, &counts, |row| row % 100);
     let read = |bytes: &[u8]| {
-        let list = List::stored(Bytes::copy_from_slice(bytes), 1_000, 8_000)?;
+        let list = List::open_stored(Bytes::copy_from_slice(bytes), 1_000, 8_000)?;
         let mut found = Vec::new();
-        list.each(|row, count| found.push((row, count)))?;
+        list.each_posting(|row, count| found.push((row, count)))?;
         Ok::<_, crate::error::Error>(found)
     };
     let expected: Vec<(u32, u32)> = rows.iter().copied().zip(counts).collect();
@@ -343,7 +343,7 @@ proptest! {
             .unzip();
         let mut bytes = Vec::new();
         put_list(&mut bytes, &rows, &counts, |row| row % 9);
-        let list = List::stored(bytes.into(), rows.len() as u32, next).expect("opens");
+        let list = List::open_stored(bytes.into(), rows.len() as u32, next).expect("opens");
         let mut block = Block::default();
         for at in 0..rows.len().div_ceil(BLOCK_ROWS) {
             list.read(at, &mut block).expect("reads");

@@ -32,13 +32,13 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
     let mut last: Option<Vec<u8>> = None;
     let mut block = Block::default();
     let dictionary = &index.dictionary;
-    for at in dictionary.blocks(&KeyRange::all()) {
-        let range = dictionary.range(at);
+    for block_index in dictionary.blocks(&KeyRange::all()) {
+        let range = dictionary.range(block_index);
         let bytes = slice_file(range.clone())?;
         let mut hashes = Vec::new();
-        dictionary.walk_in(at, &KeyRange::all(), &bytes, |key, entry| {
+        dictionary.walk_in(block_index, &KeyRange::all(), &bytes, |key, entry| {
             let ascends = last.as_deref().is_none_or(|last| last < key);
-            if !ascends || dictionary.block_for_key(key) != Some(at) || entry.ordinal != n_tokens {
+            if !ascends || dictionary.block_for_key(key) != Some(block_index) || entry.ordinal != n_tokens {
                 return Err(mismatch("order of tokens"));
             }
             n_tokens += 1;
@@ -47,19 +47,19 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
             Ok(true)
         })?;
         let mut locations = Vec::new();
-        index.walk(at, &KeyRange::all(), &[(range, bytes)], |_, term_info| {
+        index.walk(block_index, &KeyRange::all(), &[(range, bytes)], |_, term_info| {
             locations.push(term_info)
         })?;
         for (hash, (count, location)) in hashes.into_iter().zip(locations) {
             let length = |row| postings.length(row);
             let list = match location {
-                ListLocation::Inline(bytes) => List::inline(bytes, count, index.n_rows, length)?,
+                ListLocation::Inline(bytes) => List::open_inline(bytes, count, index.n_rows, length)?,
                 ListLocation::Stored(range) => {
-                    List::stored(slice_file(range)?, count, index.n_rows)?
+                    List::open_stored(slice_file(range)?, count, index.n_rows)?
                 }
             };
-            for (at, header) in list.headers().iter().enumerate() {
-                list.read(at, &mut block)?;
+            for (block_index, header) in list.headers().iter().enumerate() {
+                list.read(block_index, &mut block)?;
                 for (row, count) in block.rows().iter().zip(block.counts()) {
                     let is_bounded = u32::from(header.min_length) <= length(*row)
                         && (header.max_frequency == u16::MAX

@@ -44,7 +44,7 @@ fn ask(change: impl FnOnce(&mut Query)) -> Result<BoundQuery> {
 }
 
 #[test]
-fn query_within_rules_is_bound() {
+fn valid_query_binds() {
     let bound = ask(|query| {
         query.limit = 1;
         query.offset = 9_999;
@@ -66,7 +66,7 @@ fn query_within_rules_is_bound() {
 }
 
 #[test]
-fn query_against_rules_is_refused() {
+fn invalid_query_is_refused() {
     type Change = fn(&mut Query);
     let cases: [(Change, &str); 10] = [
         (
@@ -114,7 +114,7 @@ fn query_against_rules_is_refused() {
 }
 
 #[test]
-fn include_of_names_is_sorted_and_checked() {
+fn included_attribute_names_are_sorted_and_validated() {
     let names = |include: Include| -> Vec<String> {
         let bound = ask(|query| query.include = include).expect("binds");
         bound

@@ -65,7 +65,7 @@ pub(in crate::query) fn batch_of(rows: &[(String, Vec<Value>)]) -> RecordBatch {
 
 proptest! {
     #[test]
-    fn order_top_of_any_rows_equals_sorted_prefix(
+    fn ordered_top_k_equals_the_prefix_of_a_full_sort(
         rows in prop::collection::btree_map(text(), cells(), 0..60),
         keys in prop::collection::vec((0_usize..8, any::<bool>()), 1..4),
         per in prop::option::of((0_usize..7, prop::option::of(0_usize..7), 1_usize..4)),

@@ -130,8 +130,8 @@ impl ScoreExpr {
 
     /// Counts the clauses, including this one.
     pub(super) fn clauses(&self) -> usize {
-        let below = self.children().iter().map(Self::clauses);
-        1 + below.sum::<usize>()
+        let child_clauses = self.children().iter().map(Self::clauses);
+        1 + child_clauses.sum::<usize>()
     }
 
     /// Counts the patterns in its filters.

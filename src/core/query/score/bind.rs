@@ -132,18 +132,18 @@ fn bind_all(
     schema: &NamespaceSchema,
     texts: &mut Vec<Arc<TextClause>>,
 ) -> Result<(Vec<Node>, ValueProperties)> {
-    let mut combined = ValueProperties {
+    let mut combined_properties = ValueProperties {
         is_signed: false,
         is_time: !clauses.is_empty(),
     };
     let mut nodes = Vec::with_capacity(clauses.len());
     for clause in clauses {
         let (node, properties) = bind(clause, schema, texts)?;
-        combined.is_signed |= properties.is_signed;
-        combined.is_time &= properties.is_time;
+        combined_properties.is_signed |= properties.is_signed;
+        combined_properties.is_time &= properties.is_time;
         nodes.push(node);
     }
-    Ok((nodes, combined))
+    Ok((nodes, combined_properties))
 }
 
 fn check_not_negative(properties: ValueProperties, what: &str) -> Result<()> {

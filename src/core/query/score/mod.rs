@@ -261,18 +261,18 @@ fn fold(
     initial: Option<f64>,
     combine: impl Fn(f64, f64) -> f64,
 ) -> Column {
-    let mut combined = Column {
+    let mut combined_column = Column {
         values: vec![initial.unwrap_or(f64::NAN); batch.num_rows()],
         found: RowMask::none(batch.num_rows()),
     };
     for clause in clauses {
         let column = clause.eval(batch);
-        combined.found.or(&column.found);
-        for (value, operand) in combined.values.iter_mut().zip(column.values) {
+        combined_column.found.or(&column.found);
+        for (value, operand) in combined_column.values.iter_mut().zip(column.values) {
             *value = combine(*value, operand);
         }
     }
-    combined
+    combined_column
 }
 
 /// Dot products with a sparse vector. Only positive products match, so no score is negative.

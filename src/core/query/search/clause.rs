@@ -61,14 +61,14 @@ impl Group {
 }
 
 impl Clause {
-    pub(super) fn everything() -> Self {
+    pub(super) fn match_all() -> Self {
         Self::Condition {
             label: "*".to_owned(),
             filter: Filter::And(Vec::new()),
         }
     }
 
-    pub(super) fn nothing() -> Self {
+    pub(super) fn match_none() -> Self {
         Self::Condition {
             label: "(-*)".to_owned(),
             filter: Filter::Or(Vec::new()),

@@ -74,7 +74,7 @@ impl<'a> Column<'a> {
     }
 
     /// Tests for a range; `None` if a bound is not of the column's type. Missing values never match.
-    pub(super) fn within(self, (low, high): &TermRange) -> Option<Filter> {
+    pub(super) fn range_filter(self, (low, high): &TermRange) -> Option<Filter> {
         let low = match low {
             Bound::Included(text) => self.compare(CompareOp::Gte, self.span(text)?.0),
             Bound::Excluded(text) => self.compare(CompareOp::Gt, self.span(text)?.1),

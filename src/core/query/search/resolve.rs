@@ -60,10 +60,10 @@ pub(super) fn resolve(
         warnings,
     };
     let root = match ast {
-        None => Clause::everything(),
+        None => Clause::match_all(),
         Some(ast) => resolver
             .operands(&[(None, ast)], Context::default())
-            .unwrap_or_else(|| resolver.nothing("the text has no searchable word")),
+            .unwrap_or_else(|| resolver.warn_no_match("the text has no searchable word")),
     };
     let mut warnings: Vec<String> = Vec::new();
     for warning in resolver.warnings {
@@ -123,7 +123,7 @@ impl Resolver<'_> {
         match ast {
             UserInputAst::Clause(operands) => self.operands(operands, context),
             UserInputAst::Boost(inner, boost) => {
-                self.spend(PASS_COST)?;
+                self.spend_budget(PASS_COST)?;
                 Some(
                     self.node(inner, context)?
                         .boosted(boost.0.clamp(BOOST_MIN, BOOST_MAX)),
@@ -157,7 +157,7 @@ impl Resolver<'_> {
             // A condition beside words narrows them: `laptop price:<500`.
             if sign.is_none()
                 && !clause.is_ranked()
-                && clause != Clause::everything()
+                && clause != Clause::match_all()
                 && !is_unqualified(ast)
             {
                 match equality_attribute(ast).filter(|_| occur == Occur::Should) {
@@ -190,12 +190,12 @@ impl Resolver<'_> {
         let typed_name = leaf_field(leaf);
         let name = typed_name.and_then(|name| self.attribute(name));
         match (leaf, name) {
-            (UserInputLeaf::All, _) => Some(Clause::everything()),
+            (UserInputLeaf::All, _) => Some(Clause::match_all()),
             (UserInputLeaf::Literal(literal), None) if typed_name.is_none() => {
                 self.literal(self.fields, Literal::from_input(literal), context)
             }
             (UserInputLeaf::Literal(literal), Some(name)) => {
-                self.qualified(name, Literal::from_input(literal), context)
+                self.resolve_qualified(name, Literal::from_input(literal), context)
             }
             (UserInputLeaf::Exists { .. }, Some(name)) => Some(self.exists(&name)),
             (UserInputLeaf::Range { lower, upper, .. }, Some(name)) => {
@@ -203,15 +203,15 @@ impl Resolver<'_> {
             }
             (UserInputLeaf::Set { elements, .. }, Some(name)) => {
                 let members = elements.iter().filter_map(|text| {
-                    self.qualified(name.clone(), Literal::phrase(text), context)
+                    self.resolve_qualified(name.clone(), Literal::phrase(text), context)
                 });
-                Some(Clause::any(members.collect()).unwrap_or_else(Clause::nothing))
+                Some(Clause::any(members.collect()).unwrap_or_else(Clause::match_none))
             }
             // Most often a path, such as `file:/usr/bin/`.
             (UserInputLeaf::Regex { pattern, .. }, Some(name)) => {
                 self.warnings
                     .push("regular expressions are searched as text".to_owned());
-                self.qualified(name, Literal::phrase(&format!("/{pattern}/")), context)
+                self.resolve_qualified(name, Literal::phrase(&format!("/{pattern}/")), context)
             }
             (_, None) => self.as_words(leaf, context),
         }
@@ -277,7 +277,7 @@ impl Resolver<'_> {
     }
 
     /// Resolves `name:literal`. The weight of a default field applies here too, as in tantivy.
-    fn qualified(
+    fn resolve_qualified(
         &mut self,
         attribute: String,
         literal: Literal<'_>,
@@ -288,7 +288,7 @@ impl Resolver<'_> {
             if literal.text.is_empty() && literal.slop.is_none() {
                 return None;
             }
-            self.spend(PASS_COST)?;
+            self.spend_budget(PASS_COST)?;
             let filter = Column::find(&attribute, self.schema)
                 .and_then(|column| column.equals(literal.text, literal.is_prefix));
             return Some(self.condition(&attribute, literal.label(&attribute), filter));
@@ -313,7 +313,7 @@ impl Resolver<'_> {
                 "words cannot be searched: no attribute has `full_text_search` in the schema"
                     .to_owned(),
             );
-            return Some(Clause::nothing());
+            return Some(Clause::match_none());
         }
         let (mut clauses, mut analyses) = (Vec::new(), Vec::new());
         for SearchField { attribute, weight } in fields {
@@ -322,11 +322,11 @@ impl Resolver<'_> {
                     analyses.push((attribute.clone(), analysis));
                     self.text(attribute, &analysis, literal, context)
                 }
-                None => self.spend(PASS_COST).map(|()| {
+                None => self.spend_budget(PASS_COST).map(|()| {
                     let filter = Column::find(attribute, self.schema)
                         .and_then(|column| column.equals(literal.text, literal.is_prefix));
                     let filter = filter.filter(|filter| filter::bind(filter, self.schema).is_ok());
-                    filter.map_or_else(Clause::nothing, |filter| Clause::Condition {
+                    filter.map_or_else(Clause::match_none, |filter| Clause::Condition {
                         label: literal.label(attribute),
                         filter,
                     })
@@ -380,71 +380,71 @@ impl Resolver<'_> {
         literal: Literal<'_>,
         context: Context,
     ) -> Option<Clause> {
-        let complete = analyze_query(analysis, &[literal.text], false);
-        let prefixed = literal
+        let complete_tokens = analyze_query(analysis, &[literal.text], false);
+        let prefix_tokens = literal
             .is_prefix
             .then(|| analyze_query(analysis, &[literal.text], true))
-            .filter(|prefixed| prefixed.prefix.is_some());
-        let n_terms = prefixed
+            .filter(|prefix_tokens| prefix_tokens.prefix.is_some());
+        let n_terms = prefix_tokens
             .as_ref()
-            .map_or(complete.tokens.len(), |prefixed| prefixed.tokens.len() + 1);
+            .map_or(complete_tokens.tokens.len(), |prefix_tokens| prefix_tokens.tokens.len() + 1);
         // `wi-fi` is a phrase where it decides a match. A sentence without spaces is not.
         let is_compound = !context.is_optional && !literal.text.chars().any(is_unspaced);
         let slop = literal
             .slop
             .or(is_compound.then_some(0))
             .filter(|_| n_terms > 1);
-        let is_costly = slop.is_some() || prefixed.is_some() || !context.is_optional;
-        self.spend(n_terms + if is_costly { PASS_COST } else { 0 })?;
+        let is_costly = slop.is_some() || prefix_tokens.is_some() || !context.is_optional;
+        self.spend_budget(n_terms + if is_costly { PASS_COST } else { 0 })?;
         let clause = |terms: QueryTokens| Clause::Text {
             attribute: attribute.to_owned(),
             terms,
             slop,
         };
-        match prefixed {
-            None => (!complete.is_empty()).then(|| clause(complete)),
+        match prefix_tokens {
+            None => (!complete_tokens.is_empty()).then(|| clause(complete_tokens)),
             // A finished word is longer than its stem, so the prefix alone would miss it.
-            Some(prefixed) if slop.is_none() => Some(clause(QueryTokens {
-                prefix: prefixed.prefix,
-                ..complete
+            Some(prefix_tokens) if slop.is_none() => Some(clause(QueryTokens {
+                prefix: prefix_tokens.prefix,
+                ..complete_tokens
             })),
-            Some(prefixed) if analysis.stemming && complete.tokens.len() == n_terms => {
-                Clause::any(vec![clause(prefixed), clause(complete)])
+            Some(prefix_tokens) if analysis.stemming && complete_tokens.tokens.len() == n_terms => {
+                Clause::any(vec![clause(prefix_tokens), clause(complete_tokens)])
             }
-            Some(prefixed) => Some(clause(prefixed)),
+            Some(prefix_tokens) => Some(clause(prefix_tokens)),
         }
     }
 
     fn exists(&mut self, name: &str) -> Clause {
-        let nested = self.schema.attributes.keys().filter(|other| {
+        let nested_names = self.schema.attributes.keys().filter(|other| {
             self.schema.nesting.covers(name, other) && self.schema.nesting.get(other).is_none()
         });
-        let names: Vec<&str> = nested
+        let names: Vec<&str> = nested_names
             .map(String::as_str)
             .chain((name == "id").then_some(name))
             .collect();
-        let present = names.into_iter().map(|name| Filter::Present {
+        let presence_filters = names.into_iter().map(|name| Filter::Present {
             attribute: name.to_owned(),
         });
         self.condition(
             name,
             format!("{name}:*"),
-            Some(Filter::Or(present.collect())),
+            Some(Filter::Or(presence_filters.collect())),
         )
     }
 
     fn range(&mut self, name: &str, range: TermRange) -> Option<Clause> {
-        self.spend(PASS_COST)?;
+        self.spend_budget(PASS_COST)?;
         let label = format!("{name}:{}", format_range(&range));
         let filter = match self.analysis(name) {
             Some(analysis) => {
-                let plain = Analysis {
+                let plain_analysis = Analysis {
                     stemming: false,
                     remove_stopwords: false,
                     ..analysis
                 };
                 let term = |text: String| {
-                    analyze_query(&plain, &[&text], false)
+                    analyze_query(&plain_analysis, &[&text], false)
                         .tokens
                         .first()
                         .map_or(text, |(_, term)| term.to_string())
@@ -454,7 +454,7 @@ impl Resolver<'_> {
                     range: (range.0.map(term), range.1.map(term)),
                 })
             }
-            None => Column::find(name, self.schema).and_then(|column| column.within(&range)),
+            None => Column::find(name, self.schema).and_then(|column| column.range_filter(&range)),
         };
         Some(self.condition(name, label, filter))
     }
@@ -469,16 +469,16 @@ impl Resolver<'_> {
             (None, Some(column)) => format!("`{name}` holds values of type {}", column.kind.name()),
             (None, None) => format!("`{name}` has no values to compare"),
         };
-        self.nothing(&format!("`{label}` matches nothing: {problem}"))
+        self.warn_no_match(&format!("`{label}` matches nothing: {problem}"))
     }
 
-    fn nothing(&mut self, warning: &str) -> Clause {
+    fn warn_no_match(&mut self, warning: &str) -> Clause {
         self.warnings.push(warning.to_owned());
-        Clause::nothing()
+        Clause::match_none()
     }
 
     /// Takes from the budget; `None` once it is exhausted.
-    fn spend(&mut self, cost: usize) -> Option<()> {
+    fn spend_budget(&mut self, cost: usize) -> Option<()> {
         let remaining = self.budget.checked_sub(cost);
         if remaining.is_none() && self.budget > 0 || remaining == Some(0) && cost > 0 {
             self.warnings.insert(

@@ -9,7 +9,7 @@ const NESTING_MAX: usize = 24;
 /// Maximum restarts of the parser after a character that ends the query early, such as an unmatched `)`.
 const RESTARTS_MAX: usize = 32;
 /// The parser's message for such a character.
-const UNPARSED: &str = "unparsed end of query";
+const UNPARSED_MESSAGE: &str = "unparsed end of query";
 
 /// Parses any text; `None` if it is blank. Appends what it repaired to `warnings`.
 pub(super) fn parse(
@@ -34,27 +34,27 @@ pub(super) fn parse(
     if last_as_prefix && is_unfinished(&text) {
         clean.push('*');
     }
-    let (mut rest, mut parts) = (clean.as_str(), Vec::new());
+    let (mut remaining_text, mut parts) = (clean.as_str(), Vec::new());
     for _ in 0..RESTARTS_MAX {
-        let (part, errors) = parse_query_lenient(rest);
+        let (part, errors) = parse_query_lenient(remaining_text);
         parts.push(part);
         let end = errors
             .iter()
-            .find(|error| error.message == UNPARSED)
-            .map_or(rest.len(), |error| error.pos);
-        let problems = errors.iter().filter(|error| error.message != UNPARSED);
+            .find(|error| error.message == UNPARSED_MESSAGE)
+            .map_or(remaining_text.len(), |error| error.pos);
+        let problems = errors.iter().filter(|error| error.message != UNPARSED_MESSAGE);
         warnings.extend(
             problems.map(|error| format!("syntax repaired: {}", error.message.replace('\\', ""))),
         );
-        let mut unparsed = rest.get(end..).unwrap_or_default().chars();
+        let mut unparsed = remaining_text.get(end..).unwrap_or_default().chars();
         let Some(stray) = unparsed.next() else {
-            rest = "";
+            remaining_text = "";
             break;
         };
         warnings.push(format!("`{stray}` was ignored"));
-        rest = unparsed.as_str();
+        remaining_text = unparsed.as_str();
     }
-    if !rest.is_empty() {
+    if !remaining_text.is_empty() {
         warnings.push("the end of the text was ignored: it has too many syntax errors".to_owned());
     }
     Some(match <[UserInputAst; 1]>::try_from(parts) {

@@ -120,12 +120,12 @@ impl Word {
     pub fn candidates(&self, term: &Term, similar: Vec<Box<str>>) -> Vec<Candidate> {
         let mut candidates = Vec::new();
         let mut analyzer = Analyzer::new(&term.analysis);
-        let typed = if term.analysis.case_sensitive {
+        let typed_text = if term.analysis.case_sensitive {
             self.text.clone()
         } else {
             self.text.to_lowercase()
         };
-        for text in one_edit_away(&typed) {
+        for text in one_edit_away(&typed_text) {
             analyzer.each_token(&text, &mut |token| {
                 candidates.push(Candidate {
                     token: token.into(),
@@ -149,7 +149,7 @@ impl Word {
             let ends = prefix
                 .char_indices()
                 .skip(ONE_TYPO_LETTERS_MIN - 1)
-                .map(|(at, _)| at)
+                .map(|(offset, _)| offset)
                 .collect::<Vec<_>>();
             candidates.extend(
                 ends.into_iter()
@@ -209,24 +209,24 @@ fn one_edit_away(word: &str) -> Vec<String> {
     alphabet.extend(('a'..='z').filter(|_| letters.iter().any(char::is_ascii_alphabetic)));
     alphabet.sort_unstable();
     alphabet.dedup();
-    let splice = |at: usize, n_removed: usize, added: &[char]| -> String {
-        letters[..at]
+    let splice = |position: usize, n_removed: usize, added: &[char]| -> String {
+        letters[..position]
             .iter()
             .chain(added)
-            .chain(&letters[at + n_removed..])
+            .chain(&letters[position + n_removed..])
             .collect()
     };
     let n_letters = letters.len();
     let mut spellings: Vec<String> = (1..n_letters)
-        .map(|at| splice(at - 1, 2, &[letters[at], letters[at - 1]]))
+        .map(|position| splice(position - 1, 2, &[letters[position], letters[position - 1]]))
         .collect();
-    spellings.extend((0..n_letters).map(|at| splice(at, 1, &[])));
+    spellings.extend((0..n_letters).map(|position| splice(position, 1, &[])));
     for n_removed in [0, 1] {
         let positions = 0..=n_letters - n_removed;
         spellings.extend(
             positions
-                .flat_map(|at| alphabet.iter().map(move |letter| (at, *letter)))
-                .map(|(at, letter)| splice(at, n_removed, &[letter])),
+                .flat_map(|position| alphabet.iter().map(move |letter| (position, *letter)))
+                .map(|(position, letter)| splice(position, n_removed, &[letter])),
         );
     }
     spellings

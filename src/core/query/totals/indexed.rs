@@ -106,23 +106,23 @@ impl Work for IndexedTotals {
         let Stage::Resolving {
             first,
             resolved,
-            next,
+            next: pending_lookup,
         } = &mut self.stage
         else {
             return Ok(None);
         };
         while resolved.len() < self.groups.keys.len() {
-            let at = resolved.len();
-            let Some((index, ordinals)) = self.groups.ordinals(at, first) else {
+            let key_index = resolved.len();
+            let Some((index, ordinals)) = self.groups.ordinals(key_index, first) else {
                 resolved.push(None);
                 continue;
             };
             let lookup =
-                next.get_or_insert_with(|| Box::new(OrdinalLookup::new(index, ordinals.clone())));
+                pending_lookup.get_or_insert_with(|| Box::new(OrdinalLookup::new(index, ordinals.clone())));
             let Some(values) = lookup.resume(pages)? else {
                 return Ok(None);
             };
-            *next = None;
+            *pending_lookup = None;
             resolved.push(Some(ResolvedOrdinals { ordinals, values }));
         }
         self.groups
@@ -179,7 +179,7 @@ impl KeyCodes {
         match self {
             Self::Missing | Self::Ordinals(_) => u128::from(code),
             Self::Numbers { numbers, .. } => {
-                let number = code.checked_sub(1).and_then(|at| numbers.get(at as usize));
+                let number = code.checked_sub(1).and_then(|position| numbers.get(position as usize));
                 number.map_or(0, |number| 1 << 64 | u128::from(*number))
             }
         }
@@ -237,14 +237,14 @@ impl CodedGroups {
     fn offer(&mut self, rows: &Rows<'_>) {
         self.find_groups(rows);
         let width = self.folds.len();
-        for (at, fold) in self.folds.iter().enumerate() {
+        for (fold_index, fold) in self.folds.iter().enumerate() {
             let sum = match fold {
                 CodedFold::Count => None,
                 CodedFold::Sum(column, Some(kind)) => rows.columns.get(*column).zip(Some(*kind)),
                 CodedFold::Sum(_, None) => continue,
             };
             for (id, row) in self.ids.iter().zip(rows.picked) {
-                let Some(accumulator) = self.accumulators.get_mut(*id as usize * width + at) else {
+                let Some(accumulator) = self.accumulators.get_mut(*id as usize * width + fold_index) else {
                     continue;
                 };
                 match (accumulator, sum) {
@@ -268,12 +268,12 @@ impl CodedGroups {
             .iter_mut()
             .zip(rows.columns)
             .zip(&mut self.parents);
-        for (at, ((key, values), parents)) in keys.enumerate() {
+        for (key_position, ((key, values), parents)) in keys.enumerate() {
             for (id, row) in self.ids.iter_mut().zip(rows.picked) {
                 let code = key.code(values.get(usize::from(*row)));
-                let next = parents.len() as u32;
-                let from = (*id, code);
-                let group = match at.checked_sub(1) {
+                let new_group = parents.len() as u32;
+                let parent_and_code = (*id, code);
+                let group = match key_position.checked_sub(1) {
                     None => {
                         let position = code as usize;
                         if position >= self.by_first_key.len() {
@@ -282,7 +282,7 @@ impl CodedGroups {
                         match self.by_first_key.get_mut(position) {
                             Some(entry) => {
                                 if *entry == 0 {
-                                    *entry = next + 1;
+                                    *entry = new_group + 1;
                                 }
                                 *entry - 1
                             }
@@ -290,13 +290,13 @@ impl CodedGroups {
                         }
                     }
                     Some(key_index) => match self.by_later_keys.get_mut(key_index) {
-                        Some(groups) => *groups.entry(from).or_insert(next),
+                        Some(groups) => *groups.entry(parent_and_code).or_insert(new_group),
                         None => 0,
                     },
                 };
-                if group == next {
-                    parents.push(from);
-                    if at == last {
+                if group == new_group {
+                    parents.push(parent_and_code);
+                    if key_position == last {
                         self.accumulators.extend(new_accumulators(&self.plan));
                     }
                 }
@@ -310,9 +310,9 @@ impl CodedGroups {
         let mut group = group;
         let mut codes: Vec<u32> = Vec::with_capacity(self.keys.len());
         for parents in self.parents.iter().rev() {
-            let (from, code) = parents.get(group).copied().unwrap_or((0, 0));
+            let (parent_group, code) = parents.get(group).copied().unwrap_or((0, 0));
             codes.push(code);
-            group = from as usize;
+            group = parent_group as usize;
         }
         codes.reverse();
         codes
@@ -374,20 +374,20 @@ impl CodedGroups {
 }
 
 fn decode_value(code: u32, key: &KeyCodes, resolved: Option<&ResolvedOrdinals>) -> Value {
-    let Some(at) = code.checked_sub(1) else {
+    let Some(position) = code.checked_sub(1) else {
         return Value::Null;
     };
     match key {
         KeyCodes::Missing => Value::Null,
         KeyCodes::Ordinals(_) => {
             let value = resolved.and_then(|resolved| {
-                let at = resolved.ordinals.binary_search(&at).ok()?;
-                resolved.values.get(at).cloned()
+                let position = resolved.ordinals.binary_search(&position).ok()?;
+                resolved.values.get(position).cloned()
             });
             value.unwrap_or(Value::Null)
         }
         KeyCodes::Numbers { kind, numbers, .. } => {
-            let number = numbers.get(at as usize);
+            let number = numbers.get(position as usize);
             let value = number.and_then(|number| value_of_number(*kind, *number));
             value.unwrap_or(Value::Null)
         }

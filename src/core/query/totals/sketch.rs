@@ -37,8 +37,8 @@ impl Sketch {
         );
     }
 
-    fn add_bucket(&mut self, at: u32, partial: Bucket) {
-        let merged = self.buckets.entry(at).or_insert(Bucket {
+    fn add_bucket(&mut self, bucket_key: u32, partial: Bucket) {
+        let merged = self.buckets.entry(bucket_key).or_insert(Bucket {
             n_values: 0,
             ..partial
         });
@@ -48,8 +48,8 @@ impl Sketch {
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
-        for (at, partial) in &other.buckets {
-            self.add_bucket(*at, *partial);
+        for (bucket_key, partial) in &other.buckets {
+            self.add_bucket(*bucket_key, *partial);
         }
     }
 
@@ -58,14 +58,14 @@ impl Sketch {
         let n_values: u64 = self.buckets.values().map(|bucket| bucket.n_values).sum();
         // The 1-based rank.
         let rank = ((share * n_values as f64).ceil() as u64).clamp(1, n_values.max(1));
-        let mut before = 0;
+        let mut n_before = 0;
         for bucket in self.buckets.values() {
-            if before + bucket.n_values >= rank {
+            if n_before + bucket.n_values >= rank {
                 let steps = (bucket.n_values - 1).max(1) as f64;
-                let fraction = (rank - before - 1) as f64 / steps;
+                let fraction = (rank - n_before - 1) as f64 / steps;
                 return Some(bucket.min + (bucket.max - bucket.min) * fraction);
             }
-            before += bucket.n_values;
+            n_before += bucket.n_values;
         }
         None
     }

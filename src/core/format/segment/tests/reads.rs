@@ -45,7 +45,7 @@ fn seal_every_type_reads_back_the_same_rows() {
 
 /// Sorted batches, as from a bulk load, take the zero-copy path.
 #[test]
-fn seal_of_large_batches_in_order_makes_the_same_segment_as_of_shuffled_rows() {
+fn sorted_and_shuffled_rows_seal_to_the_same_segment() {
     for kind in kinds() {
         let mut sample = sample(kind, &all_types(), 9_003, 5);
         let parts = [(0, 5_000), (5_000, 4_003)].map(|(start, n)| sample.rows.slice(start, n));
