@@ -59,9 +59,9 @@ impl PreparedQuery {
     /// # Panics
     /// If `row.len() != dims`; callers bind dimensions first.
     pub fn distance(&self, row: &[f32]) -> f32 {
-        let mut out = [0.0];
-        self.distances(row, &mut out);
-        out[0]
+        let mut distances = [0.0];
+        self.distances(row, &mut distances);
+        distances[0]
     }
 
     /// Like [`Self::distance`], but always finite: falls back to `f64` on overflow.
@@ -83,30 +83,30 @@ impl PreparedQuery {
         }
     }
 
-    /// Computes the distance to each row: `rows` is `[n, dims]` in row-major order, `out` is `[n]`.
+    /// Computes the distance to each row: `rows` is `[n, dims]` in row-major order, `distances` is `[n]`.
     ///
     /// # Panics
     /// If `rows.len() != out.len() * dims`; callers bind dimensions first.
-    pub fn distances(&self, rows: &[f32], out: &mut [f32]) {
-        kernel::assert_shape(&self.query, rows, out);
+    pub fn distances(&self, rows: &[f32], distances: &mut [f32]) {
+        kernel::assert_shape(&self.query, rows, distances);
         match self.metric {
-            DistanceMetric::Cosine => self.cosine_distances(rows, out),
+            DistanceMetric::Cosine => self.cosine_distances(rows, distances),
             DistanceMetric::EuclideanSquared => {
-                self.kernels.l2_squared(&self.query, rows, out);
+                self.kernels.l2_squared(&self.query, rows, distances);
             }
             DistanceMetric::DotProduct => {
-                self.kernels.dot(&self.query, rows, out);
-                self.finish(rows, out, |_, dot| metric::dot_product(dot));
+                self.kernels.dot(&self.query, rows, distances);
+                self.finish(rows, distances, |_, dot| metric::dot_product(dot));
             }
         }
     }
 
-    fn cosine_distances(&self, rows: &[f32], out: &mut [f32]) {
+    fn cosine_distances(&self, rows: &[f32], distances: &mut [f32]) {
         let mut norms = [0.0; COSINE_BLOCK_ROWS];
-        let mut rest = rows;
-        for block_out in out.chunks_mut(COSINE_BLOCK_ROWS) {
+        let mut remaining_rows = rows;
+        for block_out in distances.chunks_mut(COSINE_BLOCK_ROWS) {
             let block;
-            (block, rest) = rest.split_at(block_out.len() * self.dims());
+            (block, remaining_rows) = remaining_rows.split_at(block_out.len() * self.dims());
             let norms = &mut norms[..block_out.len()];
             self.kernels
                 .dot_and_norm(&self.query, block, block_out, norms);

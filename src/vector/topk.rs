@@ -113,8 +113,8 @@ impl<T: Ord, D: Distance> TopK<T, D> {
 
     /// Returns the pairs, sorted by distance and then tiebreaker.
     pub fn into_sorted(self) -> Vec<(D, T)> {
-        let sorted = self.heap.into_sorted_vec();
-        sorted
+        let candidates = self.heap.into_sorted_vec();
+        candidates
             .into_iter()
             .map(|candidate| (candidate.distance, candidate.tiebreaker))
             .collect()

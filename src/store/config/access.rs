@@ -119,13 +119,13 @@ pub struct UsageSettings {
 
 impl Default for UsageSettings {
     fn default() -> Self {
-        let free = Price::default();
+        let zero_price = Price::default();
         Self {
             flush_secs: 30,
-            read_price: free,
-            write_price: free,
-            transfer_price: free,
-            storage_price: free,
+            read_price: zero_price,
+            write_price: zero_price,
+            transfer_price: zero_price,
+            storage_price: zero_price,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::values::Secret;
 
-const PREFIXES: [&str; 6] = [
+const VARIABLE_PREFIXES: [&str; 6] = [
     "AWS_",
     "GOOGLE_",
     "AZURE_",
@@ -39,11 +39,11 @@ impl Environment {
 
 impl<'a> FromIterator<(&'a str, &'a str)> for Environment {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(variables: I) -> Self {
-        let relevant = variables.into_iter().filter(|(name, value)| {
-            !value.is_empty() && PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        let relevant_variables = variables.into_iter().filter(|(name, value)| {
+            !value.is_empty() && VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         });
         Self(
-            relevant
+            relevant_variables
                 .map(|(name, value)| (name.to_owned(), Secret::new(value)))
                 .collect(),
         )

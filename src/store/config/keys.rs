@@ -198,13 +198,13 @@ pub(super) fn find(name: &str) -> Option<&'static Key> {
         .find(|key| key.name == name || key.unitless_name == Some(name))
 }
 
-/// Returns the known name closest to `unknown`, ignoring case. Known names are formatted with `spell`.
-pub(super) fn nearest(unknown: &str, spell: impl Fn(&str) -> String) -> String {
-    let unknown = lowercase_prefix(unknown);
+/// Returns the known name closest to `unknown_name`, ignoring case. Known names are formatted with `spell`.
+pub(super) fn nearest_name(unknown_name: &str, spell: impl Fn(&str) -> String) -> String {
+    let unknown_name = lowercase_prefix(unknown_name);
     KEYS.iter()
         .flat_map(Key::names)
         .map(spell)
-        .min_by_key(|name| strsim::damerau_levenshtein(&name.to_lowercase(), &unknown))
+        .min_by_key(|name| strsim::damerau_levenshtein(&name.to_lowercase(), &unknown_name))
         .unwrap_or_default()
 }
 

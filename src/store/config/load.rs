@@ -53,7 +53,7 @@ pub fn resolve(
     assignments.extend(source::from_flags(flags));
 
     settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_level));
-    complete(settings, &assignments, problems)
+    apply_and_validate(settings, &assignments, problems)
 }
 
 /// Resolves the settings of an embedded engine from (`section.key`, value) pairs and the cloud providers' variables. The
@@ -70,7 +70,7 @@ pub fn from_options<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -
         })
         .collect();
     let environment: Vec<_> = environment().collect();
-    complete(defaults(&environment), &assignments, Vec::new())
+    apply_and_validate(defaults(&environment), &assignments, Vec::new())
 }
 
 fn defaults(environment: &[(OsString, OsString)]) -> Settings {
@@ -84,7 +84,7 @@ fn defaults(environment: &[(OsString, OsString)]) -> Settings {
 }
 
 /// Applies the assignments in order and validates the result.
-fn complete(
+fn apply_and_validate(
     mut settings: Settings,
     assignments: &[Assignment],
     mut problems: Vec<String>,
@@ -106,8 +106,8 @@ fn complete(
 /// Whether the assignment overrides `RUST_LOG`. A default value in a file does not, since the sample file lists every key.
 fn sets_level(assignment: &Assignment) -> bool {
     let is_default = assignment.value.text() == Some(LogSettings::default().level.as_str());
-    let in_file = matches!(assignment.origin, Origin::File { .. });
-    assignment.name == "log.level" && !(in_file && is_default)
+    let is_from_file = matches!(assignment.origin, Origin::File { .. });
+    assignment.name == "log.level" && !(is_from_file && is_default)
 }
 
 fn apply(settings: &mut Settings, assignment: &Assignment) -> Result<(), String> {
@@ -144,10 +144,10 @@ fn check_single_name(assignment: &Assignment, assignments: &[Assignment]) -> Res
 }
 
 fn describe_unknown(assignment: &Assignment) -> String {
-    let nearest = match &assignment.origin {
-        Origin::Environment { variable } => keys::nearest(variable, source::variable_name),
+    let nearest_name = match &assignment.origin {
+        Origin::Environment { variable } => keys::nearest_name(variable, source::variable_name),
         Origin::File { .. } | Origin::Flag | Origin::Program => {
-            keys::nearest(&assignment.name, str::to_owned)
+            keys::nearest_name(&assignment.name, str::to_owned)
         }
     };
     let is_nested = assignment.value == RawValue::Other("table") && assignment.name.contains('.');
@@ -157,7 +157,7 @@ fn describe_unknown(assignment: &Assignment) -> String {
         ""
     };
     format!(
-        "{} is unknown{hint}: the nearest known one is `{nearest}`",
+        "{} is unknown{hint}: the nearest known one is `{nearest_name}`",
         describe_assignment(assignment)
     )
 }
@@ -186,14 +186,14 @@ fn to_error(problems: &[String]) -> Option<Error> {
         ),
     };
     let error = Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
-    let add = |error: Error, problem: &String| error.with_fact(Fact::Problem(problem.into()));
-    Some(problems.iter().fold(error, add))
+    let add_problem = |error: Error, problem: &String| error.with_fact(Fact::Problem(problem.into()));
+    Some(problems.iter().fold(error, add_problem))
 }
 
 /// Reads the file; `None` if the default file does not exist.
 fn read_file(file: Option<&Path>) -> Result<Option<String>> {
     let path = file.unwrap_or(Path::new(DEFAULT_FILE));
-    let refuse =
+    let invalid_file_error =
         |message: String| Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
     let handle = match std::fs::File::open(path) {
         Ok(handle) => handle,
@@ -202,7 +202,7 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
         }
         Err(error) => {
             let message = format!("cannot open the settings file `{}`", path.display());
-            return Err(refuse(message).with_source(error));
+            return Err(invalid_file_error(message).with_source(error));
         }
     };
     let mut text = String::new();
@@ -211,10 +211,10 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
         .read_to_string(&mut text)
         .map_err(|error| {
             let message = format!("cannot read the settings file `{}`", path.display());
-            refuse(message).with_source(error)
+            invalid_file_error(message).with_source(error)
         })?;
     if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(refuse(format!(
+        return Err(invalid_file_error(format!(
             "settings file `{}` is too large: expected at most {FILE_BYTES_MAX} bytes",
             path.display()
         )));

@@ -88,15 +88,15 @@ pub(super) enum Origin {
 const TEST_PREFIX: &str = "ELACSYM_TEST_";
 /// Prefix of variables naming test and benchmark data directories; not settings either.
 const DATA_PREFIX: &str = "ELACSYM_DATA_";
-const PREFIX: &str = "ELACSYM_";
+const VARIABLE_PREFIX: &str = "ELACSYM_";
 /// Client variables: the server URL and API key.
-const CLIENT: [&str; 2] = ["ELACSYM_URL", "ELACSYM_API_KEY"];
+const CLIENT_VARIABLES: [&str; 2] = ["ELACSYM_URL", "ELACSYM_API_KEY"];
 /// The conventional Rust log filter.
 const RUST_LOG: &str = "RUST_LOG";
 
 /// Returns the environment variable for a key.
 pub(super) fn variable_name(name: &str) -> String {
-    format!("{PREFIX}{}", name.replace('.', "__").to_uppercase())
+    format!("{VARIABLE_PREFIX}{}", name.replace('.', "__").to_uppercase())
 }
 
 /// Returns `RUST_LOG`; `None` if empty or unset.
@@ -124,25 +124,25 @@ pub(super) fn from_environment(
         .into_iter()
         .filter_map(|(variable, value)| {
             let variable = variable.to_str()?.to_owned();
-            let is_setting = variable.starts_with(PREFIX)
+            let is_setting = variable.starts_with(VARIABLE_PREFIX)
                 && ![TEST_PREFIX, DATA_PREFIX]
                     .iter()
                     .any(|other| variable.starts_with(other))
-                && !CLIENT.contains(&variable.as_str())
+                && !CLIENT_VARIABLES.contains(&variable.as_str())
                 && (variable.contains("__") || !is_service_link(&variable, &value));
             if !is_setting {
                 return None;
             }
-            let dotted = variable[PREFIX.len()..]
+            let dotted_name = variable[VARIABLE_PREFIX.len()..]
                 .replacen("__", ".", 1)
                 .to_lowercase();
-            let is_canonical = variable_name(&dotted) == variable;
+            let is_canonical = variable_name(&dotted_name) == variable;
             let value = value
                 .into_string()
                 .map_or(RawValue::Other("text that is not UTF-8"), RawValue::Untyped);
             Some(Assignment {
                 name: if is_canonical {
-                    dotted
+                    dotted_name
                 } else {
                     variable.clone()
                 },
@@ -245,6 +245,6 @@ fn to_raw_value(value: &DeValue<'_>) -> RawValue {
 }
 
 fn line_number(text: &str, offset: usize) -> usize {
-    let before = text.as_bytes().iter().take(offset);
-    1 + before.filter(|byte| **byte == b'\n').count()
+    let bytes_before = text.as_bytes().iter().take(offset);
+    1 + bytes_before.filter(|byte| **byte == b'\n').count()
 }

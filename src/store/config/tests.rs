@@ -259,7 +259,7 @@ fn wrong_type_names_key_expected_and_found() {
 }
 
 #[test]
-fn numbers_of_file_take_underscores_and_bases() {
+fn numbers_in_the_file_accept_underscores_and_radix_prefixes() {
     let settings = from_file("[tail]\nslow_bytes = 1_000\nmax_bytes = 0x800").expect("valid");
     assert_eq!(
         (settings.tail.slow_bytes, settings.tail.max_bytes),
@@ -361,7 +361,7 @@ fn public_address_without_key_is_refused_with_advice() {
 }
 
 #[test]
-fn rules_between_keys_are_checked() {
+fn out_of_range_and_conflicting_settings_are_refused() {
     let cases: &[(&str, &str)] = &[
         (
             "[server]\nmax_body_bytes = 268435457",

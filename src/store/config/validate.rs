@@ -44,7 +44,7 @@ pub fn violations(settings: &Settings) -> Vec<String> {
 }
 
 fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
-    let positive = [
+    let positive_settings = [
         ("server.max_body_bytes", settings.server.max_body_bytes),
         (
             "server.request_timeout_ms",
@@ -79,7 +79,7 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
         ),
         ("query.max_concurrent", settings.query.max_concurrent as u64),
     ];
-    for (name, value) in positive {
+    for (name, value) in positive_settings {
         if value == 0 {
             problems.push(format!("`{name}` is 0: expected at least 1"));
         }
@@ -153,8 +153,8 @@ fn check_browsers(settings: &Settings, problems: &mut Vec<String>) {
         }
     }
     for host in &settings.server.allowed_hosts {
-        let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if host != "*" && (host.is_empty() || !host.bytes().all(is_legal)) {
+        let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if host != "*" && (host.is_empty() || !host.bytes().all(is_host_byte)) {
             problems.push(format!(
                 "`server.allowed_hosts`: expected a name such as `search.internal`, without a scheme or port, found `{host}`"
             ));
@@ -178,11 +178,11 @@ fn is_origin(text: &str) -> bool {
 
 fn check_digests(auth: &AuthSettings, problems: &mut Vec<String>) {
     for (idx, digest) in auth.key_digests.iter().enumerate() {
-        let earlier = auth.key_digests.iter().take(idx);
-        let mut earlier = earlier.filter(|other| {
+        let earlier_digests = auth.key_digests.iter().take(idx);
+        let mut earlier_digests = earlier_digests.filter(|other| {
             other.sha256 == digest.sha256 || (other.name.is_some() && other.name == digest.name)
         });
-        if earlier.next().is_some() {
+        if earlier_digests.next().is_some() {
             problems.push(format!(
                 "`auth.key_digests` entry {} (`{}`) repeats the digest or the name of an earlier one",
                 idx + 1,

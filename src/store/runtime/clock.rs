@@ -36,10 +36,10 @@ impl Clock for SystemClock {
         reason = "the one place that reads the wall clock"
     )]
     fn now(&self) -> Timestamp {
-        let ms = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
+        let to_ms = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         Timestamp(match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(after) => ms(after),
-            Err(before) => -ms(before.duration()),
+            Ok(after) => to_ms(after),
+            Err(before) => -to_ms(before.duration()),
         })
     }
 
@@ -126,12 +126,12 @@ impl SeededEntropy {
     ///
     /// Source: Steele, Lea, Flood, Fast Splittable Pseudorandom Number Generators (2014).
     fn next_u64(&self) -> u64 {
-        const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        let count = self.state.fetch_add(STEP, Ordering::SeqCst);
-        let mixed = count.wrapping_add(STEP);
-        let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+        let previous_state = self.state.fetch_add(GOLDEN_GAMMA, Ordering::SeqCst);
+        let bits = previous_state.wrapping_add(GOLDEN_GAMMA);
+        let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        bits ^ (bits >> 31)
     }
 }
 

@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn run_that_panics_is_internal_and_thread_survives() {
+    async fn panicking_job_returns_an_internal_error_and_the_thread_survives() {
         let pool = pool(1);
         let error = pool
             .run(|| assert_eq!(1, 2, "planted"))
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn run_many_beyond_queue_keeps_order() {
+    async fn run_many_keeps_order_with_more_jobs_than_the_queue_holds() {
         let n_parts = 4 * QUEUE_JOBS_PER_THREAD;
         let parts: Vec<_> = (0..n_parts).map(|idx| move || idx).collect();
         let results = pool(2).run_many(parts).await.expect("no panic");

@@ -26,8 +26,8 @@ impl Wake for Wakeup {
 pub async fn after_ready_tasks() {
     let wakeup = Arc::new(Wakeup::default());
     let waker = Waker::from(Arc::clone(&wakeup));
-    let mut yielding = pin!(tokio::task::yield_now());
-    if yielding
+    let mut yield_future = pin!(tokio::task::yield_now());
+    if yield_future
         .as_mut()
         .poll(&mut Context::from_waker(&waker))
         .is_ready()

@@ -43,7 +43,7 @@ impl EventLoops {
             0 => n_cores(),
             n => n,
         };
-        let start = |_| {
+        let start_loop = |_| {
             let runtime = Builder::new_multi_thread()
                 .worker_threads(1)
                 .thread_name("connections")
@@ -60,7 +60,7 @@ impl EventLoops {
             let open = Arc::default();
             Ok(EventLoop { runtime, open })
         };
-        Ok(Self((0..n_loops).map(start).collect::<Result<_>>()?))
+        Ok(Self((0..n_loops).map(start_loop).collect::<Result<_>>()?))
     }
 
     /// Assigns a connection to the least loaded loop.
@@ -68,10 +68,10 @@ impl EventLoops {
     /// # Panics
     /// If there are no loops and no current runtime.
     pub fn assign(&self) -> Assignment {
-        let fewest = self.0.iter().min_by_key(|one| Arc::strong_count(&one.open));
+        let least_loaded = self.0.iter().min_by_key(|event_loop| Arc::strong_count(&event_loop.open));
         Assignment {
-            runtime: fewest.map_or_else(Handle::current, |one| one.runtime.handle().clone()),
-            _open: fewest.map(|one| Arc::clone(&one.open)),
+            runtime: least_loaded.map_or_else(Handle::current, |event_loop| event_loop.runtime.handle().clone()),
+            _open: least_loaded.map(|event_loop| Arc::clone(&event_loop.open)),
         }
     }
 }

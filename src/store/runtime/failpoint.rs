@@ -174,12 +174,12 @@ mod armed {
         /// The first hit that fires, counted from 1.
         hit: u64,
         /// Whether later hits fire too.
-        lasting: bool,
+        repeats: bool,
     }
 
     #[derive(Debug)]
     struct ArmedPoint {
-        order: Spec,
+        spec: Spec,
         arrivals: AtomicU64,
     }
 
@@ -196,16 +196,16 @@ mod armed {
         let Some(text) = std::env::var_os(VARIABLE) else {
             return Ok(());
         };
-        let order = parse(&text.to_string_lossy())?;
+        let spec = parse(&text.to_string_lossy())?;
         ARMED.get_or_init(|| ArmedPoint {
-            order,
+            spec,
             arrivals: AtomicU64::new(0),
         });
         Ok(())
     }
 
     fn parse(text: &str) -> Result<Spec> {
-        let refuse = |expected: &str| {
+        let spec_error = |expected: &str| {
             Error::invalid(format!(
                 "{VARIABLE}: expected {expected}, found `{text}`; an example is `w3=die-before@2`"
             ))
@@ -213,19 +213,19 @@ mod armed {
         let names = |names: &[&str]| format!("one of {}", names.join(", "));
         let (point, rest) = text
             .split_once('=')
-            .ok_or_else(|| refuse("POINT=ACTION@HIT"))?;
+            .ok_or_else(|| spec_error("POINT=ACTION@HIT"))?;
         let (action, hit) = rest
             .split_once('@')
-            .ok_or_else(|| refuse("POINT=ACTION@HIT"))?;
+            .ok_or_else(|| spec_error("POINT=ACTION@HIT"))?;
         let point = FailPoint::ALL
             .into_iter()
             .find(|known| known.name() == point)
-            .ok_or_else(|| refuse(&names(&FailPoint::ALL.map(FailPoint::name))))?;
+            .ok_or_else(|| spec_error(&names(&FailPoint::ALL.map(FailPoint::name))))?;
         let action = Action::ALL
             .into_iter()
             .find(|known| known.name() == action)
-            .ok_or_else(|| refuse(&names(&Action::ALL.map(Action::name))))?;
-        let (hit, lasting) = match hit.strip_suffix('+') {
+            .ok_or_else(|| spec_error(&names(&Action::ALL.map(Action::name))))?;
+        let (hit, repeats) = match hit.strip_suffix('+') {
             Some(hit) => (hit, true),
             None => (hit, false),
         };
@@ -233,32 +233,32 @@ mod armed {
         Ok(Spec {
             point,
             action,
-            hit: hit.ok_or_else(|| refuse("a hit from 1"))?,
-            lasting,
+            hit: hit.ok_or_else(|| spec_error("a hit from 1"))?,
+            repeats,
         })
     }
 
     impl Spec {
         fn fires_at(self, arrival: u64) -> bool {
-            arrival == self.hit || (self.lasting && arrival > self.hit)
+            arrival == self.hit || (self.repeats && arrival > self.hit)
         }
     }
 
     impl ArmedPoint {
         fn arrive(&self) -> bool {
             let arrival = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
-            self.order.fires_at(arrival)
+            self.spec.fires_at(arrival)
         }
     }
 
     fn armed(point: FailPoint) -> Option<&'static ArmedPoint> {
-        ARMED.get().filter(|armed| armed.order.point == point)
+        ARMED.get().filter(|armed| armed.spec.point == point)
     }
 
     /// Records a hit of a failpoint.
     pub fn reach(point: FailPoint) -> Arrival {
-        let struck = armed(point).filter(|armed| armed.arrive());
-        Arrival(struck.map(|armed| (point, armed.order.action)))
+        let fired_point = armed(point).filter(|armed| armed.arrive());
+        Arrival(fired_point.map(|armed| (point, armed.spec.action)))
     }
 
     /// Records a hit and returns whether the failpoint forces a passing check to fail.
@@ -268,9 +268,9 @@ mod armed {
 
     /// Hits a failpoint that fires only after `forces` has failed its check.
     pub fn reach_forced(point: FailPoint) -> Arrival {
-        let forced =
-            armed(point).filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.order.hit);
-        Arrival(forced.map(|armed| (point, armed.order.action)))
+        let forced_point =
+            armed(point).filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.spec.hit);
+        Arrival(forced_point.map(|armed| (point, armed.spec.action)))
     }
 
     impl Arrival {
@@ -341,11 +341,11 @@ mod armed {
         fn valid_failpoint_spec_is_parsed() {
             for point in FailPoint::ALL {
                 for action in Action::ALL {
-                    for (hit, lasting) in [("1", false), ("20+", true)] {
+                    for (hit, repeats) in [("1", false), ("20+", true)] {
                         let text = format!("{}={}@{hit}", point.name(), action.name());
-                        let order = parse(&text).expect("an order");
-                        assert_eq!((order.point, order.action), (point, action), "{text}");
-                        assert_eq!(order.lasting, lasting, "{text}");
+                        let spec = parse(&text).expect("an order");
+                        assert_eq!((spec.point, spec.action), (point, action), "{text}");
+                        assert_eq!(spec.repeats, repeats, "{text}");
                     }
                 }
             }
@@ -370,12 +370,12 @@ mod armed {
 
         #[test]
         fn failpoint_fires_once_or_repeatedly_with_a_plus_suffix() {
-            let once = parse("w1=error-before@2").expect("an order");
-            let struck: Vec<bool> = (1..=4).map(|arrival| once.fires_at(arrival)).collect();
-            assert_eq!(struck, [false, true, false, false]);
-            let lasting = parse("w1=error-before@2+").expect("an order");
-            let struck: Vec<bool> = (1..=4).map(|arrival| lasting.fires_at(arrival)).collect();
-            assert_eq!(struck, [false, true, true, true]);
+            let single_spec = parse("w1=error-before@2").expect("an order");
+            let firings: Vec<bool> = (1..=4).map(|arrival| single_spec.fires_at(arrival)).collect();
+            assert_eq!(firings, [false, true, false, false]);
+            let repeating_spec = parse("w1=error-before@2+").expect("an order");
+            let firings: Vec<bool> = (1..=4).map(|arrival| repeating_spec.fires_at(arrival)).collect();
+            assert_eq!(firings, [false, true, true, true]);
         }
 
         #[tokio::test]

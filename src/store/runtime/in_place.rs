@@ -55,8 +55,8 @@ impl<F: Future> Future for RepollFuture<F> {
         this.relay.task.register(cx.waker());
         for _ in 0..POLLS_MAX {
             this.relay.state.store(RUNNING, Ordering::SeqCst);
-            let mut within = Context::from_waker(&this.waker);
-            if let Poll::Ready(output) = this.future.as_mut().poll(&mut within) {
+            let mut relay_context = Context::from_waker(&this.waker);
+            if let Poll::Ready(output) = this.future.as_mut().poll(&mut relay_context) {
                 return Poll::Ready(output);
             }
             if this.relay.end_poll() {
@@ -93,8 +93,8 @@ impl Wake for Relay {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let (order, failed) = (Ordering::SeqCst, Ordering::SeqCst);
-        let was = self.state.compare_exchange(RUNNING, WOKEN, order, failed);
-        if was == Err(IDLE) {
+        let previous_state = self.state.compare_exchange(RUNNING, WOKEN, order, failed);
+        if previous_state == Err(IDLE) {
             self.task.wake();
         }
     }

@@ -20,9 +20,9 @@ pub fn memory_bytes() -> u64 {
 
 /// Returns the size and its source. `physical` is the machine's, for systems without `/proc`.
 fn detect(root: &Path, physical: Option<u64>) -> (u64, &'static str) {
-    let read = |path: &Path| std::fs::read_to_string(root.join(path)).ok();
-    let machine = read("proc/meminfo".as_ref()).and_then(|text| parse_meminfo(&text));
-    let groups = read("proc/self/cgroup".as_ref()).unwrap_or_default();
+    let read_file = |path: &Path| std::fs::read_to_string(root.join(path)).ok();
+    let machine_memory = read_file("proc/meminfo".as_ref()).and_then(|text| parse_meminfo(&text));
+    let cgroups = read_file("proc/self/cgroup".as_ref()).unwrap_or_default();
     // Versions 2 and 1. A limit binds all groups below it, and a container may see its own group as the root.
     let hierarchies = [
         ("", "sys/fs/cgroup", "memory.max"),
@@ -31,23 +31,23 @@ fn detect(root: &Path, physical: Option<u64>) -> (u64, &'static str) {
     let files = hierarchies
         .into_iter()
         .flat_map(|(controller, mount, file)| {
-            let own_group = Path::new(cgroup_path(&groups, controller).unwrap_or_default());
+            let own_group = Path::new(cgroup_path(&cgroups, controller).unwrap_or_default());
             own_group
                 .ancestors()
                 .map(move |group| Path::new(mount).join(group).join(file))
         });
-    let limits = files.filter_map(|file| read(&file)?.trim().parse().ok());
+    let limits = files.filter_map(|file| read_file(&file)?.trim().parse().ok());
     let limits = limits.map(|bytes| (bytes, "cgroup"));
-    let machine = machine.or(physical).map(|bytes| (bytes, "machine"));
+    let machine_memory = machine_memory.or(physical).map(|bytes| (bytes, "machine"));
     limits
-        .chain(machine)
+        .chain(machine_memory)
         .min()
         .unwrap_or((FALLBACK_BYTES, "assumed"))
 }
 
 /// The relative path of the group for a controller, from lines such as `4:cpu,memory:/a/b`.
-fn cgroup_path<'a>(groups: &'a str, controller: &str) -> Option<&'a str> {
-    groups.lines().find_map(|line| {
+fn cgroup_path<'a>(cgroups: &'a str, controller: &str) -> Option<&'a str> {
+    cgroups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         let has_controller = controllers.split(',').any(|name| name == controller);
         has_controller.then(|| path.trim_start_matches('/'))
@@ -55,10 +55,10 @@ fn cgroup_path<'a>(groups: &'a str, controller: &str) -> Option<&'a str> {
 }
 
 fn parse_meminfo(text: &str) -> Option<u64> {
-    let rest = text
+    let total_text = text
         .lines()
         .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = rest.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    let kib: u64 = total_text.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1_024)
 }
 
@@ -79,49 +79,49 @@ mod tests {
 
     #[test]
     fn memory_is_the_smaller_of_machine_and_container() {
-        let machine = ("proc/meminfo", "MemFree:  1 kB\nMemTotal:       2048 kB\n");
+        let meminfo = ("proc/meminfo", "MemFree:  1 kB\nMemTotal:       2048 kB\n");
         let max = "sys/fs/cgroup/memory.max";
         check(&[], FALLBACK_BYTES);
-        check(&[machine], 2 << 20);
-        check(&[machine, (max, "max\n")], 2 << 20);
-        check(&[machine, (max, "1048576\n")], 1 << 20);
+        check(&[meminfo], 2 << 20);
+        check(&[meminfo, (max, "max\n")], 2 << 20);
+        check(&[meminfo, (max, "1048576\n")], 1 << 20);
         let older = "sys/fs/cgroup/memory/memory.limit_in_bytes";
-        check(&[machine, (older, "9223372036854771712\n")], 2 << 20);
-        check(&[machine, (older, "4096\n")], 4_096);
+        check(&[meminfo, (older, "9223372036854771712\n")], 2 << 20);
+        check(&[meminfo, (older, "4096\n")], 4_096);
     }
 
     #[test]
     fn memory_is_the_lowest_limit_of_the_cgroup_and_its_ancestors() {
-        let machine = ("proc/meminfo", "MemTotal: 2048 kB\n");
+        let meminfo = ("proc/meminfo", "MemTotal: 2048 kB\n");
         let own_group = ("proc/self/cgroup", "0::/a.slice/b.service\n");
         let (slice, service) = (
             "sys/fs/cgroup/a.slice/memory.max",
             "sys/fs/cgroup/a.slice/b.service/memory.max",
         );
         check(
-            &[machine, own_group, (service, "300\n"), (slice, "max\n")],
+            &[meminfo, own_group, (service, "300\n"), (slice, "max\n")],
             300,
         );
         check(
-            &[machine, own_group, (service, "300\n"), (slice, "200\n")],
+            &[meminfo, own_group, (service, "300\n"), (slice, "200\n")],
             200,
         );
         check(
             &[
-                machine,
+                meminfo,
                 own_group,
                 ("sys/fs/cgroup/c.slice/memory.max", "1\n"),
             ],
             2 << 20,
         );
         check(
-            &[machine, own_group, ("sys/fs/cgroup/memory.max", "100\n")],
+            &[meminfo, own_group, ("sys/fs/cgroup/memory.max", "100\n")],
             100,
         );
         let older = ("proc/self/cgroup", "5:cpu:/x\n4:blkio,memory:/a/b\n0::/\n");
         check(
             &[
-                machine,
+                meminfo,
                 older,
                 ("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "400\n"),
             ],

@@ -14,22 +14,22 @@ const STEP_BYTES_MAX: u64 = 4 << 20;
 pub struct Meter {
     budget: MemoryBudget,
     /// Bytes the request has reserved outside this meter.
-    held: u64,
+    held_bytes: u64,
     limit: u64,
     charged: Cell<u64>,
-    reserved: Cell<u64>,
+    reserved_bytes: Cell<u64>,
     permits: RefCell<Vec<Permit>>,
 }
 
 impl Meter {
-    /// Creates a meter capped at `limit` bytes, for a request that has already reserved `held` bytes.
-    pub fn new(budget: MemoryBudget, held: u64, limit: u64) -> Self {
+    /// Creates a meter capped at `limit` bytes, for a request that has already reserved `held_bytes`.
+    pub fn new(budget: MemoryBudget, held_bytes: u64, limit: u64) -> Self {
         Self {
             budget,
-            held,
+            held_bytes,
             limit,
             charged: Cell::new(0),
-            reserved: Cell::new(0),
+            reserved_bytes: Cell::new(0),
             permits: RefCell::default(),
         }
     }
@@ -38,25 +38,25 @@ impl Meter {
     ///
     /// Errors: `TooLarge` above the request's limit or the whole budget, `Unavailable` if the budget is exhausted.
     pub fn charge(&self, bytes: u64) -> Result<()> {
-        let charged = self.charged.get().saturating_add(bytes);
-        if charged > self.limit {
+        let charged_bytes = self.charged.get().saturating_add(bytes);
+        if charged_bytes > self.limit {
             let message = format!(
                 "the request is too large once parsed: expected at most {} bytes in memory, found at least \
-                 {charged}; send fewer or larger values at a time",
+                 {charged_bytes}; send fewer or larger values at a time",
                 self.limit
             );
             let error = Error::new(ErrorKind::TooLarge, Code::TooLarge, message);
             return Err(error.with_fact(Fact::Limit(self.limit)));
         }
-        let reserved = self.reserved.get();
-        if charged > reserved {
-            let step = (charged / 4).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
-            let more = step.max(charged - reserved);
-            let permit = self.budget.try_reserve(more, self.held + reserved)?;
+        let reserved_bytes = self.reserved_bytes.get();
+        if charged_bytes > reserved_bytes {
+            let step_bytes = (charged_bytes / 4).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+            let extra_bytes = step_bytes.max(charged_bytes - reserved_bytes);
+            let permit = self.budget.try_reserve(extra_bytes, self.held_bytes + reserved_bytes)?;
             self.permits.borrow_mut().push(permit);
-            self.reserved.set(reserved + more);
+            self.reserved_bytes.set(reserved_bytes + extra_bytes);
         }
-        self.charged.set(charged);
+        self.charged.set(charged_bytes);
         Ok(())
     }
 
@@ -83,7 +83,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn charge_reserves_what_was_counted_until_the_permits_go() {
+    fn charged_bytes_stay_reserved_until_the_permits_are_dropped() {
         let budget = MemoryBudget::new("bodies", 8 * MIB, 1);
         let meter = Meter::new(budget.clone(), 0, 8 * MIB);
         meter.charge(3 * MIB).expect("fits");

@@ -73,10 +73,10 @@ impl Lease {
         };
         let held_bytes = permit.units.num_permits() as u64 * UNIT_BYTES;
         if bytes > held_bytes {
-            let extra = self.budget.try_reserve(bytes - held_bytes, held_bytes)?;
-            permit.units.merge(extra.units);
-            for (share, extra) in permit.shares.iter_mut().zip(extra.shares) {
-                share.merge(extra);
+            let extra_permit = self.budget.try_reserve(bytes - held_bytes, held_bytes)?;
+            permit.units.merge(extra_permit.units);
+            for (share, extra_permit) in permit.shares.iter_mut().zip(extra_permit.shares) {
+                share.merge(extra_permit);
             }
         } else {
             let spare_units = ((held_bytes - bytes) / UNIT_BYTES) as usize;
@@ -126,8 +126,8 @@ impl MemoryBudget {
     pub fn share(&self, holder: &str, eighths: u32) -> Self {
         let units = self.holders.budget_units / 8 * eighths.min(8);
         let mut shares = self.holders.shares.lock();
-        let existing = shares.get(holder).and_then(Weak::upgrade);
-        let share = existing.unwrap_or_else(|| {
+        let existing_share = shares.get(holder).and_then(Weak::upgrade);
+        let share = existing_share.unwrap_or_else(|| {
             // Only holders with a request in flight remain.
             shares.retain(|_, share| share.strong_count() > 0);
             let share = Arc::new(Semaphore::new(units as usize));
@@ -152,7 +152,7 @@ impl MemoryBudget {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES))
             .ok()
             .filter(|units| *units <= self.total_units)
-            .ok_or_else(|| self.too_large(bytes))?;
+            .ok_or_else(|| self.too_large_error(bytes))?;
         let acquire = async {
             // Shares come first, so that a holder above its share does not block the queue of the whole budget.
             let mut shares = Vec::new();
@@ -172,7 +172,7 @@ impl MemoryBudget {
                 "the memory for {} is closed",
                 self.purpose
             ))),
-            None => Err(self.exhausted(bytes, self.wait_ms)),
+            None => Err(self.exhausted_error(bytes, self.wait_ms)),
         }
     }
 
@@ -187,12 +187,12 @@ impl MemoryBudget {
     pub fn try_reserve(&self, bytes: u64, held_bytes: u64) -> Result<Permit> {
         let needed_bytes = bytes.saturating_add(held_bytes);
         if needed_bytes.div_ceil(UNIT_BYTES) > u64::from(self.total_units) {
-            return Err(self.too_large(needed_bytes));
+            return Err(self.too_large_error(needed_bytes));
         }
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
         let acquire = |from: &Arc<Semaphore>| {
             let permit = Arc::clone(from).try_acquire_many_owned(units);
-            permit.map_err(|_| self.exhausted(bytes, 0))
+            permit.map_err(|_| self.exhausted_error(bytes, 0))
         };
         Ok(Permit {
             bytes,
@@ -206,7 +206,7 @@ impl MemoryBudget {
         self.units.available_permits() as u64 * UNIT_BYTES
     }
 
-    fn too_large(&self, bytes: u64) -> Error {
+    fn too_large_error(&self, bytes: u64) -> Error {
         let total_bytes = self.total_bytes();
         let message = format!(
             "memory for {} is smaller than the request: expected at most {total_bytes} bytes, found {bytes}",
@@ -215,7 +215,7 @@ impl MemoryBudget {
         Error::new(ErrorKind::TooLarge, Code::TooLarge, message)
     }
 
-    fn exhausted(&self, bytes: u64, wait_ms: u64) -> Error {
+    fn exhausted_error(&self, bytes: u64, wait_ms: u64) -> Error {
         Error::unavailable(format!(
             "memory for {} is exhausted: could not reserve {bytes} bytes within {wait_ms} ms",
             self.purpose
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn budget_above_four_gib_counts_right() {
+    async fn budget_above_four_gib_does_not_overflow() {
         let budget = MemoryBudget::new("tails", 64 << 30, 1);
         let _held = budget.reserve(63 << 30).await.expect("fits");
         assert_eq!(budget.free_bytes(), 1 << 30);

@@ -117,11 +117,11 @@ impl FairSemaphore {
     fn grant_to_waiters(&self) {
         loop {
             let next = self.0.state.lock().next(&self.0.limits);
-            let Some((key, waiting)) = next else {
+            let Some((key, sender)) = next else {
                 return;
             };
             // Outside the lock: dropping an undelivered permit locks again to release it.
-            drop(waiting.send(self.permit(key)));
+            drop(sender.send(self.permit(key)));
         }
     }
 }
@@ -182,11 +182,11 @@ impl State {
     /// McKenney, Stochastic Fairness Queueing (1990).
     fn shed_longest_queue(&mut self, key: u64) -> bool {
         let queue_len = self.keys.get(&key).map_or(0, |share| share.waiting.len());
-        let longest = self
+        let longest_queue = self
             .keys
             .values_mut()
             .max_by_key(|share| share.waiting.len());
-        match longest {
+        match longest_queue {
             Some(share) if share.waiting.len() > queue_len + 1 => {
                 share.waiting.pop_back();
                 self.n_waiting -= 1;
@@ -230,11 +230,11 @@ impl State {
         if self.n_free == 0 || self.n_waiting == 0 {
             return None;
         }
-        let waiting = self.keys.iter_mut().filter_map(|(key, share)| {
+        let first_waiters = self.keys.iter_mut().filter_map(|(key, share)| {
             let (ticket, _) = share.waiting.front()?;
             (share.n_held < limits.per_key).then_some((share.n_held, *ticket, *key, share))
         });
-        let (_, _, key, share) = waiting.min_by_key(|(n_held, ticket, ..)| (*n_held, *ticket))?;
+        let (_, _, key, share) = first_waiters.min_by_key(|(n_held, ticket, ..)| (*n_held, *ticket))?;
         let (_, sender) = share.waiting.pop_front()?;
         share.n_held += 1;
         self.n_free -= 1;

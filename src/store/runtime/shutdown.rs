@@ -60,12 +60,12 @@ pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()>
 pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()> + Send + 'static> {
     use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close, ctrl_shutdown};
 
-    let failed =
+    let listen_error =
         |error: std::io::Error| Error::internal("cannot listen for Ctrl-C").with_source(error);
-    let mut interrupt = ctrl_c().map_err(failed)?;
-    let mut quit = ctrl_break().map_err(failed)?;
-    let mut close = ctrl_close().map_err(failed)?;
-    let mut terminate = ctrl_shutdown().map_err(failed)?;
+    let mut interrupt = ctrl_c().map_err(listen_error)?;
+    let mut quit = ctrl_break().map_err(listen_error)?;
+    let mut close = ctrl_close().map_err(listen_error)?;
+    let mut terminate = ctrl_shutdown().map_err(listen_error)?;
     Ok(async move {
         tokio::select! {
             _ = interrupt.recv() => {}
@@ -97,7 +97,7 @@ mod tests {
 
     #[cfg(unix)]
     #[tokio::test]
-    async fn signal_to_process_triggers() {
+    async fn termination_signal_triggers_shutdown() {
         for name in ["TERM", "INT"] {
             let shutdown = Shutdown::new();
             let listening = listen_for_signals(shutdown.clone()).expect("handlers");

@@ -92,9 +92,9 @@ pub async fn check(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Vio
 async fn check_once(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Violation> {
     let prefix = format!("conformance/{:032x}/", entropy.next_u128());
     let verdict = check_under(bucket, &prefix).await;
-    let swept = sweep(bucket, &prefix).await;
+    let sweep_result = sweep(bucket, &prefix).await;
     verdict?;
-    swept.map_err(|error| Violation {
+    sweep_result.map_err(|error| Violation {
         check_name: "scratch_removed",
         expected: "the scratch objects to be deleted".to_owned(),
         found: error.to_string(),
@@ -140,18 +140,18 @@ impl Scratch<'_> {
         format!("{}{name}", self.prefix)
     }
 
-    fn expect(&self, holds: bool, expected: &str, found: impl fmt::Debug) -> Result<(), Violation> {
-        if holds {
+    fn expect(&self, is_met: bool, expected: &str, actual: impl fmt::Debug) -> Result<(), Violation> {
+        if is_met {
             return Ok(());
         }
-        Err(self.violation(expected, format!("{found:?}")))
+        Err(self.violation(expected, format!("{actual:?}")))
     }
 
-    fn violation(&self, expected: &str, found: String) -> Violation {
+    fn violation(&self, expected: &str, actual: String) -> Violation {
         Violation {
             check_name: self.check_name,
             expected: expected.to_owned(),
-            found: found.chars().take(2_000).collect(),
+            found: actual.chars().take(2_000).collect(),
             lost: false,
         }
     }
@@ -166,13 +166,13 @@ impl Scratch<'_> {
     /// Checks the outcome of a create.
     fn expect_outcome(
         &self,
-        holds: bool,
+        is_met: bool,
         expected: &str,
-        found: &CreateOutcome,
+        actual: &CreateOutcome,
     ) -> Result<(), Violation> {
-        self.expect(holds, expected, found)
+        self.expect(is_met, expected, actual)
             .map_err(|violation| Violation {
-                lost: matches!(found, CreateOutcome::Unknown(_)),
+                lost: matches!(actual, CreateOutcome::Unknown(_)),
                 ..violation
             })
     }
@@ -204,8 +204,8 @@ impl Scratch<'_> {
                 .must_hold(name, bytes, "the bytes of an earlier attempt")
                 .await;
         }
-        let created = matches!(outcome, CreateOutcome::Created { .. });
-        self.expect_outcome(created, "a create of a new key to be Created", &outcome)
+        let is_created = matches!(outcome, CreateOutcome::Created { .. });
+        self.expect_outcome(is_created, "a create of a new key to be Created", &outcome)
     }
 
     /// Checks that a create of an existing key is rejected. MinIO closes the connection after a rejection, which can lose the next
@@ -224,9 +224,9 @@ impl Scratch<'_> {
     }
 
     async fn must_hold(&self, name: &str, bytes: &Bytes, expected: &str) -> Result<(), Violation> {
-        let found = self.expect_response(self.bucket.get(&self.key(name)).await)?;
-        let found = found.into_bytes();
-        self.expect(found.as_ref() == Some(bytes), expected, found)
+        let actual = self.expect_response(self.bucket.get(&self.key(name)).await)?;
+        let actual = actual.into_bytes();
+        self.expect(actual.as_ref() == Some(bytes), expected, actual)
     }
 
     async fn names(
@@ -240,13 +240,13 @@ impl Scratch<'_> {
             .bucket
             .list(&self.key(prefix), start_after.as_deref(), limit)
             .await;
-        let strip = |key: String| {
+        let strip_prefix = |key: String| {
             key.strip_prefix(&self.prefix)
                 .map(str::to_owned)
                 .unwrap_or(key)
         };
         let rows = self.expect_response(rows)?;
-        Ok(rows.into_iter().map(|row| strip(row.key)).collect())
+        Ok(rows.into_iter().map(|row| strip_prefix(row.key)).collect())
     }
 }
 
@@ -283,29 +283,29 @@ async fn judge_race(
     outcomes: Vec<Result<CreateOutcome, Violation>>,
 ) -> Result<(), Violation> {
     let mut winners = Vec::new();
-    let mut unknown = Vec::new();
+    let mut unknown_racers = Vec::new();
     for (racer, outcome) in outcomes.into_iter().enumerate() {
         match outcome? {
             CreateOutcome::Created { .. } => winners.push(racer),
             CreateOutcome::Exists => {}
-            CreateOutcome::Unknown(_) => unknown.push(racer),
+            CreateOutcome::Unknown(_) => unknown_racers.push(racer),
         }
     }
-    let has_one_winner = winners.len() == 1 || (winners.is_empty() && !unknown.is_empty());
-    let found = format!("{} of {RACERS}: {winners:?}", winners.len());
+    let has_one_winner = winners.len() == 1 || (winners.is_empty() && !unknown_racers.is_empty());
+    let actual = format!("{} of {RACERS}: {winners:?}", winners.len());
     scratch.expect(
         has_one_winner,
         "exactly one of all racers to be Created",
-        found,
+        actual,
     )?;
     let Some(winner) = winners.first() else {
         // The object must be missing or hold the bytes of a racer whose response was lost.
-        let stored = scratch.expect_response(scratch.bucket.get(&scratch.key(name)).await)?;
-        let stored = stored.into_bytes();
-        let is_legal = stored
+        let stored_bytes = scratch.expect_response(scratch.bucket.get(&scratch.key(name)).await)?;
+        let stored_bytes = stored_bytes.into_bytes();
+        let is_legal = stored_bytes
             .as_ref()
-            .is_none_or(|stored| unknown.iter().any(|racer| bodies[*racer] == stored));
-        return scratch.expect(is_legal, "bytes of a racer whose response was lost", stored);
+            .is_none_or(|stored_bytes| unknown_racers.iter().any(|racer| bodies[*racer] == stored_bytes));
+        return scratch.expect(is_legal, "bytes of a racer whose response was lost", stored_bytes);
     };
     scratch
         .must_hold(name, &bodies[*winner], "the bytes of the winner")
@@ -313,11 +313,11 @@ async fn judge_race(
 }
 
 async fn get_after_create(scratch: Scratch<'_>) -> Result<(), Violation> {
-    let large = Bytes::from(vec![0xA5; 70_000]);
+    let large_body = Bytes::from(vec![0xA5; 70_000]);
     for (name, bytes) in [
         ("empty", Bytes::new()),
         ("small", Bytes::from_static(b"\x00\xff\r\n")),
-        ("large", large),
+        ("large", large_body),
     ] {
         scratch.must_create(name, &bytes).await?;
         let expected = "the bytes just created";
@@ -338,10 +338,10 @@ async fn get_after_create(scratch: Scratch<'_>) -> Result<(), Violation> {
 
 async fn get_missing(scratch: Scratch<'_>) -> Result<(), Violation> {
     let key = scratch.key("missing");
-    let found = scratch.expect_response(scratch.bucket.get(&key).await)?;
-    scratch.expect(found.is_missing(), "nothing under a missing key", found)?;
-    let found = scratch.expect_response(scratch.bucket.get_range(&key, 0..4).await)?;
-    scratch.expect(found.is_missing(), "no range of a missing key", found)?;
+    let actual = scratch.expect_response(scratch.bucket.get(&key).await)?;
+    scratch.expect(actual.is_missing(), "nothing under a missing key", actual)?;
+    let actual = scratch.expect_response(scratch.bucket.get_range(&key, 0..4).await)?;
+    scratch.expect(actual.is_missing(), "no range of a missing key", actual)?;
     let names = scratch.names("", None, None).await?;
     scratch.expect(names.is_empty(), "an empty listing", names)
 }
@@ -362,11 +362,11 @@ async fn ranges(scratch: Scratch<'_>) -> Result<(), Violation> {
     ];
     for (name, range, expected) in cases {
         let key = scratch.key(name);
-        let found = scratch.expect_response(scratch.bucket.get_range(&key, range.clone()).await)?;
-        let found = found.into_bytes();
-        let holds = found.as_deref() == Some(expected.as_bytes());
+        let actual = scratch.expect_response(scratch.bucket.get_range(&key, range.clone()).await)?;
+        let actual = actual.into_bytes();
+        let is_met = actual.as_deref() == Some(expected.as_bytes());
         let expected = format!("bytes {range:?} of `{name}` to be `{expected}`");
-        scratch.expect(holds, &expected, found)?;
+        scratch.expect(is_met, &expected, actual)?;
     }
     Ok(())
 }
@@ -399,18 +399,18 @@ async fn create_listed(scratch: &Scratch<'_>) -> Result<Vec<String>, Violation> 
 
 async fn list_complete(scratch: Scratch<'_>) -> Result<(), Violation> {
     let names = create_listed(&scratch).await?;
-    let found = scratch.names("", None, None).await?;
+    let actual = scratch.names("", None, None).await?;
     let expected = "every key just created, sorted by bytes";
-    scratch.expect(found == names, expected, found)?;
+    scratch.expect(actual == names, expected, actual)?;
     for prefix in ["a", "a/", "a/d", "b/", "b/0", "zzz", "a/k"] {
         let expected: Vec<_> = names
             .iter()
             .filter(|name| name.starts_with(prefix))
             .cloned()
             .collect();
-        let found = scratch.names(prefix, None, None).await?;
-        let what = format!("keys that start with `{prefix}`: {expected:?}");
-        scratch.expect(found == expected, &what, found)?;
+        let actual = scratch.names(prefix, None, None).await?;
+        let expectation = format!("keys that start with `{prefix}`: {expected:?}");
+        scratch.expect(actual == expected, &expectation, actual)?;
     }
     let rows = scratch.bucket.list(&scratch.key("a.b"), None, None).await;
     let sizes: Vec<_> = scratch
@@ -432,13 +432,13 @@ async fn list_start_after(scratch: Scratch<'_>) -> Result<(), Violation> {
                 .take(limit.unwrap_or(usize::MAX))
                 .cloned()
                 .collect();
-            let found = scratch.names("", Some(after), limit).await?;
-            let what = format!("limit {limit:?} after `{after}`: {expected:?}");
-            scratch.expect(found == expected, &what, found)?;
+            let actual = scratch.names("", Some(after), limit).await?;
+            let expectation = format!("limit {limit:?} after `{after}`: {expected:?}");
+            scratch.expect(actual == expected, &expectation, actual)?;
         }
     }
-    let found = scratch.names("", None, Some(2)).await?;
-    scratch.expect(found == names[..2], "the first two keys", found)
+    let actual = scratch.names("", None, Some(2)).await?;
+    scratch.expect(actual == names[..2], "the first two keys", actual)
 }
 
 async fn delete_then_create(scratch: Scratch<'_>) -> Result<(), Violation> {
@@ -446,8 +446,8 @@ async fn delete_then_create(scratch: Scratch<'_>) -> Result<(), Violation> {
     scratch.must_create("again", &old).await?;
     let key = scratch.key("again");
     scratch.expect_response(scratch.bucket.delete(&key).await)?;
-    let found = scratch.expect_response(scratch.bucket.get(&key).await)?;
-    scratch.expect(found.is_missing(), "nothing after a delete", found)?;
+    let actual = scratch.expect_response(scratch.bucket.get(&key).await)?;
+    scratch.expect(actual.is_missing(), "nothing after a delete", actual)?;
     let names = scratch.names("", None, None).await?;
     scratch.expect(names.is_empty(), "no deleted key in a listing", names)?;
     scratch.must_create("again", &new).await?;
@@ -457,9 +457,9 @@ async fn delete_then_create(scratch: Scratch<'_>) -> Result<(), Violation> {
 
 async fn delete_missing(scratch: Scratch<'_>) -> Result<(), Violation> {
     for name in ["never", "no/such/folder"] {
-        let deleted = scratch.bucket.delete(&scratch.key(name)).await;
-        let found = deleted.as_ref().err().map(ToString::to_string);
-        scratch.expect(deleted.is_ok(), "deleting a missing key to succeed", found)?;
+        let delete_result = scratch.bucket.delete(&scratch.key(name)).await;
+        let actual = delete_result.as_ref().err().map(ToString::to_string);
+        scratch.expect(delete_result.is_ok(), "deleting a missing key to succeed", actual)?;
     }
     Ok(())
 }
@@ -489,10 +489,10 @@ async fn case_sensitive(scratch: Scratch<'_>) -> Result<(), Violation> {
     scratch
         .must_create("Case", &Bytes::from_static(b"upper"))
         .await?;
-    let found = scratch.expect_response(scratch.bucket.get(&scratch.key("case")).await)?;
+    let actual = scratch.expect_response(scratch.bucket.get(&scratch.key("case")).await)?;
     scratch.expect(
-        found.is_missing(),
+        actual.is_missing(),
         "`Case` and `case` to be two keys",
-        found,
+        actual,
     )
 }

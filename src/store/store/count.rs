@@ -123,19 +123,19 @@ impl RequestCounter {
 
     /// Returns the current counts.
     pub fn snapshot(&self) -> StoreCounts {
-        let read = |cell: &AtomicU64| cell.load(Ordering::Relaxed);
+        let load = |cell: &AtomicU64| cell.load(Ordering::Relaxed);
         StoreCounts {
-            create: read(&self.0.create),
-            put: read(&self.0.put),
-            get: read(&self.0.get),
-            get_range: read(&self.0.get_range),
-            list: read(&self.0.list),
-            delete: read(&self.0.delete),
-            read_bytes: read(&self.0.read_bytes),
-            written_bytes: read(&self.0.written_bytes),
-            waves: read(&self.0.waves),
-            memory_bytes: read(&self.0.memory_bytes),
-            disk_bytes: read(&self.0.disk_bytes),
+            create: load(&self.0.create),
+            put: load(&self.0.put),
+            get: load(&self.0.get),
+            get_range: load(&self.0.get_range),
+            list: load(&self.0.list),
+            delete: load(&self.0.delete),
+            read_bytes: load(&self.0.read_bytes),
+            written_bytes: load(&self.0.written_bytes),
+            waves: load(&self.0.waves),
+            memory_bytes: load(&self.0.memory_bytes),
+            disk_bytes: load(&self.0.disk_bytes),
         }
     }
 

@@ -20,7 +20,7 @@ pub struct DatedBucket {
     kind: StoreKind,
     url: &'static str,
     /// Last write time of each object, by the bucket's clock.
-    written: Mutex<BTreeMap<String, Timestamp>>,
+    write_times: Mutex<BTreeMap<String, Timestamp>>,
 }
 
 impl DatedBucket {
@@ -31,7 +31,7 @@ impl DatedBucket {
             now_ms: AtomicI64::new(now_ms),
             kind,
             url: "memory://",
-            written: Mutex::default(),
+            write_times: Mutex::default(),
         }
     }
 
@@ -47,7 +47,7 @@ impl DatedBucket {
 
     fn record_write_time(&self, key: &str) {
         let now = Timestamp(self.now_ms.load(Ordering::Relaxed));
-        self.written.lock().insert(key.to_owned(), now);
+        self.write_times.lock().insert(key.to_owned(), now);
     }
 
     fn date(&self) -> Option<Timestamp> {
@@ -100,9 +100,9 @@ impl Bucket for DatedBucket {
         limit: Option<usize>,
     ) -> Result<Vec<ListEntry>, StoreError> {
         let mut entries = self.inner.list(prefix, start_after, limit).await?;
-        let written = self.written.lock();
+        let write_times = self.write_times.lock();
         for object in &mut entries {
-            object.last_modified = *written.get(&object.key).unwrap_or(&object.last_modified);
+            object.last_modified = *write_times.get(&object.key).unwrap_or(&object.last_modified);
         }
         Ok(entries)
     }

@@ -162,9 +162,9 @@ impl FaultLayer {
         inner: Arc<dyn Bucket>,
         script: impl IntoIterator<Item = (u64, CreateFault)>,
     ) -> Self {
-        let faulty = Self::new(inner, FaultRates::default(), 0);
-        faulty.state.lock().script.extend(script);
-        faulty
+        let layer = Self::new(inner, FaultRates::default(), 0);
+        layer.state.lock().script.extend(script);
+        layer
     }
 
     /// Scripts read faults, keyed by read number from 1 over the bucket's lifetime.
@@ -225,7 +225,7 @@ impl FaultLayer {
 
     /// Applies the oldest delayed create with probability one half.
     async fn maybe_deliver(&self) {
-        let due = {
+        let late_create = {
             let mut state = self.state.lock();
             if state.late.is_empty() || !state.random.happens(500) {
                 None
@@ -233,7 +233,7 @@ impl FaultLayer {
                 state.late.pop_front()
             }
         };
-        if let Some((key, bytes)) = due {
+        if let Some((key, bytes)) = late_create {
             // The caller already got `Unknown`.
             let _ = self.inner.create(&key, bytes).await;
         }
@@ -332,12 +332,12 @@ impl FaultLayer {
 fn corrupt(mut bytes: Bytes, fault: ReadFault) -> Bytes {
     match fault {
         ReadFault::Truncate(n_kept) => bytes.truncate(n_kept),
-        ReadFault::Flip(at) => {
-            let mut flipped = bytes.to_vec();
-            if let Some(byte) = flipped.get_mut(at) {
+        ReadFault::Flip(position) => {
+            let mut corrupt_bytes = bytes.to_vec();
+            if let Some(byte) = corrupt_bytes.get_mut(position) {
                 *byte ^= 1;
             }
-            bytes = flipped.into();
+            bytes = corrupt_bytes.into();
         }
         ReadFault::None | ReadFault::Refuse | ReadFault::Lose => {}
     }
@@ -353,15 +353,15 @@ impl Bucket for FaultLayer {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.pause_at(Point::BeforeCreate, key).await;
         self.maybe_deliver().await;
-        let unknown = Ok(CreateOutcome::Unknown(lost_response("create", key)));
+        let unknown_outcome = Ok(CreateOutcome::Unknown(lost_response("create", key)));
         let outcome = match self.create_fault() {
             CreateFault::None => self.inner.create(key, bytes).await,
             CreateFault::Refuse => Err(StoreError::determinate("create", key, "injected refusal")),
-            CreateFault::Lose => unknown,
-            CreateFault::LoseAnswer => self.inner.create(key, bytes).await.and(unknown),
+            CreateFault::Lose => unknown_outcome,
+            CreateFault::LoseAnswer => self.inner.create(key, bytes).await.and(unknown_outcome),
             CreateFault::Late => {
                 self.delay_create(key, bytes);
-                unknown
+                unknown_outcome
             }
             CreateFault::Duplicate => match self.inner.create(key, bytes.clone()).await {
                 Ok(_) => self.inner.create(key, bytes).await,

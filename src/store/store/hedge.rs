@@ -42,7 +42,7 @@ pub struct HedgeLayer {
 struct LatencyWindow {
     /// Ring buffer of latencies, milliseconds.
     latencies_ms: Vec<u64>,
-    next: usize,
+    next_index: usize,
     /// The 95th percentile, once the window is full.
     p95_ms: Option<u64>,
     /// Unspent hedge budget, in reads.
@@ -51,14 +51,14 @@ struct LatencyWindow {
 
 impl LatencyWindow {
     fn record(&mut self, latency_ms: u64) {
-        match self.latencies_ms.get_mut(self.next) {
+        match self.latencies_ms.get_mut(self.next_index) {
             Some(time) => *time = latency_ms,
             None => self.latencies_ms.push(latency_ms),
         }
-        self.next = (self.next + 1) % WINDOW_SAMPLES;
+        self.next_index = (self.next_index + 1) % WINDOW_SAMPLES;
         self.credit = (self.credit + 1).min(HEDGES_MAX * READS_PER_HEDGE);
         // Once per window, so the sort is negligible.
-        if self.next == 0 {
+        if self.next_index == 0 {
             let mut latencies_ms = self.latencies_ms.clone();
             latencies_ms.sort_unstable();
             self.p95_ms = latencies_ms.iter().rev().nth(TAIL_SAMPLES).copied();
@@ -67,9 +67,9 @@ impl LatencyWindow {
 
     /// Takes one hedge from the budget; `false` if it is exhausted.
     fn try_spend(&mut self) -> bool {
-        let rest = self.credit.checked_sub(READS_PER_HEDGE);
-        self.credit = rest.unwrap_or(self.credit);
-        rest.is_some()
+        let remaining_credit = self.credit.checked_sub(READS_PER_HEDGE);
+        self.credit = remaining_credit.unwrap_or(self.credit);
+        remaining_credit.is_some()
     }
 }
 
@@ -92,19 +92,19 @@ impl HedgeLayer {
     {
         let start_ms = self.clock.monotonic_ms();
         let p95_ms = self.window.lock().p95_ms;
-        let mut first = read();
+        let mut first_read = read();
         let early_outcome = match p95_ms {
             // Doubled, so that a slight slowdown of the store does not hedge every read.
-            Some(p95_ms) => within_ms(2 * p95_ms.max(1), &mut first).await,
-            None => Some((&mut first).await),
+            Some(p95_ms) => within_ms(2 * p95_ms.max(1), &mut first_read).await,
+            None => Some((&mut first_read).await),
         };
         let outcome = match early_outcome {
             Some(outcome) => outcome,
-            None if self.window.lock().try_spend() => match select(first, read()).await {
+            None if self.window.lock().try_spend() => match select(first_read, read()).await {
                 Either::Left((Err(_), other)) | Either::Right((Err(_), other)) => other.await,
                 Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
             },
-            None => first.await,
+            None => first_read.await,
         };
         if outcome.is_ok() {
             let latency_ms = self.clock.monotonic_ms().saturating_sub(start_ms);

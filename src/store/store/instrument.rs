@@ -101,8 +101,8 @@ impl TelemetryLayer {
         summary: impl FnOnce(&T) -> (&'static str, usize) + Send,
     ) -> T {
         let (span, began_us) = (Span::client(name), self.clock.monotonic_us());
-        let answer = span.text("elacsym.key", key).scope(request).await;
-        let (operation, (outcome, n_bytes)) = (name.trim_start_matches("store."), summary(&answer));
+        let response = span.text("elacsym.key", key).scope(request).await;
+        let (operation, (outcome, n_bytes)) = (name.trim_start_matches("store."), summary(&response));
         span.text("elacsym.outcome", outcome)
             .number("elacsym.bytes", n_bytes);
         if matches!(outcome, "refused" | "failed" | "unknown") {
@@ -121,7 +121,7 @@ impl TelemetryLayer {
             .bytes
             .with_label_values(&[operation])
             .inc_by(n_bytes as u64);
-        answer
+        response
     }
 }
 

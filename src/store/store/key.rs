@@ -13,12 +13,12 @@ pub const TEMP_PREFIX: &str = "~tmp-";
 ///
 /// Errors: `Determinate`, the operation was not tried.
 pub fn check(operation: &'static str, key: &str) -> Result<(), StoreError> {
-    let refuse = |why: &str| {
+    let refuse = |reason: &str| {
         let excerpt: String = key.chars().take(200).collect();
         Err(StoreError::determinate(
             operation,
             excerpt,
-            format!("invalid key: {why}"),
+            format!("invalid key: {reason}"),
         ))
     };
     if key.is_empty() || key.len() > KEY_BYTES_MAX {
@@ -28,7 +28,7 @@ pub fn check(operation: &'static str, key: &str) -> Result<(), StoreError> {
         return refuse("expected at most 32 parts");
     }
     match key.split('/').find_map(part_problem) {
-        Some(why) => refuse(why),
+        Some(reason) => refuse(reason),
         None => Ok(()),
     }
 }
@@ -68,8 +68,8 @@ fn part_problem(part: &str) -> Option<&'static str> {
     if part.starts_with(TEMP_PREFIX) {
         return Some("names that start with `~tmp-` are reserved");
     }
-    let illegal = |byte: u8| byte.is_ascii_control() || byte == b'\\';
+    let is_illegal = |byte: u8| byte.is_ascii_control() || byte == b'\\';
     part.bytes()
-        .any(illegal)
+        .any(is_illegal)
         .then_some("it has a control character or a backslash")
 }

@@ -64,13 +64,13 @@ impl LocalBucket {
         let display_path = path.display().to_string();
         #[allow(clippy::disallowed_methods)] // blocking I/O, not CPU work
         let outcome = tokio::task::spawn_blocking(move || open_root(&path)).await;
-        let failed = |reason: String| {
+        let to_error = |reason: String| {
             Error::unavailable(format!("cannot use directory `{display_path}`: {reason}"))
         };
         let root = match outcome {
             Ok(Ok(root)) => root,
-            Ok(Err(error)) => return Err(failed(error.to_string())),
-            Err(error) => return Err(failed(error.to_string())),
+            Ok(Err(error)) => return Err(to_error(error.to_string())),
+            Err(error) => return Err(to_error(error.to_string())),
         };
         let url = format!("file://{}", root.display());
         // Temporary names must differ between processes, even between containers with the same PID.
@@ -79,8 +79,8 @@ impl LocalBucket {
             root,
             tag,
             n_temps: AtomicU64::new(0),
-            durable: Mutex::new(HashSet::new()),
-            in_doubt: Mutex::new(HashSet::new()),
+            durable_dirs: Mutex::new(HashSet::new()),
+            unsynced_dirs: Mutex::new(HashSet::new()),
         });
         Ok(Self { disk, url })
     }
@@ -100,13 +100,13 @@ impl LocalBucket {
     /// stops after the current directory.
     pub async fn sweep(&self) -> Result<SweepStats> {
         let url = self.url.clone();
-        let begin = move |disk: &Disk| {
+        let start_sweep = move |disk: &Disk| {
             let now = disk
                 .now()
-                .map_err(|error| classify("sweep", &url, &error))?;
+                .map_err(|error| to_store_error("sweep", &url, &error))?;
             Ok(Sweep::new(&disk.root, now))
         };
-        let mut sweep = self.run("sweep", &self.url, begin).await?;
+        let mut sweep = self.run("sweep", &self.url, start_sweep).await?;
         loop {
             let step = move |_: &Disk| {
                 let final_stats = sweep.step();
@@ -129,8 +129,8 @@ impl LocalBucket {
     ) -> Result<T, StoreError> {
         let disk = self.disk.clone();
         #[allow(clippy::disallowed_methods)] // blocking I/O, not CPU work
-        let joined = tokio::task::spawn_blocking(move || work(&disk)).await;
-        match joined {
+        let join_result = tokio::task::spawn_blocking(move || work(&disk)).await;
+        match join_result {
             Ok(outcome) => outcome,
             Err(error) => Err(StoreError::indeterminate(operation, key, error)),
         }
@@ -173,7 +173,7 @@ impl Bucket for LocalBucket {
         // retain some.
         let n_bytes = range.end.saturating_sub(range.start);
         let bytes = Vec::with_capacity(n_bytes.min(limits::CACHE_GET_BYTES_MAX) as usize);
-        if n_bytes <= INLINE_READ_BYTES && self.disk.in_doubt.lock().is_empty() {
+        if n_bytes <= INLINE_READ_BYTES && self.disk.unsynced_dirs.lock().is_empty() {
             return self.disk.read("get_range", key, range, bytes);
         }
         let read = move |disk: &Disk| disk.read("get_range", &name, range, bytes);
@@ -192,7 +192,7 @@ impl Bucket for LocalBucket {
         let error_key = prefix.clone();
         self.run("list", &error_key, move |disk| {
             walk::list(&disk.root, &prefix, start_after.as_deref(), limit)
-                .map_err(|error| classify("list", &prefix, &error))
+                .map_err(|error| to_store_error("list", &prefix, &error))
         })
         .await
     }
@@ -235,44 +235,44 @@ struct Disk {
     tag: u64,
     n_temps: AtomicU64,
     /// Directories whose entry in their parent this process has synced.
-    durable: Mutex<HashSet<PathBuf>>,
+    durable_dirs: Mutex<HashSet<PathBuf>>,
     /// Directories in which this process created an entry that may not be durable.
-    in_doubt: Mutex<HashSet<PathBuf>>,
+    unsynced_dirs: Mutex<HashSet<PathBuf>>,
 }
 
 impl Disk {
     fn create(&self, key: &str, bytes: &[u8]) -> Result<CreateOutcome, StoreError> {
-        let refused = |error: io::Error| StoreError::determinate("create", key, error);
-        let unknown = |error: io::Error| {
+        let definite_error = |error: io::Error| StoreError::determinate("create", key, error);
+        let unknown_outcome = |error: io::Error| {
             Ok(CreateOutcome::Unknown(StoreError::indeterminate(
                 "create", key, error,
             )))
         };
         let (path, folder) = self.locate(key);
-        let temp = self.write_temp(&folder, bytes).map_err(refused)?;
-        let linking = failpoint::reach(FailPoint::L1);
-        let linked = match linking.before_blocking() {
+        let temp = self.write_temp(&folder, bytes).map_err(definite_error)?;
+        let link_failpoint = failpoint::reach(FailPoint::L1);
+        let link_result = match link_failpoint.before_blocking() {
             Some(_) => Err(io::Error::other("failpoint l1")),
             None => fs::hard_link(&temp, &path),
         };
-        let synced = match &linked {
-            Ok(()) => self.sync_entries(&folder, linking),
+        let sync_result = match &link_result {
+            Ok(()) => self.sync_entries(&folder, link_failpoint),
             // The creator may have crashed before syncing, and `Exists` must imply durability.
             Err(error) if error.kind() == IoKind::AlreadyExists => {
-                self.sync_entries(&folder, linking)
+                self.sync_entries(&folder, link_failpoint)
             }
             Err(_) => Ok(()),
         };
         // Failure is harmless: temporary names are never listed.
         let _ = fs::remove_file(&temp);
-        match (linked, synced) {
+        match (link_result, sync_result) {
             (Ok(()), Ok(())) => Ok(CreateOutcome::Created { store_date: None }),
-            (Ok(()), Err(error)) => unknown(error),
+            (Ok(()), Err(error)) => unknown_outcome(error),
             (Err(error), Ok(())) if error.kind() == IoKind::AlreadyExists => {
                 Ok(CreateOutcome::Exists)
             }
-            (Err(error), Ok(())) if is_definite_failure(&error) => Err(refused(error)),
-            (Err(error), Ok(())) | (Err(_), Err(error)) => unknown(error),
+            (Err(error), Ok(())) if is_definite_failure(&error) => Err(definite_error(error)),
+            (Err(error), Ok(())) | (Err(_), Err(error)) => unknown_outcome(error),
         }
     }
 
@@ -280,14 +280,14 @@ impl Disk {
         let (path, folder) = self.locate(key);
         let temp = self
             .write_temp(&folder, bytes)
-            .map_err(|error| classify("put", key, &error))?;
-        let renamed = fs::rename(&temp, &path);
-        if renamed.is_err() {
+            .map_err(|error| to_store_error("put", key, &error))?;
+        let rename_result = fs::rename(&temp, &path);
+        if rename_result.is_err() {
             let _ = fs::remove_file(&temp);
         }
-        renamed
+        rename_result
             .and_then(|()| sync_dir(&folder))
-            .map_err(|error| classify("put", key, &error))
+            .map_err(|error| to_store_error("put", key, &error))
     }
 
     /// Reads a range into the empty buffer `bytes`.
@@ -298,11 +298,11 @@ impl Disk {
         range: Range<u64>,
         mut bytes: Vec<u8>,
     ) -> Result<GetOutcome, StoreError> {
-        let failed = |error: io::Error| classify(operation, key, &error);
+        let to_error = |error: io::Error| to_store_error(operation, key, &error);
         let (path, folder) = self.locate(key);
-        if self.in_doubt.lock().contains(&folder) {
-            let retrying = failpoint::reach(FailPoint::L1);
-            self.sync_entries(&folder, retrying).map_err(failed)?;
+        if self.unsynced_dirs.lock().contains(&folder) {
+            let retry_failpoint = failpoint::reach(FailPoint::L1);
+            self.sync_entries(&folder, retry_failpoint).map_err(to_error)?;
         }
         let mut file = match File::open(&path) {
             Ok(file) => file,
@@ -310,7 +310,7 @@ impl Disk {
             Err(error) if is_missing(&error) || (cfg!(windows) && path.is_dir()) => {
                 return Ok(GetOutcome::Missing { store_date: None });
             }
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(to_error(error)),
         };
         // Fast path for the slot header that every strong read fetches: one system call. A short read falls through.
         if range.start == 0 && (1..=INLINE_READ_BYTES).contains(&range.end) {
@@ -323,7 +323,7 @@ impl Disk {
             }
             bytes.clear();
         }
-        let metadata = file.metadata().map_err(failed)?;
+        let metadata = file.metadata().map_err(to_error)?;
         // A directory is not an object.
         if metadata.is_dir() {
             return Ok(GetOutcome::Missing { store_date: None });
@@ -332,8 +332,8 @@ impl Disk {
         let n_bytes = end.saturating_sub(range.start);
         bytes.reserve_exact(n_bytes as usize);
         if n_bytes > 0 {
-            file.seek(SeekFrom::Start(range.start)).map_err(failed)?;
-            file.take(n_bytes).read_to_end(&mut bytes).map_err(failed)?;
+            file.seek(SeekFrom::Start(range.start)).map_err(to_error)?;
+            file.take(n_bytes).read_to_end(&mut bytes).map_err(to_error)?;
         }
         Ok(GetOutcome::Found(ObjectData {
             bytes: bytes.into(),
@@ -358,10 +358,10 @@ impl Disk {
             Ok(()) => {}
             // Sync anyway: another process may have removed it without syncing yet.
             Err(error) if is_missing(&error) => {}
-            Err(error) => return Err(classify("delete", key, &error)),
+            Err(error) => return Err(to_store_error("delete", key, &error)),
         }
         match sync_dir(&folder) {
-            Err(error) if !is_missing(&error) => Err(classify("delete", key, &error)),
+            Err(error) if !is_missing(&error) => Err(to_store_error("delete", key, &error)),
             _ => {
                 self.remove_single_use_dir(&folder);
                 Ok(())
@@ -372,12 +372,12 @@ impl Disk {
     /// Removes an empty single-use directory: that of a claim, a log block or a conformance run. Other directories
     /// would be recreated while another process still considers them durable.
     fn remove_single_use_dir(&self, folder: &Path) {
-        let relative = folder.strip_prefix(&self.root).unwrap_or(folder);
-        let depth = relative.components().count();
-        let is_scratch = relative.starts_with("conformance") && depth > 1;
+        let relative_path = folder.strip_prefix(&self.root).unwrap_or(folder);
+        let depth = relative_path.components().count();
+        let is_scratch = relative_path.starts_with("conformance") && depth > 1;
         // `remove_dir` fails unless the directory is empty.
         if (depth > 3 || is_scratch) && fs::remove_dir(folder).is_ok() {
-            self.durable.lock().remove(folder);
+            self.durable_dirs.lock().remove(folder);
             if let (true, Some(parent)) = (is_scratch, folder.parent()) {
                 self.remove_single_use_dir(parent);
             }
@@ -385,17 +385,17 @@ impl Disk {
     }
 
     /// Syncs a directory, marking it as in doubt on failure.
-    fn sync_entries(&self, folder: &Path, linking: Arrival) -> io::Result<()> {
-        let synced = match linking.after_blocking() {
+    fn sync_entries(&self, folder: &Path, link_failpoint: Arrival) -> io::Result<()> {
+        let sync_result = match link_failpoint.after_blocking() {
             Some(_) => Err(io::Error::other("failpoint l1")),
             None => sync_dir(folder),
         };
-        let mut in_doubt = self.in_doubt.lock();
-        match &synced {
-            Ok(()) => in_doubt.remove(folder),
-            Err(_) => in_doubt.insert(folder.to_owned()),
+        let mut unsynced_dirs = self.unsynced_dirs.lock();
+        match &sync_result {
+            Ok(()) => unsynced_dirs.remove(folder),
+            Err(_) => unsynced_dirs.insert(folder.to_owned()),
         };
-        synced
+        sync_result
     }
 
     /// Returns the path and parent directory of a validated key.
@@ -411,14 +411,14 @@ impl Disk {
         let (temp, mut file) = match self.open_temp(folder) {
             // The tree was removed externally, so the durable set is stale.
             Err(error) if error.kind() == IoKind::NotFound => {
-                self.durable.lock().clear();
+                self.durable_dirs.lock().clear();
                 self.make_durable(folder)?;
                 self.open_temp(folder)?
             }
             opened => opened?,
         };
-        let written = file.write_all(bytes).and_then(|()| file.sync_all());
-        if let Err(error) = written {
+        let write_result = file.write_all(bytes).and_then(|()| file.sync_all());
+        if let Err(error) = write_result {
             let _ = fs::remove_file(&temp);
             return Err(error);
         }
@@ -448,7 +448,7 @@ impl Disk {
 
     /// Creates a directory and its ancestors below the root, syncing each entry.
     fn make_durable(&self, folder: &Path) -> io::Result<()> {
-        if folder == self.root || self.durable.lock().contains(folder) {
+        if folder == self.root || self.durable_dirs.lock().contains(folder) {
             return Ok(());
         }
         let mut ancestors: Vec<&Path> = folder
@@ -457,16 +457,16 @@ impl Disk {
             .collect();
         ancestors.reverse();
         for dir in ancestors {
-            if self.durable.lock().contains(dir) {
+            if self.durable_dirs.lock().contains(dir) {
                 continue;
             }
             make_dir(dir)?;
             sync_dir(dir.parent().unwrap_or(&self.root))?;
-            let mut durable = self.durable.lock();
-            if durable.len() >= DURABLE_DIRS_MAX {
-                durable.clear();
+            let mut durable_dirs = self.durable_dirs.lock();
+            if durable_dirs.len() >= DURABLE_DIRS_MAX {
+                durable_dirs.clear();
             }
-            durable.insert(dir.to_owned());
+            durable_dirs.insert(dir.to_owned());
         }
         Ok(())
     }
@@ -474,9 +474,9 @@ impl Disk {
 
 /// Creates the root and its ancestors, syncing their entries where permitted.
 fn open_root(path: &Path) -> io::Result<PathBuf> {
-    let absolute = std::path::absolute(path)?;
-    fs::create_dir_all(&absolute)?;
-    let root = absolute.canonicalize()?;
+    let absolute_path = std::path::absolute(path)?;
+    fs::create_dir_all(&absolute_path)?;
+    let root = absolute_path.canonicalize()?;
     // Any ancestor may just have been created, by this process or another. One we cannot open was not created by us.
     for ancestor in root.ancestors().skip(1) {
         match sync_dir(ancestor) {
@@ -534,7 +534,7 @@ fn is_definite_failure(error: &io::Error) -> bool {
     )
 }
 
-fn classify(operation: &'static str, key: &str, error: &io::Error) -> StoreError {
+fn to_store_error(operation: &'static str, key: &str, error: &io::Error) -> StoreError {
     if is_definite_failure(error) {
         StoreError::determinate(operation, key, error)
     } else {
@@ -544,10 +544,10 @@ fn classify(operation: &'static str, key: &str, error: &io::Error) -> StoreError
 
 /// The file's modification time, milliseconds; 0 if unavailable.
 fn modified(metadata: &fs::Metadata) -> Timestamp {
-    let since = metadata
+    let since_epoch = metadata
         .modified()
         .ok()
         .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let ms = since.map_or(0, |since| since.as_millis());
+    let ms = since_epoch.map_or(0, |since_epoch| since_epoch.as_millis());
     Timestamp(i64::try_from(ms).unwrap_or(i64::MAX))
 }

@@ -33,9 +33,9 @@ const LIST_PAGES_MAX: usize = 100_000;
 /// A bucket behind `object_store`.
 pub struct ObjectBucket {
     /// Never retries.
-    once: Arc<dyn ObjectStore>,
+    single_try_client: Arc<dyn ObjectStore>,
     /// Retries idempotent requests.
-    retrying: Arc<dyn ObjectStore>,
+    retrying_client: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix; absent in memory.
     pages: Option<Arc<dyn PaginatedListStore>>,
     /// Prefix of every key; empty or ending in `/`.
@@ -49,8 +49,8 @@ impl ObjectBucket {
     pub fn memory() -> Self {
         let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
         Self {
-            once: store.clone(),
-            retrying: store,
+            single_try_client: store.clone(),
+            retrying_client: store,
             pages: None,
             root: String::new(),
             kind: StoreKind::Memory,
@@ -62,8 +62,8 @@ impl ObjectBucket {
     #[cfg(feature = "cloud")]
     pub(super) fn http(clients: Clients, root: String, url: String) -> Self {
         Self {
-            once: clients.once,
-            retrying: clients.retrying,
+            single_try_client: clients.single_try_client,
+            retrying_client: clients.retrying_client,
             pages: Some(clients.pages),
             root,
             kind: StoreKind::Http,
@@ -88,7 +88,7 @@ impl ObjectBucket {
             range: range.map(GetRange::Bounded),
             ..GetOptions::default()
         };
-        let (reply, exchange) = Exchange::capture(self.retrying.get_opts(&path, options)).await;
+        let (reply, exchange) = Exchange::capture(self.retrying_client.get_opts(&path, options)).await;
         let outcome = match reply {
             Ok(reply) => match reply.bytes().await {
                 // The response had started, so a failure while reading the body is not a rejection.
@@ -99,24 +99,24 @@ impl ObjectBucket {
             },
             Err(error) => Err(error),
         };
-        let found = |bytes| {
+        let found_outcome = |bytes| {
             GetOutcome::Found(ObjectData {
                 bytes,
                 store_date: exchange.date,
             })
         };
         match outcome {
-            Ok(bytes) => Ok(found(bytes)),
+            Ok(bytes) => Ok(found_outcome(bytes)),
             Err(ObjectError::NotFound { .. }) => Ok(GetOutcome::Missing {
                 store_date: exchange.date,
             }),
-            Err(_) if exchange.is_past_end => Ok(found(Bytes::new())),
-            Err(error) => Err(self.failed(operation, key, &error, exchange)),
+            Err(_) if exchange.is_past_end => Ok(found_outcome(Bytes::new())),
+            Err(error) => Err(self.to_store_error(operation, key, &error, exchange)),
         }
     }
 
     /// Classifies the failure of a retryable operation.
-    fn failed(
+    fn to_store_error(
         &self,
         operation: &'static str,
         key: &str,
@@ -124,7 +124,7 @@ impl ObjectBucket {
         exchange: Exchange,
     ) -> StoreError {
         let reason = describe(error);
-        if refused(error, exchange) {
+        if is_refused(error, exchange) {
             StoreError::determinate(operation, key, reason)
         } else {
             StoreError::Indeterminate {
@@ -143,11 +143,11 @@ impl ObjectBucket {
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<ListEntry>, StoreError> {
-        let mut full = format!("{}{prefix}", self.root);
+        let mut full_prefix = format!("{}{prefix}", self.root);
         // The Azure client drops a blob whose name equals the prefix, taking it for a directory.
         let is_widened = self.provider() == Some(Provider::Azure)
-            && !full.ends_with('/')
-            && full.pop().is_some();
+            && !full_prefix.ends_with('/')
+            && full_prefix.pop().is_some();
         let offset = start_after.map(|after| format!("{}{after}", self.root));
         let mut rows = Vec::new();
         let mut token = None;
@@ -159,9 +159,9 @@ impl ObjectBucket {
                 page_token: token,
                 ..PaginatedListOptions::default()
             };
-            let page = pages.list_paginated((!full.is_empty()).then_some(full.as_str()), options);
+            let page = pages.list_paginated((!full_prefix.is_empty()).then_some(full_prefix.as_str()), options);
             let (page, exchange) = Exchange::capture(page).await;
-            let page = page.map_err(|error| self.failed("list", prefix, &error, exchange))?;
+            let page = page.map_err(|error| self.to_store_error("list", prefix, &error, exchange))?;
             rows.extend(
                 page.result
                     .objects
@@ -187,13 +187,13 @@ impl ObjectBucket {
         prefix: &str,
         start_after: Option<&str>,
     ) -> Result<Vec<ListEntry>, StoreError> {
-        let failed = |error: ObjectError| StoreError::determinate("list", prefix, error);
+        let list_error = |error: ObjectError| StoreError::determinate("list", prefix, error);
         let (folder, _) = key::split_prefix(prefix);
         let folder =
             Path::parse(folder).map_err(|error| StoreError::determinate("list", prefix, error))?;
         let mut rows = Vec::new();
-        let mut stream = self.retrying.list(Some(&folder));
-        while let Some(meta) = stream.try_next().await.map_err(failed)? {
+        let mut stream = self.retrying_client.list(Some(&folder));
+        while let Some(meta) = stream.try_next().await.map_err(list_error)? {
             rows.extend(
                 self.row(meta)
                     .filter(|row| matches_listing(&row.key, prefix, start_after)),
@@ -217,7 +217,7 @@ impl Bucket for ObjectBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let path = self.path("create", key)?;
         let put = self
-            .once
+            .single_try_client
             .put_opts(&path, PutPayload::from_bytes(bytes), PutMode::Create.into());
         let (outcome, exchange) = Exchange::capture(put).await;
         match outcome {
@@ -226,12 +226,12 @@ impl Bucket for ObjectBucket {
             }),
             Err(ObjectError::AlreadyExists { .. }) => Ok(CreateOutcome::Exists),
             Err(_) if exchange.status == Some(501) => Err(StoreError::no_put_if_absent(key)),
-            Err(error) if !exchange.is_sent || refused(&error, exchange) => {
+            Err(error) if !exchange.is_sent || is_refused(&error, exchange) => {
                 Err(StoreError::determinate("create", key, describe(&error)))
             }
             // Includes 429, which some stores return to the loser of a race.
             Err(error) => Ok(CreateOutcome::Unknown(
-                self.failed("create", key, &error, exchange),
+                self.to_store_error("create", key, &error, exchange),
             )),
         }
     }
@@ -239,10 +239,10 @@ impl Bucket for ObjectBucket {
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = self.path("put", key)?;
         let (outcome, exchange) =
-            Exchange::capture(self.retrying.put(&path, PutPayload::from_bytes(bytes))).await;
+            Exchange::capture(self.retrying_client.put(&path, PutPayload::from_bytes(bytes))).await;
         outcome
             .map(drop)
-            .map_err(|error| self.failed("put", key, &error, exchange))
+            .map_err(|error| self.to_store_error("put", key, &error, exchange))
     }
 
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
@@ -258,8 +258,8 @@ impl Bucket for ObjectBucket {
             return self.fetch("get_range", key, Some(range)).await;
         }
         // The memory store rejects a range past the end with an opaque error, and slicing is free.
-        let whole = self.fetch("get_range", key, None).await?;
-        Ok(whole.map_bytes(|bytes| {
+        let whole_object = self.fetch("get_range", key, None).await?;
+        Ok(whole_object.map_bytes(|bytes| {
             let n_bytes = bytes.len() as u64;
             let start = range.start.min(n_bytes) as usize;
             let end = range.end.min(n_bytes) as usize;
@@ -292,10 +292,10 @@ impl Bucket for ObjectBucket {
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
         let path = self.path("delete", key)?;
-        let (outcome, exchange) = Exchange::capture(self.retrying.delete(&path)).await;
+        let (outcome, exchange) = Exchange::capture(self.retrying_client.delete(&path)).await;
         match outcome {
             Ok(()) | Err(ObjectError::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed("delete", key, &error, exchange)),
+            Err(error) => Err(self.to_store_error("delete", key, &error, exchange)),
         }
     }
 
@@ -318,8 +318,8 @@ impl fmt::Debug for ObjectBucket {
 }
 
 /// Whether the store definitely rejected the request, so that a retry would fail too.
-fn refused(error: &ObjectError, exchange: Exchange) -> bool {
-    let by_kind = matches!(
+fn is_refused(error: &ObjectError, exchange: Exchange) -> bool {
+    let is_refusal_kind = matches!(
         error,
         ObjectError::PermissionDenied { .. }
             | ObjectError::Unauthenticated { .. }
@@ -328,7 +328,7 @@ fn refused(error: &ObjectError, exchange: Exchange) -> bool {
             | ObjectError::InvalidPath { .. }
             | ObjectError::UnknownConfigurationKey { .. }
     );
-    exchange.is_refusal || by_kind
+    exchange.is_refusal || is_refusal_kind
 }
 
 /// Reapplies the listing filters, which some stores ignore.

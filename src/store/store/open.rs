@@ -19,7 +19,7 @@ pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> 
     if let Some(path) = local_path(url)? {
         return Ok(Arc::new(LocalBucket::open(path).await?));
     }
-    let (scheme, rest) = url.split_once("://").unwrap_or((url, ""));
+    let (scheme, after_scheme) = url.split_once("://").unwrap_or((url, ""));
     if scheme == "memory" {
         return Ok(Arc::new(ObjectBucket::memory()));
     }
@@ -28,7 +28,7 @@ pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> 
             "unknown store scheme `{scheme}`: expected file, memory, s3, gs or az, or a path"
         ))
     })?;
-    cloud::open(provider, scheme, rest, options).await
+    cloud::open(provider, scheme, after_scheme, options).await
 }
 
 /// Describes a bucket opened with `options`: its URL and endpoint, if any, without secrets.
@@ -63,28 +63,28 @@ fn local_path(url: &str) -> Result<Option<String>> {
     match url.split_once("://") {
         None if url.is_empty() => Err(bad_url("empty store url: expected a path or a url")),
         None => Ok(Some(url.to_owned())),
-        Some(("file", rest)) => file_path(rest).map(Some),
+        Some(("file", after_scheme)) => file_path(after_scheme).map(Some),
         Some(_) => Ok(None),
     }
 }
 
 /// Returns the percent-decoded path of a `file://` URL without a host. Also accepts the common but nonstandard
 /// `file://./dir`, relative to the working directory.
-fn file_path(rest: &str) -> Result<String> {
-    if rest.starts_with("./") {
-        return Ok(rest.to_owned());
+fn file_path(after_scheme: &str) -> Result<String> {
+    if after_scheme.starts_with("./") {
+        return Ok(after_scheme.to_owned());
     }
-    let rest = rest.strip_prefix("localhost").unwrap_or(rest);
-    if !rest.starts_with('/') {
+    let after_scheme = after_scheme.strip_prefix("localhost").unwrap_or(after_scheme);
+    if !after_scheme.starts_with('/') {
         return Err(bad_url(format!(
-            "invalid store url `file://{rest}`: expected an absolute path such as `file:///var/lib/elacsym`, or `file://./dir`"
+            "invalid store url `file://{after_scheme}`: expected an absolute path such as `file:///var/lib/elacsym`, or `file://./dir`"
         )));
     }
-    let url = url::Url::parse(&format!("file://{rest}"))
-        .map_err(|error| bad_url(format!("invalid store url `file://{rest}`: {error}")))?;
+    let url = url::Url::parse(&format!("file://{after_scheme}"))
+        .map_err(|error| bad_url(format!("invalid store url `file://{after_scheme}`: {error}")))?;
     let path = url.to_file_path().ok();
     path.and_then(|path| path.to_str().map(str::to_owned))
-        .ok_or_else(|| bad_url(format!("invalid store url `file://{rest}`: not a path")))
+        .ok_or_else(|| bad_url(format!("invalid store url `file://{after_scheme}`: not a path")))
 }
 
 pub(super) fn bad_url(message: impl Into<String>) -> Error {

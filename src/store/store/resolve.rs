@@ -53,14 +53,14 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
             Err(error) => return Err(outcome_unknown(key, error)),
         }
     }
-    let last = unknown_outcome.unwrap_or_else(|| {
+    let last_error = unknown_outcome.unwrap_or_else(|| {
         StoreError::indeterminate(
             "create",
             key,
             "the create reported an existing object, but a read found none",
         )
     });
-    Err(outcome_unknown(key, last))
+    Err(outcome_unknown(key, last_error))
 }
 
 fn outcome_unknown(key: &str, cause: StoreError) -> Error {

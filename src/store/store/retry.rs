@@ -45,11 +45,11 @@ impl Default for RetryPolicy {
 impl RetryPolicy {
     /// The backoff after `n_failed` failures, milliseconds: exponential with full jitter, to avoid a thundering herd.
     pub fn backoff_ms(&self, n_failed: u32, random: u128) -> u64 {
-        let doubled = self
+        let exponential_ms = self
             .backoff_ms_first
             .saturating_mul(1_u64 << n_failed.saturating_sub(1).min(32));
-        let bound = doubled.min(self.backoff_ms_max);
-        (random % (u128::from(bound) + 1)) as u64
+        let limit_ms = exponential_ms.min(self.backoff_ms_max);
+        (random % (u128::from(limit_ms) + 1)) as u64
     }
 }
 
@@ -82,11 +82,11 @@ impl RetryQuota {
     }
 
     pub(super) fn spend(&self) -> bool {
-        let spent = |credit: u32| credit.checked_sub(SUCCESSES_PER_RETRY);
-        let paid = self
+        let deduct = |credit: u32| credit.checked_sub(SUCCESSES_PER_RETRY);
+        let update_result = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, spent);
-        paid.is_ok()
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, deduct);
+        update_result.is_ok()
     }
 }
 
@@ -117,7 +117,7 @@ impl RetryLayer {
         T: Send,
         F: Future<Output = Result<T, StoreError>> + Send,
     {
-        let started = self.clock.monotonic_ms();
+        let start_ms = self.clock.monotonic_ms();
         let mut n_failed = 0;
         loop {
             let error = match attempt().await {
@@ -129,9 +129,9 @@ impl RetryLayer {
             };
             n_failed += 1;
             let wait_ms = self.wait_ms(n_failed, error.retry_after_ms());
-            let spent_ms = self.clock.monotonic_ms().saturating_sub(started);
-            let in_time = spent_ms.saturating_add(wait_ms) <= self.policy.total_ms_max;
-            if n_failed >= self.policy.tries_max || !in_time || !self.credit.spend() {
+            let spent_ms = self.clock.monotonic_ms().saturating_sub(start_ms);
+            let is_in_time = spent_ms.saturating_add(wait_ms) <= self.policy.total_ms_max;
+            if n_failed >= self.policy.tries_max || !is_in_time || !self.credit.spend() {
                 return Err(error);
             }
             if wait_ms > 0 {

@@ -39,11 +39,11 @@ pub async fn read_verified<T, F>(
 where
     F: Future<Output = Result<GetOutcome, StoreError>>,
 {
-    let mut damage = None;
+    let mut corruption_error = None;
     loop {
-        let bytes = match (read().await?, damage.take()) {
+        let bytes = match (read().await?, corruption_error.take()) {
             // A corrupt object that has since vanished must not look as if it never existed.
-            (GetOutcome::Missing { .. }, Some(damage)) => return Err(damage),
+            (GetOutcome::Missing { .. }, Some(corruption_error)) => return Err(corruption_error),
             (GetOutcome::Missing { store_date }, None) => {
                 return Ok(VerifiedRead::Missing { store_date });
             }
@@ -59,7 +59,7 @@ where
                     error = %error.chain(),
                     "checksum mismatch, rereading object"
                 );
-                damage = Some(error);
+                corruption_error = Some(error);
             }
             decoded => return decoded.map(VerifiedRead::Found),
         }

@@ -164,8 +164,8 @@ impl HttpMetrics {
 /// Returns the label for a method. Methods are client input, so unknown ones share one value.
 pub fn known_method(method: &str) -> &'static str {
     const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
-    let known = METHODS.into_iter().find(|known| *known == method);
-    known.unwrap_or("other")
+    let known_method = METHODS.into_iter().find(|known_method| *known_method == method);
+    known_method.unwrap_or("other")
 }
 
 /// The outcome of a group commit.
@@ -487,12 +487,12 @@ impl Registrar {
     where
         C: Collector + Clone + 'static,
     {
-        let refused =
+        let registration_error =
             |error| Error::internal(format!("cannot register metric `{name}`")).with_source(error);
-        let metric = made.map_err(refused)?;
+        let metric = made.map_err(registration_error)?;
         self.registry
             .register(Box::new(metric.clone()))
-            .map_err(refused)?;
+            .map_err(registration_error)?;
         self.names.push(name);
         Ok(metric)
     }

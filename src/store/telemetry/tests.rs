@@ -97,7 +97,7 @@ fn wal_outcome_counters_are_rendered_at_zero() {
 }
 
 #[test]
-fn method_made_up_by_caller_is_other() {
+fn unknown_http_method_is_labelled_other() {
     let metrics = metrics();
     metrics.http.observe("/", "BREW", 405, 0.0);
     shows(

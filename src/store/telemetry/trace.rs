@@ -82,20 +82,20 @@ impl Span {
 
     /// Starts a span for work shared by several requests: a child of the first sampled one, linked to the others.
     pub fn shared<'a>(name: &'static str, requests: impl Iterator<Item = &'a Self>) -> Self {
-        let mut sampled = requests
+        let mut sampled_contexts = requests
             .filter_map(|request| request.0.as_ref())
             .filter(|request| is_sampled(request));
-        let Some(first) = sampled.next() else {
+        let Some(first) = sampled_contexts.next() else {
             return Self::default();
         };
-        let shared = Self::start(SpanBuilder::from_name(name), first);
-        shared.record(|shared| {
-            for other in sampled.map(Context::span) {
-                shared.add_link(other.span_context().clone(), Vec::new());
-                other.add_link(shared.span_context().clone(), Vec::new());
+        let shared_span = Self::start(SpanBuilder::from_name(name), first);
+        shared_span.record(|shared_span| {
+            for other in sampled_contexts.map(Context::span) {
+                shared_span.add_link(other.span_context().clone(), Vec::new());
+                other.add_link(shared_span.span_context().clone(), Vec::new());
             }
         });
-        shared
+        shared_span
     }
 
     /// Starts a child of the current span.

@@ -40,7 +40,7 @@ pub enum RawValue {
 }
 
 /// 2^53, from which f64 no longer distinguishes consecutive integers.
-const FLOAT_EXACT_BELOW: f64 = 9_007_199_254_740_992.0;
+const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
 
 impl RawValue {
     /// Reads an id from text: a number if it is spelled as one, without sign or leading zeros.
@@ -54,7 +54,7 @@ impl RawValue {
 
     /// Converts a whole float to an integer: `12.0` is 12. `None` for a fraction, and from 2^53 on, where precision is lost.
     pub fn integer_of(float: f64) -> Option<i64> {
-        let is_exact = float.fract() == 0.0 && float.abs() < FLOAT_EXACT_BELOW;
+        let is_exact = float.fract() == 0.0 && float.abs() < EXACT_INTEGER_LIMIT;
         is_exact.then_some(float as i64)
     }
 
@@ -238,10 +238,10 @@ pub struct WriteBatch {
 impl WriteBatch {
     /// The metric that the write requires, given a schema that already has its attributes.
     pub fn metric_for(&self, schema: &NamespaceSchema) -> Option<DistanceMetric> {
-        let default = self
+        let default_metric = self
             .default_metric
             .filter(|_| schema.metric.is_none() && !schema.vectors().is_empty());
-        self.distance_metric.or(default)
+        self.distance_metric.or(default_metric)
     }
 
     /// Whether it patches documents, by id or by filter.

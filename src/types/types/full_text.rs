@@ -232,12 +232,12 @@ impl FullText {
             max_token_length,
             ..
         } = self.analysis;
-        let plain = Analysis {
+        let plain_analysis = Analysis {
             tokenizer,
             language,
             ..Analysis::default()
         };
-        let problem = if tokenizer == Tokenizer::PreTokenizedArray && self.analysis != plain {
+        let problem = if tokenizer == Tokenizer::PreTokenizedArray && self.analysis != plain_analysis {
             "`pre_tokenized_array` takes tokens as they are: it cannot be combined with other analysis options"
         } else if case_sensitive && (stemming || remove_stopwords) {
             "`case_sensitive` is compatible with neither `stemming` nor `remove_stopwords`"
@@ -329,13 +329,13 @@ pub struct TextIndexes {
 impl TextIndexes {
     /// The text indexes that a schema requires.
     pub fn of(schema: &NamespaceSchema) -> Self {
-        let texts = schema.texts();
-        let mut by: Vec<_> = texts.map(|(attr, text)| (attr, text.analysis)).collect();
-        by.sort_unstable();
+        let text_attributes = schema.texts();
+        let mut analyses: Vec<_> = text_attributes.map(|(attr, text)| (attr, text.analysis)).collect();
+        analyses.sort_unstable();
         Self {
             before: AttrId(schema.next_attr_id),
             rules: ANALYSIS_RULES,
-            by,
+            by: analyses,
         }
     }
 

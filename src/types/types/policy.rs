@@ -17,22 +17,22 @@ impl RowPolicy {
     /// The schema without the hidden attributes.
     pub fn restrict(&self, schema: &NamespaceSchema) -> NamespaceSchema {
         // A list of objects is stored as whole elements, so one hidden key hides all of it.
-        let roots: Vec<&str> = self
+        let hidden_roots: Vec<&str> = self
             .hidden
             .iter()
             .map(|name| schema.nesting.source_list(name).unwrap_or(name))
             .collect();
         let is_within = |name: &str, root: &str| name == root || is_below(name, root);
-        let mut visible = schema.clone();
+        let mut visible_schema = schema.clone();
         let NamespaceSchema {
             attributes,
             nesting,
             ..
-        } = &mut visible;
-        attributes.retain(|name, _| !roots.iter().any(|root| is_within(name, root)));
+        } = &mut visible_schema;
+        attributes.retain(|name, _| !hidden_roots.iter().any(|root| is_within(name, root)));
         nesting
             .0
             .retain(|path, _| attributes.keys().any(|name| is_within(name, path)));
-        visible
+        visible_schema
     }
 }

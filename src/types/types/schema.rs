@@ -164,7 +164,7 @@ impl NamespaceSchema {
     /// The schema of documents as segments store them: with the hidden attribute [`AttrId::SEQ`].
     #[must_use]
     pub fn with_seq(&self) -> Self {
-        let mut stored = self.clone();
+        let mut schema = self.clone();
         let seq = AttributeSchema {
             id: AttrId::SEQ,
             kind: AttributeType::Scalar(ScalarType::Uint),
@@ -174,8 +174,8 @@ impl NamespaceSchema {
             fuzzy: false,
             full_text: None,
         };
-        stored.attributes.insert("$seq".to_owned(), seq);
-        stored
+        schema.attributes.insert("$seq".to_owned(), seq);
+        schema
     }
 
     /// Adds an attribute under a new number. Errors: `InvalidRequest` for a bad name or over a limit.

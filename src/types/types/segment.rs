@@ -62,10 +62,10 @@ impl Stats {
 
     /// Looks up an attribute's statistics.
     pub fn attribute(&self, attr: AttrId) -> Option<&AttributeStats> {
-        let at = self
+        let position = self
             .attributes
             .binary_search_by_key(&attr, |stats| stats.attr);
-        self.attributes.get(at.ok()?)
+        self.attributes.get(position.ok()?)
     }
 }
 

@@ -27,10 +27,10 @@ impl QueryTokens {
 
     /// The distinct tokens in ascending order, with their frequencies.
     pub fn counts(&self) -> Vec<(Box<str>, u32)> {
-        let mut sorted: Vec<&Box<str>> = self.tokens.iter().map(|(_, token)| token).collect();
-        sorted.sort_unstable();
-        let mut counts: Vec<(Box<str>, u32)> = Vec::with_capacity(sorted.len());
-        for token in sorted {
+        let mut sorted_tokens: Vec<&Box<str>> = self.tokens.iter().map(|(_, token)| token).collect();
+        sorted_tokens.sort_unstable();
+        let mut counts: Vec<(Box<str>, u32)> = Vec::with_capacity(sorted_tokens.len());
+        for token in sorted_tokens {
             match counts.last_mut() {
                 Some((last, count)) if last == token => *count += 1,
                 _ => counts.push((token.clone(), 1)),
@@ -43,8 +43,8 @@ impl QueryTokens {
 /// The tokens, separated by spaces, with `*` after the prefix.
 impl fmt::Display for QueryTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let exact = self.tokens.iter().map(|(_, token)| token.to_string());
-        let words: Vec<String> = exact
+        let exact_tokens = self.tokens.iter().map(|(_, token)| token.to_string());
+        let words: Vec<String> = exact_tokens
             .chain(self.prefix.iter().map(|(_, prefix)| format!("{prefix}*")))
             .collect();
         f.write_str(&words.join(" "))

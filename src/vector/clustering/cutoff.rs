@@ -79,13 +79,13 @@ pub(crate) fn kth_smallest<const ROWS: usize>(distances: &[f32]) -> f32 {
 /// Inserts a distance, drops the largest, and returns the largest that is left.
 #[inline]
 fn insert(rows: &mut [[f32; LANES]], distance: f32) -> f32 {
-    let last = rows.len() - 1;
-    let [a, b, c, _] = rows[last];
-    let mut before = [f32::NEG_INFINITY, a, b, c];
+    let last_row = rows.len() - 1;
+    let [a, b, c, _] = rows[last_row];
+    let mut previous_row = [f32::NEG_INFINITY, a, b, c];
     for row in rows.iter_mut() {
-        let moved = std::array::from_fn(|lane| {
-            let larger = if before[lane] > distance {
-                before[lane]
+        let updated_row = std::array::from_fn(|lane| {
+            let larger = if previous_row[lane] > distance {
+                previous_row[lane]
             } else {
                 distance
             };
@@ -95,9 +95,9 @@ fn insert(rows: &mut [[f32; LANES]], distance: f32) -> f32 {
                 row[lane]
             }
         });
-        before = std::mem::replace(row, moved);
+        previous_row = std::mem::replace(row, updated_row);
     }
-    rows[last][LANES - 1]
+    rows[last_row][LANES - 1]
 }
 
 /// A distance and a number in one integer, which sorts by distance first.
@@ -107,12 +107,12 @@ pub(crate) struct SortKey(i64);
 impl SortKey {
     #[inline]
     pub(crate) fn new(distance: f32, number: u32) -> Self {
-        Self(i64::from(ordered(distance.to_bits().cast_signed())) << 32 | i64::from(number))
+        Self(i64::from(order_preserving_bits(distance.to_bits().cast_signed())) << 32 | i64::from(number))
     }
 
     #[inline]
     pub(crate) fn distance(self) -> f32 {
-        f32::from_bits(ordered((self.0 >> 32) as i32).cast_unsigned())
+        f32::from_bits(order_preserving_bits((self.0 >> 32) as i32).cast_unsigned())
     }
 
     #[inline]
@@ -125,17 +125,17 @@ impl SortKey {
 #[inline]
 pub(crate) fn partition(keys: &mut [SortKey], test: impl Fn(SortKey) -> bool) -> usize {
     let mut count = 0;
-    for at in 0..keys.len() {
-        let passes = test(keys[at]);
-        keys.swap(count, at);
-        count += usize::from(passes);
+    for index in 0..keys.len() {
+        let is_match = test(keys[index]);
+        keys.swap(count, index);
+        count += usize::from(is_match);
     }
     count
 }
 
 /// Maps the bits of a float to an integer of the same order, and back.
 #[inline]
-pub(crate) fn ordered(bits: i32) -> i32 {
+pub(crate) fn order_preserving_bits(bits: i32) -> i32 {
     bits ^ ((bits >> 31).cast_unsigned() >> 1).cast_signed()
 }
 

@@ -5,7 +5,7 @@ use super::rng::SplitMix64;
 use crate::kernel::norm_squared;
 
 /// A cluster this many times smaller than average is reseeded.
-const TINY_PART: usize = 16;
+const TINY_CLUSTER_DIVISOR: usize = 16;
 
 /// The state of a k-means run.
 #[derive(Debug)]
@@ -25,9 +25,9 @@ impl<'a> Lloyd<'a> {
     pub(crate) fn start(rows: &'a [f32], dims: usize, count: usize, seed: u64) -> Self {
         let n_rows = rows.len() / dims;
         let mut rng = SplitMix64::new(seed);
-        let chosen = rng.spread(count, n_rows);
-        let mut centroids = Vec::with_capacity(chosen.len() * dims);
-        chosen_rows(rows, dims, &chosen).for_each(|row| centroids.extend_from_slice(row));
+        let row_indexes = rng.stratified_sample(count, n_rows);
+        let mut centroids = Vec::with_capacity(row_indexes.len() * dims);
+        chosen_rows(rows, dims, &row_indexes).for_each(|row| centroids.extend_from_slice(row));
         Self {
             rows,
             dims,
@@ -70,34 +70,34 @@ impl<'a> Lloyd<'a> {
                 group.error -= group.rows as f32 * norm_squared(centroid);
             }
         }
-        self.move_tiny(groups);
+        self.reseed_tiny_clusters(groups);
     }
 
     /// Reseeds tiny clusters inside those with the largest total squared error.
-    fn move_tiny(&mut self, mut groups: Vec<Group>) {
+    fn reseed_tiny_clusters(&mut self, mut groups: Vec<Group>) {
         let n_rows = self.nearest.len();
-        let least = n_rows / groups.len() / TINY_PART;
+        let tiny_rows_max = n_rows / groups.len() / TINY_CLUSTER_DIVISOR;
         for tiny in 0..groups.len() {
-            if groups[tiny].rows > least {
+            if groups[tiny].rows > tiny_rows_max {
                 continue;
             }
             let by_error = |a: &usize, b: &usize| groups[*a].error.total_cmp(&groups[*b].error);
-            let widest = (0..groups.len()).max_by(by_error).unwrap_or(tiny);
+            let widest_cluster = (0..groups.len()).max_by(by_error).unwrap_or(tiny);
             // Pick any member, searching from a random offset.
-            let start = self.rng.below(n_rows);
-            let is_member = |row_idx: &usize| self.nearest[*row_idx] as usize == widest;
+            let start = self.rng.next_below(n_rows);
+            let is_member = |row_idx: &usize| self.nearest[*row_idx] as usize == widest_cluster;
             let member = (start..n_rows).chain(0..start).find(is_member);
-            let Some(member) = member.filter(|_| groups[widest].rows > 2 * least.max(1)) else {
+            let Some(member) = member.filter(|_| groups[widest_cluster].rows > 2 * tiny_rows_max.max(1)) else {
                 return;
             };
             for dim in 0..self.dims {
                 let target = self.rows[member * self.dims + dim];
-                let middle = (self.centroids[widest * self.dims + dim] + target) / 2.0;
+                let middle = (self.centroids[widest_cluster * self.dims + dim] + target) / 2.0;
                 self.centroids[tiny * self.dims + dim] = middle;
             }
-            groups[widest].rows /= 2;
-            groups[widest].error /= 2.0;
-            groups[tiny] = groups[widest];
+            groups[widest_cluster].rows /= 2;
+            groups[widest_cluster].error /= 2.0;
+            groups[tiny] = groups[widest_cluster];
         }
     }
 }
@@ -139,14 +139,14 @@ pub(crate) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
     mean
 }
 
-/// Iterates over the `chosen` rows.
+/// Iterates over the rows at `row_indexes`.
 pub(crate) fn chosen_rows<'a>(
     rows: &'a [f32],
     dims: usize,
-    chosen: &'a [u32],
+    row_indexes: &'a [u32],
 ) -> impl Iterator<Item = &'a [f32]> + Clone {
     let row = move |idx: &u32| &rows[*idx as usize * dims..][..dims];
-    chosen.iter().map(row)
+    row_indexes.iter().map(row)
 }
 
 fn add(sum: &mut [f32], row: &[f32]) {

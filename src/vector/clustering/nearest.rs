@@ -1,6 +1,6 @@
 //! Batched nearest-point search.
 
-use super::cutoff::{SortKey, ordered};
+use super::cutoff::{SortKey, order_preserving_bits};
 use crate::kernel::{self, Panels};
 
 /// Rows per tile, sized so that their products with a few thousand points stay in the L2 cache.
@@ -68,7 +68,7 @@ pub(crate) fn smallest(distances: &[f32]) -> (usize, f32) {
     kernel::vectorized(
         #[inline(always)]
         || {
-            let key = |distance: &f32| ordered(distance.to_bits().cast_signed());
+            let key = |distance: &f32| order_preserving_bits(distance.to_bits().cast_signed());
             let (mut least, mut first) = (i32::MAX, u32::MAX);
             for distance in distances {
                 least = least.min(key(distance));
@@ -83,10 +83,10 @@ pub(crate) fn smallest(distances: &[f32]) -> (usize, f32) {
     )
 }
 
-/// The positions of up to `most` smallest distances, unordered. `order` is scratch space.
-pub(crate) fn few_nearest<'a>(
+/// The positions of up to `max_count` smallest distances, unordered. `order` is scratch space.
+pub(crate) fn k_nearest<'a>(
     distances: &[f32],
-    most: usize,
+    max_count: usize,
     order: &'a mut Vec<SortKey>,
 ) -> impl Iterator<Item = u32> + use<'a> {
     order.clear();
@@ -94,15 +94,15 @@ pub(crate) fn few_nearest<'a>(
     for (distance, place) in distances.iter().zip(0..) {
         if *distance <= bound {
             order.push(SortKey::new(*distance, place));
-            if order.len() > 3 * most {
-                bound = order.select_nth_unstable(most).1.distance();
-                order.truncate(most);
+            if order.len() > 3 * max_count {
+                bound = order.select_nth_unstable(max_count).1.distance();
+                order.truncate(max_count);
             }
         }
     }
-    if most < order.len() {
-        order.select_nth_unstable(most);
-        order.truncate(most);
+    if max_count < order.len() {
+        order.select_nth_unstable(max_count);
+        order.truncate(max_count);
     }
     order.iter().map(|key| key.number())
 }

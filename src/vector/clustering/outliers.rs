@@ -7,23 +7,23 @@ use super::kmeans;
 use crate::kernel::norm_squared;
 
 /// An outlier is more than this many times as long as an ordinary vector.
-const RATIO: f32 = 8.0;
+const OUTLIER_LENGTH_RATIO: f32 = 8.0;
 
-/// The outlier threshold as a squared norm, taking the `share` quantile of `squares` as ordinary. Infinite for empty input.
-pub(crate) fn limit(mut squares: Vec<f32>, share: f64) -> f32 {
+/// The outlier threshold as a squared norm, taking that `quantile` of `squares` as ordinary. Infinite for empty input.
+pub(crate) fn limit(mut squares: Vec<f32>, quantile: f64) -> f32 {
     let Some(last) = squares.len().checked_sub(1) else {
         return f32::INFINITY;
     };
-    let at = (last as f64 * share) as usize;
-    let (_, ordinary, _) = squares.select_nth_unstable_by(at, f32::total_cmp);
-    *ordinary * RATIO * RATIO
+    let index = (last as f64 * quantile) as usize;
+    let (_, ordinary_square, _) = squares.select_nth_unstable_by(index, f32::total_cmp);
+    *ordinary_square * OUTLIER_LENGTH_RATIO * OUTLIER_LENGTH_RATIO
 }
 
 /// Estimates the outlier threshold, a squared norm, from a sample, `[n, dims]`.
 pub(crate) fn sample_limit(sample: &[f32], dims: usize) -> f32 {
     // If long rows reach below this quantile, they are common enough to get centroids.
-    const ORDINARY_SHARE: f64 = 0.9;
-    limit(squared_lengths(sample, dims).collect(), ORDINARY_SHARE)
+    const ORDINARY_QUANTILE: f64 = 0.9;
+    limit(squared_lengths(sample, dims).collect(), ORDINARY_QUANTILE)
 }
 
 /// Removes the outliers of a sample, `[n, dims]`, in place, and returns their threshold.
@@ -48,16 +48,16 @@ pub(crate) fn squared_lengths(rows: &[f32], dims: usize) -> impl Iterator<Item =
 /// The mean of `rows`, excluding outliers. `rows` must not be empty.
 pub(crate) fn mean(rows: &[f32], dims: usize) -> Vec<f32> {
     // Use a low quantile: a mean near the short rows is accurate enough for long rows, but not vice versa.
-    const SHARE: f64 = 0.1;
+    const ORDINARY_QUANTILE: f64 = 0.1;
     let squares: Vec<f32> = squared_lengths(rows, dims).collect();
-    let limit = limit(squares.clone(), SHARE);
+    let limit = limit(squares.clone(), ORDINARY_QUANTILE);
     if squares.iter().all(|square| *square <= limit) {
         return kmeans::mean(rows, dims);
     }
-    let ordinary = rows.chunks_exact(dims).zip(squares);
-    let ordinary = ordinary.filter(|(_, square)| *square <= limit);
-    let ordinary: Vec<f32> = ordinary.flat_map(|(row, _)| row).copied().collect();
-    kmeans::mean(&ordinary, dims)
+    let ordinary_rows = rows.chunks_exact(dims).zip(squares);
+    let ordinary_rows = ordinary_rows.filter(|(_, square)| *square <= limit);
+    let ordinary_rows: Vec<f32> = ordinary_rows.flat_map(|(row, _)| row).copied().collect();
+    kmeans::mean(&ordinary_rows, dims)
 }
 
 #[cfg(test)]

@@ -10,33 +10,33 @@ impl SplitMix64 {
     }
 
     /// Draws a number below `end`, which must be positive. The bias is at most `end / 2^32`.
-    pub(crate) fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn next_below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        let high = (mixed ^ (mixed >> 31)) >> 32;
-        ((high * end as u64) >> 32) as usize
+        let bits = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        let high_bits = (bits ^ (bits >> 31)) >> 32;
+        ((high_bits * end as u64) >> 32) as usize
     }
 
     /// Draws `min(count, end)` distinct numbers below `end`, in ascending order.
     ///
     /// The sample is stratified, one number from each of `count` equal ranges, so it covers ordered data evenly.
-    pub(crate) fn spread(&mut self, count: usize, end: usize) -> Vec<u32> {
+    pub(crate) fn stratified_sample(&mut self, count: usize, end: usize) -> Vec<u32> {
         let count = count.min(end);
         let bound = |part: usize| (part as u64 * end as u64 / count as u64) as usize;
         (0..count)
             .map(|part| {
                 let start = bound(part);
-                (start + self.below(bound(part + 1) - start)) as u32
+                (start + self.next_below(bound(part + 1) - start)) as u32
             })
             .collect()
     }
 
     /// Shuffles the numbers below `end`.
-    pub(crate) fn shuffled(&mut self, end: usize) -> Vec<u32> {
+    pub(crate) fn permutation(&mut self, end: usize) -> Vec<u32> {
         let mut numbers: Vec<u32> = (0..end as u32).collect();
         for last in (1..end).rev() {
-            numbers.swap(last, self.below(last + 1));
+            numbers.swap(last, self.next_below(last + 1));
         }
         numbers
     }

@@ -101,7 +101,7 @@ pub fn space(
     // A mean dominated by long vectors degrades the codes of short ones, but not vice versa.
     const ORDINARY_SHARE: f64 = 0.02;
     let mut row = vec![0.0; dims];
-    let sample = SplitMix64::new(seed).spread(ROWS, rows as usize);
+    let sample = SplitMix64::new(seed).stratified_sample(ROWS, rows as usize);
     let lengths = sample.iter().map(|row_idx| {
         read(*row_idx, &mut row);
         length(&row)
@@ -169,7 +169,7 @@ pub fn cluster_count(rows: usize) -> usize {
 /// Draws the training sample.
 pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
     let most = SAMPLE_BYTES_MAX / (4 * dims);
-    SplitMix64::new(seed).spread((cluster_count(rows) * SAMPLE_ROWS).min(most), rows)
+    SplitMix64::new(seed).stratified_sample((cluster_count(rows) * SAMPLE_ROWS).min(most), rows)
 }
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.

@@ -37,7 +37,7 @@ pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
         assign(rows, dims, &centroids)
     };
     // Most clusters are a single clump, so test a sample first.
-    let few = SplitMix64::new(0).spread(ROWS_FEW, rows.len() / dims);
+    let few = SplitMix64::new(0).stratified_sample(ROWS_FEW, rows.len() / dims);
     let few: Vec<f32> = chosen_rows(rows, dims, &few).flatten().copied().collect();
     let (_, all_few) = assign(&few, dims, &kmeans::mean(&few, dims));
     if divided(&few, CLUMPS_MAX, 2).1 >= ERROR_LEFT * all_few {

@@ -84,7 +84,7 @@ impl Graph {
             dims,
         };
         // In random order, early nodes get the long edges that lead across the space.
-        for node in SplitMix64::new(0).shuffled(nodes.len()) {
+        for node in SplitMix64::new(0).permutation(nodes.len()) {
             builder.insert(node);
         }
         let landmarks = builder.landmarks();
@@ -326,7 +326,7 @@ impl Builder<'_> {
     /// Chooses landmarks so that every node is among the nearest of one.
     fn landmarks(&self) -> Vec<u32> {
         let mut is_covered = vec![false; self.graph.edges.len()];
-        let mut landmarks = SplitMix64::new(1).shuffled(is_covered.len());
+        let mut landmarks = SplitMix64::new(1).permutation(is_covered.len());
         landmarks.retain(|node| {
             let is_needed = !is_covered[*node as usize];
             if is_needed {

@@ -250,7 +250,7 @@ fn reach(joint: &JointIndex, queries: &JointIndex) -> Reach {
         let row = queries.rows.as_chunks().0[slot as usize];
         (u32::from_le_bytes(row), CodeQuery::placed_at(placed))
     };
-    let pilots = SplitMix64::new(0).spread(PILOTS, queries.clusters().rows());
+    let pilots = SplitMix64::new(0).stratified_sample(PILOTS, queries.clusters().rows());
     Reach::by_pilots(
         clusters,
         |cluster| joint.bytes(cluster),

@@ -4,7 +4,7 @@
 //! between iterations.
 
 use crate::clustering::kmeans::{Lloyd, chosen_rows};
-use crate::clustering::nearest::{Points, few_nearest, smallest};
+use crate::clustering::nearest::{Points, k_nearest, smallest};
 
 /// Clusters that a row is compared with, its own among them.
 const NEIGHBOURS: usize = 32;
@@ -27,7 +27,7 @@ impl Neighbours {
             centroids.chunks_exact(dims),
             &mut Vec::new(),
             |_, distances| {
-                places.extend(few_nearest(distances, width, &mut order));
+                places.extend(k_nearest(distances, width, &mut order));
             },
         );
         Self { width, places }

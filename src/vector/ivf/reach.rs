@@ -84,7 +84,7 @@ impl Reach {
         let (centroids, clusters) = (index.centroids.clone(), index.clusters.clone());
         let clusters = Clusters::new(space, bits, centroids, clusters, Self::default());
         let clusters = Arc::new(clusters);
-        let pilots = SplitMix64::new(seed).spread(PILOTS, index.rows.len());
+        let pilots = SplitMix64::new(seed).stratified_sample(PILOTS, index.rows.len());
         let query = |pilot| {
             let mut vector = vec![0.0; space.dims()];
             read(pilot, &mut vector);

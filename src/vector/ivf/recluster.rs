@@ -11,7 +11,7 @@ use super::index::{Cluster, Index};
 use super::joint::Source;
 use super::tree::Tree;
 use crate::clustering::kmeans::{self, chosen_rows};
-use crate::clustering::nearest::{Points, few_nearest, smallest};
+use crate::clustering::nearest::{Points, k_nearest, smallest};
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, encode_coded};
 
 /// Mean rows per cluster, so that nearly every cluster fits one scan block.
@@ -243,7 +243,7 @@ impl<S: Source> Clustering<'_, S> {
         let (mut near, mut order) = (Vec::with_capacity(centroids.len()), Vec::new());
         let all = self.centroids.chunks_exact(dims);
         centroids.compare(all, &mut Vec::new(), |_, distances| {
-            near.push(few_nearest(distances, count, &mut order).collect());
+            near.push(k_nearest(distances, count, &mut order).collect());
         });
         near
     }

@@ -68,9 +68,9 @@ fn splat(x: f32) -> Lanes {
 #[inline]
 #[target_feature(enable = "neon")]
 fn store(lanes: Lanes, block: &mut [f32; LANES]) {
-    for (four, lanes) in block.as_chunks_mut::<4>().0.iter_mut().zip(lanes) {
+    for (quad, lanes) in block.as_chunks_mut::<4>().0.iter_mut().zip(lanes) {
         // SAFETY: there is room for the 4 components written, and the store requires no alignment beyond that of a component.
-        unsafe { vst1q_f32(four.as_mut_ptr(), lanes) };
+        unsafe { vst1q_f32(quad.as_mut_ptr(), lanes) };
     }
 }
 
@@ -100,7 +100,7 @@ fn multiply_add(a: Lanes, b: Lanes, sum: Lanes) -> Lanes {
 #[inline]
 #[target_feature(enable = "neon")]
 fn add_lanes(sum: Lanes) -> f32 {
-    let four = vaddq_f32(vaddq_f32(sum[0], sum[2]), vaddq_f32(sum[1], sum[3]));
-    let two = vadd_f32(vget_low_f32(four), vget_high_f32(four));
-    vget_lane_f32::<0>(vpadd_f32(two, two))
+    let four_sums = vaddq_f32(vaddq_f32(sum[0], sum[2]), vaddq_f32(sum[1], sum[3]));
+    let two_sums = vadd_f32(vget_low_f32(four_sums), vget_high_f32(four_sums));
+    vget_lane_f32::<0>(vpadd_f32(two_sums, two_sums))
 }

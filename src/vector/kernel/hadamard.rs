@@ -8,10 +8,10 @@ pub(crate) fn hadamard(vector: &mut [f32]) {
         // SAFETY: the processor has AVX2 and FMA.
         return unsafe { avx2::transform(vector) };
     }
-    portable(vector);
+    portable_hadamard(vector);
 }
 
-fn portable(vector: &mut [f32]) {
+fn portable_hadamard(vector: &mut [f32]) {
     for eight in vector.as_chunks_mut::<8>().0 {
         *eight = butterflies::<4>(butterflies::<2>(butterflies::<1>(*eight)));
     }
@@ -61,11 +61,11 @@ mod avx2 {
         for block in eights.as_chunks_mut::<8>().0 {
             let mut x: [__m256; 8] = bytemuck::cast(*block);
             for x in &mut x {
-                *x = within(*x);
+                *x = butterflies_in_register(*x);
             }
-            across::<1>(&mut x);
-            across::<2>(&mut x);
-            across::<4>(&mut x);
+            butterflies_across_registers::<1>(&mut x);
+            butterflies_across_registers::<2>(&mut x);
+            butterflies_across_registers::<4>(&mut x);
             *block = bytemuck::cast(x);
         }
         let mut span = 8;
@@ -85,7 +85,7 @@ mod avx2 {
     /// Runs the steps of spans 1, 2 and 4. Multiplying by a sign is exact, so each step rounds like a plain sum.
     #[inline]
     #[target_feature(enable = "avx2,fma")]
-    fn within(x: __m256) -> __m256 {
+    fn butterflies_in_register(x: __m256) -> __m256 {
         let signs = _mm256_setr_ps(1.0, -1.0, 1.0, -1.0, 1.0, -1.0, 1.0, -1.0);
         let x = _mm256_fmadd_ps(x, signs, _mm256_permute_ps::<0b10_11_00_01>(x));
         let signs = _mm256_setr_ps(1.0, 1.0, -1.0, -1.0, 1.0, 1.0, -1.0, -1.0);
@@ -97,7 +97,7 @@ mod avx2 {
     /// Does one step between registers that are `SPAN` apart.
     #[inline]
     #[target_feature(enable = "avx2,fma")]
-    fn across<const SPAN: usize>(x: &mut [__m256; 8]) {
+    fn butterflies_across_registers<const SPAN: usize>(x: &mut [__m256; 8]) {
         for pair in 0..4 {
             let low = pair / SPAN * 2 * SPAN + pair % SPAN;
             let (u, v) = (x[low], x[low + SPAN]);
@@ -108,7 +108,7 @@ mod avx2 {
 
 #[cfg(test)]
 mod tests {
-    use super::{hadamard, portable};
+    use super::{hadamard, portable_hadamard};
     use crate::kernel::tests::Numbers;
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
         for n in [64, 128, 256, 512, 4_096] {
             let (mut found, mut expected) = (Numbers(7).take(n), Numbers(7).take(n));
             hadamard(&mut found);
-            portable(&mut expected);
+            portable_hadamard(&mut expected);
             assert_eq!(found, expected, "{n} components");
         }
     }

@@ -26,13 +26,13 @@ impl Panels {
     /// # Panics
     /// If a point has the wrong length.
     pub(crate) fn new<'a>(points: impl Iterator<Item = &'a [f32]>, dims: usize) -> Self {
-        let padded = dims.next_multiple_of(TILE_DIMS);
-        let mut lines = Vec::with_capacity(points.size_hint().0.div_ceil(LANES) * padded);
+        let padded_dims = dims.next_multiple_of(TILE_DIMS);
+        let mut lines = Vec::with_capacity(points.size_hint().0.div_ceil(LANES) * padded_dims);
         for (idx, point) in points.enumerate() {
             assert_eq!(point.len(), dims, "points of equal dimensions");
-            let (start, lane) = (idx / LANES * padded, idx % LANES);
+            let (start, lane) = (idx / LANES * padded_dims, idx % LANES);
             if lane == 0 {
-                lines.resize(start + padded, Line([0.0; LANES]));
+                lines.resize(start + padded_dims, Line([0.0; LANES]));
             }
             for (Line(line), x) in lines[start..].iter_mut().zip(point) {
                 line[lane] = *x;

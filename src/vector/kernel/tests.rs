@@ -171,7 +171,7 @@ fn kernels_accept_zero_rows_without_panicking() {
 }
 
 #[test]
-fn kernels_no_dims_sum_to_zero() {
+fn kernels_return_zero_for_zero_dimensions() {
     for kernels in available() {
         let [mut dots, mut norms] = [[f32::NAN; 5]; 2];
         kernels.dot_and_norm(&[], &[], &mut dots, &mut norms);
@@ -186,7 +186,7 @@ fn kernels_rows_of_another_shape_panic() {
 }
 
 #[test]
-fn selected_is_first_available_and_scalar_is_last() {
+fn first_available_kernel_set_is_selected_and_scalar_comes_last() {
     assert_eq!(available().next().map(Kernels::name), Some(selected()));
     assert_eq!(available().last().map(Kernels::name), Some("scalar"));
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::block::block_bytes;
 use super::centroids::{Centroids, group_biases};
-use super::stop::{HALVINGS, Patience};
+use super::stop::{CALIBRATED_MISS_RATES, Patience};
 use crate::error::{Error, Result};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
@@ -108,24 +108,24 @@ impl Directory {
     /// Errors: `Corrupted`.
     pub fn from_bytes(metric: DistanceMetric, dims: usize, bytes: &[u8]) -> Result<Self> {
         let mut reader = Reader(bytes);
-        let seed = u64::from(reader.number()?) | u64::from(reader.number()?) << 32;
-        let stored_dims = reader.number()?;
+        let seed = u64::from(reader.read_u32()?) | u64::from(reader.read_u32()?) << 32;
+        let stored_dims = reader.read_u32()?;
         if stored_dims as usize != dims {
             return Err(corrupted(format!("{dims} dimensions, found {stored_dims}")));
         }
-        let (rows, n_centroids) = (reader.number()?, reader.number()? as usize);
-        let bits = match reader.number()? {
+        let (rows, n_centroids) = (reader.read_u32()?, reader.read_u32()? as usize);
+        let bits = match reader.read_u32()? {
             4 => RowCodeBits::Four,
             8 => RowCodeBits::Eight,
             other => return Err(corrupted(format!("codes of 4 or 8 bits, found {other}"))),
         };
         let query_norm = reader.floats(1)?[0];
-        let patience = Patience(reader.floats(HALVINGS)?.as_chunks().0[0]);
+        let patience = Patience(reader.floats(CALIBRATED_MISS_RATES)?.as_chunks().0[0]);
         let space = Space::new(metric, dims, seed, &reader.floats(dims)?);
         let biases = reader.floats(n_centroids)?;
         let mut first_blocks = vec![0_u32];
         for leaf in 0..=n_centroids {
-            let end = first_blocks[leaf].checked_add(reader.number()?);
+            let end = first_blocks[leaf].checked_add(reader.read_u32()?);
             first_blocks.push(end.ok_or_else(|| corrupted("fewer than 2^32 blocks, found more"))?);
         }
         let (dims, groups) = (space.padded_dims(), n_centroids.div_ceil(BLOCK_ROWS));
@@ -133,10 +133,10 @@ impl Directory {
             dims,
             bits,
             mean_codes: reader
-                .take(groups, RowCodeBits::Eight.row_bytes(dims))?
+                .read_bytes(groups, RowCodeBits::Eight.row_bytes(dims))?
                 .to_vec(),
-            codes: reader.take(n_centroids, bits.row_bytes(dims))?.to_vec(),
-            scan: reader.take(groups, scan_bytes(BLOCK_ROWS, dims))?.to_vec(),
+            codes: reader.read_bytes(n_centroids, bits.row_bytes(dims))?.to_vec(),
+            scan: reader.read_bytes(groups, scan_bytes(BLOCK_ROWS, dims))?.to_vec(),
             group_biases: group_biases(&biases),
             biases,
         };
@@ -161,20 +161,20 @@ impl Directory {
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, count: usize, size: usize) -> Result<&'a [u8]> {
+    fn read_bytes(&mut self, count: usize, size: usize) -> Result<&'a [u8]> {
         let length = count.saturating_mul(size);
-        let left = self.0.len();
+        let bytes_left = self.0.len();
         self.0
             .split_off(..length)
-            .ok_or_else(|| corrupted(format!("{length} more bytes, found {left}")))
+            .ok_or_else(|| corrupted(format!("{length} more bytes, found {bytes_left}")))
     }
 
-    fn number(&mut self) -> Result<u32> {
-        Ok(u32::from_le_bytes(self.take(1, 4)?.as_chunks().0[0]))
+    fn read_u32(&mut self) -> Result<u32> {
+        Ok(u32::from_le_bytes(self.read_bytes(1, 4)?.as_chunks().0[0]))
     }
 
     fn floats(&mut self, count: usize) -> Result<Vec<f32>> {
-        let floats = self.take(count, 4)?.as_chunks().0.iter();
+        let floats = self.read_bytes(count, 4)?.as_chunks().0.iter();
         let floats: Vec<f32> = floats.map(|bytes| f32::from_le_bytes(*bytes)).collect();
         match floats.iter().find(|x| !x.is_finite()) {
             Some(x) => Err(corrupted(format!("a finite number, found {x}"))),

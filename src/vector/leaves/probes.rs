@@ -51,9 +51,9 @@ impl Probes {
         while self.ranked.len() < count && self.stage_leaves < centroids.len() {
             self.stage_leaves = (2 * self.stage_leaves).max(FIRST_STAGE_LEAVES);
             let stage = Stage {
-                groups: GROUPS_PER_LEAF * self.stage_leaves,
-                scored: SCORED_PER_LEAF * self.stage_leaves,
-                ranked: self.stage_leaves,
+                n_groups: GROUPS_PER_LEAF * self.stage_leaves,
+                n_scored: SCORED_PER_LEAF * self.stage_leaves,
+                n_ranked: self.stage_leaves,
             };
             self.ranking
                 .advance(centroids, query, stage, &mut self.ranked);

@@ -19,11 +19,11 @@ pub(super) struct Probe {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Stage {
     /// Groups to scan.
-    pub(super) groups: usize,
+    pub(super) n_groups: usize,
     /// Centroids to score by their finer codes.
-    pub(super) scored: usize,
+    pub(super) n_scored: usize,
     /// Leaves to rank.
-    pub(super) ranked: usize,
+    pub(super) n_ranked: usize,
 }
 
 /// The state of one query's ranking.
@@ -69,18 +69,18 @@ impl Ranking {
         stage: Stage,
         probes: &mut Vec<Probe>,
     ) {
-        self.scan(centroids, query, stage.groups.min(centroids.groups()));
-        let unscored = stage
-            .scored
+        self.scan(centroids, query, stage.n_groups.min(centroids.groups()));
+        let n_to_score = stage
+            .n_scored
             .saturating_sub(self.n_ranked + self.scored.len());
-        if unscored > 0 {
-            let mut leaves = self.take_best_estimates(unscored);
+        if n_to_score > 0 {
+            let mut leaves = self.take_best_estimates(n_to_score);
             // Only damaged codes give padding an estimate.
             leaves.retain(|leaf| (*leaf as usize) < centroids.len());
             self.score(centroids, query, &leaves);
         }
         let count = stage
-            .ranked
+            .n_ranked
             .saturating_sub(self.n_ranked)
             .min(self.scored.len());
         if count < self.scored.len() {
@@ -102,19 +102,19 @@ impl Ranking {
 
     /// Scans further groups, until the nearest `count` are scanned.
     fn scan(&mut self, centroids: &Centroids, query: &CodeQuery, count: usize) {
-        let first = self.estimates.len();
-        if count <= first {
+        let n_scanned = self.estimates.len();
+        if count <= n_scanned {
             return;
         }
         if count < self.groups.len() {
-            self.groups[first..].select_nth_unstable(count - first);
+            self.groups[n_scanned..].select_nth_unstable(count - n_scanned);
         }
         // In the order of storage, which the processor prefetches, and which is the same after any selection.
-        self.groups[first..count].sort_unstable_by_key(|group| group.number());
+        self.groups[n_scanned..count].sort_unstable_by_key(|group| group.number());
         self.estimates.resize(count, [0.0; BLOCK_ROWS]);
-        for (group, estimates) in self.groups[first..]
+        for (group, estimates) in self.groups[n_scanned..]
             .iter()
-            .zip(&mut self.estimates[first..])
+            .zip(&mut self.estimates[n_scanned..])
         {
             let group = group.number() as usize;
             let distance = self.mean_distances[group];
@@ -174,20 +174,20 @@ impl Ranking {
     }
 
     fn score(&mut self, centroids: &Centroids, query: &CodeQuery, leaves: &[u32]) {
-        const AHEAD: usize = 8;
+        const PREFETCH_AHEAD: usize = 8;
         self.scored.reserve(leaves.len());
-        for (at, leaf) in leaves.iter().enumerate() {
-            if let Some(ahead) = leaves.get(at + AHEAD) {
+        for (index, leaf) in leaves.iter().enumerate() {
+            if let Some(ahead) = leaves.get(index + PREFETCH_AHEAD) {
                 prefetch(centroids.code(*ahead as usize));
                 prefetch(&centroids.biases[*ahead as usize..][..1]);
             }
-            let number = *leaf as usize;
+            let leaf_index = *leaf as usize;
             let distance = query.distance(
-                centroids.code(number),
-                self.mean_distances[number / BLOCK_ROWS],
+                centroids.code(leaf_index),
+                self.mean_distances[leaf_index / BLOCK_ROWS],
             );
             self.scored
-                .push(SortKey::new(distance + centroids.biases[number], *leaf));
+                .push(SortKey::new(distance + centroids.biases[leaf_index], *leaf));
         }
     }
 }

@@ -7,10 +7,10 @@
 /// The number of neighbours that the patience is calibrated for.
 pub(super) const CALIBRATED_K: usize = 10;
 /// Number of calibrated miss rates: 1/2, 1/4 and so on.
-pub(super) const HALVINGS: usize = 8;
+pub(super) const CALIBRATED_MISS_RATES: usize = 8;
 /// The share of the miss rate that pilots may lose in unprobed leaves. The rest is left for quantization, and for queries that
 /// are harder than pilots.
-const PILOT_SHARE: f64 = 0.5;
+const PILOT_MISS_SHARE: f64 = 0.5;
 /// Growth of the patience for each halving of the miss rate beyond the calibrated ones.
 const GROWTH_PER_HALVING: f64 = 2.5;
 /// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
@@ -21,44 +21,44 @@ pub(super) const fn witnesses(k: usize) -> usize {
     2 * k + 20
 }
 
-/// The number of leaves after the round that follows `probed` leaves.
-pub(super) fn next_round_end(probed: usize) -> usize {
-    probed + (probed / 6).max(4)
+/// The number of leaves after the round that follows `n_probed` leaves.
+pub(super) fn next_round_end(n_probed: usize) -> usize {
+    n_probed + (n_probed / 6).max(4)
 }
 
 /// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
-pub(super) fn late_share(ranks: impl Iterator<Item = u32>, probed: usize) -> f32 {
-    let count = |(late, all), rank: u32| (late + u32::from(4 * rank as usize >= probed), all + 1);
-    match ranks.fold((0_u32, 0_u32), count) {
+pub(super) fn late_share(ranks: impl Iterator<Item = u32>, n_probed: usize) -> f32 {
+    let tally = |(n_late, n_rows), rank: u32| (n_late + u32::from(4 * rank as usize >= n_probed), n_rows + 1);
+    match ranks.fold((0_u32, 0_u32), tally) {
         (_, 0) => 1.0,
-        (late, all) => late as f32 / all as f32,
+        (n_late, n_rows) => n_late as f32 / n_rows as f32,
     }
 }
 
-/// The largest patience that stops after `probed` leaves; 0 while most rows are late, since the search has then not passed the
+/// The largest patience that stops after `n_probed` leaves; 0 while most rows are late, since the search has then not passed the
 /// region of the query.
-pub(super) fn max_patience(probed: usize, late_share: f32) -> f32 {
+pub(super) fn max_patience(n_probed: usize, late_share: f32) -> f32 {
     if late_share > 0.5 {
         return 0.0;
     }
-    probed as f32 / (1.0 + late_share * witnesses(CALIBRATED_K) as f32)
+    n_probed as f32 / (1.0 + late_share * witnesses(CALIBRATED_K) as f32)
 }
 
 /// The patience at which pilot queries miss 1/2, 1/4 and so on of their neighbours.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(super) struct Patience(pub(super) [f32; HALVINGS]);
+pub(super) struct Patience(pub(super) [f32; CALIBRATED_MISS_RATES]);
 
 impl Patience {
     /// The patience for ten neighbours at a miss rate.
-    pub(super) fn at(&self, miss_rate: f64) -> f32 {
-        let halvings = (-(PILOT_SHARE * miss_rate).log2() - 1.0).max(0.0);
-        let at = (halvings as usize).min(HALVINGS - 1);
-        let patience = f64::from(self.0[at]);
+    pub(super) fn for_miss_rate(&self, miss_rate: f64) -> f32 {
+        let halvings = (-(PILOT_MISS_SHARE * miss_rate).log2() - 1.0).max(0.0);
+        let index = (halvings as usize).min(CALIBRATED_MISS_RATES - 1);
+        let patience = f64::from(self.0[index]);
         let growth = self
             .0
-            .get(at + 1)
+            .get(index + 1)
             .map_or(GROWTH_PER_HALVING, |next| f64::from(*next) / patience);
-        (patience * growth.powf(halvings - at as f64)) as f32
+        (patience * growth.powf(halvings - index as f64)) as f32
     }
 }
 

@@ -175,8 +175,8 @@ fn push_block(dims: usize, scan: &mut Vec<u8>) -> (&mut [u8], &mut [u8]) {
 /// Marks all rows of a zeroed scan block as absent, and returns its planes and factors.
 pub(crate) fn clear_block(block: &mut [u8]) -> (&mut [u8], &mut [u8]) {
     let (planes, factors) = block.split_at_mut(block.len() - FACTOR_BYTES);
-    let absent = f32::INFINITY.to_le_bytes();
-    factors.as_chunks_mut().0[..BLOCK_ROWS].fill(absent);
+    let padding_factor = f32::INFINITY.to_le_bytes();
+    factors.as_chunks_mut().0[..BLOCK_ROWS].fill(padding_factor);
     (planes, factors)
 }
 
@@ -209,9 +209,9 @@ pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
                 .iter_mut()
                 .enumerate()
             {
-                for (component, packed) in components_out.iter_mut().zip(levels.as_chunks::<2>().0)
+                for (component, packed_levels) in components_out.iter_mut().zip(levels.as_chunks::<2>().0)
                 {
-                    let level = u16::from_le_bytes(*packed) >> (4 * quarter) & 15;
+                    let level = u16::from_le_bytes(*packed_levels) >> (4 * quarter) & 15;
                     *component = factor * (f32::from(level) - 7.5);
                 }
             }
@@ -262,7 +262,7 @@ impl<'a> Encoder<'a> {
     /// Writes the signs of the residual into a block's planes.
     #[inline(always)]
     fn write_signs(&self, row: usize, planes: &mut [u8]) {
-        let at = plane_position(row);
+        let position = plane_position(row);
         let planes = planes
             .as_chunks_mut::<BLOCK_ROWS>()
             .0
@@ -270,7 +270,7 @@ impl<'a> Encoder<'a> {
             .0;
         for (planes, components) in planes.iter_mut().zip(self.residual.as_chunks::<32>().0) {
             for (plane, byte) in planes.iter_mut().zip(signs(components)) {
-                plane[at] = byte;
+                plane[position] = byte;
             }
         }
     }
@@ -289,16 +289,16 @@ impl<'a> Encoder<'a> {
         }
         let l1_norm = self.dot(&self.grid, &self.residual);
         let multiply = nearest_bf16(-4.0 * self.norm_squared / l1_norm);
-        let rounded = from_bf16(multiply);
+        let rounded_multiplier = from_bf16(multiply);
         let dims = self.residual.len() as f32;
         let cosine_squared = l1_norm / self.norm_squared * (l1_norm / dims);
         let variance = (1.0 / cosine_squared - 1.0).max(0.0) / (dims - 1.0);
         let error = 2.0 * (self.norm_squared * variance).sqrt();
         ScanFactors {
             // With the rounded multiplier, so that its rounding costs a share of `r.(q - c)` and not of `r.q`.
-            add: self.norm_squared - 0.5 * rounded * self.dot(&self.grid, self.centroid) + offset,
+            add: self.norm_squared - 0.5 * rounded_multiplier * self.dot(&self.grid, self.centroid) + offset,
             multiply,
-            error: upper_bf16(error.max(-rounded * ERROR_RATIO_MIN)),
+            error: upper_bf16(error.max(-rounded_multiplier * ERROR_RATIO_MIN)),
         }
     }
 
@@ -318,15 +318,15 @@ impl<'a> Encoder<'a> {
             RowCodeBits::Four => {
                 // As `Kernels::product_4` reads them.
                 for points in self.grid.as_chunks::<64>().0 {
-                    let mut packed = [[0; 2]; 16];
-                    for (at, packed) in packed.iter_mut().enumerate() {
+                    let mut packed_levels = [[0; 2]; 16];
+                    for (position, packed_levels) in packed_levels.iter_mut().enumerate() {
                         let nibble = |quarter: usize| {
-                            (code(points[16 * quarter + at]) & 15) << (4 * quarter)
+                            (code(points[16 * quarter + position]) & 15) << (4 * quarter)
                         };
-                        *packed =
+                        *packed_levels =
                             ((nibble(0) | nibble(1) | nibble(2) | nibble(3)) as u16).to_le_bytes();
                     }
-                    codes.extend_from_slice(packed.as_flattened());
+                    codes.extend_from_slice(packed_levels.as_flattened());
                 }
             }
         }
@@ -386,9 +386,9 @@ impl ScanFactors {
     pub(super) fn write(&self, row: usize, factors: &mut [u8]) {
         let (add, halves) = factors.split_at_mut(4 * BLOCK_ROWS);
         let (multiply, error) = halves.split_at_mut(2 * BLOCK_ROWS);
-        let half = half_position(row);
+        let bf16_position = half_position(row);
         add.as_chunks_mut().0[row] = self.add.to_le_bytes();
-        multiply.as_chunks_mut().0[half] = self.multiply.to_le_bytes();
-        error.as_chunks_mut().0[half] = self.error.to_le_bytes();
+        multiply.as_chunks_mut().0[bf16_position] = self.multiply.to_le_bytes();
+        error.as_chunks_mut().0[bf16_position] = self.error.to_le_bytes();
     }
 }

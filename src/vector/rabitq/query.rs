@@ -220,10 +220,10 @@ impl CodeQuery {
             (self.kernels.product_4(&self.levels, codes), 15)
         };
         // Codes are unsigned, but their grid is centred on 0.
-        let centred =
+        let centred_sum =
             (2 * product - code_sum * self.level_sum) as f64 * f64::from(0.5 * self.level_scale);
         let distance =
-            f64::from(multiply) * centred + f64::from(add) + f64::from(centroid_distance);
+            f64::from(multiply) * centred_sum + f64::from(add) + f64::from(centroid_distance);
         Estimate {
             distance: distance as f32,
             deviation: self.grid_deviation * multiply.abs() * centroid_distance.sqrt(),
@@ -238,11 +238,11 @@ fn byte_tables(placed: &[f32]) -> (Vec<ByteTable>, f32) {
     // Each part is off by at most half a unit, and a lookup combines two or three.
     let lookup_max = f32::from(LOOKUP_MAX) - 1.5;
     let scale = max_lookup_range(bytes) / lookup_max;
-    let units = inverse(scale);
+    let inverse_scale = inverse(scale);
     let tables = bytes.iter().map(|q| ByteTable {
-        low: rounded_sums([q[0], q[1], q[2], q[3]], units),
-        middle: rounded_sums([q[4], q[5]], units),
-        high: rounded_sums([q[6], q[7]], units),
+        low: rounded_sums([q[0], q[1], q[2], q[3]], inverse_scale),
+        middle: rounded_sums([q[4], q[5]], inverse_scale),
+        high: rounded_sums([q[6], q[7]], inverse_scale),
     });
     (tables.collect(), scale)
 }
@@ -250,22 +250,22 @@ fn byte_tables(placed: &[f32]) -> (Vec<ByteTable>, f32) {
 /// The widest value range of a single lookup on any instruction set.
 fn max_lookup_range(bytes: &[[f32; 8]]) -> f32 {
     let range = |q: &[f32]| q.iter().map(|q| q.abs()).sum::<f32>();
-    let within = bytes.iter().map(|q| range(&q[..6]).max(range(&q[4..])));
-    let across = bytes
+    let range_within_bytes = bytes.iter().map(|q| range(&q[..6]).max(range(&q[4..])));
+    let range_across_bytes = bytes
         .chunks(3)
         .map(|bytes| bytes.iter().map(|q| range(&q[6..])).sum());
-    within.chain(across).fold(0.0, f32::max)
+    range_within_bytes.chain(range_across_bytes).fold(0.0, f32::max)
 }
 
 /// Subset sums of the components, indexed by bit mask and relative to the smallest sum.
 #[inline]
-fn rounded_sums<const N: usize, const ENTRIES: usize>(q: [f32; N], units: f32) -> [u8; ENTRIES] {
+fn rounded_sums<const N: usize, const ENTRIES: usize>(q: [f32; N], inverse_scale: f32) -> [u8; ENTRIES] {
     let mut sums = [0.0; ENTRIES];
-    sums[0] = -q.iter().map(|q| q.min(0.0)).sum::<f32>() * units;
+    sums[0] = -q.iter().map(|q| q.min(0.0)).sum::<f32>() * inverse_scale;
     for (bit, q) in q.iter().enumerate() {
         let (without, with) = sums.split_at_mut(1 << bit);
         for (with, without) in with.iter_mut().zip(without) {
-            *with = *without + q * units;
+            *with = *without + q * inverse_scale;
         }
     }
     sums.map(|sum| nearest_bits(sum) as u8)
@@ -280,8 +280,8 @@ fn mean_entry_x16(table: &ByteTable) -> u32 {
 /// Rounds the query to integers, in units of the scale returned.
 fn levels(placed: &[f32]) -> (Levels, f32) {
     let scale = max_abs(placed) / f32::from(LEVEL_MAX);
-    let units = inverse(scale);
-    let level = |q: f32| nearest_bits(q * units) as i16;
+    let inverse_scale = inverse(scale);
+    let level = |q: f32| nearest_bits(q * inverse_scale) as i16;
     let lines = placed.as_chunks::<32>().0.iter();
     (lines.map(|q| Line(q.map(level))).collect(), scale)
 }

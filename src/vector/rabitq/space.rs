@@ -114,19 +114,19 @@ impl Space {
             },
             DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => 1.0,
         };
-        let centred = vector
+        let centred_vector = vector
             .iter()
             .zip(&self.mean)
             .map(|(x, mean)| f64::from(*x) * scale - f64::from(*mean));
         let (out_dims, padding) = out.split_at_mut(vector.len());
-        for (component, x) in out_dims.iter_mut().zip(centred.clone()) {
+        for (component, x) in out_dims.iter_mut().zip(centred_vector.clone()) {
             *component = x as f32;
         }
         padding.fill(0.0);
         if length(out_dims) > LENGTH_MAX {
-            let shrink = LENGTH_MAX / centred.clone().map(|x| x * x).sum::<f64>().sqrt();
-            for (component, x) in out_dims.iter_mut().zip(centred) {
-                *component = (x * shrink) as f32;
+            let shrink_factor = LENGTH_MAX / centred_vector.clone().map(|x| x * x).sum::<f64>().sqrt();
+            for (component, x) in out_dims.iter_mut().zip(centred_vector) {
+                *component = (x * shrink_factor) as f32;
             }
         }
     }
@@ -155,16 +155,16 @@ pub(crate) fn scaled_to(norm: f32, vector: &[f32]) -> Vec<f32> {
     } else {
         1.0
     };
-    let scaled = vector.iter().map(|x| (f64::from(*x) * scale) as f32);
-    scaled.collect()
+    let scaled_vector = vector.iter().map(|x| (f64::from(*x) * scale) as f32);
+    scaled_vector.collect()
 }
 
 /// The length of a vector; infinite if a component is.
 fn length(vector: &[f32]) -> f64 {
-    const SAFE: std::ops::RangeInclusive<f32> = 1e-18..=1e36;
+    const SAFE_SQUARED_NORMS: std::ops::RangeInclusive<f32> = 1e-18..=1e36;
     let mut norm_squared = [0.0];
     kernel::active().dot(vector, vector, &mut norm_squared);
-    if SAFE.contains(&norm_squared[0]) {
+    if SAFE_SQUARED_NORMS.contains(&norm_squared[0]) {
         f64::from(norm_squared[0]).sqrt()
     } else {
         let squares = vector.iter().map(|x| f64::from(*x) * f64::from(*x));

@@ -175,7 +175,7 @@ fn ambiguous_inexact_negative_and_overflowing_sizes_are_refused() {
 }
 
 #[test]
-fn both_names_in_one_source_are_refused() {
+fn setting_under_both_its_names_in_one_source_is_refused() {
     refused(
         from_file("[flush]\nage = \"1s\"\nage_ms = 1000"),
         &[

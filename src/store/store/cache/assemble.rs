@@ -23,16 +23,16 @@ pub(super) fn overlapped_blocks(file: &CachedFile, ranges: &[Range<u64>]) -> Res
             file.sums.len()
         )));
     }
-    let mut numbers = BTreeSet::new();
+    let mut block_numbers = BTreeSet::new();
     let mut n_bytes = 0_u64;
     for range in ranges {
         check_range(file, range)?;
         n_bytes = n_bytes.saturating_add(range.end - range.start);
         check_size(file, n_bytes)?;
-        numbers.extend(block_range(range));
-        check_size(file, numbers.len() as u64 * FILE_BLOCK_BYTES)?;
+        block_numbers.extend(block_range(range));
+        check_size(file, block_numbers.len() as u64 * FILE_BLOCK_BYTES)?;
     }
-    Ok(numbers)
+    Ok(block_numbers)
 }
 
 /// Errors: `Corrupted` if the range is out of bounds.
@@ -66,9 +66,9 @@ pub(super) fn block_range(range: &Range<u64>) -> Range<u32> {
     if range.is_empty() {
         return 0..0;
     }
-    let first = range.start / FILE_BLOCK_BYTES;
-    let last = (range.end - 1) / FILE_BLOCK_BYTES;
-    first as u32..last as u32 + 1
+    let first_block = range.start / FILE_BLOCK_BYTES;
+    let last_block = (range.end - 1) / FILE_BLOCK_BYTES;
+    first_block as u32..last_block as u32 + 1
 }
 
 /// The blocks of a read, before its ranges are copied out of them.
@@ -105,24 +105,24 @@ fn cut_range(
     range: &Range<u64>,
     blocks: &BTreeMap<u32, Bytes>,
 ) -> Result<Bytes> {
-    let touched = block_range(range);
-    let mut joined = BytesMut::new();
-    for number in touched.clone() {
-        let start = u64::from(number) * FILE_BLOCK_BYTES;
+    let block_numbers = block_range(range);
+    let mut buffer = BytesMut::new();
+    for block_number in block_numbers.clone() {
+        let block_start = u64::from(block_number) * FILE_BLOCK_BYTES;
         let block = blocks
-            .get(&number)
-            .ok_or_else(|| missing_block(file, number))?;
-        let from = range.start.saturating_sub(start) as usize;
-        let to = (range.end - start).min(block.len() as u64) as usize;
-        if touched.len() == 1 && 4 * (to - from) >= block.len() {
-            return Ok(block.slice(from..to));
+            .get(&block_number)
+            .ok_or_else(|| missing_block(file, block_number))?;
+        let start_in_block = range.start.saturating_sub(block_start) as usize;
+        let end_in_block = (range.end - block_start).min(block.len() as u64) as usize;
+        if block_numbers.len() == 1 && 4 * (end_in_block - start_in_block) >= block.len() {
+            return Ok(block.slice(start_in_block..end_in_block));
         }
-        if joined.is_empty() {
-            joined.reserve((range.end - range.start) as usize);
+        if buffer.is_empty() {
+            buffer.reserve((range.end - range.start) as usize);
         }
-        joined.extend_from_slice(&block[from..to]);
+        buffer.extend_from_slice(&block[start_in_block..end_in_block]);
     }
-    Ok(joined.freeze())
+    Ok(buffer.freeze())
 }
 
 fn missing_block(file: &CachedFile, block: u32) -> Error {

@@ -22,29 +22,29 @@ impl RequestLimits {
 }
 
 /// Groups ascending, disjoint ranges into the fewest requests within the limits. Returns each request as a run of
-/// indexes into `wanted`.
+/// indexes into `ranges`.
 ///
 /// A request costs a round trip and a fee; a gap only costs bandwidth. Transferring 128 KiB takes about a tenth of an
 /// object store round trip.
-pub fn coalesce(wanted: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize>> {
+pub fn coalesce(ranges: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize>> {
     let mut requests: Vec<Range<usize>> = Vec::new();
-    let mut covered = 0..0;
-    for (at, range) in wanted.iter().enumerate() {
+    let mut request_span = 0..0;
+    for (index, range) in ranges.iter().enumerate() {
         match requests.last_mut() {
-            Some(last) if fits(&covered, range, limits) => last.end = at + 1,
+            Some(last) if fits(&request_span, range, limits) => last.end = index + 1,
             _ => {
-                requests.push(at..at + 1);
-                covered.start = range.start;
+                requests.push(index..index + 1);
+                request_span.start = range.start;
             }
         }
-        covered.end = range.end;
+        request_span.end = range.end;
     }
     requests
 }
 
-fn fits(covered: &Range<u64>, range: &Range<u64>, limits: RequestLimits) -> bool {
-    let gap = range.start.saturating_sub(covered.end);
-    let n_bytes = range.end.saturating_sub(covered.start);
+fn fits(request_span: &Range<u64>, range: &Range<u64>, limits: RequestLimits) -> bool {
+    let gap = range.start.saturating_sub(request_span.end);
+    let n_bytes = range.end.saturating_sub(request_span.start);
     gap <= limits.gap_bytes && n_bytes <= limits.request_bytes
 }
 
@@ -55,29 +55,29 @@ mod tests {
 
     use super::*;
 
-    const SMALL: RequestLimits = RequestLimits {
+    const SMALL_LIMITS: RequestLimits = RequestLimits {
         gap_bytes: 2,
         request_bytes: 8,
     };
 
     /// Ranges of one byte each.
-    fn bytes(at: &[u64]) -> Vec<Range<u64>> {
-        at.iter().map(|at| *at..at + 1).collect()
+    fn bytes(offsets: &[u64]) -> Vec<Range<u64>> {
+        offsets.iter().map(|offset| *offset..offset + 1).collect()
     }
 
     #[test]
     fn ranges_are_coalesced_only_within_the_gap_and_size_limits() {
-        assert!(coalesce(&[], SMALL).is_empty());
-        assert_eq!(coalesce(&bytes(&[3, 4, 5]), SMALL), [0..3]);
-        assert_eq!(coalesce(&bytes(&[0, 3]), SMALL), [0..2]);
-        assert_eq!(coalesce(&bytes(&[0, 4]), SMALL), [0..1, 1..2]);
-        assert_eq!(coalesce(&[0..90, 91..92], SMALL), [0..1, 1..2]);
+        assert!(coalesce(&[], SMALL_LIMITS).is_empty());
+        assert_eq!(coalesce(&bytes(&[3, 4, 5]), SMALL_LIMITS), [0..3]);
+        assert_eq!(coalesce(&bytes(&[0, 3]), SMALL_LIMITS), [0..2]);
+        assert_eq!(coalesce(&bytes(&[0, 4]), SMALL_LIMITS), [0..1, 1..2]);
+        assert_eq!(coalesce(&[0..90, 91..92], SMALL_LIMITS), [0..1, 1..2]);
     }
 
     #[test]
-    fn long_run_is_split_at_the_cap() {
-        let wanted = bytes(&(10..30).collect::<Vec<_>>());
-        assert_eq!(coalesce(&wanted, SMALL), [0..8, 8..16, 16..20]);
+    fn adjacent_ranges_are_split_at_the_request_size_limit() {
+        let ranges = bytes(&(10..30).collect::<Vec<_>>());
+        assert_eq!(coalesce(&ranges, SMALL_LIMITS), [0..8, 8..16, 16..20]);
     }
 
     #[test]
@@ -99,7 +99,7 @@ mod tests {
         ) {
             let limits = RequestLimits { gap_bytes, request_bytes };
             let mut end = 0;
-            let wanted: Vec<Range<u64>> = steps
+            let ranges: Vec<Range<u64>> = steps
                 .into_iter()
                 .map(|(gap, length)| {
                     let start = end + gap;
@@ -107,20 +107,20 @@ mod tests {
                     start..end
                 })
                 .collect();
-            let requests = coalesce(&wanted, limits);
+            let requests = coalesce(&ranges, limits);
             // Every wanted range is in exactly one request, in order.
-            let covered: Vec<usize> = requests.iter().cloned().flatten().collect();
-            prop_assert_eq!(covered, (0..wanted.len()).collect::<Vec<_>>());
-            let span = |request: &Range<usize>| wanted[request.start].start..wanted[request.end - 1].end;
+            let covered_indexes: Vec<usize> = requests.iter().cloned().flatten().collect();
+            prop_assert_eq!(covered_indexes, (0..ranges.len()).collect::<Vec<_>>());
+            let span = |request: &Range<usize>| ranges[request.start].start..ranges[request.end - 1].end;
             for request in &requests {
                 let span = span(request);
                 prop_assert!(span.end - span.start <= request_bytes);
-                for pair in wanted[request.clone()].windows(2) {
+                for pair in ranges[request.clone()].windows(2) {
                     prop_assert!(pair[1].start - pair[0].end <= gap_bytes, "bridged {pair:?}");
                 }
             }
             for pair in requests.windows(2) {
-                let (first, next) = (span(&pair[0]), &wanted[pair[1].start]);
+                let (first, next) = (span(&pair[0]), &ranges[pair[1].start]);
                 // Every split is necessary: the next range exceeds the gap or size limit.
                 prop_assert!(
                     next.start - first.end > gap_bytes || next.end - first.start > request_bytes

@@ -40,10 +40,10 @@ struct Shortcut {
 #[derive(Default)]
 struct Table {
     used_bytes: u64,
-    /// Entries, with their timestamps in `order`.
+    /// Entries, with their timestamps in `eviction_order`.
     values: BTreeMap<Arc<str>, (Arc<Entry>, u64)>,
     /// Eviction order, updated lazily: an entry hit since it was queued is requeued when it reaches the front.
-    order: BTreeSet<(Priority, u64, Arc<str>)>,
+    eviction_order: BTreeSet<(Priority, u64, Arc<str>)>,
 }
 
 struct Entry {
@@ -124,7 +124,7 @@ impl ValueCache {
             if priority == Priority::Low {
                 return;
             }
-            let Some((_, queued_at, oldest)) = table.order.first().cloned() else {
+            let Some((_, queued_at, oldest)) = table.eviction_order.first().cloned() else {
                 break;
             };
             let is_used = |entry: &Arc<Entry>| entry.used_at.load(Ordering::Relaxed) > queued_at;
@@ -148,13 +148,13 @@ impl ValueCache {
     pub fn remove_below(&self, path: &str, should_keep: impl Fn(&str) -> bool) {
         let mut table = self.table.lock();
         let table = &mut *table;
-        let below = table
+        let paths = table
             .values
             .range::<str, _>((Bound::Included(path), Bound::Unbounded));
-        let below = below.take_while(|(key, _)| key.starts_with(path));
-        let below = below.filter(|(key, _)| !should_keep(key));
-        let below: Vec<Arc<str>> = below.map(|(key, _)| Arc::clone(key)).collect();
-        for path in below {
+        let paths = paths.take_while(|(key, _)| key.starts_with(path));
+        let paths = paths.filter(|(key, _)| !should_keep(key));
+        let paths: Vec<Arc<str>> = paths.map(|(key, _)| Arc::clone(key)).collect();
+        for path in paths {
             table.remove(&path);
         }
     }
@@ -174,14 +174,14 @@ impl Table {
     fn add(&mut self, path: Arc<str>, entry: Arc<Entry>) {
         let queued_at = entry.used_at.load(Ordering::Relaxed);
         self.used_bytes += entry.bytes;
-        self.order
+        self.eviction_order
             .insert((entry.priority, queued_at, Arc::clone(&path)));
         self.values.insert(path, (entry, queued_at));
     }
 
     fn remove(&mut self, path: &str) -> Option<Arc<Entry>> {
         let (path, (entry, queued_at)) = self.values.remove_entry(path)?;
-        self.order.remove(&(entry.priority, queued_at, path));
+        self.eviction_order.remove(&(entry.priority, queued_at, path));
         self.used_bytes -= entry.bytes;
         Some(entry)
     }
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn insert_beyond_the_bound_lets_the_least_recently_used_go() {
+    fn insert_over_capacity_evicts_the_least_recently_used() {
         let decoded = ValueCache::new(30);
         for n in 0..3 {
             decoded.insert(&path(n), Arc::new(n), 10);
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn get_of_another_type_gives_nothing() {
+    fn get_with_the_wrong_value_type_returns_none() {
         let decoded = ValueCache::new(30);
         decoded.insert(&path(0), Arc::new(0_u32), 10);
         assert!(decoded.get::<u64>("0.idx").is_none());

@@ -67,7 +67,7 @@ impl PartKey {
 
     /// Encodes the key: hash, kind, then block number or offset, little-endian.
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
-        let (kind, at) = match self.part {
+        let (kind, position) = match self.part {
             Part::Block(number) => (0, u64::from(number)),
             Part::Piece(start) => (1, start),
             Part::Source(start) => (2, start),
@@ -75,19 +75,19 @@ impl PartKey {
         let mut bytes = [0; Self::BYTES];
         bytes[..16].copy_from_slice(&self.hash.to_le_bytes());
         bytes[16] = kind;
-        bytes[17..].copy_from_slice(&at.to_le_bytes());
+        bytes[17..].copy_from_slice(&position.to_le_bytes());
         bytes
     }
 
     /// Decodes a key; `None` if it is invalid.
     pub fn from_bytes(bytes: &[u8; Self::BYTES]) -> Option<Self> {
         let (hash, rest) = bytes.split_first_chunk::<16>()?;
-        let (kind, at) = rest.split_first()?;
-        let at = u64::from_le_bytes(at.try_into().ok()?);
+        let (kind, position) = rest.split_first()?;
+        let position = u64::from_le_bytes(position.try_into().ok()?);
         let part = match kind {
-            0 => Part::Block(u32::try_from(at).ok()?),
-            1 => Part::Piece(at),
-            2 => Part::Source(at),
+            0 => Part::Block(u32::try_from(position).ok()?),
+            1 => Part::Piece(position),
+            2 => Part::Source(position),
             _ => return None,
         };
         let hash = u128::from_le_bytes(*hash);

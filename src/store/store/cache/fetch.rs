@@ -15,9 +15,9 @@ use crate::runtime::{FailPoint, FairPermit, failpoint};
 pub(super) async fn blocks(
     inner: &Inner,
     file: &CachedFile,
-    requested: &[u32],
+    block_numbers: &[u32],
 ) -> Result<Vec<(u32, Bytes)>> {
-    let (Some(first), Some(last)) = (requested.first(), requested.last()) else {
+    let (Some(first), Some(last)) = (block_numbers.first(), block_numbers.last()) else {
         return Ok(Vec::new());
     };
     let run = *first..last + 1;
@@ -29,24 +29,24 @@ pub(super) async fn blocks(
         .reserve(2 * (range.end - range.start))
         .await?;
 
-    let mut verified = Vec::with_capacity(requested.len());
-    let bad_blocks = get(inner, file, &run, requested, &mut verified).await?;
+    let mut verified_blocks = Vec::with_capacity(block_numbers.len());
+    let bad_blocks = get(inner, file, &run, block_numbers, &mut verified_blocks).await?;
     let (Some(first), Some(last)) = (bad_blocks.first(), bad_blocks.last()) else {
-        return Ok(verified);
+        return Ok(verified_blocks);
     };
-    let span = first.number..last.number + 1;
-    let numbers: Vec<u32> = bad_blocks.iter().map(|block| block.number).collect();
+    let span = first.block_number..last.block_number + 1;
+    let bad_numbers: Vec<u32> = bad_blocks.iter().map(|block| block.block_number).collect();
     tracing::warn!(
         object = %file.path,
         first_block = span.start,
-        n_blocks = numbers.len(),
+        n_blocks = bad_numbers.len(),
         "checksum mismatch, refetching blocks"
     );
     inner
         .metrics
         .refetched_blocks_total
-        .inc_by(numbers.len() as u64);
-    let bad_blocks = get(inner, file, &span, &numbers, &mut verified).await?;
+        .inc_by(bad_numbers.len() as u64);
+    let bad_blocks = get(inner, file, &span, &bad_numbers, &mut verified_blocks).await?;
     if let Some(block) = bad_blocks.first() {
         inner
             .metrics
@@ -54,7 +54,7 @@ pub(super) async fn blocks(
             .inc_by(bad_blocks.len() as u64);
         return Err(corrupted(file, block));
     }
-    Ok(verified)
+    Ok(verified_blocks)
 }
 
 /// Fetches ascending ranges in one request. Returns unverified slices of one allocation.
@@ -63,24 +63,24 @@ pub(super) async fn blocks(
 pub(super) async fn ranges(
     inner: &Inner,
     file: &CachedFile,
-    requested: &[Range<u64>],
+    ranges: &[Range<u64>],
 ) -> Result<Vec<Bytes>> {
-    let (Some(first), Some(last)) = (requested.first(), requested.last()) else {
+    let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
         return Ok(Vec::new());
     };
     let _permit = permit(inner, file).await?;
     let _memory = inner.in_flight.reserve(last.end - first.start).await?;
     let body = body(inner, file, first.start..last.end).await?;
-    let part = |range: &Range<u64>| {
-        let at = |offset: u64| ((offset - first.start) as usize).min(body.len());
-        body.slice(at(range.start)..at(range.end))
+    let slice_range = |range: &Range<u64>| {
+        let body_offset = |offset: u64| ((offset - first.start) as usize).min(body.len());
+        body.slice(body_offset(range.start)..body_offset(range.end))
     };
-    Ok(requested.iter().map(part).collect())
+    Ok(ranges.iter().map(slice_range).collect())
 }
 
 /// Acquires a request permit, shared fairly between namespaces. The first two path components identify the namespace.
 async fn permit(inner: &Inner, file: &CachedFile) -> Result<FairPermit> {
-    let end = file.path.match_indices('/').nth(1).map(|(at, _)| at);
+    let end = file.path.match_indices('/').nth(1).map(|(offset, _)| offset);
     let namespace = &file.path[..end.unwrap_or_default()];
     let permit = inner.gets.take(xxh3_64(namespace.as_bytes())).await;
     permit.map_err(|_| {
@@ -94,7 +94,7 @@ async fn permit(inner: &Inner, file: &CachedFile) -> Result<FairPermit> {
 
 /// A block that failed verification.
 struct BadBlock {
-    number: u32,
+    block_number: u32,
     found: Mismatch,
 }
 
@@ -103,21 +103,21 @@ enum Mismatch {
     Bytes(usize),
 }
 
-/// Reads a run of blocks. Appends the wanted blocks that verify to `verified` and returns those that do not.
+/// Reads a run of blocks. Appends the wanted blocks that verify to `verified_blocks` and returns those that do not.
 async fn get(
     inner: &Inner,
     file: &CachedFile,
     run: &Range<u32>,
-    requested: &[u32],
-    verified: &mut Vec<(u32, Bytes)>,
+    block_numbers: &[u32],
+    verified_blocks: &mut Vec<(u32, Bytes)>,
 ) -> Result<Vec<BadBlock>> {
     let range = file.range_of(run);
     let body = body(inner, file, range.clone()).await?;
     let mut bad_blocks = Vec::new();
-    for &number in requested {
-        match verify(file, number, &body, range.start) {
-            Ok(bytes) => verified.push((number, Bytes::copy_from_slice(bytes))),
-            Err(found) => bad_blocks.push(BadBlock { number, found }),
+    for &block_number in block_numbers {
+        match verify(file, block_number, &body, range.start) {
+            Ok(bytes) => verified_blocks.push((block_number, Bytes::copy_from_slice(bytes))),
+            Err(mismatch) => bad_blocks.push(BadBlock { block_number, found: mismatch }),
         }
     }
     Ok(bad_blocks)
@@ -125,11 +125,11 @@ async fn get(
 
 /// Reads a range from the store.
 async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {
-    let fetching = failpoint::reach(FailPoint::M1);
-    let mut should_corrupt = fetching.before().await.is_some();
+    let fetch_failpoint = failpoint::reach(FailPoint::M1);
+    let mut should_corrupt = fetch_failpoint.before().await.is_some();
     let outcome = inner.bucket.get_range(&file.path, range).await?;
-    let mut body = outcome.into_bytes().ok_or_else(|| missing(file))?;
-    should_corrupt |= fetching.after().await.is_some();
+    let mut body = outcome.into_bytes().ok_or_else(|| missing_object_error(file))?;
+    should_corrupt |= fetch_failpoint.after().await.is_some();
     if should_corrupt {
         body = flip_bit(&body);
     }
@@ -149,18 +149,18 @@ fn flip_bit(body: &Bytes) -> Bytes {
 /// Verifies a block within a body starting at `body_start`, and returns its bytes.
 fn verify<'a>(
     file: &CachedFile,
-    number: u32,
+    block_number: u32,
     body: &'a Bytes,
     body_start: u64,
 ) -> Result<&'a [u8], Mismatch> {
-    let range = file.range_of(&(number..number + 1));
-    let within = (range.start - body_start) as usize..(range.end - body_start) as usize;
-    let Some(bytes) = body.get(within.clone()) else {
-        return Err(Mismatch::Bytes(body.len().saturating_sub(within.start)));
+    let range = file.range_of(&(block_number..block_number + 1));
+    let range_in_body = (range.start - body_start) as usize..(range.end - body_start) as usize;
+    let Some(bytes) = body.get(range_in_body.clone()) else {
+        return Err(Mismatch::Bytes(body.len().saturating_sub(range_in_body.start)));
     };
     let sum = crc32c::crc32c(bytes);
     // The reader has checked that there is a checksum for each block.
-    if file.sums.get(number as usize) == Some(&sum) {
+    if file.sums.get(block_number as usize) == Some(&sum) {
         Ok(bytes)
     } else {
         Err(Mismatch::Sum(sum))
@@ -174,16 +174,16 @@ pub(super) fn blocks_in(
     bytes: &Bytes,
 ) -> impl Iterator<Item = (u32, Bytes)> {
     let end = start.saturating_add(bytes.len() as u64);
-    let numbers =
-        (0..file.sums.len() as u32).skip_while(move |number| file.start_of(*number) < start);
-    let numbers = numbers.take_while(move |number| file.start_of(*number) < end);
-    numbers.filter_map(move |number| {
-        let block = verify(file, number, bytes, start).ok()?;
-        Some((number, Bytes::copy_from_slice(block)))
+    let block_numbers =
+        (0..file.sums.len() as u32).skip_while(move |block_number| file.start_of(*block_number) < start);
+    let block_numbers = block_numbers.take_while(move |block_number| file.start_of(*block_number) < end);
+    block_numbers.filter_map(move |block_number| {
+        let block = verify(file, block_number, bytes, start).ok()?;
+        Some((block_number, Bytes::copy_from_slice(block)))
     })
 }
 
-fn missing(file: &CachedFile) -> Error {
+fn missing_object_error(file: &CachedFile) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         Code::ObjectMissing,
@@ -197,10 +197,10 @@ fn missing(file: &CachedFile) -> Error {
 }
 
 fn corrupted(file: &CachedFile, block: &BadBlock) -> Error {
-    let range = file.range_of(&(block.number..block.number + 1));
+    let range = file.range_of(&(block.block_number..block.block_number + 1));
     let (expected, found) = match block.found {
         Mismatch::Sum(found) => {
-            let expected = file.sums.get(block.number as usize).copied();
+            let expected = file.sums.get(block.block_number as usize).copied();
             (
                 format!("crc32c {:08x}", expected.unwrap_or_default()),
                 format!("crc32c {found:08x}"),

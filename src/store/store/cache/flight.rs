@@ -92,14 +92,14 @@ pub(super) fn join_or_start(
     admission: Admission,
     hits: &mut BTreeMap<u32, Bytes>,
 ) -> Vec<FlightHandle> {
-    let mut joined: BTreeMap<u64, FlightHandle> = BTreeMap::new();
-    let mut unclaimed = Vec::new();
+    let mut joined_flights: BTreeMap<u64, FlightHandle> = BTreeMap::new();
+    let mut unclaimed_blocks = Vec::new();
     let mut n_joined = 0;
     let mut table = inner.flights.0.lock();
     for &block in misses {
         let key = (file.key(block), Arc::clone(&file.path));
         if let Some(flight) = table.by_block.get(&key)
-            && join(&mut joined, flight)
+            && join(&mut joined_flights, flight)
         {
             n_joined += 1;
             if admission == Admission::Keep {
@@ -108,18 +108,18 @@ pub(super) fn join_or_start(
         } else if let Some(bytes) = inner.memory.get(&key.0) {
             hits.insert(block, bytes);
         } else {
-            unclaimed.push(block);
+            unclaimed_blocks.push(block);
         }
     }
-    let mut handles: Vec<FlightHandle> = joined.into_values().collect();
-    for request in group_into_requests(file, &unclaimed) {
-        let blocks = unclaimed[request].to_vec();
+    let mut handles: Vec<FlightHandle> = joined_flights.into_values().collect();
+    for request in group_into_requests(file, &unclaimed_blocks) {
+        let blocks = unclaimed_blocks[request].to_vec();
         handles.push(start(inner, &mut table, file, blocks, admission));
     }
     drop(table);
     inner
         .metrics
-        .observe_read(hits.len(), n_joined, unclaimed.len());
+        .observe_read(hits.len(), n_joined, unclaimed_blocks.len());
     handles
 }
 
@@ -132,8 +132,8 @@ fn group_into_requests(file: &CachedFile, blocks: &[u32]) -> Vec<Range<usize>> {
 }
 
 /// Joins a flight at most once; `false` if its last reader was just dropped.
-fn join(joined: &mut BTreeMap<u64, FlightHandle>, flight: &Flight) -> bool {
-    match joined.entry(flight.id) {
+fn join(joined_flights: &mut BTreeMap<u64, FlightHandle>, flight: &Flight) -> bool {
+    match joined_flights.entry(flight.id) {
         Entry::Occupied(_) => true,
         Entry::Vacant(entry) => match flight.handle.upgrade() {
             Some(handle) => {
@@ -189,19 +189,19 @@ fn start(
 async fn run_flight(
     guard: FlightGuard,
     file: CachedFile,
-    numbers: Vec<u32>,
+    block_numbers: Vec<u32>,
     should_admit: Arc<AtomicBool>,
 ) -> FlightResult {
     let inner = &guard.inner;
-    let mut blocks = Vec::with_capacity(numbers.len());
-    let misses = read_from_disk(inner, &file, numbers, &mut blocks).await;
+    let mut blocks = Vec::with_capacity(block_numbers.len());
+    let misses = read_from_disk(inner, &file, block_numbers, &mut blocks).await;
     let n_from_disk = blocks.len();
     let requests = group_into_requests(&file, &misses);
     let requests = requests
         .into_iter()
         .map(|request| fetch::blocks(inner, &file, &misses[request]));
-    let fetched = try_join_all(requests).await.map_err(Arc::new)?;
-    blocks.extend(fetched.into_iter().flatten());
+    let fetched_blocks = try_join_all(requests).await.map_err(Arc::new)?;
+    blocks.extend(fetched_blocks.into_iter().flatten());
     if should_admit.load(Ordering::Relaxed) {
         for (index, (block, bytes)) in blocks.iter().enumerate() {
             let key = file.key(*block);
@@ -224,13 +224,13 @@ async fn run_flight(
 async fn read_from_disk(
     inner: &Inner,
     file: &CachedFile,
-    numbers: Vec<u32>,
+    block_numbers: Vec<u32>,
     hits: &mut Vec<(u32, Bytes)>,
 ) -> Vec<u32> {
-    let keys: Vec<_> = numbers.iter().map(|block| file.key(*block)).collect();
-    let read = inner.disk.get_all(&keys).await;
+    let keys: Vec<_> = block_numbers.iter().map(|block| file.key(*block)).collect();
+    let disk_blocks = inner.disk.get_all(&keys).await;
     let mut misses = Vec::new();
-    for (block, bytes) in numbers.into_iter().zip(read) {
+    for (block, bytes) in block_numbers.into_iter().zip(disk_blocks) {
         match bytes {
             Some(bytes) => hits.push((block, bytes)),
             None => misses.push(block),

@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 use crate::runtime::tasks::Tasks;
 
 /// Subdirectory for the current format. A new format needs a new name.
-const FORMAT: &str = "v1";
+const FORMAT_VERSION: &str = "v1";
 
 /// The source and small-part partitions each get `1 / PARTITION_DIVISOR` of the capacity.
 const PARTITION_DIVISOR: u64 = 8;
@@ -40,8 +40,8 @@ pub struct CacheFolder {
     /// Parts that every query needs, isolated so that other parts cannot evict them.
     sources: Arc<Partition>,
     /// Small parts, such as single-row vectors. Each part costs about 50 bytes of memory, so these must not crowd out the rest.
-    small: Arc<Partition>,
-    others: Arc<Partition>,
+    small_parts: Arc<Partition>,
+    other_parts: Arc<Partition>,
     bytes: u64,
     /// The tasks that watch the partitions, which end when this is dropped.
     _supervisors: Tasks,
@@ -58,22 +58,22 @@ impl CacheFolder {
         let share_bytes = bytes / PARTITION_DIVISOR;
         let supervisors = Tasks::default();
         let partition = async |name, bytes, buffer_bytes| {
-            let folder = path.join(FORMAT).join(name);
-            let opened = Partition::open(Layout {
+            let folder = path.join(FORMAT_VERSION).join(name);
+            let open_result = Partition::open(Layout {
                 folder,
                 bytes,
                 buffer_bytes,
             })
             .await;
-            let partition = Arc::new(opened.map_err(|error| unusable(path, &error))?);
-            let watched = Arc::clone(&partition);
-            supervisors.spawn(async move { watched.supervise().await });
+            let partition = Arc::new(open_result.map_err(|error| unusable_folder_error(path, &error))?);
+            let supervised_partition = Arc::clone(&partition);
+            supervisors.spawn(async move { supervised_partition.supervise().await });
             Ok::<_, Error>(partition)
         };
         Ok(Self {
             sources: partition("sources", share_bytes, BUFFER_BYTES).await?,
-            small: partition("small", share_bytes, SMALL_BUFFER_BYTES).await?,
-            others: partition("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
+            small_parts: partition("small", share_bytes, SMALL_BUFFER_BYTES).await?,
+            other_parts: partition("others", bytes - 2 * share_bytes, BUFFER_BYTES).await?,
             path: path.to_owned(),
             bytes,
             _supervisors: supervisors,
@@ -83,7 +83,7 @@ impl CacheFolder {
 
     /// Returns the partition that may contain a part.
     fn find_partition(&self, key: &PartKey) -> Option<&Arc<Partition>> {
-        let partitions = [&self.sources, &self.small, &self.others];
+        let partitions = [&self.sources, &self.small_parts, &self.other_parts];
         let mut partitions = partitions.into_iter();
         partitions.find(|partition| partition.may_have(key))
     }
@@ -94,15 +94,15 @@ fn lock(path: &Path) -> Result<File> {
         std::fs::create_dir_all(path)?;
         File::create(path.join("LOCK"))
     };
-    let lock = open().map_err(|error| unusable(path, &error))?;
+    let lock = open().map_err(|error| unusable_folder_error(path, &error))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => Err(unusable(path, &"another server uses it")),
-        Err(TryLockError::Error(error)) => Err(unusable(path, &error)),
+        Err(TryLockError::WouldBlock) => Err(unusable_folder_error(path, &"another server uses it")),
+        Err(TryLockError::Error(error)) => Err(unusable_folder_error(path, &error)),
     }
 }
 
-fn unusable(path: &Path, reason: &dyn fmt::Display) -> Error {
+fn unusable_folder_error(path: &Path, reason: &dyn fmt::Display) -> Error {
     Error::unavailable(format!(
         "cache folder `{}` cannot be used: {reason}",
         path.display()
@@ -132,17 +132,17 @@ impl Disk for CacheFolder {
     fn put(&self, key: PartKey, part: StoredPart) {
         let partition = match part.bytes.len() {
             _ if key.is_source() => &self.sources,
-            0..PAGE_BYTES => &self.small,
-            _ => &self.others,
+            0..PAGE_BYTES => &self.small_parts,
+            _ => &self.other_parts,
         };
         partition.put(key, part);
     }
 
     async fn written(&self) {
-        for partition in [&self.sources, &self.small, &self.others] {
+        for partition in [&self.sources, &self.small_parts, &self.other_parts] {
             // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
-            let written = AssertUnwindSafe(async { partition.cache().storage().wait().await });
-            if written.catch_unwind().await.is_err() {
+            let pending_writes = AssertUnwindSafe(async { partition.cache().storage().wait().await });
+            if pending_writes.catch_unwind().await.is_err() {
                 tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
             }
         }
@@ -180,8 +180,8 @@ impl Code for PartKey {
 
 impl Code for StoredPart {
     fn encode(&self, writer: &mut impl Write) -> foyer::Result<()> {
-        let written = writer.write_all(&self.sum.to_le_bytes());
-        written
+        let write_result = writer.write_all(&self.sum.to_le_bytes());
+        write_result
             .and_then(|()| writer.write_all(&self.bytes))
             .map_err(foyer::Error::io_error)
     }
@@ -189,8 +189,8 @@ impl Code for StoredPart {
     /// Expects `reader` to contain exactly one part.
     fn decode(reader: &mut impl Read) -> foyer::Result<Self> {
         let (mut sum, mut bytes) = ([0; 4], Vec::new());
-        let read = reader.read_exact(&mut sum);
-        read.and_then(|()| reader.read_to_end(&mut bytes))
+        let read_result = reader.read_exact(&mut sum);
+        read_result.and_then(|()| reader.read_to_end(&mut bytes))
             .map_err(foyer::Error::io_error)?;
         Ok(Self {
             sum: u32::from_le_bytes(sum),

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn leave_room_shrinks_the_tier_until_the_room_is_released() {
+    fn lent_capacity_shrinks_the_tier_until_it_is_returned() {
         let tier = MemoryTier::new(1 << 20, 512 << 10);
         let fill = || (0..40).for_each(|n| tier.insert(key(n), block(1)));
         fill();

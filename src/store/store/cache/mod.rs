@@ -256,10 +256,10 @@ impl BlockCache {
         ranges: &[Range<u64>],
         admission: Admission,
     ) -> Result<BTreeMap<u32, Bytes>> {
-        let numbers = assemble::overlapped_blocks(file, ranges)?;
+        let block_numbers = assemble::overlapped_blocks(file, ranges)?;
         let mut blocks = BTreeMap::new();
         let mut misses = Vec::new();
-        for block in numbers {
+        for block in block_numbers {
             match self.0.memory.get(&file.key(block)) {
                 Some(bytes) => {
                     blocks.insert(block, bytes);
@@ -295,8 +295,8 @@ impl BlockCache {
     ///
     /// Errors: `Corrupted` and `TooLarge`, as [`BlockCache::read`].
     pub fn absent_bytes(&self, file: &CachedFile, ranges: &[Range<u64>]) -> Result<u64> {
-        let numbers = assemble::overlapped_blocks(file, ranges)?.into_iter();
-        let misses = numbers.filter(|block| !self.0.memory.contains(&file.key(*block)));
+        let block_numbers = assemble::overlapped_blocks(file, ranges)?.into_iter();
+        let misses = block_numbers.filter(|block| !self.0.memory.contains(&file.key(*block)));
         let bytes = misses.map(|block| file.range_of(&(block..block + 1)));
         Ok(bytes.map(|range| range.end - range.start).sum())
     }

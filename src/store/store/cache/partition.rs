@@ -22,7 +22,7 @@ use crate::runtime::clock::sleep_ms;
 /// Minimum and maximum size of foyer's eviction unit, bytes. No part is larger than a unit.
 const UNIT_BYTES: (u64, u64) = (8 << 20, 64 << 20);
 /// Target number of eviction units per partition.
-const UNITS: u64 = 32;
+const UNITS_PER_PARTITION: u64 = 32;
 /// Minimum and maximum time between looks at the writer, milliseconds. It grows while reopening does not help.
 const CHECK_MS: (u64, u64) = (2_000, 300_000);
 /// Size of the write that tells whether the disk has room, bytes.
@@ -114,7 +114,7 @@ impl Partition {
 
 impl Layout {
     fn unit_bytes(&self) -> u64 {
-        (self.bytes / UNITS).clamp(UNIT_BYTES.0, UNIT_BYTES.1)
+        (self.bytes / UNITS_PER_PARTITION).clamp(UNIT_BYTES.0, UNIT_BYTES.1)
     }
 
     async fn open(&self) -> foyer::Result<Cache> {
@@ -140,14 +140,14 @@ impl Layout {
     /// Writes the end of a file as large as a unit, and removes it.
     async fn probe(&self) -> std::io::Result<()> {
         let path = self.folder.join("probe");
-        let written = async {
+        let write_result = async {
             let mut file = tokio::fs::File::create(&path).await?;
             file.seek(SeekFrom::Start(self.unit_bytes() - PROBE_BYTES))
                 .await?;
             file.write_all(&vec![1; PROBE_BYTES as usize]).await?;
             file.flush().await
         };
-        let written = written.await;
-        written.and(tokio::fs::remove_file(&path).await)
+        let write_result = write_result.await;
+        write_result.and(tokio::fs::remove_file(&path).await)
     }
 }

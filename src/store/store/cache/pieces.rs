@@ -24,14 +24,14 @@ impl BlockCache {
         ranges: &[Range<u64>],
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
-        let (mut pieces, absent) = self.cached_pieces(file, ranges).await;
-        if absent.is_empty() {
+        let (mut pieces, missing_indexes) = self.cached_pieces(file, ranges).await;
+        if missing_indexes.is_empty() {
             self.0.metrics.observe_read(ranges.len(), 0, 0);
         } else {
             let missing_ranges: Vec<Range<u64>> =
-                absent.iter().map(|index| ranges[*index].clone()).collect();
-            let read = self.read(file, &missing_ranges, Admission::Bypass).await?;
-            for (index, piece) in absent.into_iter().zip(read) {
+                missing_indexes.iter().map(|index| ranges[*index].clone()).collect();
+            let fetched_pieces = self.read(file, &missing_ranges, Admission::Bypass).await?;
+            for (index, piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 pieces[index] = Some(match admission {
                     Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
                     Admission::Bypass => piece,
@@ -56,8 +56,8 @@ impl BlockCache {
     where
         F: Future<Output = Result<Vec<u32>>>,
     {
-        let (mut pieces, mut absent) = self.cached_pieces(file, ranges).await;
-        for indexes in absent.chunks(EXTRACT_CONCURRENCY) {
+        let (mut pieces, mut missing_indexes) = self.cached_pieces(file, ranges).await;
+        for indexes in missing_indexes.chunks(EXTRACT_CONCURRENCY) {
             let extractions = indexes
                 .iter()
                 .map(|index| self.extract_cached(file, &ranges[*index]));
@@ -65,23 +65,23 @@ impl BlockCache {
                 pieces[*index] = piece;
             }
         }
-        absent.retain(|index| pieces[*index].is_none());
-        let n_hits = pieces.len() - absent.len();
-        self.0.metrics.observe_read(n_hits, 0, absent.len());
-        if !absent.is_empty() {
+        missing_indexes.retain(|index| pieces[*index].is_none());
+        let n_hits = pieces.len() - missing_indexes.len();
+        self.0.metrics.observe_read(n_hits, 0, missing_indexes.len());
+        if !missing_indexes.is_empty() {
             let missing_ranges: Vec<Range<u64>> =
-                absent.iter().map(|index| ranges[*index].clone()).collect();
+                missing_indexes.iter().map(|index| ranges[*index].clone()).collect();
             let requests = coalesce(&missing_ranges, RequestLimits::CACHE);
             let requests = requests
                 .into_iter()
                 .map(|request| fetch::ranges(&self.0, file, &missing_ranges[request]));
-            let (sums, fetched) = try_join(sums(absent.clone()), try_join_all(requests)).await?;
+            let (sums, fetched) = try_join(sums(missing_indexes.clone()), try_join_all(requests)).await?;
             let mut sums = sums.into_iter();
-            for (index, mut piece) in absent.into_iter().zip(fetched.into_iter().flatten()) {
+            for (index, mut piece) in missing_indexes.into_iter().zip(fetched.into_iter().flatten()) {
                 if sums.next() != Some(crc32c::crc32c(&piece)) {
                     let range = std::slice::from_ref(&ranges[index]);
-                    let read = self.read(file, range, Admission::Bypass).await?;
-                    piece = read.into_iter().next().unwrap_or_default();
+                    let fetched_pieces = self.read(file, range, Admission::Bypass).await?;
+                    piece = fetched_pieces.into_iter().next().unwrap_or_default();
                 }
                 pieces[index] = Some(self.cache_piece(file, &ranges[index], &piece));
             }
@@ -98,19 +98,19 @@ impl BlockCache {
         let keys: Vec<PartKey> = ranges.iter().map(|range| key(file, range)).collect();
         let mut pieces: Vec<_> = keys.iter().map(|key| self.0.memory.get(key)).collect();
         count::record_memory_hit(pieces.iter().flatten().map(Bytes::len).sum());
-        let mut absent = absent(&pieces);
-        if !absent.is_empty() {
-            let keys: Vec<PartKey> = absent.iter().map(|index| keys[*index]).collect();
-            let read = self.0.disk.get_all(&keys).await;
-            for ((index, key), piece) in absent.iter().zip(keys).zip(read) {
+        let mut missing_indexes = missing_indexes(&pieces);
+        if !missing_indexes.is_empty() {
+            let keys: Vec<PartKey> = missing_indexes.iter().map(|index| keys[*index]).collect();
+            let disk_pieces = self.0.disk.get_all(&keys).await;
+            for ((index, key), piece) in missing_indexes.iter().zip(keys).zip(disk_pieces) {
                 if let Some(piece) = &piece {
                     self.0.memory.insert(key, piece.clone());
                 }
                 pieces[*index] = piece;
             }
-            absent.retain(|index| pieces[*index].is_none());
+            missing_indexes.retain(|index| pieces[*index].is_none());
         }
-        (pieces, absent)
+        (pieces, missing_indexes)
     }
 
     /// Extracts a piece from blocks cached in memory or on disk.
@@ -152,7 +152,7 @@ fn key(file: &CachedFile, range: &Range<u64>) -> PartKey {
 }
 
 /// Returns the indexes of the misses.
-fn absent(pieces: &[Option<Bytes>]) -> Vec<usize> {
+fn missing_indexes(pieces: &[Option<Bytes>]) -> Vec<usize> {
     let indexes = pieces.iter().zip(0..);
     indexes
         .filter(|(piece, _)| piece.is_none())

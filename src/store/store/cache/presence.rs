@@ -9,13 +9,13 @@ use super::{BlockCache, CachedFile, Part, PartKey, assemble};
 impl BlockCache {
     /// Whether memory or disk holds a range: as a piece, or its first and last block.
     pub fn holds(&self, file: &CachedFile, range: &Range<u64>) -> bool {
-        let holds = |key: PartKey| self.0.memory.contains(&key) || self.0.disk.may_have(&key);
+        let is_cached = |key: PartKey| self.0.memory.contains(&key) || self.0.disk.may_have(&key);
         let mut blocks = assemble::block_range(range);
-        let mut ends = [blocks.next(), blocks.next_back()].into_iter().flatten();
-        holds(PartKey {
+        let mut end_blocks = [blocks.next(), blocks.next_back()].into_iter().flatten();
+        is_cached(PartKey {
             hash: file.hash,
             part: Part::Piece(range.start),
-        }) || ends.all(|block| holds(file.key(block)))
+        }) || end_blocks.all(|block| is_cached(file.key(block)))
     }
 
     /// Returns a piece if it is in memory.

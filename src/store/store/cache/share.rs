@@ -34,7 +34,7 @@ pub struct ScanShare(Arc<Share>);
 #[derive(Debug)]
 struct Share {
     bytes: u64,
-    taken: AtomicU64,
+    used_bytes: AtomicU64,
 }
 
 impl ScanShare {
@@ -42,19 +42,19 @@ impl ScanShare {
     pub fn new(bytes: u64) -> Self {
         Self(Arc::new(Share {
             bytes,
-            taken: AtomicU64::new(0),
+            used_bytes: AtomicU64::new(0),
         }))
     }
 
     /// Returns a file's share of `bytes`, proportional to its size. Every file fits if `bytes` covers their total size.
     pub fn for_file(bytes: u64, file_bytes: u64, all_files_bytes: u64) -> Self {
-        let part = u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
-        Self::new(u64::try_from(part).unwrap_or(u64::MAX))
+        let file_share_bytes = u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
+        Self::new(u64::try_from(file_share_bytes).unwrap_or(u64::MAX))
     }
 
     fn take(&self, bytes: u64) -> Admission {
-        let before = self.0.taken.fetch_add(bytes, Ordering::Relaxed);
-        if before.saturating_add(bytes) <= self.0.bytes {
+        let used_before = self.0.used_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if used_before.saturating_add(bytes) <= self.0.bytes {
             Admission::Keep
         } else {
             Admission::Bypass

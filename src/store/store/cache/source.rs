@@ -12,8 +12,8 @@ impl BlockCache {
     ///
     /// Cancel safe.
     pub async fn source(&self, hash: u128, start: u64) -> Option<Bytes> {
-        let read = self.0.disk.get_all(&[key(hash, start)]).await;
-        read.into_iter().next().flatten()
+        let parts = self.0.disk.get_all(&[key(hash, start)]).await;
+        parts.into_iter().next().flatten()
     }
 
     /// Caches bytes of a file on disk. The caller must have verified them.
@@ -30,10 +30,10 @@ impl BlockCache {
             return Ok(cached);
         }
         let ranges = std::slice::from_ref(&range);
-        let read = self.read(file, ranges, Admission::Bypass).await?;
-        let first = read.into_iter().next();
+        let parts = self.read(file, ranges, Admission::Bypass).await?;
+        let first_part = parts.into_iter().next();
         let bytes =
-            first.ok_or_else(|| Error::internal("a single-range read returned no range"))?;
+            first_part.ok_or_else(|| Error::internal("a single-range read returned no range"))?;
         self.keep_source(file.hash, start, &bytes);
         Ok(bytes)
     }

@@ -372,7 +372,7 @@ async fn scan(setup: &Setup) -> u64 {
 }
 
 #[tokio::test]
-async fn scan_within_its_share_costs_nothing_the_second_time() {
+async fn repeated_scan_within_its_cache_share_sends_no_requests() {
     let limits = CacheLimits {
         scan_bytes: 20 * BLOCK,
         ..CacheLimits::of_total(64 << 20)

@@ -33,9 +33,9 @@ const METADATA_HEADERS: [&str; 3] = [
 /// The clients of one store.
 pub(crate) struct Clients {
     /// Never retries.
-    pub(crate) once: Arc<dyn ObjectStore>,
+    pub(crate) single_try_client: Arc<dyn ObjectStore>,
     /// Retries idempotent requests.
-    pub(crate) retrying: Arc<dyn ObjectStore>,
+    pub(crate) retrying_client: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix.
     pub(crate) pages: Arc<dyn PaginatedListStore>,
 }
@@ -44,13 +44,13 @@ impl Clients {
     /// Builds the clients and fetches their credentials. Errors: `invalid_store_url`, `no_credentials`.
     pub(crate) async fn connect(config: &ClientConfig, options: &StoreOptions) -> Result<Self> {
         let provider = config.provider;
-        let invalid = |error| invalid_settings(provider, &error);
+        let settings_error = |error| invalid_settings(provider, &error);
         let is_disabled =
             provider == Provider::S3 && options.environment.is_true("AWS_EC2_METADATA_DISABLED");
-        let for_credentials = CredentialConnector {
+        let credential_connector = CredentialConnector {
             instance_metadata: options.instance_metadata && !is_disabled,
         };
-        let for_store = StoreConnector {
+        let store_connector = StoreConnector {
             timeout_ms: options.request_timeout_ms,
         };
         // The three builders have the same methods and no trait in common.
@@ -58,31 +58,31 @@ impl Clients {
             ($builder:ty) => {{
                 let builder = config
                     .apply(<$builder>::new(), <$builder>::with_config)
-                    .map_err(invalid)?;
+                    .map_err(settings_error)?;
                 let source = builder
                     .clone()
-                    .with_http_connector(for_credentials)
-                    .with_retry(retries(CREDENTIAL_RETRIES));
-                let credentials = Arc::clone(source.build().map_err(invalid)?.credentials());
+                    .with_http_connector(credential_connector)
+                    .with_retry(retry_config(CREDENTIAL_RETRIES));
+                let credentials = Arc::clone(source.build().map_err(settings_error)?.credentials());
                 if !config.is_anonymous() {
                     fetch_credentials(provider, &*credentials).await?;
                 }
                 let builder = builder
                     .with_credentials(credentials)
-                    .with_http_connector(for_store);
-                let build = |most| {
+                    .with_http_connector(store_connector);
+                let build_client = |max_retries| {
                     builder
                         .clone()
-                        .with_retry(retries(most))
+                        .with_retry(retry_config(max_retries))
                         .build()
                         .map(Arc::new)
-                        .map_err(invalid)
+                        .map_err(settings_error)
                 };
-                let retrying = build(options.retries_max)?;
+                let retrying_client = build_client(options.retries_max)?;
                 Self {
-                    once: build(0)?,
-                    pages: retrying.clone(),
-                    retrying,
+                    single_try_client: build_client(0)?,
+                    pages: retrying_client.clone(),
+                    retrying_client,
                 }
             }};
         }
@@ -123,14 +123,14 @@ fn invalid_settings(provider: Provider, error: &object_store::Error) -> Error {
     )
 }
 
-fn retries(most: usize) -> RetryConfig {
+fn retry_config(max_retries: usize) -> RetryConfig {
     RetryConfig {
         backoff: BackoffConfig {
             init_backoff: Duration::from_millis(50),
             max_backoff: Duration::from_secs(1),
             base: 2.0,
         },
-        max_retries: most,
+        max_retries,
         retry_timeout: Duration::from_secs(30),
     }
 }

@@ -30,7 +30,7 @@ impl Provider {
 
     /// The canonical name of the client option that a variable sets.
     fn option_name(self, variable: &str) -> Option<String> {
-        fn canonical<K: FromStr + AsRef<str>>(variable: &str) -> Option<String> {
+        fn canonical_name<K: FromStr + AsRef<str>>(variable: &str) -> Option<String> {
             Some(
                 variable
                     .to_ascii_lowercase()
@@ -41,12 +41,12 @@ impl Provider {
             )
         }
         match self {
-            Self::S3 if variable.starts_with("AWS_") => canonical::<AmazonS3ConfigKey>(variable),
+            Self::S3 if variable.starts_with("AWS_") => canonical_name::<AmazonS3ConfigKey>(variable),
             Self::Google if variable.starts_with("GOOGLE_") || variable == "SERVICE_ACCOUNT" => {
-                canonical::<GoogleConfigKey>(variable)
+                canonical_name::<GoogleConfigKey>(variable)
             }
             Self::Azure if variable.starts_with("AZURE_") || variable == "IDENTITY_ENDPOINT" => {
-                canonical::<AzureConfigKey>(variable)
+                canonical_name::<AzureConfigKey>(variable)
             }
             _ => None,
         }
@@ -177,12 +177,12 @@ impl ClientConfig {
 
     /// The effective endpoint, without user, password or query; `None` if it is not a URL.
     pub(crate) fn endpoint(&self) -> Option<String> {
-        let either = |first, second| self.get(first).or(self.get(second));
+        let get_either = |first, second| self.get(first).or(self.get(second));
         let (configured, default) = match self.provider {
             Provider::S3 => {
-                let region = either("aws_region", "aws_default_region").unwrap_or("us-east-1");
+                let region = get_either("aws_region", "aws_default_region").unwrap_or("us-east-1");
                 (
-                    either("aws_endpoint_url_s3", "aws_endpoint"),
+                    get_either("aws_endpoint_url_s3", "aws_endpoint"),
                     format!("https://s3.{region}.amazonaws.com"),
                 )
             }

@@ -17,10 +17,10 @@ use crate::error::Result;
 pub(super) async fn open(
     provider: Provider,
     scheme: &str,
-    rest: &str,
+    after_scheme: &str,
     options: &StoreOptions,
 ) -> Result<Arc<dyn Bucket>> {
-    let bucket_url = BucketUrl::parse(scheme, rest)?;
+    let bucket_url = BucketUrl::parse(scheme, after_scheme)?;
     if provider == Provider::S3 && bucket_url.name.ends_with("--x-s3") {
         return Err(bad_url(format!(
             "`{}` is a directory bucket of S3 Express One Zone, which cannot list keys in order: use a general purpose bucket",
@@ -54,11 +54,11 @@ struct BucketUrl<'a> {
 }
 
 impl<'a> BucketUrl<'a> {
-    fn parse(scheme: &'a str, rest: &str) -> Result<Self> {
-        let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    fn parse(scheme: &'a str, after_scheme: &str) -> Result<Self> {
+        let (name, prefix) = after_scheme.split_once('/').unwrap_or((after_scheme, ""));
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         // An `@`, `:` or `?` here suggests a misplaced credential: reject it without echoing it.
-        if name.is_empty() || !name.bytes().all(legal) {
+        if name.is_empty() || !name.bytes().all(is_name_byte) {
             return Err(bad_url(format!(
                 "invalid store url: expected `{scheme}://bucket/prefix` with letters, digits, - _ . in the bucket"
             )));
@@ -71,8 +71,8 @@ impl<'a> BucketUrl<'a> {
                 root: String::new(),
             });
         }
-        let plain = |byte: u8| legal(byte) || matches!(byte, b'/' | b'=' | b'+');
-        if !prefix.bytes().all(plain) || key::check("open", prefix).is_err() {
+        let is_prefix_byte = |byte: u8| is_name_byte(byte) || matches!(byte, b'/' | b'=' | b'+');
+        if !prefix.bytes().all(is_prefix_byte) || key::check("open", prefix).is_err() {
             return Err(bad_url(format!(
                 "invalid store url: the prefix after `{scheme}://{name}/` may hold parts of letters, digits, - _ . = + only"
             )));

@@ -4,11 +4,11 @@
 
 use std::path::Path;
 
-const NETWORK: [&str; 8] = [
+const NETWORK_FS_TYPES: [&str; 8] = [
     "nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "afs", "fuse",
 ];
 /// FUSE file systems of container engines, which are backed by a local disk.
-const LOCAL_FUSE: [&str; 2] = ["fuse.fuse-overlayfs", "fuse.grpcfuse"];
+const LOCAL_FUSE_TYPES: [&str; 2] = ["fuse.fuse-overlayfs", "fuse.grpcfuse"];
 
 /// Returns the type of the network or FUSE file system holding an existing directory; `None` for other types and outside Linux.
 pub fn network_file_system(directory: &Path) -> Option<String> {
@@ -21,15 +21,15 @@ pub fn network_file_system(directory: &Path) -> Option<String> {
 }
 
 fn network_type<'a>(mounts: &'a str, directory: &Path) -> Option<&'a str> {
-    let above = mounts.lines().filter_map(|line| {
+    let enclosing_mounts = mounts.lines().filter_map(|line| {
         let mut fields = line.split(' ').skip(1);
         let (point, kind) = (fields.next()?.replace("\\040", " "), fields.next()?);
         directory.starts_with(&point).then_some((point.len(), kind))
     });
     // The last of equal mount points wins, which is also what `max_by_key` returns.
-    let (_, kind) = above.max_by_key(|(depth, _)| *depth)?;
+    let (_, kind) = enclosing_mounts.max_by_key(|(depth, _)| *depth)?;
     let family = kind.split('.').next()?;
-    (NETWORK.contains(&family) && !LOCAL_FUSE.contains(&kind)).then_some(kind)
+    (NETWORK_FS_TYPES.contains(&family) && !LOCAL_FUSE_TYPES.contains(&kind)).then_some(kind)
 }
 
 #[cfg(test)]

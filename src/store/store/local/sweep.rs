@@ -8,7 +8,7 @@ use super::super::key;
 
 /// Age at which a temporary file is stale, by the file system's clock: far longer than any write. A slower live writer
 /// is still safe: its `link` or `rename` finds no file and the operation fails without effect.
-pub(super) const STALE: Duration = Duration::from_secs(60 * 60);
+pub(super) const STALE_AGE: Duration = Duration::from_secs(60 * 60);
 /// Maximum directory entries visited per sweep.
 pub(super) const ENTRIES_MAX: u64 = 10_000_000;
 
@@ -32,7 +32,7 @@ pub struct SweepStats {
 pub(super) struct Sweep {
     now: SystemTime,
     pending_dirs: Vec<(PathBuf, usize)>,
-    swept: SweepStats,
+    stats: SweepStats,
 }
 
 impl Sweep {
@@ -41,26 +41,26 @@ impl Sweep {
         Self {
             now,
             pending_dirs: vec![(root.to_owned(), key::KEY_PARTS_MAX)],
-            swept: SweepStats::default(),
+            stats: SweepStats::default(),
         }
     }
 
     /// Visits one directory; returns the statistics when done.
     pub(super) fn step(&mut self) -> Option<SweepStats> {
         let Some((dir, depth)) = self.pending_dirs.pop() else {
-            return Some(self.swept);
+            return Some(self.stats);
         };
         let Ok(entries) = fs::read_dir(&dir) else {
-            self.swept.failed += 1;
+            self.stats.failed += 1;
             return None;
         };
         for entry in entries {
-            if self.swept.entries >= ENTRIES_MAX {
-                return Some(self.swept);
+            if self.stats.entries >= ENTRIES_MAX {
+                return Some(self.stats);
             }
-            self.swept.entries += 1;
+            self.stats.entries += 1;
             let Ok(entry) = entry else {
-                self.swept.failed += 1;
+                self.stats.failed += 1;
                 continue;
             };
             // Does not follow symlinks.
@@ -68,12 +68,12 @@ impl Sweep {
                 continue;
             };
             let name = entry.file_name();
-            let unfinished = name
+            let is_unfinished = name
                 .to_str()
                 .is_some_and(|name| name.starts_with(key::TEMP_PREFIX));
-            if kind.is_dir() && !unfinished && depth > 1 {
+            if kind.is_dir() && !is_unfinished && depth > 1 {
                 self.pending_dirs.push((entry.path(), depth - 1));
-            } else if kind.is_file() && unfinished {
+            } else if kind.is_file() && is_unfinished {
                 self.remove_if_stale(&entry);
             }
         }
@@ -89,13 +89,13 @@ impl Sweep {
             .modified()
             .ok()
             .and_then(|then| self.now.duration_since(then).ok());
-        if age.is_none_or(|age| age < STALE) {
-            self.swept.young += 1;
+        if age.is_none_or(|age| age < STALE_AGE) {
+            self.stats.young += 1;
         } else if fs::remove_file(entry.path()).is_ok() {
-            self.swept.removed += 1;
-            self.swept.bytes += metadata.len();
+            self.stats.removed += 1;
+            self.stats.bytes += metadata.len();
         } else {
-            self.swept.failed += 1;
+            self.stats.failed += 1;
         }
     }
 }

@@ -40,7 +40,7 @@ impl Walk<'_> {
         if depth == 0 {
             return Ok(());
         }
-        for key in self.matching(dir, base)? {
+        for key in self.matching_keys(dir, base)? {
             if self.rows.len() >= self.limit {
                 return Ok(());
             }
@@ -65,7 +65,7 @@ impl Walk<'_> {
     }
 
     /// The keys of files, and of directories with a final `/`, that can match; sorted.
-    fn matching(&self, dir: &Path, base: &str) -> io::Result<Vec<String>> {
+    fn matching_keys(&self, dir: &Path, base: &str) -> io::Result<Vec<String>> {
         let entries = match fs::read_dir(dir) {
             Ok(entries) => entries,
             Err(error) if is_missing(&error) => return Ok(Vec::new()),
@@ -101,11 +101,11 @@ impl Walk<'_> {
 
     fn may_match(&self, key: &str) -> bool {
         let is_dir = key.ends_with('/');
-        let in_prefix = key.starts_with(self.prefix) || (is_dir && self.prefix.starts_with(key));
+        let matches_prefix = key.starts_with(self.prefix) || (is_dir && self.prefix.starts_with(key));
         // Keys under a directory sort as the directory does, unless the start lies inside it.
-        let after = self
+        let is_after_start = self
             .start_after
             .is_none_or(|start| key > start || (is_dir && start.starts_with(key)));
-        in_prefix && after
+        matches_prefix && is_after_start
     }
 }

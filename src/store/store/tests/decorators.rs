@@ -75,7 +75,7 @@ async fn retry_budget_drains_in_an_outage_and_successes_refill_it() {
 }
 
 #[tokio::test]
-async fn retry_of_create_never_happens() {
+async fn create_is_never_retried() {
     let (counting, retrying) = failing(LOSING, IMPATIENT);
     let outcome = create(&retrying, "k", "x").await;
     assert!(matches!(outcome, CreateOutcome::Unknown(_)));
@@ -83,7 +83,7 @@ async fn retry_of_create_never_happens() {
 }
 
 #[tokio::test]
-async fn retry_of_a_refusal_never_happens() {
+async fn refused_request_is_never_retried() {
     let refusing = FaultRates {
         refuse: 1_000,
         ..FaultRates::default()
@@ -95,7 +95,7 @@ async fn retry_of_a_refusal_never_happens() {
 }
 
 #[tokio::test]
-async fn retry_out_of_time_stops_before_the_tries_are_used_up() {
+async fn retries_stop_at_the_time_limit_before_the_attempt_limit() {
     // The clock advances 5 ms per read, so the second failure is seen at 10 ms.
     let hasty = RetryPolicy {
         tries_max: 100,

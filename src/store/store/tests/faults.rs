@@ -58,7 +58,7 @@ async fn late_create_happens_during_a_later_operation() {
 }
 
 #[tokio::test]
-async fn faults_of_one_seed_are_the_same_again() {
+async fn same_seed_injects_the_same_faults() {
     async fn trace(seed: u64) -> Vec<String> {
         let bucket = FaultLayer::new(memory(), FaultRates::network(), seed);
         let mut trace = Vec::new();

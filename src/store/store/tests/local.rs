@@ -106,7 +106,7 @@ async fn local_open_on_a_file_fails_with_the_path() {
 }
 
 #[tokio::test]
-async fn local_tree_removed_by_hand_is_made_again() {
+async fn local_store_recreates_directories_removed_externally() {
     let (dir, bucket) = open().await;
     create(&bucket, "a/b/one", "1").await;
     fs::remove_dir_all(root(&dir).join("a")).expect("it removes");

@@ -41,7 +41,7 @@ fn configured_endpoint_overrides_variables_and_secrets_are_redacted() {
 }
 
 #[test]
-fn variables_fill_gaps_and_override_nothing() {
+fn environment_variables_apply_only_to_unset_options() {
     use Provider::{Azure, Google, S3};
     for (provider, variable, option, expected) in [
         (S3, "AWS_PROXY_URL", "proxy_url", Some("x")),

@@ -6,7 +6,7 @@ use super::Registrar;
 use crate::error::{Error, ErrorKind, Result};
 
 /// The values of the label `result`: `refused` is the request's fault, `failed` the server's or a store's.
-const RESULTS: [&str; 3] = ["ok", "refused", "failed"];
+const RESULT_LABELS: [&str; 3] = ["ok", "refused", "failed"];
 
 /// An operation on a namespace's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl HistoryMetrics {
             // An alert on an increase needs the series before the first failure.
             for labels in operations
                 .iter()
-                .flat_map(|operation| RESULTS.map(|result| [*operation, result]))
+                .flat_map(|operation| RESULT_LABELS.map(|result| [*operation, result]))
             {
                 counters.with_label_values(&labels);
             }
@@ -104,7 +104,7 @@ impl HistoryMetrics {
 }
 
 fn result_label(error: Option<&Error>) -> &'static str {
-    let [ok, refused, failed] = RESULTS;
+    let [ok, refused, failed] = RESULT_LABELS;
     match error.map(Error::kind) {
         None => ok,
         Some(

@@ -55,9 +55,9 @@ pub struct Tally {
 }
 
 /// A size metric: aggregate name, per-namespace name, help text and getter.
-type Size = (&'static str, &'static str, &'static str, fn(&Usage) -> u64);
+type SizeGauge = (&'static str, &'static str, &'static str, fn(&Usage) -> u64);
 
-const SIZES: [Size; 4] = [
+const SIZE_GAUGES: [SizeGauge; 4] = [
     (
         "elacsym_rows",
         "elacsym_namespace_rows",
@@ -87,28 +87,28 @@ const FILES_HELP: &str = "Bytes of live segments, by kind of file.";
 const LAG_HELP: &str = "Age of the oldest unflushed rows.";
 
 /// Renders namespace metrics. Each scrape uses a fresh registry, so that no series outlives its namespace.
-pub fn render(all: &[Usage]) -> Result<String> {
+pub fn render(usages: &[Usage]) -> Result<String> {
     let mut registrar = Registrar::default();
-    totals(&mut registrar, all)?;
-    let mut busiest: Vec<_> = all
+    totals(&mut registrar, usages)?;
+    let mut busiest_namespaces: Vec<_> = usages
         .iter()
         .filter_map(|usage| Some((usage, usage.requests?)))
         .collect();
-    busiest.sort_by(|(_, a), (_, b)| b.recent.total_cmp(&a.recent));
-    busiest.truncate(BUSIEST_NAMESPACES);
-    by_name(&mut registrar, &busiest)?;
+    busiest_namespaces.sort_by(|(_, a), (_, b)| b.recent.total_cmp(&a.recent));
+    busiest_namespaces.truncate(BUSIEST_NAMESPACES);
+    register_per_namespace(&mut registrar, &busiest_namespaces)?;
     Ok(registrar.render())
 }
 
-fn totals(registrar: &mut Registrar, all: &[Usage]) -> Result<()> {
-    let sum = |size: fn(&Usage) -> u64| all.iter().map(size).sum::<u64>();
+fn totals(registrar: &mut Registrar, usages: &[Usage]) -> Result<()> {
+    let sum = |size: fn(&Usage) -> u64| usages.iter().map(size).sum::<u64>();
     registrar
         .gauge(
             "elacsym_namespaces",
             "Open live namespaces, which the size metrics cover.",
         )?
-        .set(all.len() as i64);
-    for (name, _, help, size) in SIZES {
+        .set(usages.len() as i64);
+    for (name, _, help, size) in SIZE_GAUGES {
         registrar.gauge(name, help)?.set(sum(size) as i64);
     }
     let files = gauges(registrar, "elacsym_index_size_bytes", FILES_HELP, &["kind"])?;
@@ -118,7 +118,7 @@ fn totals(registrar: &mut Registrar, all: &[Usage]) -> Result<()> {
     files
         .with_label_values(&["index"])
         .set(sum(|usage| usage.index_bytes) as f64);
-    let lag_ms = all
+    let lag_ms = usages
         .iter()
         .map(|usage| usage.flush_lag_ms)
         .max()
@@ -129,10 +129,10 @@ fn totals(registrar: &mut Registrar, all: &[Usage]) -> Result<()> {
     Ok(())
 }
 
-fn by_name(registrar: &mut Registrar, busiest: &[(&Usage, Requests)]) -> Result<()> {
-    for (_, name, help, size) in SIZES {
+fn register_per_namespace(registrar: &mut Registrar, busiest_namespaces: &[(&Usage, Requests)]) -> Result<()> {
+    for (_, name, help, size) in SIZE_GAUGES {
         let sizes = gauges(registrar, name, help, &["namespace"])?;
-        for (usage, _) in busiest {
+        for (usage, _) in busiest_namespaces {
             sizes
                 .with_label_values(&[usage.name.as_str()])
                 .set(size(usage) as f64);
@@ -165,7 +165,7 @@ fn by_name(registrar: &mut Registrar, busiest: &[(&Usage, Requests)]) -> Result<
         "elacsym_namespace_request_seconds_total",
         "Total time spent in queries and writes.",
     )?;
-    for (usage, requests) in busiest {
+    for (usage, requests) in busiest_namespaces {
         let name = usage.name.as_str();
         files
             .with_label_values(&[name, "documents"])

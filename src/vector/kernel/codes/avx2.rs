@@ -34,11 +34,11 @@ fn survivors(
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;
-    let at = planes.len().min(LINES_PER_FLUSH);
-    let mut sums = sums(&planes[..at], &lookup_tables[..at]);
-    for (planes, lookup_tables) in planes[at..]
+    let index = planes.len().min(LINES_PER_FLUSH);
+    let mut sums = sums(&planes[..index], &lookup_tables[..index]);
+    for (planes, lookup_tables) in planes[index..]
         .chunks(LINES_PER_FLUSH)
-        .zip(lookup_tables[at..].chunks(LINES_PER_FLUSH))
+        .zip(lookup_tables[index..].chunks(LINES_PER_FLUSH))
     {
         for (sum, more) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
             *sum = _mm256_add_epi32(*sum, more);
@@ -47,9 +47,9 @@ fn survivors(
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<32>().0, halves.as_chunks::<32>().0);
     let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
-    for at in 0..4 {
-        let (multiply, error) = (bf16_pair(&halves[at]), bf16_pair(&halves[4 + at]));
-        let rows = at % 2 + at / 2 * 4;
+    for index in 0..4 {
+        let (multiply, error) = (bf16_pair(&halves[index]), bf16_pair(&halves[4 + index]));
+        let rows = index % 2 + index / 2 * 4;
         let low = survivors_8(
             sums[rows],
             &add[rows],
@@ -122,11 +122,11 @@ impl Sums16 {
     #[target_feature(enable = "avx2,fma")]
     fn widened(self) -> [__m256i; 4] {
         let low_half = _mm256_set1_epi32(0xffff);
-        let lower = _mm256_sub_epi16(self.both, _mm256_slli_epi16::<8>(self.upper));
+        let low_byte_sums = _mm256_sub_epi16(self.both, _mm256_slli_epi16::<8>(self.upper));
         [
-            _mm256_and_si256(lower, low_half),
+            _mm256_and_si256(low_byte_sums, low_half),
             _mm256_and_si256(self.upper, low_half),
-            _mm256_srli_epi32::<16>(lower),
+            _mm256_srli_epi32::<16>(low_byte_sums),
             _mm256_srli_epi32::<16>(self.upper),
         ]
     }
@@ -172,8 +172,8 @@ fn survivors_8(
     let estimate = _mm256_fmadd_ps(multiply, t, add);
     // SAFETY: the array has room for the 8 numbers written, and the store requires no alignment.
     unsafe { _mm256_storeu_ps(estimates.as_mut_ptr(), estimate) };
-    let lower = _mm256_fnmadd_ps(error, _mm256_set1_ps(bound.margin), estimate);
-    let survives = _mm256_cmp_ps::<_CMP_LT_OQ>(lower, _mm256_set1_ps(bound.limit));
+    let lower_bound = _mm256_fnmadd_ps(error, _mm256_set1_ps(bound.margin), estimate);
+    let survives = _mm256_cmp_ps::<_CMP_LT_OQ>(lower_bound, _mm256_set1_ps(bound.limit));
     _mm256_movemask_ps(survives) as u8
 }
 
@@ -200,9 +200,9 @@ fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let mut sums = [_mm256_setzero_si256(); 2];
     for (levels, codes) in levels.iter().zip(codes.as_chunks::<32>().0) {
         let (levels, codes) = (levels.0.as_chunks().0, codes.as_chunks::<16>().0);
-        for at in 0..2 {
-            let codes = _mm256_cvtepu8_epi16(load_half(&codes[at]));
-            sums[at] = add_products(sums[at], &levels[at], codes);
+        for index in 0..2 {
+            let codes = _mm256_cvtepu8_epi16(load_half(&codes[index]));
+            sums[index] = add_products(sums[index], &levels[index], codes);
         }
     }
     sum_lanes(sums)

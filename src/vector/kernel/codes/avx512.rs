@@ -35,13 +35,13 @@ fn survivors(
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let mut sums = [_mm512_setzero_si512(); 4];
-    let parts = planes.as_chunks::<2>().0.chunks(LINES_PER_FLUSH);
-    for (planes, lookup_tables) in parts.zip(lookup_tables.chunks(LINES_PER_FLUSH)) {
-        let mut part = Sums16::new();
+    let plane_chunks = planes.as_chunks::<2>().0.chunks(LINES_PER_FLUSH);
+    for (planes, lookup_tables) in plane_chunks.zip(lookup_tables.chunks(LINES_PER_FLUSH)) {
+        let mut partial_sums = Sums16::new();
         for (planes, tables) in planes.iter().zip(lookup_tables) {
-            part.add(look_up(planes, tables));
+            partial_sums.add(look_up(planes, tables));
         }
-        part.flush(&mut sums);
+        partial_sums.flush(&mut sums);
     }
     survivors_64(&sums, factors, bound, estimates)
 }
@@ -102,15 +102,15 @@ impl Sums16 {
     #[inline]
     #[target_feature(enable = "avx512f,avx512bw")]
     pub(super) fn flush(self, sums: &mut [__m512i; 4]) {
-        let lower = _mm512_sub_epi16(self.both, _mm512_slli_epi16::<8>(self.upper));
+        let low_byte_sums = _mm512_sub_epi16(self.both, _mm512_slli_epi16::<8>(self.upper));
         let low_half = _mm512_set1_epi32(0xffff);
-        let widened = [
-            _mm512_and_si512(lower, low_half),
+        let wide_sums = [
+            _mm512_and_si512(low_byte_sums, low_half),
             _mm512_and_si512(self.upper, low_half),
-            _mm512_srli_epi32::<16>(lower),
+            _mm512_srli_epi32::<16>(low_byte_sums),
             _mm512_srli_epi32::<16>(self.upper),
         ];
-        for (sum, more) in sums.iter_mut().zip(widened) {
+        for (sum, more) in sums.iter_mut().zip(wide_sums) {
             *sum = _mm512_add_epi32(*sum, more);
         }
     }
@@ -172,8 +172,8 @@ fn survivors_16(
     let estimate = _mm512_fmadd_ps(multiply, t, add);
     // SAFETY: the array has room for the 16 numbers written, and the store requires no alignment.
     unsafe { _mm512_storeu_ps(estimates.as_mut_ptr(), estimate) };
-    let lower = _mm512_fnmadd_ps(error, _mm512_set1_ps(bound.margin), estimate);
-    _mm512_cmp_ps_mask::<_CMP_LT_OQ>(lower, _mm512_set1_ps(bound.limit))
+    let lower_bound = _mm512_fnmadd_ps(error, _mm512_set1_ps(bound.margin), estimate);
+    _mm512_cmp_ps_mask::<_CMP_LT_OQ>(lower_bound, _mm512_set1_ps(bound.limit))
 }
 
 #[target_feature(enable = "avx512f,avx512bw")]
@@ -201,8 +201,8 @@ pub(super) fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw")]
 fn low_nibbles(codes: __m512i) -> __m512i {
-    let shifted = _mm512_mask_srli_epi16::<4>(codes, 0xffff_0000, codes);
-    _mm512_and_si512(shifted, _mm512_set1_epi16(15))
+    let shifted_codes = _mm512_mask_srli_epi16::<4>(codes, 0xffff_0000, codes);
+    _mm512_and_si512(shifted_codes, _mm512_set1_epi16(15))
 }
 
 /// Adds products in pairs: a lane grows by `2 * 255 * LEVEL_MAX` at most, and has room for 514 of those.

@@ -23,22 +23,22 @@ pub(in crate::kernel) static AVX512_VBMI: CodeKernels = CodeKernels {
 const STEPS_PER_FLUSH: usize = 256;
 
 /// The bits of `a` where `mask` is set, those of `b` elsewhere.
-const SELECT: i32 = 0xca;
+const BIT_SELECT: i32 = 0xca;
 
 /// Builds four tables per three planes: one for the low bits of each, one for their combined high bits.
 fn lookup_tables(tables: &[ByteTable]) -> LookupTables {
-    const ABSENT: ByteTable = ByteTable {
+    const ZERO_TABLE: ByteTable = ByteTable {
         low: [0; 16],
         middle: [0; 4],
         high: [0; 4],
     };
     let mut lines = Vec::with_capacity(4 * tables.len().div_ceil(3));
     for tables in tables.chunks(3) {
-        let planes = [0, 1, 2].map(|plane| tables.get(plane).unwrap_or(&ABSENT));
+        let planes = [0, 1, 2].map(|plane| tables.get(plane).unwrap_or(&ZERO_TABLE));
         lines.extend(planes.map(|table| combine_tables(&table.low, &table.middle)));
         let [first, second, third] = planes.map(|table| table.high);
-        let first_two = std::array::from_fn(|bits| first[bits % 4] + second[bits / 4]);
-        lines.push(combine_tables(&first_two, &third));
+        let pair_table = std::array::from_fn(|bits| first[bits % 4] + second[bits / 4]);
+        lines.push(combine_tables(&pair_table, &third));
     }
     lines.into()
 }
@@ -63,15 +63,15 @@ fn survivors(
     let mut sums = [_mm512_setzero_si512(); 4];
     let tables = lookup_tables.as_chunks::<4>().0.chunks(STEPS_PER_FLUSH);
     for (planes, tables) in planes.chunks(3 * STEPS_PER_FLUSH).zip(tables) {
-        let mut part = Sums16::new();
+        let mut partial_sums = Sums16::new();
         let (triples, rest) = planes.as_chunks::<3>();
         for (planes, tables) in triples.iter().zip(tables) {
-            part.add(look_up(planes, tables));
+            partial_sums.add(look_up(planes, tables));
         }
         if let ([first, others @ ..], Some(tables)) = (rest, tables.get(triples.len())) {
-            part.add(look_up_rest(first, others.first(), tables));
+            partial_sums.add(look_up_rest(first, others.first(), tables));
         }
-        part.flush(&mut sums);
+        partial_sums.flush(&mut sums);
     }
     survivors_64(&sums, factors, bound, estimates)
 }
@@ -81,9 +81,9 @@ fn survivors(
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn look_up(planes: &[[u8; 64]; 3], tables: &[Line<[u8; 64]>; 4]) -> __m512i {
     let planes = [load(&planes[0]), load(&planes[1]), load(&planes[2])];
-    let high_bits = _mm512_ternarylogic_epi32::<SELECT>(
+    let high_bits = _mm512_ternarylogic_epi32::<BIT_SELECT>(
         _mm512_set1_epi8(0x0f),
-        _mm512_ternarylogic_epi32::<SELECT>(
+        _mm512_ternarylogic_epi32::<BIT_SELECT>(
             _mm512_set1_epi8(0x03),
             _mm512_srli_epi16::<6>(planes[0]),
             _mm512_srli_epi16::<4>(planes[1]),

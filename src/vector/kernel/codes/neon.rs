@@ -34,11 +34,11 @@ fn survivors(
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;
-    let at = planes.len().min(LINES_PER_FLUSH);
-    let mut sums = sums(&planes[..at], &lookup_tables[..at]);
-    for (planes, lookup_tables) in planes[at..]
+    let index = planes.len().min(LINES_PER_FLUSH);
+    let mut sums = sums(&planes[..index], &lookup_tables[..index]);
+    for (planes, lookup_tables) in planes[index..]
         .chunks(LINES_PER_FLUSH)
-        .zip(lookup_tables[at..].chunks(LINES_PER_FLUSH))
+        .zip(lookup_tables[index..].chunks(LINES_PER_FLUSH))
     {
         for (sum, more) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
             *sum = vaddq_u32(*sum, more);
@@ -47,9 +47,9 @@ fn survivors(
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<16>().0, halves.as_chunks::<16>().0);
     let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
-    for at in 0..8 {
-        let (multiply, error) = (bf16_pair(&halves[at]), bf16_pair(&halves[8 + at]));
-        let rows = at % 4 + at / 4 * 8;
+    for index in 0..8 {
+        let (multiply, error) = (bf16_pair(&halves[index]), bf16_pair(&halves[8 + index]));
+        let rows = index % 4 + index / 4 * 8;
         let low = survivors_4(
             sums[rows],
             &add[rows],
@@ -87,24 +87,24 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [uint32x4
             load(&tables[3]),
         ];
         let (first, second) = (first.as_chunks::<16>().0, second.as_chunks::<16>().0);
-        for at in 0..4 {
-            let entries = vreinterpretq_u16_u8(look_up(&first[at], &second[at], &tables));
-            both[at] = vaddq_u16(both[at], entries);
-            upper[at] = vsraq_n_u16::<8>(upper[at], entries);
+        for index in 0..4 {
+            let entries = vreinterpretq_u16_u8(look_up(&first[index], &second[index], &tables));
+            both[index] = vaddq_u16(both[index], entries);
+            upper[index] = vsraq_n_u16::<8>(upper[index], entries);
         }
     }
     let low_half = vdupq_n_u32(0xffff);
     let mut sums = [vdupq_n_u32(0); 16];
-    for at in 0..4 {
-        let lower = vsubq_u16(both[at], vshlq_n_u16::<8>(upper[at]));
+    for index in 0..4 {
+        let lower = vsubq_u16(both[index], vshlq_n_u16::<8>(upper[index]));
         let (lower, upper) = (
             vreinterpretq_u32_u16(lower),
-            vreinterpretq_u32_u16(upper[at]),
+            vreinterpretq_u32_u16(upper[index]),
         );
-        sums[at] = vandq_u32(lower, low_half);
-        sums[4 + at] = vandq_u32(upper, low_half);
-        sums[8 + at] = vshrq_n_u32::<16>(lower);
-        sums[12 + at] = vshrq_n_u32::<16>(upper);
+        sums[index] = vandq_u32(lower, low_half);
+        sums[4 + index] = vandq_u32(upper, low_half);
+        sums[8 + index] = vshrq_n_u32::<16>(lower);
+        sums[12 + index] = vshrq_n_u32::<16>(upper);
     }
     sums
 }
@@ -146,8 +146,8 @@ fn survivors_4(
     let estimate = vfmaq_f32(add, multiply, t);
     // SAFETY: the array has room for the 4 numbers written.
     unsafe { vst1q_f32(estimates.as_mut_ptr(), estimate) };
-    let lower = vfmsq_f32(estimate, error, vdupq_n_f32(bound.margin));
-    let survives = vcltq_f32(lower, vdupq_n_f32(bound.limit));
+    let lower_bound = vfmsq_f32(estimate, error, vdupq_n_f32(bound.margin));
+    let survives = vcltq_f32(lower_bound, vdupq_n_f32(bound.limit));
     vaddvq_u32(vandq_u32(survives, load_u32(&[1, 2, 4, 8]))) as u8
 }
 

@@ -66,9 +66,9 @@ fn survivors(
         let half = half_position(row);
         let t = (sum as f32).mul_add(bound.scale, bound.offset);
         let estimate = from_bf16(multiply[half]).mul_add(t, f32::from_le_bytes(add[row]));
-        let lower = from_bf16(error[half]).mul_add(-bound.margin, estimate);
+        let lower_bound = from_bf16(error[half]).mul_add(-bound.margin, estimate);
         estimates[row] = estimate;
-        survivors |= u64::from(lower < bound.limit) << row;
+        survivors |= u64::from(lower_bound < bound.limit) << row;
     }
     survivors
 }

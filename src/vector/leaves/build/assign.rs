@@ -34,14 +34,14 @@ pub(super) struct Assignment {
 
 impl Assignment {
     /// Assigns a row to a single leaf.
-    pub(super) fn only(primary: u32) -> Self {
-        let unused = Spill {
+    pub(super) fn without_spills(primary: u32) -> Self {
+        let unused_spill = Spill {
             leaf: primary,
             cost: f32::INFINITY,
         };
         Self {
             primary,
-            spills: [unused; MAX_SPILLS],
+            spills: [unused_spill; MAX_SPILLS],
         }
     }
 
@@ -52,26 +52,26 @@ impl Assignment {
         probes: &mut Vec<Probe>,
     ) -> (Self, f32) {
         let stage = Stage {
-            groups: GROUPS_PER_ROOT * clustering.groups().isqrt(),
-            scored: SCORED_LEAVES,
-            ranked: CANDIDATE_LEAVES,
+            n_groups: GROUPS_PER_ROOT * clustering.groups().isqrt(),
+            n_scored: SCORED_LEAVES,
+            n_ranked: CANDIDATE_LEAVES,
         };
         clustering.rank(placed, stage, probes);
         let nearest = probes[0];
-        let (mut assignment, mut previous) = (Self::only(nearest.leaf), nearest);
+        let (mut assignment, mut previous) = (Self::without_spills(nearest.leaf), nearest);
         let with_loss = |probe: &Probe| (clustering.biased_distance(*probe), *probe);
-        let mut others: Vec<(f32, Probe)> = probes[1..].iter().map(with_loss).collect();
+        let mut candidates: Vec<(f32, Probe)> = probes[1..].iter().map(with_loss).collect();
         let primary_loss = clustering.biased_distance(nearest).max(f32::MIN_POSITIVE);
         for spill in &mut assignment.spills {
-            for (loss, probe) in &mut others {
+            for (loss, probe) in &mut candidates {
                 *loss += PROJECTION_WEIGHT * squared_projection(clustering, *probe, previous);
             }
-            let Some(best) = (0..others.len()).min_by(|a, b| others[*a].0.total_cmp(&others[*b].0))
+            let Some(best) = (0..candidates.len()).min_by(|a, b| candidates[*a].0.total_cmp(&candidates[*b].0))
             else {
                 break;
             };
             let loss;
-            (loss, previous) = others.swap_remove(best);
+            (loss, previous) = candidates.swap_remove(best);
             // A spill pays if it is nearly as good as the primary leaf, and the more the worse that is.
             *spill = Spill {
                 leaf: previous.leaf,
@@ -91,8 +91,8 @@ impl Assignment {
 
 /// The squared length of a row's residual in one leaf, projected on its residual in another.
 fn squared_projection(clustering: &Clustering, residual: Probe, onto: Probe) -> f32 {
-    let apart = distance_squared(clustering.point(residual.leaf), clustering.point(onto.leaf));
-    let product = 0.5 * (residual.centroid_distance + onto.centroid_distance - apart);
+    let centroids_distance = distance_squared(clustering.point(residual.leaf), clustering.point(onto.leaf));
+    let product = 0.5 * (residual.centroid_distance + onto.centroid_distance - centroids_distance);
     // Rounding can make the quotient huge for a row at a centroid.
     (product * (product / onto.centroid_distance.max(f32::MIN_POSITIVE)))
         .min(residual.centroid_distance)

@@ -1,6 +1,6 @@
 //! Calibration: the stop rule is replayed for each pilot, from the ranks of the leaves that hold its neighbours.
 
-use crate::leaves::stop::{self, CALIBRATED_K, HALVINGS, Patience};
+use crate::leaves::stop::{self, CALIBRATED_K, CALIBRATED_MISS_RATES, Patience};
 
 /// The least patience. It keeps a search from stopping before it has seen any but the nearest few leaves.
 const MIN_PATIENCE: f32 = 2.0;
@@ -10,11 +10,11 @@ const PATIENCE_STEP: f32 = 1.05;
 /// The state of a pilot's search after a round.
 #[derive(Debug, Clone, Copy)]
 struct Round {
-    probed: usize,
+    n_probed: usize,
     /// The largest patience that stops here.
     max_patience: f32,
     /// The number of the ten nearest rows that are not yet found.
-    missed: usize,
+    n_missed: usize,
 }
 
 /// The searches of all pilots, each to the last leaf.
@@ -31,27 +31,27 @@ impl Replays {
     /// that holds it.
     pub(super) fn new(ranks: &[Vec<u32>], n_leaves: usize) -> Self {
         let replay = |ranks: &Vec<u32>| {
-            let ends = std::iter::successors(Some(0), |probed| {
-                (*probed < n_leaves).then(|| stop::next_round_end(*probed))
+            let round_ends = std::iter::successors(Some(0), |n_probed| {
+                (*n_probed < n_leaves).then(|| stop::next_round_end(*n_probed))
             });
-            let round = |probed: usize| {
-                let is_found = |rank: &u32| (*rank as usize) < probed;
+            let round = |n_probed: usize| {
+                let is_found = |rank: &u32| (*rank as usize) < n_probed;
                 let witnesses = ranks
                     .iter()
                     .copied()
                     .filter(is_found)
                     .take(stop::witnesses(CALIBRATED_K));
                 Round {
-                    probed,
-                    max_patience: stop::max_patience(probed, stop::late_share(witnesses, probed)),
-                    missed: ranks
+                    n_probed,
+                    max_patience: stop::max_patience(n_probed, stop::late_share(witnesses, n_probed)),
+                    n_missed: ranks
                         .iter()
                         .take(CALIBRATED_K)
                         .filter(|rank| !is_found(rank))
                         .count(),
                 }
             };
-            ends.map(round).collect()
+            round_ends.map(round).collect()
         };
         Self {
             searches: ranks.iter().map(replay).collect(),
@@ -66,14 +66,14 @@ impl Replays {
     /// Finds the least patience for each calibrated miss rate.
     pub(super) fn patience(&self) -> Patience {
         let mut patience = MIN_PATIENCE;
-        Patience(std::array::from_fn::<_, HALVINGS, _>(|halving| {
+        Patience(std::array::from_fn::<_, CALIBRATED_MISS_RATES, _>(|halving| {
             let max_missed = self.n_neighbours >> (halving + 1);
-            let missed = |patience| {
+            let n_missed = |patience| {
                 self.last_rounds(patience)
-                    .map(|round| round.missed)
+                    .map(|round| round.n_missed)
                     .sum::<usize>()
             };
-            while patience < self.n_leaves as f32 && missed(patience) > max_missed {
+            while patience < self.n_leaves as f32 && n_missed(patience) > max_missed {
                 patience *= PATIENCE_STEP;
             }
             patience
@@ -82,14 +82,14 @@ impl Replays {
 
     /// The mean number of leaves that pilots probe.
     pub(super) fn mean_probes(&self, patience: f32) -> f32 {
-        let probes: usize = self.last_rounds(patience).map(|round| round.probed).sum();
+        let probes: usize = self.last_rounds(patience).map(|round| round.n_probed).sum();
         probes as f32 / self.searches.len() as f32
     }
 
     fn last_rounds(&self, patience: f32) -> impl Iterator<Item = &Round> {
         self.searches.iter().filter_map(move |rounds| {
-            let stopping = rounds.iter().find(|round| patience <= round.max_patience);
-            stopping.or(rounds.last())
+            let stop_round = rounds.iter().find(|round| patience <= round.max_patience);
+            stop_round.or(rounds.last())
         })
     }
 }

@@ -33,29 +33,29 @@ impl Clustering {
     /// Trains about `count` centroids on a sample, `[n, dims]`: first parents, then the children of each.
     pub(super) fn seed(sample: Vec<f32>, dims: usize, count: usize, seed: u64) -> Self {
         let (n_rows, n_parents) = (sample.len() / dims, count.isqrt());
-        let max_copied = (n_rows / 4).max(ROWS_PER_PARENT);
-        let copy = |rows: &[u32], count: usize| {
-            let chosen = SplitMix64::new(seed).spread(count.min(max_copied), rows.len());
-            let chosen: Vec<u32> = chosen.into_iter().map(|at| rows[at as usize]).collect();
-            chosen_rows(&sample, dims, &chosen)
+        let max_copied_rows = (n_rows / 4).max(ROWS_PER_PARENT);
+        let copy_rows = |rows: &[u32], count: usize| {
+            let chosen_indexes = SplitMix64::new(seed).stratified_sample(count.min(max_copied_rows), rows.len());
+            let chosen_indexes: Vec<u32> = chosen_indexes.into_iter().map(|index| rows[index as usize]).collect();
+            chosen_rows(&sample, dims, &chosen_indexes)
                 .collect::<Vec<_>>()
                 .concat()
         };
-        let all: Vec<u32> = (0..n_rows as u32).collect();
+        let all_rows: Vec<u32> = (0..n_rows as u32).collect();
         let mut parents = Lloyd::start(&sample, dims, n_parents, seed);
-        let few = copy(&all, ROWS_PER_PARENT * n_parents);
-        parents.centroids = kmeans::centroids(&few, dims, n_parents, seed, kmeans::ITERATIONS);
-        drop(few);
+        let parent_sample = copy_rows(&all_rows, ROWS_PER_PARENT * n_parents);
+        parents.centroids = kmeans::centroids(&parent_sample, dims, n_parents, seed, kmeans::ITERATIONS);
+        drop(parent_sample);
         parents.assign();
         let mut members = vec![Vec::new(); parents.clusters()];
-        for (parent, row) in parents.nearest.iter().zip(all) {
+        for (parent, row) in parents.nearest.iter().zip(all_rows) {
             members[*parent as usize].push(row);
         }
         let mut means = Means::default();
         for members in members.iter().filter(|members| !members.is_empty()) {
             let n_children = (count * members.len()).div_ceil(n_rows);
             train_children(
-                &copy(members, members.len()),
+                &copy_rows(members, members.len()),
                 dims,
                 n_children,
                 seed,
@@ -221,8 +221,8 @@ impl Sums {
                 means
                     .vectors
                     .extend(sum.iter().map(|sum| sum / spread.rows as f32));
-                let moved = distance_squared(&means.vectors[start..], centroid);
-                means.spreads.push((spread.mean() - moved).max(0.0));
+                let shift_squared = distance_squared(&means.vectors[start..], centroid);
+                means.spreads.push((spread.mean() - shift_squared).max(0.0));
             }
         }
     }

@@ -19,14 +19,14 @@ pub(super) struct LeafWriter {
 }
 
 impl LeafWriter {
-    /// Starts with the leaf `first`, and takes as many more as fit `max_bytes`.
-    pub(super) fn new(directory: &Directory, first: u32, max_bytes: u64) -> Self {
-        let start = directory.range(first).start;
+    /// Starts with the leaf `first_leaf`, and takes as many more as fit `max_bytes`.
+    pub(super) fn new(directory: &Directory, first_leaf: u32, max_bytes: u64) -> Self {
+        let start = directory.range(first_leaf).start;
         let fits = |leaf: &u32| directory.range(*leaf).end - start <= max_bytes;
-        let further = (first + 1..=directory.outlier_leaf()).take_while(fits);
-        let leaves = first..first + 1 + further.count() as u32;
+        let further_leaves = (first_leaf + 1..=directory.outlier_leaf()).take_while(fits);
+        let leaves = first_leaf..first_leaf + 1 + further_leaves.count() as u32;
         let entries_before = |leaf: u32| {
-            (directory.first_blocks[leaf as usize] - directory.first_blocks[first as usize])
+            (directory.first_blocks[leaf as usize] - directory.first_blocks[first_leaf as usize])
                 as usize
                 * BLOCK_ROWS
         };
@@ -37,25 +37,25 @@ impl LeafWriter {
         }
     }
 
-    /// Writes the entries of `rows`, which begin at the ordinal `first`.
+    /// Writes the entries of `rows`, which begin at the ordinal `first_ordinal`.
     pub(super) fn push(
         &mut self,
         model: &Model,
         plan: &Plan,
-        first: usize,
+        first_ordinal: usize,
         rows: &[u32],
         vectors: &[f32],
         executor: &impl RangeExecutor,
     ) {
         let (dims, padded_dims) = (model.space.dims(), model.space.padded_dims());
-        if first == 0 {
+        if first_ordinal == 0 {
             // Not earlier, when the caller still holds the previous run.
             let [start, end] = [self.leaves.start, self.leaves.end]
                 .map(|leaf| plan.directory.first_blocks[leaf as usize]);
             self.bytes = empty_blocks((end - start) as usize, padded_dims);
         }
         let (run, zero) = (&self.leaves, vec![0.0; padded_dims]);
-        let leaves = |at: usize| plan.leaves(first + at).filter(|leaf| run.contains(leaf));
+        let leaves = |index: usize| plan.leaves(first_ordinal + index).filter(|leaf| run.contains(leaf));
         let centroid = |leaf| {
             if leaf == plan.directory.outlier_leaf() {
                 &zero
@@ -63,26 +63,26 @@ impl LeafWriter {
                 model.clustering.point(leaf)
             }
         };
-        let parts = executor.run(rows.len(), |part| {
+        let task_outputs = executor.run(rows.len(), |part| {
             let (mut placed, mut codes, mut encoder) =
                 (zero.clone(), Vec::new(), ScanEncoder::new(&zero));
-            for at in part.filter(|at| leaves(*at).next().is_some()) {
+            for index in part.filter(|index| leaves(*index).next().is_some()) {
                 model
                     .space
-                    .place(&vectors[at * dims..][..dims], &mut placed);
+                    .place(&vectors[index * dims..][..dims], &mut placed);
                 let offset = model.space.distance_offset(&placed);
-                leaves(at)
+                leaves(index)
                     .for_each(|leaf| encoder.append(centroid(leaf), &placed, offset, &mut codes));
             }
             codes
         });
-        let codes = parts
+        let codes = task_outputs
             .iter()
             .flat_map(|codes| codes.chunks_exact(scan_code_bytes(padded_dims)));
         let entries = rows
             .iter()
             .enumerate()
-            .flat_map(|(at, row)| leaves(at).map(|leaf| (leaf, *row)));
+            .flat_map(|(index, row)| leaves(index).map(|leaf| (leaf, *row)));
         let size = block_bytes(padded_dims);
         for ((leaf, row), code) in entries.zip(codes) {
             let cursor = &mut self.cursors[(leaf - run.start) as usize];

@@ -79,10 +79,10 @@ impl Builder {
             options.rows > 0 && options.dims > 0,
             "an index has rows and dimensions"
         );
-        Self::starting(options, Pass::Sample(Sample::new(options)))
+        Self::at_pass(options, Pass::Sample(Sample::new(options)))
     }
 
-    fn starting(options: BuildOptions, pass: Pass) -> Self {
+    fn at_pass(options: BuildOptions, pass: Pass) -> Self {
         Self {
             options,
             n_pushed: 0,
@@ -102,19 +102,19 @@ impl Builder {
             "no more rows than announced"
         );
         while !rows.is_empty() {
-            let first = self.n_pushed;
-            let count = first.clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS).min(rows.len());
-            let (numbers, batch) = (&rows[..count], &vectors[..count * dims]);
+            let first_ordinal = self.n_pushed;
+            let batch_rows = first_ordinal.clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS).min(rows.len());
+            let (numbers, batch) = (&rows[..batch_rows], &vectors[..batch_rows * dims]);
             match &mut *self.pass {
-                Pass::Sample(sample) => sample.push(first, batch),
-                Pass::Refine(model, sums, _) => model.accumulate(first, batch, sums, executor),
+                Pass::Sample(sample) => sample.push(first_ordinal, batch),
+                Pass::Refine(model, sums, _) => model.accumulate(first_ordinal, batch, sums, executor),
                 Pass::Assign(model, planner) => planner.push(model, batch, executor),
                 Pass::Encode(model, plan, writer) => {
-                    writer.push(model, plan, first, numbers, batch, executor)
+                    writer.push(model, plan, first_ordinal, numbers, batch, executor)
                 }
             }
-            (rows, vectors) = (&rows[count..], &vectors[count * dims..]);
-            self.n_pushed += count;
+            (rows, vectors) = (&rows[batch_rows..], &vectors[batch_rows * dims..]);
+            self.n_pushed += batch_rows;
         }
     }
 
@@ -128,10 +128,10 @@ impl Builder {
             self.n_pushed, options.rows as usize,
             "as many rows as announced"
         );
-        let after_refinements = |model: Model, count: usize| {
-            if count < REFINEMENTS {
+        let after_refinements = |model: Model, n_refinements: usize| {
+            if n_refinements < REFINEMENTS {
                 let sums = Sums::new(model.clustering.len(), model.clustering.dims);
-                Pass::Refine(model, sums, count)
+                Pass::Refine(model, sums, n_refinements)
             } else {
                 let planner = Planner::new(&model, options.rows);
                 Pass::Assign(model, planner)
@@ -143,9 +143,9 @@ impl Builder {
         };
         let (leaves, next) = match *self.pass {
             Pass::Sample(sample) => (Vec::new(), after_refinements(sample.into_model(), 0)),
-            Pass::Refine(mut model, sums, count) => {
+            Pass::Refine(mut model, sums, n_refinements) => {
                 model.clustering = model.clustering.recentre(sums);
-                (Vec::new(), after_refinements(model, count + 1))
+                (Vec::new(), after_refinements(model, n_refinements + 1))
             }
             Pass::Assign(model, planner) => {
                 let plan = Box::new(planner.finish(&model));
@@ -158,6 +158,6 @@ impl Builder {
                 (writer.bytes, encode(model, plan, writer.leaves.end))
             }
         };
-        (leaves, Progress::NextPass(Self::starting(options, next)))
+        (leaves, Progress::NextPass(Self::at_pass(options, next)))
     }
 }

@@ -10,7 +10,7 @@ use crate::leaves::ranking::Stage;
 use crate::rabitq::Space;
 
 /// Number of pilot queries. At a miss rate of 1 %, they miss about fifty neighbours.
-const PILOTS: usize = 512;
+const MAX_PILOTS: usize = 512;
 /// Pilots take no part in training, so they must be few among the rows.
 const MIN_ROWS_PER_PILOT: usize = 8;
 /// Groups of centroids that are scanned for a row, in square roots of their number, and leaves that are then scored.
@@ -46,28 +46,28 @@ impl Model {
         placed
     }
 
-    /// Adds each of `vectors`, `[n, dims]`, to the sums of its nearest centroid. They begin at the ordinal `first`.
+    /// Adds each of `vectors`, `[n, dims]`, to the sums of its nearest centroid. They begin at the ordinal `first_ordinal`.
     pub(super) fn accumulate(
         &self,
-        first: usize,
+        first_ordinal: usize,
         vectors: &[f32],
         sums: &mut Sums,
         executor: &impl RangeExecutor,
     ) {
         let stage = Stage {
-            groups: GROUPS_PER_ROOT * self.clustering.groups().isqrt(),
-            scored: SCORED_LEAVES,
-            ranked: 1,
+            n_groups: GROUPS_PER_ROOT * self.clustering.groups().isqrt(),
+            n_scored: SCORED_LEAVES,
+            n_ranked: 1,
         };
         let (dims, padded_dims) = (self.space.dims(), self.space.padded_dims());
-        let parts = executor.run(vectors.len() / dims, |part| {
+        let task_outputs = executor.run(vectors.len() / dims, |part| {
             let (placed, mut probes) = (
                 self.place(&vectors[part.start * dims..part.end * dims]),
                 Vec::new(),
             );
             let rows = placed
                 .chunks_exact(padded_dims)
-                .zip((first + part.start) as u32..);
+                .zip((first_ordinal + part.start) as u32..);
             let nearest = rows.map(|(row, ordinal)| {
                 // A pilot that had drawn a centroid towards itself would be an easier query than real ones.
                 let is_pilot = self
@@ -82,7 +82,7 @@ impl Model {
             (nearest.collect::<Vec<_>>(), placed)
         });
         // In the order of the rows, so that the sums do not depend on the parts.
-        for (nearest, placed) in parts {
+        for (nearest, placed) in task_outputs {
             for (probe, row) in nearest.into_iter().zip(placed.chunks_exact(padded_dims)) {
                 if let Some(probe) = probe {
                     sums.add(probe.leaf, row, probe.centroid_distance);
@@ -104,7 +104,7 @@ pub(super) struct Sample {
 impl Sample {
     pub(super) fn new(options: BuildOptions) -> Self {
         let ordinals =
-            SplitMix64::new(options.seed).spread(options.sample_rows(), options.rows as usize);
+            SplitMix64::new(options.seed).stratified_sample(options.sample_rows(), options.rows as usize);
         let vectors = Vec::with_capacity(ordinals.len() * options.padded_dims());
         Self {
             options,
@@ -113,11 +113,11 @@ impl Sample {
         }
     }
 
-    /// Takes its share of `vectors`, `[n, dims]`, which begin at the ordinal `first`.
-    pub(super) fn push(&mut self, first: usize, vectors: &[f32]) {
+    /// Takes its share of `vectors`, `[n, dims]`, which begin at the ordinal `first_ordinal`.
+    pub(super) fn push(&mut self, first_ordinal: usize, vectors: &[f32]) {
         let (dims, padded_dims) = (self.options.dims, self.options.padded_dims());
         for ordinal in &self.ordinals[self.vectors.len() / padded_dims..] {
-            let Some(vector) = vectors.chunks_exact(dims).nth(*ordinal as usize - first) else {
+            let Some(vector) = vectors.chunks_exact(dims).nth(*ordinal as usize - first_ordinal) else {
                 return;
             };
             self.vectors.extend_from_slice(vector);
@@ -133,22 +133,22 @@ impl Sample {
             mut vectors,
         } = self;
         let (dims, padded_dims, seed) = (options.dims, options.padded_dims(), options.seed);
-        let vector = |at: u32| &vectors[at as usize * padded_dims..][..dims];
-        let read = |at: u32, out: &mut [f32]| out.copy_from_slice(vector(at));
-        let space = space(options.metric, dims, ordinals.len() as u32, seed, read);
+        let vector = |index: u32| &vectors[index as usize * padded_dims..][..dims];
+        let read_row = |index: u32, out: &mut [f32]| out.copy_from_slice(vector(index));
+        let space = space(options.metric, dims, ordinals.len() as u32, seed, read_row);
         let pilots = SplitMix64::new(seed)
-            .spread(
-                PILOTS.min(ordinals.len().div_ceil(MIN_ROWS_PER_PILOT)),
+            .stratified_sample(
+                MAX_PILOTS.min(ordinals.len().div_ceil(MIN_ROWS_PER_PILOT)),
                 ordinals.len(),
             )
             .into_iter();
         let pilots = pilots
-            .map(|at| (ordinals[at as usize], vector(at).to_vec()))
+            .map(|index| (ordinals[index as usize], vector(index).to_vec()))
             .collect();
-        let mut unplaced = vec![0.0; dims];
+        let mut raw_vector = vec![0.0; dims];
         for row in vectors.chunks_exact_mut(padded_dims) {
-            unplaced.copy_from_slice(&row[..dims]);
-            space.place(&unplaced, row);
+            raw_vector.copy_from_slice(&row[..dims]);
+            space.place(&raw_vector, row);
         }
         let max_norm_squared = outliers::remove(&mut vectors, padded_dims);
         let clustering = Clustering::seed(vectors, padded_dims, options.leaves(), seed);

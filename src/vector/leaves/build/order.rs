@@ -21,12 +21,12 @@ fn bisect(points: &[f32], dims: usize, order: &mut [u32]) {
     if order.len() <= 2 {
         return;
     }
-    let unit = if order.len() > BLOCK_ROWS {
+    let alignment = if order.len() > BLOCK_ROWS {
         BLOCK_ROWS
     } else {
         1
     };
-    let middle = order.len().div_ceil(unit) / 2 * unit;
+    let middle = order.len().div_ceil(alignment) / 2 * alignment;
     let weights = [-1.0 / middle as f32, 1.0 / (order.len() - middle) as f32];
     for _ in 0..SPLIT_ITERATIONS {
         let mut direction = vec![0.0_f32; dims];

@@ -7,7 +7,7 @@ use crate::kernel::{self, norm_squared};
 use crate::leaves::stop::{CALIBRATED_K, witnesses};
 
 /// Neighbours of each pilot: enough for the witnesses of the stop rule while half of them are not yet found.
-const NEIGHBOURS: usize = 2 * witnesses(CALIBRATED_K);
+const NEIGHBOURS_PER_PILOT: usize = 2 * witnesses(CALIBRATED_K);
 
 /// A row that may be among the nearest of a pilot.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +35,7 @@ impl PilotNeighbours {
         let dims = model.space.padded_dims();
         Self {
             points: Points::new(model.place(&vectors).chunks_exact(dims), dims),
-            nearest: vec![TopK::new(NEIGHBOURS); model.pilots.len()],
+            nearest: vec![TopK::new(NEIGHBOURS_PER_PILOT); model.pilots.len()],
         }
     }
 

@@ -36,7 +36,7 @@ pub(super) struct Planner {
     /// The spread of each leaf, including that of the outliers.
     spreads: Vec<Spread>,
     /// Negated squared norms of the rows before placement.
-    longest: Cutoff,
+    longest_rows: Cutoff,
     neighbours: PilotNeighbours,
 }
 
@@ -60,7 +60,7 @@ impl Planner {
         Self {
             assignments: Vec::with_capacity(rows as usize),
             spreads: vec![Spread::default(); model.clustering.len() + 1],
-            longest: Cutoff::new(LONG_ROW_RANK.min(rows as usize)),
+            longest_rows: Cutoff::new(LONG_ROW_RANK.min(rows as usize)),
             neighbours: PilotNeighbours::new(model),
         }
     }
@@ -68,14 +68,14 @@ impl Planner {
     /// Assigns the next rows, `[n, dims]`.
     pub(super) fn push(&mut self, model: &Model, vectors: &[f32], executor: &impl RangeExecutor) {
         let (dims, first) = (model.space.dims(), self.assignments.len());
-        let parts = executor.run(vectors.len() / dims, |part| {
+        let task_outputs = executor.run(vectors.len() / dims, |part| {
             let (placed, mut probes) = (
                 model.place(&vectors[part.start * dims..part.end * dims]),
                 Vec::new(),
             );
-            let assigned = placed.chunks_exact(model.space.padded_dims()).map(|row| {
+            let assigned_rows = placed.chunks_exact(model.space.padded_dims()).map(|row| {
                 if model.is_outlier(row) {
-                    return (Assignment::only(model.clustering.len() as u32), 0.0, 0.0);
+                    return (Assignment::without_spills(model.clustering.len() as u32), 0.0, 0.0);
                 }
                 let (assignment, distance) = Assignment::new(&model.clustering, row, &mut probes);
                 (
@@ -85,16 +85,16 @@ impl Planner {
                 )
             });
             (
-                assigned.collect::<Vec<_>>(),
+                assigned_rows.collect::<Vec<_>>(),
                 self.neighbours.compare(model, first + part.start, &placed),
             )
         });
-        for (assigned, neighbours) in parts {
+        for (assigned_rows, neighbours) in task_outputs {
             self.neighbours.extend(neighbours);
-            for (assignment, distance, norm_squared) in assigned {
+            for (assignment, distance, norm_squared) in assigned_rows {
                 self.assignments.push(assignment);
                 self.spreads[assignment.primary as usize].add(distance);
-                self.longest.push(-norm_squared);
+                self.longest_rows.push(-norm_squared);
             }
         }
     }
@@ -117,23 +117,23 @@ impl Planner {
             &layouts,
             neighbours.into_ordinals(),
         );
-        let calibrated = layouts.into_iter().zip(replays).map(|(layout, replays)| {
+        let calibrated_layouts = layouts.into_iter().zip(replays).map(|(layout, replays)| {
             let patience = replays.patience();
-            let probes = replays.mean_probes(patience.at(DEFAULT_MISS_RATE));
+            let probes = replays.mean_probes(patience.for_miss_rate(DEFAULT_MISS_RATE));
             (
                 SEARCH_COST + probes * (LEAF_COST + layout.blocks_per_leaf()),
                 layout,
                 patience,
             )
         });
-        let cheapest = calibrated.reduce(|best, next| {
+        let cheapest_layout = calibrated_layouts.reduce(|best, next| {
             if next.0 <= MAX_COST_SHARE * best.0 {
                 next
             } else {
                 best
             }
         });
-        let (_, layout, patience) = cheapest.expect("three layouts");
+        let (_, layout, patience) = cheapest_layout.expect("three layouts");
         (directory.first_blocks, directory.patience) = (layout.first_blocks.clone(), patience);
         Plan {
             directory,
@@ -149,7 +149,7 @@ impl Planner {
         } = model;
         let is_dot_product = space.metric() == DistanceMetric::DotProduct;
         let query_norm = if is_dot_product {
-            self.longest.value().abs().sqrt()
+            self.longest_rows.value().abs().sqrt()
         } else {
             0.0
         };

@@ -60,11 +60,11 @@ impl Offers {
         let (mut low, mut high) = (0, f32::INFINITY.to_bits());
         while low < high {
             let middle = high - (high - low) / 2;
-            let below = self
+            let counts_below = self
                 .by_leaf
                 .iter()
                 .map(|offers| count_below(offers, f32::from_bits(middle)));
-            if below.sum::<usize>() <= count {
+            if counts_below.sum::<usize>() <= count {
                 low = middle;
             } else {
                 high = middle - 1;
@@ -96,12 +96,12 @@ impl Layout {
     ) -> impl Iterator<Item = u32> + use<'_> {
         let assignment = assignments[ordinal as usize];
         let spills = assignment.spills();
-        let accepted = spills.filter(move |spill| {
+        let accepted_spills = spills.filter(move |spill| {
             SortKey::new(spill.cost, ordinal) < self.limits[spill.leaf as usize]
         });
         [assignment.primary]
             .into_iter()
-            .chain(accepted.map(|spill| spill.leaf))
+            .chain(accepted_spills.map(|spill| spill.leaf))
     }
 
     /// The mean number of blocks of a leaf.

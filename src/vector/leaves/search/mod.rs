@@ -67,7 +67,7 @@ impl Search {
         let deviations = deviations(miss_rate) / directory.entries_per_row().sqrt().sqrt();
         let query = directory.query(vector).with_deviations(deviations);
         Self {
-            patience: directory.patience.at(miss_rate),
+            patience: directory.patience.for_miss_rate(miss_rate),
             probes: Probes::new(&directory, &query),
             shortlist: Shortlist::new(k.min(directory.rows as usize), miss_rate),
             directory,

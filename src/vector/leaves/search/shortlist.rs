@@ -102,10 +102,10 @@ impl Shortlist {
     pub(super) fn push(&mut self, hit: Hit) {
         match self.positions.entry(hit.row) {
             Entry::Occupied(position) => {
-                let known = &mut self.hits[*position.get() as usize];
-                if hit.distance < known.distance {
-                    *known = Hit {
-                        rank: known.rank,
+                let existing_hit = &mut self.hits[*position.get() as usize];
+                if hit.distance < existing_hit.distance {
+                    *existing_hit = Hit {
+                        rank: existing_hit.rank,
                         ..hit
                     };
                 }
@@ -115,9 +115,9 @@ impl Shortlist {
         };
         self.hits.push(hit);
         // The smallest of many estimates are biased low.
-        let unbiased = hit.distance + 0.5 * hit.margin;
-        if unbiased < self.nearest.value() {
-            self.nearest.push(unbiased);
+        let unbiased_distance = hit.distance + 0.5 * hit.margin;
+        if unbiased_distance < self.nearest.value() {
+            self.nearest.push(unbiased_distance);
         }
         if hit.distance < self.witnesses.value() {
             self.witnesses.push(hit.distance);

@@ -23,7 +23,7 @@ fn leaves_by_row(index: &TestIndex) -> BTreeMap<u32, Vec<u32>> {
 }
 
 #[test]
-fn bytes_do_not_depend_on_batches_or_threads() {
+fn index_bytes_do_not_depend_on_batches_or_threads() {
     let vectors = texts(6_000, DIMS, 6, 1);
     let [first, second] = [(6_000, 1), (37, 3)].map(|(batch_rows, parts)| {
         let index = TestIndex::build(
@@ -38,7 +38,7 @@ fn bytes_do_not_depend_on_batches_or_threads() {
 }
 
 #[test]
-fn little_memory_writes_the_leaves_in_runs_that_hold_every_row() {
+fn low_memory_build_writes_every_row_over_several_passes() {
     let vectors = texts(6_000, DIMS, 6, 1);
     let options = BuildOptions {
         memory_bytes: 150_000,

@@ -33,7 +33,7 @@ fn recall_holds_for_every_metric_also_for_queries_unlike_the_rows() {
 }
 
 #[test]
-fn recall_holds_in_noise_and_in_clumps_with_probes_to_match() {
+fn recall_holds_on_random_data_and_with_few_probes_on_clustered_data() {
     let noise = TestIndex::new(EuclideanSquared, Numbers(1).take(10_000 * DIMS), DIMS);
     let outcome = noise.ten_nearest(&Numbers(2).take(100 * DIMS));
     assert!(outcome.recall >= 0.975, "{outcome:?}");
@@ -63,7 +63,7 @@ fn lower_miss_rate_probes_more_leaves_and_is_met() {
 }
 
 #[test]
-fn recall_holds_for_other_counts_and_under_filters() {
+fn recall_holds_for_other_k_and_under_filters() {
     let queries = texts(100, DIMS, WORDS, 2);
     for (k, one_in) in [
         (1, 1),
@@ -105,7 +105,7 @@ fn search_returns_every_match_if_there_are_fewer_than_k() {
 }
 
 #[test]
-fn reading_ahead_names_the_later_rounds_and_changes_no_result() {
+fn read_ahead_predicts_later_probes_and_changes_no_result() {
     for query in texts(20, DIMS, 2, 2).chunks_exact(DIMS) {
         let mut search = Search::new(Arc::clone(&TEXTS.directory), query, 10, DEFAULT_MISS_RATE);
         let (upcoming, mut probed) = (search.upcoming(usize::MAX), Vec::new());
@@ -165,7 +165,7 @@ fn many_duplicates_yield_few_candidates_and_hide_no_nearer_row() {
 
 proptest! {
     #[test]
-    fn any_index_returns_enough_distinct_rows_of_its_own(
+    fn search_of_any_index_returns_enough_distinct_indexed_rows(
         metric in prop::sample::select(vec![Cosine, EuclideanSquared, DotProduct]),
         (rows, dims, k, seed) in (1..300_usize, 1..70_usize, 0..400_usize, any::<u64>()),
         scales in prop::collection::vec(prop::sample::select(vec![0.0, 1e-30, 1.0, 1.0, 1e6, f32::MAX]), 1..4),

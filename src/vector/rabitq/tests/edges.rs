@@ -46,7 +46,7 @@ fn nearest_row_of_a_row_is_itself() {
 }
 
 #[test]
-fn rows_equal_to_their_centroid_have_its_distance() {
+fn row_equal_to_its_centroid_is_estimated_at_the_centroid_distance() {
     let mut numbers = Numbers(1);
     let space = Space::new(EuclideanSquared, 64, 1, &numbers.take(64));
     for bits in BITS {
