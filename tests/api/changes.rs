@@ -263,7 +263,7 @@ async fn followed_feed_sends_later_commits_of_any_server_and_resumes_by_event_id
 }
 
 #[tokio::test]
-async fn wrong_since_names_the_cause() {
+async fn invalid_since_is_refused_with_its_cause() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     let (_, stale) = pages(&rig, json!({"since": {"seq": 0}})).await;

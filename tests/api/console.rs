@@ -58,7 +58,7 @@ async fn console_files_need_no_key_and_carry_csp_and_etag_headers() {
 }
 
 #[tokio::test]
-async fn nothing_else_is_served_below_the_console() {
+async fn unknown_and_traversal_paths_under_the_console_are_refused() {
     let app = app(&[DIGEST]).await;
     for (path, status) in [
         ("/console/missing.js", 404),

@@ -390,7 +390,7 @@ async fn idempotency_key_reused_for_another_document_path_is_refused() {
 }
 
 #[tokio::test]
-async fn ordinary_writes_take_a_soft_deleted_document_for_missing() {
+async fn ordinary_writes_treat_a_soft_deleted_document_as_missing() {
     let rig = three().await;
     for id in [1, 2, 3] {
         rig.post(&format!("documents/{id}/soft-delete")).await;

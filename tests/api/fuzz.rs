@@ -82,7 +82,7 @@ macro_rules! targets {
         }
 
         #[test]
-        fn every_target_is_checked() {
+        fn every_fuzz_target_has_a_test() {
             assert_eq!(TARGETS.map(|target| target.name), [$(stringify!($name)),*]);
         }
     };

@@ -186,7 +186,7 @@ async fn routes_need_a_valid_key_except_health_checks_and_metrics() {
 }
 
 #[tokio::test]
-async fn request_id_is_echoed_if_sane_and_made_if_not() {
+async fn request_id_is_echoed_if_valid_and_generated_otherwise() {
     let app = app(&[]).await;
     for (sent_id, kept) in [("tpreq_1-a", true), ("bad id", false), ("", false)] {
         let mut sent = request("GET", "/nowhere", "");

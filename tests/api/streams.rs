@@ -165,7 +165,7 @@ async fn vecstore_websocket_streams_the_results_of_its_query() {
 }
 
 #[tokio::test]
-async fn websocket_needs_a_key_or_else_the_same_origin() {
+async fn websocket_needs_a_key_or_a_same_origin_request() {
     let (rig, path) = (hundred().await, "/v1/namespaces/t/query/stream");
     serving(rig.app.clone(), async |address| {
         assert!(

@@ -59,7 +59,7 @@ async fn upsert_stores_one_record_and_refuses_a_wrong_one() {
 }
 
 #[tokio::test]
-async fn query_at_both_addresses_returns_id_score_and_typed_metadata() {
+async fn query_on_both_routes_returns_id_score_and_typed_metadata() {
     let rig = library().await;
     for path in ["/v1/query", "/query"] {
         let answer = rig
@@ -125,7 +125,7 @@ async fn batch_upsert_names_the_records_that_fail() {
 }
 
 #[tokio::test]
-async fn delete_at_both_addresses_removes_a_record() {
+async fn delete_on_both_routes_removes_a_record() {
     let rig = library().await;
     for path in ["/v1/delete/doc1", "/v1/vectors/doc2?namespace=default"] {
         assert_eq!(
@@ -236,7 +236,7 @@ async fn hybrid_query_with_alpha_0_or_1_equals_the_text_or_vector_query() {
 }
 
 #[tokio::test]
-async fn namespace_comes_from_the_body_or_the_address_and_is_empty_until_written() {
+async fn namespace_comes_from_the_body_or_the_url_and_is_empty_until_written() {
     let rig = library().await;
     rig.ok(
         "POST",

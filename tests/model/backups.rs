@@ -146,7 +146,7 @@ impl ProtocolModel for System {
 }
 
 #[test]
-fn backups_lose_no_shared_file_unless_a_rule_is_left_out() {
+fn backup_protocol_loses_no_shared_file_and_its_mutations_are_caught() {
     let run = |mutation| explore(System(mutation), 1_000_000, Duration::from_secs(600));
     let sound = run(None);
     assert_eq!((sound.violation, sound.completes), (None, true));

@@ -138,7 +138,7 @@ fn cycle_between_folders_is_found() {
 }
 
 #[test]
-fn parents_tests_and_other_folders_form_no_cycle() {
+fn imports_of_parents_tests_and_other_folders_do_not_count_as_cycles() {
     let inline = "#[cfg(test)]\nmod tests {\n    use crate::db::a::A;\n}\n";
     let files = tree::of(&[
         ("src/engine/db/mod.rs", "use crate::db::a::A;"),

@@ -55,7 +55,7 @@ fn sibling_modules_have_no_import_cycles() {
 }
 
 #[test]
-fn effects_are_confined() {
+fn side_effects_and_unsafe_stay_in_their_allowed_modules() {
     assert_none(&[
         each(".rs", confinement::check_pure),
         each(".rs", confinement::check_exclusive),

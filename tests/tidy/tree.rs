@@ -85,7 +85,7 @@ pub(crate) fn is_shipped(path: &str) -> bool {
 }
 
 #[test]
-fn walk_finds_the_sources() {
+fn repository_walk_finds_the_source_files() {
     let files = read();
     for path in [
         "src/server/lib.rs",

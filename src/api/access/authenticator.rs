@@ -97,15 +97,15 @@ impl Authenticator {
     }
 
     async fn authenticate_stored_key(&self, secret_digest: &str) -> Result<Arc<Principal>> {
-        let find = || {
+        let find_key = || {
             self.log
                 .read(|directory| directory.find(secret_digest, self.log.now()))
         };
         // Another server may just have created the key.
-        if !self.log.is_fresh(self.max_staleness_ms) || matches!(find(), KeyLookup::Unknown) {
+        if !self.log.is_fresh(self.max_staleness_ms) || matches!(find_key(), KeyLookup::Unknown) {
             self.pacer.refresh(&self.log).await?;
         }
-        match find() {
+        match find_key() {
             KeyLookup::Valid(principal) => Ok(principal),
             KeyLookup::Expired(at) => Err(unauthenticated(format!(
                 "the API key expired at {}",

@@ -26,7 +26,7 @@ pub(super) struct ClaimRules {
 impl ClaimRules {
     /// Errors: `InvalidRequest` for `jwt.filter` or a rule of `jwt.scope_map`.
     pub(super) fn new(settings: &JwtSettings) -> Result<Self> {
-        let parse = |rule: &String| {
+        let parse_rule = |rule: &String| {
             let is_scope = |scope: &str| {
                 expand(scope, |_| Some("a".to_owned()))
                     .is_some_and(|scope| Grant::parse(&scope).is_ok())
@@ -45,7 +45,7 @@ impl ClaimRules {
         let map: Vec<_> = settings
             .scope_map
             .iter()
-            .map(parse)
+            .map(parse_rule)
             .collect::<Result<_>>()?;
         let mut configured_claims = vec![
             settings.scope_claim.clone(),
@@ -122,21 +122,21 @@ impl ClaimRules {
             ));
         }
         let (now, leeway) = (now.0 as f64 / 1e3, *leeway_secs as f64);
-        let time = |name: &str| {
+        let time_claim = |name: &str| {
             claims[name]
                 .as_f64()
                 .ok_or_else(|| invalid_claim(name, "seconds since 1970"))
         };
-        if now >= time("exp")? + leeway {
+        if now >= time_claim("exp")? + leeway {
             return Err(unauthenticated(format!(
                 "the token expired {:.0} seconds ago",
-                now - time("exp")?
+                now - time_claim("exp")?
             )));
         }
-        if claims.get("nbf").is_some() && now < time("nbf")? - leeway {
+        if claims.get("nbf").is_some() && now < time_claim("nbf")? - leeway {
             return Err(unauthenticated(format!(
                 "the token is valid only in {:.0} seconds",
-                time("nbf")? - now
+                time_claim("nbf")? - now
             )));
         }
         Ok(())
@@ -195,9 +195,9 @@ pub(super) fn claim<'a>(claims: &'a Value, path: &str) -> &'a Value {
 
 /// Replaces each `{claim}`; `None` if one has no value.
 fn expand(template: &str, mut lookup: impl FnMut(&str) -> Option<String>) -> Option<String> {
-    let mut parts = template.split('{');
-    let mut text = parts.next()?.to_owned();
-    for part in parts {
+    let mut fragments = template.split('{');
+    let mut text = fragments.next()?.to_owned();
+    for part in fragments {
         let (path, rest) = part.split_once('}')?;
         text = text + &lookup(path)? + rest;
     }

@@ -84,9 +84,9 @@ impl AccessLog {
         let reads_before = self.reads_started.load(Ordering::SeqCst);
         let mut last_read = self.io_lock.lock().await;
         if *last_read <= reads_before {
-            let number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
+            let read_number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
             self.catch_up().await?;
-            *last_read = number;
+            *last_read = read_number;
         }
         Ok(())
     }
@@ -102,12 +102,12 @@ impl AccessLog {
         let _guard = self.io_lock.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up().await?;
-            let at = self.clock.now();
-            let (change, outcome) = self.read(|directory| decide(directory, at))?;
+            let timestamp = self.clock.now();
+            let (change, outcome) = self.read(|directory| decide(directory, timestamp))?;
             self.read(|directory| check_capacity(directory, &change))?;
             let entry = AccessEntry {
                 nonce: format!("{:032x}", self.random()),
-                at,
+                at: timestamp,
                 actor: actor.to_owned(),
                 action: action.to_owned(),
                 change,

@@ -21,12 +21,12 @@ const INTERVAL_MS: u64 = 250;
 pub(super) struct Pacer {
     clock: Arc<dyn Clock>,
     reads_started: AtomicU64,
-    last: AsyncMutex<LastRead>,
+    last_read: AsyncMutex<LastRead>,
 }
 
 #[derive(Debug, Default)]
 struct LastRead {
-    number: u64,
+    read_number: u64,
     failure: Option<Error>,
     /// The monotonic time at which the whole burst is available again.
     full_at_ms: u64,
@@ -37,17 +37,17 @@ impl Pacer {
         Self {
             clock,
             reads_started: AtomicU64::default(),
-            last: AsyncMutex::default(),
+            last_read: AsyncMutex::default(),
         }
     }
 
     /// Waits for a read that begins after this call. Errors: `Unavailable`, whose cause is logged but not told. Cancel safe.
     pub(super) async fn refresh(&self, log: &AccessLog) -> Result<()> {
         let reads_before = self.reads_started.load(Ordering::SeqCst);
-        let mut last = self.last.lock().await;
-        if last.number <= reads_before {
+        let mut last_read = self.last_read.lock().await;
+        if last_read.read_number <= reads_before {
             let now_ms = self.clock.monotonic_ms();
-            let debt_ms = last
+            let debt_ms = last_read
                 .full_at_ms
                 .saturating_sub(now_ms)
                 .min(BURST * INTERVAL_MS);
@@ -55,12 +55,12 @@ impl Pacer {
             if wait_ms > 0 {
                 sleep_ms(wait_ms).await;
             }
-            last.full_at_ms = now_ms + debt_ms + INTERVAL_MS;
-            let number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
-            last.failure = log.refresh().await.err();
-            last.number = number;
+            last_read.full_at_ms = now_ms + debt_ms + INTERVAL_MS;
+            let read_number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
+            last_read.failure = log.refresh().await.err();
+            last_read.read_number = read_number;
         }
-        match &last.failure {
+        match &last_read.failure {
             Some(cause) => Err(Error::unavailable("the server cannot read its access log")
                 .with_source(cause.chain())
                 .with_retry_after_ms(1_000)),

@@ -36,9 +36,9 @@ impl Pattern {
             None => NamespaceName::parse(text).is_ok(),
         };
         if !is_valid {
-            let quoted: String = text.chars().take(200).collect();
+            let excerpt: String = text.chars().take(200).collect();
             return Err(Error::invalid(format!(
-                "expected a namespace name, a prefix such as `acme-*`, or `*`, found `{quoted}`"
+                "expected a namespace name, a prefix such as `acme-*`, or `*`, found `{excerpt}`"
             )));
         }
         Ok(Self {
@@ -81,9 +81,9 @@ pub fn parse_role(text: &str) -> Result<Role> {
         .into_iter()
         .find(|role| role.name().eq_ignore_ascii_case(text));
     role.ok_or_else(|| {
-        let quoted: String = text.chars().take(200).collect();
+        let excerpt: String = text.chars().take(200).collect();
         Error::invalid(format!(
-            "expected the role `read`, `write` or `admin`, found `{quoted}`"
+            "expected the role `read`, `write` or `admin`, found `{excerpt}`"
         ))
     })
 }
@@ -176,7 +176,7 @@ impl Principal {
 
     /// The readable names that begin with `prefix`, as patterns that are disjoint and ascending.
     pub fn readable(&self, prefix: &str) -> Vec<Pattern> {
-        let within = |Grant { pattern, .. }: &Grant| {
+        let narrow_to_prefix = |Grant { pattern, .. }: &Grant| {
             if pattern.stem.starts_with(prefix) {
                 Some(pattern.clone())
             } else {
@@ -186,7 +186,7 @@ impl Principal {
                 })
             }
         };
-        let mut patterns: Vec<Pattern> = self.grants.iter().filter_map(within).collect();
+        let mut patterns: Vec<Pattern> = self.grants.iter().filter_map(narrow_to_prefix).collect();
         patterns.sort_by(|a, b| (&a.stem, !a.is_prefix).cmp(&(&b.stem, !b.is_prefix)));
         patterns.dedup_by(|later, earlier| earlier.matches(&later.stem));
         patterns

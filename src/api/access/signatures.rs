@@ -65,11 +65,11 @@ impl signature::Verifier<Vec<u8>> for Verifier {
         message: &[u8],
         signature: &Vec<u8>,
     ) -> std::result::Result<(), signature::Error> {
-        let verified = match &self.1 {
+        let verification = match &self.1 {
             PublicKey::Rsa(parameters, key) => key.verify(parameters, message, signature),
             PublicKey::Curve(key) => key.verify(message, signature),
         };
-        verified.map_err(|_| signature::Error::new())
+        verification.map_err(|_| signature::Error::new())
     }
 }
 

@@ -16,7 +16,7 @@ use crate::types::filter::Filter;
 use crate::types::policy::RowPolicy;
 use crate::types::quota::NAMESPACE_LIMIT_MAX;
 
-const PRODUCT: &str = "elacsym";
+const PRODUCT_NAME: &str = "elacsym";
 /// The claims of restrictions. Providers put them after a prefix of their own, or inside an object.
 const FILTER: &str = "elacsym:filter";
 const HIDDEN_ATTRIBUTES: &str = "elacsym:hidden_attributes";
@@ -47,7 +47,7 @@ type Restriction<'a> = (&'static str, String, &'a Value);
 impl PolicyRules {
     /// `configured_claims` are the claims that other settings name. Errors: `InvalidRequest` for `jwt.filter`.
     pub(super) fn new(settings: &JwtSettings, mut configured_claims: Vec<String>) -> Result<Self> {
-        let parse = |text: &str| {
+        let parse_template = |text: &str| {
             let template: Value = serde_json::from_str(text)
                 .ok()
                 .filter(Value::is_array)
@@ -60,7 +60,7 @@ impl PolicyRules {
             })?;
             filter::parse_at("filter", &sample).map(|_| template)
         };
-        let template = settings.filter.as_deref().map(parse).transpose();
+        let template = settings.filter.as_deref().map(parse_template).transpose();
         Ok(Self {
             template: template.map_err(|error| invalid_setting("jwt.filter", error.message()))?,
             requires_filter: settings.require_filter,
@@ -164,15 +164,15 @@ fn is_misspelling(parent: &str, name: &str) -> bool {
     let is_restriction = ["filter", "hidden", "max_namespaces"]
         .iter()
         .any(|word| name.contains(word));
-    let names_product = name.starts_with(PRODUCT) || last_segment.contains(PRODUCT);
+    let names_product = name.starts_with(PRODUCT_NAME) || last_segment.contains(PRODUCT_NAME);
     (parent.is_empty() && names_product)
         || name.contains("elacsym:")
-        || (is_restriction && [parent, name].iter().any(|text| text.contains(PRODUCT)))
+        || (is_restriction && [parent, name].iter().any(|text| text.contains(PRODUCT_NAME)))
 }
 
 fn combine(filters: &[Value], hidden: &[String]) -> Result<Option<Arc<RowPolicy>>> {
-    let parsed = filters.iter().map(|json| filter::parse_at("filter", json));
-    let mut filters = parsed.collect::<Result<Vec<_>>>()?;
+    let parsed_filters = filters.iter().map(|json| filter::parse_at("filter", json));
+    let mut filters = parsed_filters.collect::<Result<Vec<_>>>()?;
     let filter = match filters.len() {
         0 | 1 => filters.pop(),
         _ => Some(Filter::And(filters)),

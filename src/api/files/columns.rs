@@ -49,8 +49,8 @@ impl Columns {
         let ids = self
             .names
             .find_id_column(&names, self.numbered, "the file")?;
-        let first = self.rows + 1;
-        let numbers = (first..).take(batch.num_rows());
+        let first_row_number = self.rows + 1;
+        let numbers = (first_row_number..).take(batch.num_rows());
         let mut piece = Piece {
             documents: numbers
                 .clone()
@@ -85,10 +85,10 @@ impl Columns {
         documents: &mut [Document],
     ) -> Result<()> {
         if let DataType::Struct(_) = column.data_type() {
-            let parts: &StructArray = column.as_struct();
-            for (field, part) in parts.fields().iter().zip(parts.columns()) {
-                let inner = Arc::from(format!("{name}.{}", field.name()));
-                self.push(&inner, part, documents)?;
+            let struct_array: &StructArray = column.as_struct();
+            for (field, part) in struct_array.fields().iter().zip(struct_array.columns()) {
+                let child_name = Arc::from(format!("{name}.{}", field.name()));
+                self.push(&child_name, part, documents)?;
             }
             return Ok(());
         }

@@ -69,7 +69,7 @@ pub(super) fn number_to_date(number: &RawValue) -> Option<Timestamp> {
         RawValue::Float(value) => *value,
         _ => return None,
     };
-    let ms = match number {
+    let epoch_ms = match number {
         // From 1927 to 2201.
         10_000.0..110_000.0 => (number - EPOCH_DAY) * DAY_MS,
         1e8..1e10 => number * 1e3,
@@ -78,7 +78,7 @@ pub(super) fn number_to_date(number: &RawValue) -> Option<Timestamp> {
         1e17..1e19 => number / 1e6,
         _ => return None,
     };
-    Some(Timestamp(ms.round() as i64))
+    Some(Timestamp(epoch_ms.round() as i64))
 }
 
 #[cfg(test)]

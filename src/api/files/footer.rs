@@ -18,12 +18,12 @@ use super::{check_columns, damaged, ipc};
 use crate::error::{Error, Result};
 
 // The structs of `parquet.thrift`, as far as the library reads them. It is told to skip statistics.
-const EMPTY: Shape = Struct(&[]);
-const TIME: Shape = Struct(&[Bool, Struct(&[EMPTY; 3])]);
+const EMPTY_STRUCT: Shape = Struct(&[]);
+const TIME_TYPE: Shape = Struct(&[Bool, Struct(&[EMPTY_STRUCT; 3])]);
 #[rustfmt::skip]
 const LOGICAL_TYPE: Shape = Struct(&[
-    EMPTY, EMPTY, EMPTY, EMPTY, Struct(&[Int, Int]), EMPTY, TIME, TIME, EMPTY, Struct(&[Byte, Bool]),
-    EMPTY, EMPTY, EMPTY, EMPTY, EMPTY, Struct(&[Byte]), Struct(&[Binary]), Struct(&[Binary, Int]), EMPTY,
+    EMPTY_STRUCT, EMPTY_STRUCT, EMPTY_STRUCT, EMPTY_STRUCT, Struct(&[Int, Int]), EMPTY_STRUCT, TIME_TYPE, TIME_TYPE, EMPTY_STRUCT, Struct(&[Byte, Bool]),
+    EMPTY_STRUCT, EMPTY_STRUCT, EMPTY_STRUCT, EMPTY_STRUCT, EMPTY_STRUCT, Struct(&[Byte]), Struct(&[Binary]), Struct(&[Binary, Int]), EMPTY_STRUCT,
 ]);
 const SCHEMA_ELEMENT: Shape =
     Struct(&[Int, Int, Int, Binary, Int, Int, Int, Int, Int, LOGICAL_TYPE]);
@@ -50,7 +50,7 @@ const FILE_METADATA: Shape = Struct(&[
     List(&ROW_GROUP),
     List(&Struct(&[Binary, Binary])),
     Binary,
-    List(&Struct(&[EMPTY; 8])),
+    List(&Struct(&[EMPTY_STRUCT; 8])),
 ]);
 
 /// Memory for a decoded column chunk, and for any other struct, bytes.

@@ -24,7 +24,7 @@ const REPEATED_BYTES_MAX: u64 = 4 << 30;
 const VIEW_BYTES: usize = 16;
 
 /// The advice for a batch that is too large.
-pub(crate) const SMALLER_BATCHES: &str = "write smaller batches (`max_chunksize` in pyarrow)";
+pub(crate) const SMALLER_BATCHES_ADVICE: &str = "write smaller batches (`max_chunksize` in pyarrow)";
 
 /// The error for invalid input.
 pub(crate) fn not_arrow(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
@@ -111,7 +111,7 @@ impl Decoder {
                 limit,
                 max_length,
                 "values",
-                SMALLER_BATCHES,
+                SMALLER_BATCHES_ADVICE,
             ));
         }
         let mut layout = Layout {
@@ -144,7 +144,7 @@ impl Decoder {
                 limit,
                 layout.view_bytes,
                 "bytes",
-                SMALLER_BATCHES,
+                SMALLER_BATCHES_ADVICE,
             ));
         }
         Ok(match dictionary.filter(|dictionary| dictionary.isDelta()) {
@@ -219,10 +219,10 @@ fn buffers<'a>(batch: &arrow_ipc::RecordBatch<'_>, body: &'a [u8]) -> Result<(Ve
             return Err(not_arrow("buffers overlap"));
         }
         if batch.compression().is_some() {
-            let declared = bytes
+            let declared_length = bytes
                 .first_chunk()
                 .map_or(0, |length| i64::from_le_bytes(*length));
-            copied_bytes = copied_bytes.saturating_add(declared.max(0) as u64);
+            copied_bytes = copied_bytes.saturating_add(declared_length.max(0) as u64);
             bytes = &[];
         } else if !start.is_multiple_of(8) {
             copied_bytes += length as u64;

@@ -48,26 +48,26 @@ impl Splitter {
     /// Returns the next piece; `is_eof` marks the end of input. Errors: `InvalidRequest` for an oversized document.
     pub fn piece(&mut self, is_eof: bool) -> Result<Option<RawDocuments>> {
         let (layout, mut ranges) = (&mut self.layout, Vec::new());
-        let cut = self.buffer.cut(is_eof, |text, is_rest| {
+        let piece_text = self.buffer.cut(is_eof, |text, is_last_window| {
             let layout = *layout.get_or_insert_with(|| detect_layout(text));
             let end = match layout {
-                Layout::Lines if is_rest => text.len(),
+                Layout::Lines if is_last_window => text.len(),
                 Layout::Lines => text
                     .iter()
                     .rposition(|byte| *byte == b'\n')
-                    .map_or(0, |at| at + 1),
+                    .map_or(0, |offset| offset + 1),
                 Layout::FreeForm => text.len(),
             };
             ranges = match layout {
                 Layout::Lines => line_ranges(&text[..end]),
-                Layout::FreeForm => document_ranges(text, is_rest),
+                Layout::FreeForm => document_ranges(text, is_last_window),
             };
-            if ranges.len() < PIECE_ROWS && (is_rest || layout == Layout::Lines) {
+            if ranges.len() < PIECE_ROWS && (is_last_window || layout == Layout::Lines) {
                 return Ok(end);
             }
             Ok(ranges.last().map_or(0, |range| range.end))
         });
-        let Some(text) = cut? else { return Ok(None) };
+        let Some(text) = piece_text? else { return Ok(None) };
         let mut texts = RawDocuments {
             list: Vec::with_capacity(text.len() + 2),
             ..RawDocuments::default()
@@ -118,10 +118,10 @@ fn line_ranges(text: &[u8]) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let mut start = 0;
     for line in text.split(|byte| *byte == b'\n') {
-        let left = start + line.len() - line.trim_ascii_start().len();
-        let right = left + line.trim_ascii().len();
-        if right > left {
-            ranges.push(left..right);
+        let trimmed_start = start + line.len() - line.trim_ascii_start().len();
+        let trimmed_end = trimmed_start + line.trim_ascii().len();
+        if trimmed_end > trimmed_start {
+            ranges.push(trimmed_start..trimmed_end);
         }
         if ranges.len() == PIECE_ROWS {
             break;
@@ -131,23 +131,23 @@ fn line_ranges(text: &[u8]) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Ranges of the complete values at top level or in a top-level array. `is_rest` includes a trailing incomplete one.
-fn document_ranges(text: &[u8], is_rest: bool) -> Vec<Range<usize>> {
+/// Ranges of the complete values at top level or in a top-level array. `is_last_window` includes a trailing incomplete one.
+fn document_ranges(text: &[u8], is_last_window: bool) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
-    let mut at = 0;
-    while let Some(byte) = text.get(at).filter(|_| ranges.len() < PIECE_ROWS) {
+    let mut offset = 0;
+    while let Some(byte) = text.get(offset).filter(|_| ranges.len() < PIECE_ROWS) {
         match byte {
             // Ignore the enclosing array's punctuation: the text may start in the middle of it.
-            b'[' | b']' | b',' => at += 1,
-            byte if byte.is_ascii_whitespace() => at += 1,
+            b'[' | b']' | b',' => offset += 1,
+            byte if byte.is_ascii_whitespace() => offset += 1,
             _ => {
-                let end = value_end(text, at);
-                if end.is_none() && !is_rest {
+                let end = value_end(text, offset);
+                if end.is_none() && !is_last_window {
                     break;
                 }
                 let end = end.unwrap_or(text.len());
-                ranges.push(at..end);
-                at = end;
+                ranges.push(offset..end);
+                offset = end;
             }
         }
     }
@@ -157,38 +157,38 @@ fn document_ranges(text: &[u8], is_rest: bool) -> Vec<Range<usize>> {
 /// End of the value at `start`; `None` if it is incomplete.
 fn value_end(text: &[u8], start: usize) -> Option<usize> {
     let mut depth = 0_usize;
-    let mut at = start;
+    let mut offset = start;
     loop {
-        match *text.get(at)? {
+        match *text.get(offset)? {
             b'"' => {
-                at = text_end(text, at)?;
+                offset = text_end(text, offset)?;
                 if depth == 0 {
-                    return Some(at);
+                    return Some(offset);
                 }
                 continue;
             }
             b'{' | b'[' => depth += 1,
             // An unmatched bracket counts as a malformed document.
             b'}' | b']' if depth <= 1 => {
-                return Some((at + usize::from(depth == 1)).max(start + 1));
+                return Some((offset + usize::from(depth == 1)).max(start + 1));
             }
             b'}' | b']' => depth -= 1,
-            b',' if depth == 0 => return Some(at),
-            byte if depth == 0 && byte.is_ascii_whitespace() => return Some(at),
+            b',' if depth == 0 => return Some(offset),
+            byte if depth == 0 && byte.is_ascii_whitespace() => return Some(offset),
             _ => {}
         }
-        at += 1;
+        offset += 1;
     }
 }
 
 /// End of the string whose opening quote is at `start`; `None` if it is unterminated.
 pub fn text_end(text: &[u8], start: usize) -> Option<usize> {
-    let mut at = start + 1;
+    let mut offset = start + 1;
     loop {
-        match *text.get(at)? {
-            b'"' => return Some(at + 1),
-            b'\\' => at += 2,
-            _ => at += 1,
+        match *text.get(offset)? {
+            b'"' => return Some(offset + 1),
+            b'\\' => offset += 2,
+            _ => offset += 1,
         }
     }
 }

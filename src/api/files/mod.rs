@@ -218,16 +218,16 @@ impl PieceBuffer {
         mut find_end: impl FnMut(&[u8], bool) -> Result<usize>,
     ) -> Result<Option<Vec<u8>>> {
         loop {
-            let is_rest = is_eof && self.text.len() <= self.window;
-            if self.text.is_empty() || (self.text.len() < self.window && !is_rest) {
+            let is_last_window = is_eof && self.text.len() <= self.window;
+            if self.text.is_empty() || (self.text.len() < self.window && !is_last_window) {
                 return Ok(None);
             }
             let window = &self.text[..self.window.min(self.text.len())];
-            let end = find_end(window, is_rest)?;
-            if end > 0 || is_rest {
-                let rest = self.text.split_off(end.max(1).min(self.text.len()));
+            let end = find_end(window, is_last_window)?;
+            if end > 0 || is_last_window {
+                let remaining_text = self.text.split_off(end.max(1).min(self.text.len()));
                 self.window = PIECE_BYTES;
-                return Ok(Some(std::mem::replace(&mut self.text, rest)));
+                return Ok(Some(std::mem::replace(&mut self.text, remaining_text)));
             }
             if self.window > limits::DOCUMENT_BYTES_MAX {
                 return Err(Error::invalid(format!(

@@ -30,8 +30,8 @@ pub(crate) fn row_number(document: &Document) -> Option<u64> {
 impl RowNumbers {
     /// Whether an earlier piece may have had one of this piece's numbers as an id.
     pub(crate) fn may_be_taken(&self, piece: &Piece) -> bool {
-        let first = piece.documents.iter().find_map(row_number);
-        first.is_some_and(|first| first <= self.max_explicit_id)
+        let first_number = piece.documents.iter().find_map(row_number);
+        first_number.is_some_and(|first_number| first_number <= self.max_explicit_id)
     }
 
     /// Notes the numbers of a piece. Errors: `InvalidRequest` if one of its ids is the number of a row.
@@ -67,7 +67,7 @@ impl RowNumbers {
 pub(crate) fn has_attributes(
     schema: &NamespaceSchema,
     row: &RecordBatch,
-    stored: &[(Arc<str>, Value)],
+    stored_attributes: &[(Arc<str>, Value)],
 ) -> bool {
     let fields = FieldReader::new(schema).read(row, 0);
     // Queries leave out the attributes that are derived from lists of objects.
@@ -76,15 +76,15 @@ pub(crate) fn has_attributes(
             && schema.nesting.source_list(name).is_none()
             && *value != Value::Null
     };
-    let mut stored = stored
+    let mut stored_attributes = stored_attributes
         .iter()
         .filter(|(name, value)| is_compared(name, value));
     let n_fields = fields
         .iter()
         .filter(|(name, value)| is_compared(name, value))
         .count();
-    stored.clone().count() == n_fields
-        && stored.all(|(name, value)| fields.get(name) == Some(value))
+    stored_attributes.clone().count() == n_fields
+        && stored_attributes.all(|(name, value)| fields.get(name) == Some(value))
 }
 
 /// The error for a row whose number is taken.

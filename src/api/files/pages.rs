@@ -77,18 +77,18 @@ impl PageHeader {
         if !matches!(codec, Compression::GZIP(_) | Compression::LZ4) {
             return Ok(());
         }
-        let stored = read()?;
+        let stored_page = read()?;
         let start = self.level_bytes.iter().sum::<u64>() as usize;
-        let packed = stored.as_ref().get(start..).unwrap_or_default();
+        let compressed_page = stored_page.as_ref().get(start..).unwrap_or_default();
         let decoder: Box<dyn Read> = if codec == Compression::LZ4 {
-            Box::new(FrameDecoder::new(packed))
+            Box::new(FrameDecoder::new(compressed_page))
         } else {
-            Box::new(MultiGzDecoder::new(packed))
+            Box::new(MultiGzDecoder::new(compressed_page))
         };
-        let mut plain = decoder.take(self.plain_bytes + 1);
+        let mut plain_reader = decoder.take(self.plain_bytes + 1);
         // Invalid data is left to the library: a page may be stored without compression, or as LZ4 without frames.
-        let _ = io::copy(&mut plain, &mut io::sink());
-        if plain.limit() == 0 {
+        let _ = io::copy(&mut plain_reader, &mut io::sink());
+        if plain_reader.limit() == 0 {
             return Err(not_parquet("a page is larger than it declares"));
         }
         Ok(())
@@ -181,7 +181,7 @@ impl ChunkMemory {
     }
 
     fn try_add(&mut self, page: &Page, memory_max: u64) -> Option<()> {
-        let (mut rest, n_values) = (Cursor(page.buffer()), u64::from(page.num_values()));
+        let (mut cursor, n_values) = (Cursor(page.buffer()), u64::from(page.num_values()));
         let mut bytes = page.buffer().len() as u64;
         let [max_repetition, max_definition] = self.max_levels;
         let (encoding, repetitions) = match page {
@@ -189,7 +189,7 @@ impl ChunkMemory {
                 self.fixed_bytes += 2 * bytes + VALUE_BYTES * n_values;
                 while self.is_byte_array
                     && self.is_decimal
-                    && let Some(entry) = prefixed(&mut rest)
+                    && let Some(entry) = take_length_prefixed(&mut cursor)
                 {
                     self.repeated_bytes = self.repeated_bytes.max(entry.len() as u64);
                 }
@@ -200,8 +200,8 @@ impl ChunkMemory {
                 def_level_encoding,
                 ..
             } => {
-                let repetitions = levels(&mut rest, *rep_level_encoding, max_repetition, n_values)?;
-                levels(&mut rest, *def_level_encoding, max_definition, n_values)?;
+                let repetitions = levels(&mut cursor, *rep_level_encoding, max_repetition, n_values)?;
+                levels(&mut cursor, *def_level_encoding, max_definition, n_values)?;
                 (*rep_level_encoding, repetitions)
             }
             Page::DataPageV2 {
@@ -209,8 +209,8 @@ impl ChunkMemory {
                 def_levels_byte_len,
                 ..
             } => {
-                let repetitions = rest.take(u64::from(*rep_levels_byte_len))?;
-                rest.take(u64::from(*def_levels_byte_len))?;
+                let repetitions = cursor.take(u64::from(*rep_levels_byte_len))?;
+                cursor.take(u64::from(*def_levels_byte_len))?;
                 (Encoding::RLE, repetitions)
             }
         };
@@ -230,12 +230,12 @@ impl ChunkMemory {
         };
         // The library decodes the lengths of all values at once.
         bytes += n_lists * 4 * n_values;
-        if n_lists > 0 && bytes <= memory_max && !rest.0.is_empty() {
-            let longest = max_length(&mut rest, n_values)?;
+        if n_lists > 0 && bytes <= memory_max && !cursor.0.is_empty() {
+            let longest_bytes = max_length(&mut cursor, n_values)?;
             if n_lists == 2 {
                 // Each value repeats a prefix of the one before.
-                let longest = longest + max_length(&mut rest, n_values)?;
-                self.repeated_bytes = self.repeated_bytes.max(longest.min(bytes));
+                let longest_bytes = longest_bytes + max_length(&mut cursor, n_values)?;
+                self.repeated_bytes = self.repeated_bytes.max(longest_bytes.min(bytes));
             }
         }
         let last_row = first_row.max(self.n_rows.saturating_sub(1));
@@ -274,10 +274,10 @@ impl ChunkMemory {
         Some(())
     }
 
-    fn add_packed(&mut self, packed: &[u8], n_values: u64) -> Option<()> {
+    fn add_packed(&mut self, packed_bits: &[u8], n_values: u64) -> Option<()> {
         let width = bit_width(self.max_levels[0]);
         for at in 0..n_values {
-            self.add_levels(unpack(packed, width, at)?, 1);
+            self.add_levels(unpack(packed_bits, width, at)?, 1);
         }
         Some(())
     }
@@ -297,10 +297,10 @@ fn bit_width(max_level: i16) -> u64 {
     u64::from(i16::BITS - max_level.leading_zeros())
 }
 
-/// The value at index `at` among packed ones of up to 32 bits.
-fn unpack(packed: &[u8], width: u64, at: u64) -> Option<u64> {
-    let bit = at * width;
-    let bytes = packed.get((bit / 8) as usize..(bit + width).div_ceil(8) as usize)?;
+/// The value at `index` among packed ones of up to 32 bits.
+fn unpack(packed_bits: &[u8], width: u64, index: u64) -> Option<u64> {
+    let bit = index * width;
+    let bytes = packed_bits.get((bit / 8) as usize..(bit + width).div_ceil(8) as usize)?;
     let word = bytes
         .iter()
         .rfold(0, |word, byte| word << 8 | u64::from(*byte));
@@ -308,51 +308,51 @@ fn unpack(packed: &[u8], width: u64, at: u64) -> Option<u64> {
 }
 
 /// Splits off bytes that follow their length.
-fn prefixed<'a>(rest: &mut Cursor<'a>) -> Option<&'a [u8]> {
-    let length = u32::from_le_bytes(*rest.take(4)?.first_chunk()?);
-    rest.take(u64::from(length))
+fn take_length_prefixed<'a>(cursor: &mut Cursor<'a>) -> Option<&'a [u8]> {
+    let length = u32::from_le_bytes(*cursor.take(4)?.first_chunk()?);
+    cursor.take(u64::from(length))
 }
 
 /// Splits off the levels of a page of the first version.
 fn levels<'a>(
-    rest: &mut Cursor<'a>,
+    cursor: &mut Cursor<'a>,
     encoding: Encoding,
     max_level: i16,
     n_values: u64,
 ) -> Option<&'a [u8]> {
     match encoding {
         _ if max_level == 0 => Some(&[]),
-        Encoding::RLE => prefixed(rest),
-        _ => rest.take((n_values * bit_width(max_level)).div_ceil(8)),
+        Encoding::RLE => take_length_prefixed(cursor),
+        _ => cursor.take((n_values * bit_width(max_level)).div_ceil(8)),
     }
 }
 
 /// Reads a list of at most `count_max` lengths in `DELTA_BINARY_PACKED`, and returns the greatest.
-fn max_length(rest: &mut Cursor<'_>, count_max: u64) -> Option<u64> {
-    let (block_values, n_miniblocks) = (rest.varint()?, rest.varint()?);
-    let per_miniblock = block_values
+fn max_length(cursor: &mut Cursor<'_>, count_max: u64) -> Option<u64> {
+    let (block_values, n_miniblocks) = (cursor.varint()?, cursor.varint()?);
+    let miniblock_values = block_values
         .checked_div(n_miniblocks)
         .filter(|count| *count > 0)?;
-    let count = rest.varint().filter(|count| *count <= count_max)?;
-    let mut length = rest.zigzag()? as u32;
-    let (mut longest, mut n_left) = (length, count.saturating_sub(1));
+    let count = cursor.varint().filter(|count| *count <= count_max)?;
+    let mut length = cursor.zigzag()? as u32;
+    let (mut longest_bytes, mut n_left) = (length, count.saturating_sub(1));
     while n_left > 0 {
-        let min_delta = rest.zigzag()? as u32;
-        for width in rest.take(n_miniblocks)? {
+        let min_delta = cursor.zigzag()? as u32;
+        for width in cursor.take(n_miniblocks)? {
             if n_left == 0 {
                 break;
             }
             let width = Some(u64::from(*width)).filter(|width| *width <= 32)?;
-            let packed =
-                rest.take((per_miniblock.checked_mul(width)? / 8).min(rest.0.len() as u64))?;
-            for at in 0..per_miniblock.min(n_left) {
+            let packed_bits =
+                cursor.take((miniblock_values.checked_mul(width)? / 8).min(cursor.0.len() as u64))?;
+            for at in 0..miniblock_values.min(n_left) {
                 length = length
                     .wrapping_add(min_delta)
-                    .wrapping_add(unpack(packed, width, at)? as u32);
-                longest = longest.max(length);
+                    .wrapping_add(unpack(packed_bits, width, at)? as u32);
+                longest_bytes = longest_bytes.max(length);
             }
-            n_left = n_left.saturating_sub(per_miniblock);
+            n_left = n_left.saturating_sub(miniblock_values);
         }
     }
-    Some(u64::from(longest))
+    Some(u64::from(longest_bytes))
 }

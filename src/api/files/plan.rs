@@ -19,7 +19,7 @@ const WORDS_MIN: usize = 3;
 /// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
 const LIKELY_DATES: Range<Timestamp> = Timestamp(631_152_000_000)..Timestamp(2_524_608_000_000);
 /// The attribute that is implicitly a vector.
-const VECTOR: &str = "vector";
+const VECTOR_ATTRIBUTE: &str = "vector";
 
 /// Statistics on the values of an attribute.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ struct ValueStats {
     n_text_numbers: usize,
     /// Numbers that are plausible dates.
     n_number_dates: usize,
-    first: Option<RawValue>,
+    first_value: Option<RawValue>,
 }
 
 /// The schema inferred from the first piece.
@@ -101,11 +101,11 @@ pub fn plan(
             .attributes
             .get(&*name)
             .is_none_or(|spec| *spec == text);
-        plan.has_vectors |= &*name == VECTOR;
+        plan.has_vectors |= &*name == VECTOR_ATTRIBUTE;
         if !declared_schema.attributes.contains_key(&*name) {
             plan.notes.extend(stats.type_hint(&name));
         }
-        if &*name != VECTOR
+        if &*name != VECTOR_ATTRIBUTE
             && has_default_options
             && let Some(spec) = stats.spec(documents.len())
         {
@@ -142,8 +142,8 @@ impl ValueStats {
             }
             RawValue::Numbers { values, integers } => {
                 let is_first = self.n_lists == 0;
-                let is_same = is_first || self.dims == Some(values.len());
-                self.dims = is_same.then_some(values.len());
+                let has_same_dims = is_first || self.dims == Some(values.len());
+                self.dims = has_same_dims.then_some(values.len());
                 self.n_lists += 1;
                 self.has_fractions |= !integers;
             }
@@ -151,25 +151,25 @@ impl ValueStats {
         }
         let date = number_to_date(value).filter(|date| LIKELY_DATES.contains(date));
         self.n_number_dates += usize::from(date.is_some());
-        if self.first.is_none() && !matches!(value, RawValue::Numbers { .. } | RawValue::Array(_)) {
-            self.first = Some(value.clone());
+        if self.first_value.is_none() && !matches!(value, RawValue::Numbers { .. } | RawValue::Array(_)) {
+            self.first_value = Some(value.clone());
         }
     }
 
     /// Returns a note if the values may be intended as another type, saying how to declare it.
     fn type_hint(&self, name: &str) -> Option<String> {
-        match self.first.as_ref()? {
-            RawValue::String(first) if self.n_text_numbers == self.n_values => Some(format!(
+        match self.first_value.as_ref()? {
+            RawValue::String(first_value) if self.n_text_numbers == self.n_values => Some(format!(
                 "`{name}` is text, though all its values are numbers (`{}`): declare it as `float` or `int` (`schema`) to \
                  filter and sort numerically",
-                excerpt(first)
+                excerpt(first_value)
             )),
-            first if self.n_number_dates == self.n_values => {
-                let date = number_to_date(first)?.to_rfc3339();
+            first_value if self.n_number_dates == self.n_values => {
+                let date = number_to_date(first_value)?.to_rfc3339();
                 Some(format!(
                     "`{name}` holds numbers that may stand for dates ({} for {}): declare it as `datetime` if they do, else \
                      as `int` or `float` (`schema`)",
-                    raw::show(first),
+                    raw::show(first_value),
                     date.get(..10)?
                 ))
             }
@@ -179,7 +179,7 @@ impl ValueStats {
 
     /// The attribute's spec; `None` if default inference suffices.
     fn spec(&self, n_documents: usize) -> Option<AttributeSpec> {
-        let plain = |kind: ScalarType| AttributeSpec::plain(AttributeType::Scalar(kind));
+        let plain_spec = |kind: ScalarType| AttributeSpec::plain(AttributeType::Scalar(kind));
         if let Some(dims) = self.dims
             && dims >= VECTOR_DIMS_MIN
             && self.has_fractions
@@ -192,13 +192,13 @@ impl ValueStats {
             return Some(AttributeSpec::plain(kind));
         }
         if self.n_floats > 0 && self.n_floats + self.n_integers == self.n_values {
-            return Some(plain(ScalarType::Float));
+            return Some(plain_spec(ScalarType::Float));
         }
         let is_text = self.n_texts == self.n_values && 2 * self.n_sentences > self.n_values;
         is_text.then(|| AttributeSpec {
             full_text: Some(Some(FullTextChange::default())),
             filterable: Some(self.max_text_bytes <= FILTERED_BYTES_MAX),
-            ..plain(ScalarType::String)
+            ..plain_spec(ScalarType::String)
         })
     }
 }

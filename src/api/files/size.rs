@@ -34,7 +34,7 @@ impl Size {
     /// Adds as many of the first `rows_max` rows of a batch as fit a piece, and returns their number. An empty piece takes at
     /// least one. Errors: `TooLarge` for that row.
     pub(crate) fn fill(&mut self, batch: &RecordBatch, rows_max: usize) -> Result<usize> {
-        let size_with = |n_rows: usize| {
+        let size_with_rows = |n_rows: usize| {
             let mut size = *self;
             size.charge(n_rows, 0, ROW_BYTES);
             for column in batch.columns() {
@@ -45,7 +45,7 @@ impl Size {
         let (mut n_fitting, mut too_many) = (0, rows_max.min(batch.num_rows()) + 1);
         let (mut n_rows, mut best_size) = (too_many - 1, *self);
         while n_rows > n_fitting {
-            let size = size_with(n_rows);
+            let size = size_with_rows(n_rows);
             let fits = size.bytes <= PIECE_BYTES as u64 && size.memory <= PIECE_MEMORY_BYTES;
             if fits || (n_rows == 1 && self.memory == 0) {
                 (n_fitting, best_size) = (n_rows, size);
@@ -61,9 +61,9 @@ impl Size {
 
     /// Adds `count` times these bytes and this memory.
     fn charge(&mut self, count: usize, bytes: u64, memory: u64) {
-        let times = |unit: u64| unit.saturating_mul(count as u64);
-        self.bytes = self.bytes.saturating_add(times(bytes));
-        self.memory = self.memory.saturating_add(times(memory));
+        let times_count = |unit: u64| unit.saturating_mul(count as u64);
+        self.bytes = self.bytes.saturating_add(times_count(bytes));
+        self.memory = self.memory.saturating_add(times_count(memory));
     }
 
     fn add(&mut self, column: &ArrayRef, rows: Range<usize>) {

@@ -17,7 +17,7 @@ const SAMPLE_BYTES: usize = 64 << 10;
 pub struct Text {
     encoding: EncodingState,
     /// An incomplete character, or the first bytes of the file.
-    pending: Vec<u8>,
+    undecoded_bytes: Vec<u8>,
     lines: u64,
     is_specified: bool,
 }
@@ -70,23 +70,23 @@ impl Text {
     ///
     /// Errors: `InvalidRequest` naming the invalid byte and its line.
     pub fn push(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
-        if self.pending.is_empty() && !matches!(self.encoding, EncodingState::Unknown) {
+        if self.undecoded_bytes.is_empty() && !matches!(self.encoding, EncodingState::Unknown) {
             return self.decode(bytes, is_last, out);
         }
-        self.pending.extend_from_slice(bytes);
+        self.undecoded_bytes.extend_from_slice(bytes);
         if matches!(self.encoding, EncodingState::Unknown) {
-            if self.pending.len() < MARK_BYTES && !is_last {
+            if self.undecoded_bytes.len() < MARK_BYTES && !is_last {
                 return Ok(());
             }
-            self.encoding = detect_unicode(&self.pending)?;
+            self.encoding = detect_unicode(&self.undecoded_bytes)?;
             if matches!(self.encoding, EncodingState::Utf8 { .. })
-                && self.pending.starts_with(b"\xef\xbb\xbf")
+                && self.undecoded_bytes.starts_with(b"\xef\xbb\xbf")
             {
-                self.pending.drain(..3);
+                self.undecoded_bytes.drain(..3);
             }
         }
-        let pending = std::mem::take(&mut self.pending);
-        self.decode(&pending, is_last, out)
+        let undecoded_bytes = std::mem::take(&mut self.undecoded_bytes);
+        self.decode(&undecoded_bytes, is_last, out)
     }
 
     fn decode(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
@@ -106,7 +106,7 @@ impl Text {
         self.lines += valid_prefix.iter().filter(|byte| **byte == b'\n').count() as u64;
         out.extend_from_slice(valid_prefix);
         if error.error_len().is_none() && !is_last {
-            self.pending = rest.to_vec();
+            self.undecoded_bytes = rest.to_vec();
             return Ok(());
         }
         if *is_confirmed || !is_western(rest) {

@@ -24,7 +24,7 @@ pub struct Vectors {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Layout {
     dims: usize,
-    number: FloatType,
+    float_type: FloatType,
     /// Size of the dimension count that precedes each row, in bytes.
     prefix: usize,
     /// The row count that the header declares; 0 without a header.
@@ -33,7 +33,7 @@ struct Layout {
 
 impl Layout {
     fn row_bytes(self) -> usize {
-        self.prefix + self.dims * self.number.bytes()
+        self.prefix + self.dims * self.float_type.bytes()
     }
 
     fn piece_rows(self) -> usize {
@@ -111,16 +111,16 @@ impl Vectors {
                     layout.rows, self.rows
                 ))),
                 0 => Ok(None),
-                found => Err(Error::invalid(format!(
-                    "the file is truncated at vector {}: expected {row_bytes} bytes, found {found}",
+                found_bytes => Err(Error::invalid(format!(
+                    "the file is truncated at vector {}: expected {row_bytes} bytes, found {found_bytes}",
                     self.rows
                 ))),
             };
         }
         let name: Arc<str> = Arc::from("vector");
         let mut piece = Piece::default();
-        let rest = self.buffer.split_off(n_rows * row_bytes);
-        let bytes = std::mem::replace(&mut self.buffer, rest);
+        let remaining_bytes = self.buffer.split_off(n_rows * row_bytes);
+        let bytes = std::mem::replace(&mut self.buffer, remaining_bytes);
         for row in bytes.chunks_exact(row_bytes) {
             if row[..layout.prefix] != bytes[..layout.prefix] {
                 return Err(Error::invalid(format!(
@@ -128,9 +128,9 @@ impl Vectors {
                     self.rows, layout.dims
                 )));
             }
-            let numbers = row[layout.prefix..].chunks_exact(layout.number.bytes());
+            let numbers = row[layout.prefix..].chunks_exact(layout.float_type.bytes());
             let vector = RawValue::Numbers {
-                values: numbers.map(|bytes| layout.number.read(bytes)).collect(),
+                values: numbers.map(|bytes| layout.float_type.read(bytes)).collect(),
                 integers: false,
             };
             piece.documents.push(Document {
@@ -155,7 +155,7 @@ impl Vectors {
                 Ok(None)
             };
         }
-        let incomplete = || {
+        let on_incomplete_header = || {
             if is_eof {
                 Err(Error::invalid("the header of the .npy file is truncated"))
             } else {
@@ -168,7 +168,7 @@ impl Vectors {
                 let length = u16::from_le_bytes(array(&self.buffer[8..10]));
                 (NPY_PREFIX, usize::from(length))
             } else if self.buffer.len() < NPY_PREFIX + 2 {
-                return incomplete();
+                return on_incomplete_header();
             } else {
                 let length = u32::from_le_bytes(array(&self.buffer[8..12]));
                 (NPY_PREFIX + 2, length as usize)
@@ -177,7 +177,7 @@ impl Vectors {
                 return Err(Error::invalid("the header of the .npy file is damaged"));
             }
             if self.buffer.len() < start + length {
-                return incomplete();
+                return on_incomplete_header();
             }
             let header = String::from_utf8_lossy(&self.buffer[start..start + length]);
             let layout = parse_npy_header(&header)?;
@@ -186,7 +186,7 @@ impl Vectors {
         } else {
             Layout {
                 dims: u32::from_le_bytes(array(&self.buffer[..4])) as usize,
-                number: FloatType::F32,
+                float_type: FloatType::F32,
                 prefix: 4,
                 rows: 0,
             }
@@ -206,35 +206,35 @@ impl Vectors {
 /// Reads the header of an `.npy` file: `{'descr': '<f4', 'fortran_order': False, 'shape': (1000, 128), }`.
 fn parse_npy_header(header: &str) -> Result<Layout> {
     let field = |key: &str| {
-        let (_, rest) = header.split_once(&format!("'{key}':"))?;
-        Some(rest.trim_start())
+        let (_, after_key) = header.split_once(&format!("'{key}':"))?;
+        Some(after_key.trim_start())
     };
     let kind = field("descr")
-        .and_then(|rest| rest.split('\'').nth(1))
+        .and_then(|after_key| after_key.split('\'').nth(1))
         .unwrap_or_default();
-    let number = match kind {
+    let float_type = match kind {
         "<f2" => FloatType::F16,
         "<f4" => FloatType::F32,
         "<f8" => FloatType::F64,
-        found => {
-            let found = excerpt(found);
+        found_type => {
+            let found_type = excerpt(found_type);
             return Err(Error::invalid(format!(
-                "dtype of the .npy file: expected float16, float32 or float64, found `{found}`: convert them with `astype`"
+                "dtype of the .npy file: expected float16, float32 or float64, found `{found_type}`: convert them with `astype`"
             )));
         }
     };
-    let shape = field("shape").and_then(|rest| rest.strip_prefix('(')?.split(')').next());
+    let shape = field("shape").and_then(|after_key| after_key.strip_prefix('(')?.split(')').next());
     let shape: Vec<usize> = shape
         .unwrap_or_default()
         .split(',')
         .filter_map(|part| part.trim().parse().ok())
         .take(AXES_SHOWN_MAX)
         .collect();
-    let is_row_major = field("fortran_order").is_some_and(|rest| rest.starts_with("False"));
+    let is_row_major = field("fortran_order").is_some_and(|after_key| after_key.starts_with("False"));
     match shape.as_slice() {
         [rows, dims] if is_row_major => Ok(Layout {
             dims: *dims,
-            number,
+            float_type,
             prefix: 0,
             rows: *rows as u64,
         }),
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn vectors_are_the_same_from_each_format() {
+    fn every_vector_file_format_gives_the_same_vectors() {
         let rows = [[0.5_f32, -2.0], [1.25, 4.0]];
         let f32s: Vec<u8> = rows
             .iter()

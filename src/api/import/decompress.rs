@@ -10,7 +10,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::files::damaged;
 
 /// Bytes of a part, about.
-const PART_BYTES: usize = 1 << 20;
+const OUTPUT_CHUNK_BYTES: usize = 1 << 20;
 
 /// The decoder for a `Content-Encoding`.
 pub(super) enum Decompressor {
@@ -60,10 +60,10 @@ impl Decompressor {
     pub(super) fn decompress(&mut self, compressed: &mut Bytes) -> Result<Bytes> {
         match self {
             _ if compressed.is_empty() => Ok(Bytes::new()),
-            Self::None => Ok(compressed.split_to(compressed.len().min(PART_BYTES))),
+            Self::None => Ok(compressed.split_to(compressed.len().min(OUTPUT_CHUNK_BYTES))),
             Self::Gzip(decoder) => {
                 // A write decodes no more than the decoder's own small buffer holds.
-                while !compressed.is_empty() && decoder.get_ref().len() < PART_BYTES {
+                while !compressed.is_empty() && decoder.get_ref().len() < OUTPUT_CHUNK_BYTES {
                     match decoder
                         .write(compressed)
                         .map_err(|error| damaged("gzip", error))?
@@ -79,7 +79,7 @@ impl Decompressor {
                 is_within_frame,
             } => {
                 let (mut plain, mut input) =
-                    (Vec::with_capacity(PART_BYTES), InBuffer::around(compressed));
+                    (Vec::with_capacity(OUTPUT_CHUNK_BYTES), InBuffer::around(compressed));
                 let remaining_hint =
                     context.decompress_stream(&mut OutBuffer::around(&mut plain), &mut input);
                 let remaining_hint =

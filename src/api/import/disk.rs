@@ -20,7 +20,7 @@ const RETRY_AFTER_MS: u64 = 5_000;
 #[derive(Debug, Clone)]
 pub(crate) struct SpoolSpace {
     bytes_max: u64,
-    used: Arc<Mutex<BTreeMap<Holder, u64>>>,
+    used_bytes: Arc<Mutex<BTreeMap<Holder, u64>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ impl SpoolSpace {
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
             bytes_max,
-            used: Arc::default(),
+            used_bytes: Arc::default(),
         }
     }
 
@@ -53,10 +53,10 @@ impl SpoolSpace {
             )
         });
         let key_limit = key_name.map(|key| (Holder::Key(key.to_owned()), self.bytes_max / 4 * 3));
-        self.file_within(namespace_limit.into_iter().chain(key_limit).collect())
+        self.file_with_limits(namespace_limit.into_iter().chain(key_limit).collect())
     }
 
-    fn file_within(&self, mut limits: Vec<(Holder, u64)>) -> SpoolFile {
+    fn file_with_limits(&self, mut limits: Vec<(Holder, u64)>) -> SpoolFile {
         limits.push((Holder::Server, self.bytes_max));
         SpoolFile {
             space: self.clone(),
@@ -80,7 +80,7 @@ pub(crate) struct SpoolFile {
 impl SpoolFile {
     #[cfg(test)]
     pub(super) fn unlimited() -> Self {
-        SpoolSpace::new(u64::MAX).file_within(Vec::new())
+        SpoolSpace::new(u64::MAX).file_with_limits(Vec::new())
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -122,9 +122,9 @@ impl SpoolFile {
     }
 
     fn claim(&mut self, added_bytes: u64) -> Result<()> {
-        let mut used = self.space.used.lock();
+        let mut used_bytes = self.space.used_bytes.lock();
         for (holder, max_bytes) in &self.limits {
-            let total_bytes = used.get(holder).unwrap_or(&0) + added_bytes;
+            let total_bytes = used_bytes.get(holder).unwrap_or(&0) + added_bytes;
             if total_bytes > *max_bytes {
                 return Err(limit_error(
                     holder,
@@ -135,7 +135,7 @@ impl SpoolFile {
             }
         }
         for (holder, _) in &self.limits {
-            *used.entry(holder.clone()).or_default() += added_bytes;
+            *used_bytes.entry(holder.clone()).or_default() += added_bytes;
         }
         self.bytes += added_bytes;
         Ok(())
@@ -144,11 +144,11 @@ impl SpoolFile {
 
 impl Drop for SpoolFile {
     fn drop(&mut self) {
-        let mut used = self.space.used.lock();
+        let mut used_bytes = self.space.used_bytes.lock();
         for (holder, _) in self.limits.drain(..) {
-            let other_bytes = used.remove(&holder).unwrap_or(0) - self.bytes;
+            let other_bytes = used_bytes.remove(&holder).unwrap_or(0) - self.bytes;
             if other_bytes > 0 {
-                used.insert(holder, other_bytes);
+                used_bytes.insert(holder, other_bytes);
             }
         }
     }

@@ -31,7 +31,7 @@ const LOAD_EIGHTHS: u32 = 7;
 /// Batch size for a piece with many rejected rows, since each rejection revalidates the batch.
 const SMALL_BATCH_ROWS: usize = 256;
 /// Rejections after which a piece switches to small batches.
-const SMALL_BATCH_AFTER: usize = 8;
+const SMALL_BATCH_AFTER_REJECTIONS: usize = 8;
 
 /// Loads an upload into a namespace, or previews it in a dry run.
 ///
@@ -122,7 +122,7 @@ impl Loader<'_> {
         let (mut source, mut current) = read_piece(target, source, frames).await?;
         while let Some(mut parsed) = current {
             // The schema goes with the first documents that are written.
-            let declared = match self.report.rows_upserted + self.report.rows_repeated {
+            let declarations = match self.report.rows_upserted + self.report.rows_repeated {
                 0 => self.declarations(&source, &mut parsed.piece),
                 _ => WriteBatch {
                     distance_metric: self.options.metric,
@@ -131,13 +131,13 @@ impl Loader<'_> {
             };
             source.prefer_small_pieces(self.writer.is_buffering());
             let (read_signal, read_done) = oneshot::channel::<()>();
-            let writing = async {
-                self.write(parsed, &declared).await?;
+            let write_piece = async {
+                self.write(parsed, &declarations).await?;
                 self.writer.idle(read_done).await
             };
-            let reading = read_piece(target, source, frames).inspect(|_| drop(read_signal));
+            let read_next_piece = read_piece(target, source, frames).inspect(|_| drop(read_signal));
             // A failed write ends the load at once, but a failed read lets the write finish.
-            let ((), next) = futures::try_join!(writing, reading.map(Ok))?;
+            let ((), next) = futures::try_join!(write_piece, read_next_piece.map(Ok))?;
             (source, current) = next?;
         }
         Ok(())
@@ -145,36 +145,36 @@ impl Loader<'_> {
 
     /// Reads and validates the first piece without writing it.
     async fn preview(&mut self, source: Source, frames: &mut ByteStream) -> Result<LoadPreview> {
-        let first = read_piece(self.target, source, frames).await;
+        let first_piece = read_piece(self.target, source, frames).await;
         discard_rest(frames).await;
-        let (source, mut first) = first?;
-        let mut piece = first
+        let (source, mut first_piece) = first_piece?;
+        let mut piece = first_piece
             .as_mut()
             .map(|parsed| std::mem::take(&mut parsed.piece))
             .unwrap_or_default();
-        let declared = self.declarations(&source, &mut piece);
+        let declarations = self.declarations(&source, &mut piece);
         let n_rows = self.batch_sizer.max_batch_rows(&piece.documents);
         piece.documents.truncate(n_rows);
         piece.lines.truncate(n_rows);
         let (schema, skips_invalid_rows) = (self.schema.clone(), self.options.skips_invalid_rows);
         let widener = self.widener.clone();
-        let work = move || preview::validate(schema, declared, piece, skips_invalid_rows, widener);
+        let work = move || preview::validate(schema, declarations, piece, skips_invalid_rows, widener);
         self.target.compute().run(work).await?
     }
 
     /// Builds the schema and metric to send with the first documents.
-    fn declarations(&self, source: &Source, first: &mut Piece) -> WriteBatch {
+    fn declarations(&self, source: &Source, first_piece: &mut Piece) -> WriteBatch {
         let attributes = self.schema.attributes.iter();
         let existing_types: BTreeMap<_, _> = attributes
             .map(|(name, attribute)| (name.clone(), attribute.kind))
             .collect();
         let inferred_plan = plan(
-            &first.documents,
+            &first_piece.documents,
             &existing_types,
             source.schema(),
             &self.options.schema,
         );
-        first.notes.extend(inferred_plan.notes);
+        first_piece.notes.extend(inferred_plan.notes);
         let needs_metric = self.schema.metric.is_none() && inferred_plan.has_vectors;
         let metric = self.options.metric;
         WriteBatch {
@@ -184,7 +184,7 @@ impl Loader<'_> {
         }
     }
 
-    async fn write(&mut self, parsed: ParsedPiece, declared: &WriteBatch) -> Result<()> {
+    async fn write(&mut self, parsed: ParsedPiece, declarations: &WriteBatch) -> Result<()> {
         // The rest of `parsed` holds the memory of the piece until it is written.
         let (mut piece, digest) = (parsed.piece, parsed.digest);
         self.target.confirm().await?;
@@ -206,7 +206,7 @@ impl Loader<'_> {
                 body: digest,
             });
             match self
-                .submit(&mut piece.documents, n_rows, parsed.bytes, key, declared)
+                .submit(&mut piece.documents, n_rows, parsed.bytes, key, declarations)
                 .await
             {
                 Ok(()) => {
@@ -223,7 +223,7 @@ impl Loader<'_> {
                         return Err(error);
                     };
                     n_rejected += 1;
-                    if n_rejected > SMALL_BATCH_AFTER {
+                    if n_rejected > SMALL_BATCH_AFTER_REJECTIONS {
                         rows_max = SMALL_BATCH_ROWS;
                     }
                     piece.documents.remove(row);
@@ -284,7 +284,7 @@ impl Loader<'_> {
         n_rows: usize,
         bytes: usize,
         key: Option<IdempotencyKey>,
-        declared: &WriteBatch,
+        declarations: &WriteBatch,
     ) -> Result<()> {
         let batch = Arc::new(WriteBatch {
             upserts: documents.drain(..n_rows).collect(),
@@ -292,7 +292,7 @@ impl Loader<'_> {
             bytes,
             ttl_seconds: self.options.ttl_seconds,
             author: self.target.author(),
-            ..declared.clone()
+            ..declarations.clone()
         });
         let outcome = self.widener.write(&mut self.writer, &batch, key).await;
         self.count_commits();

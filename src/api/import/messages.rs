@@ -10,12 +10,12 @@ use arrow_ipc::Block;
 use super::disk::{SpoolFile, spool_error};
 use super::reader::{Next, reserve};
 use crate::error::Result;
-use crate::files::ipc::{self, Decoder, SMALLER_BATCHES, not_arrow};
+use crate::files::ipc::{self, Decoder, SMALLER_BATCHES_ADVICE, not_arrow};
 use crate::runtime::Lease;
 
 pub(super) const MAGIC: &[u8] = b"ARROW1";
 /// The start of a message, except in the oldest streams.
-pub(super) const MARKER: [u8; 4] = [0xff; 4];
+pub(super) const CONTINUATION_MARKER: [u8; 4] = [0xff; 4];
 /// Bytes after a file's footer: its length, and the magic.
 const TRAILER_BYTES: u64 = 10;
 /// The buffer of a part grows by this factor, from at most this size.
@@ -27,7 +27,7 @@ pub(super) struct MessageReader {
     decoder: Decoder,
     /// The unread messages of a file; `None` for a stream.
     blocks: Option<VecDeque<Block>>,
-    part: Part,
+    part: MessagePart,
     /// The bytes of `part` so far, and the metadata before a body.
     buffer: Vec<u8>,
     metadata: Vec<u8>,
@@ -37,7 +37,7 @@ pub(super) struct MessageReader {
 
 /// The part of a message that is being read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum MessagePart {
     Start,
     Length,
     Metadata(usize),
@@ -51,7 +51,7 @@ impl MessageReader {
         Self {
             decoder: Decoder::default(),
             blocks: None,
-            part: Part::Start,
+            part: MessagePart::Start,
             buffer: Vec::new(),
             metadata: Vec::new(),
             lease,
@@ -81,15 +81,15 @@ impl MessageReader {
         let Some(block) = blocks.front() else {
             return Ok(Next::NeedInput);
         };
-        if self.part == Part::Start {
+        if self.part == MessagePart::Start {
             file.seek(block.offset() as u64)?;
         }
-        let next = self.next(&mut file.handle()?, true)?;
-        if matches!(next, Next::NeedInput) {
+        let next_batch = self.next(&mut file.handle()?, true)?;
+        if matches!(next_batch, Next::NeedInput) {
             return Err(not_arrow("a batch is missing"));
         }
         self.blocks.as_mut().and_then(VecDeque::pop_front);
-        Ok(next)
+        Ok(next_batch)
     }
 
     /// Decodes the next message; `is_eof` marks the end of input.
@@ -98,29 +98,29 @@ impl MessageReader {
     pub(super) fn next(&mut self, input: &mut dyn Read, is_eof: bool) -> Result<Next<RecordBatch>> {
         loop {
             let length = match self.part {
-                Part::Start | Part::Length => MARKER.len(),
-                Part::Metadata(length) | Part::Body(length) => length,
-                Part::End => 1,
+                MessagePart::Start | MessagePart::Length => CONTINUATION_MARKER.len(),
+                MessagePart::Metadata(length) | MessagePart::Body(length) => length,
+                MessagePart::End => 1,
             };
             if !self.fill(input, length)? {
                 let is_between_messages =
-                    matches!(self.part, Part::Start | Part::End) && self.buffer.is_empty();
+                    matches!(self.part, MessagePart::Start | MessagePart::End) && self.buffer.is_empty();
                 if is_eof && !(is_between_messages && self.decoder.has_schema()) {
                     return Err(not_arrow("it ends within a message"));
                 }
                 return Ok(Next::NeedInput);
             }
             self.part = match self.part {
-                Part::Start if self.buffer == MARKER => Part::Length,
-                Part::Start | Part::Length => {
+                MessagePart::Start if self.buffer == CONTINUATION_MARKER => MessagePart::Length,
+                MessagePart::Start | MessagePart::Length => {
                     match ipc::metadata_length(
                         self.buffer.first_chunk().copied().unwrap_or_default(),
                     )? {
-                        0 => Part::End,
-                        length => Part::Metadata(length),
+                        0 => MessagePart::End,
+                        length => MessagePart::Metadata(length),
                     }
                 }
-                Part::Metadata(_) => {
+                MessagePart::Metadata(_) => {
                     self.metadata = std::mem::take(&mut self.buffer);
                     let length = u64::try_from(ipc::message(&self.metadata)?.bodyLength())
                         .map_err(not_arrow)?;
@@ -128,10 +128,10 @@ impl MessageReader {
                     if length > self.lease.capacity() {
                         self.reserve(length)?;
                     }
-                    Part::Body(length as usize)
+                    MessagePart::Body(length as usize)
                 }
-                Part::Body(_) => return self.decode(),
-                Part::End => return Err(not_arrow("bytes follow the end of the stream")),
+                MessagePart::Body(_) => return self.decode(),
+                MessagePart::End => return Err(not_arrow("bytes follow the end of the stream")),
             };
             self.buffer.clear();
         }
@@ -145,10 +145,10 @@ impl MessageReader {
                 capacity /= GROWTH_FACTOR;
             }
             self.reserve(capacity as u64)?;
-            let missing = capacity - self.buffer.len();
-            self.buffer.reserve_exact(missing);
-            let n_read = input.take(missing as u64).read_to_end(&mut self.buffer);
-            if n_read.map_err(spool_error)? < missing {
+            let missing_bytes = capacity - self.buffer.len();
+            self.buffer.reserve_exact(missing_bytes);
+            let n_read = input.take(missing_bytes as u64).read_to_end(&mut self.buffer);
+            if n_read.map_err(spool_error)? < missing_bytes {
                 return Ok(false);
             }
         }
@@ -165,7 +165,7 @@ impl MessageReader {
             std::mem::take(&mut self.metadata),
             std::mem::take(&mut self.buffer),
         );
-        self.part = Part::Start;
+        self.part = MessagePart::Start;
         // An empty vector is not aligned for the types of columns.
         let body = if body.is_empty() {
             Buffer::default()
@@ -180,6 +180,6 @@ impl MessageReader {
 
     fn reserve(&mut self, bytes: u64) -> Result<()> {
         let bytes = bytes.saturating_add(self.decoder.memory() + self.metadata.len() as u64);
-        reserve(&mut self.lease, bytes, "a batch", SMALLER_BATCHES)
+        reserve(&mut self.lease, bytes, "a batch", SMALLER_BATCHES_ADVICE)
     }
 }

@@ -29,30 +29,30 @@ pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<(
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => return Ok(()),
     };
-    let mut from = first;
+    let mut start_number = first;
     let mut rows = Vec::new();
     for (document, line) in piece.documents.iter().zip(&piece.lines) {
         rows.extend(row_number(document).map(|number| (number, document, *line)));
     }
     loop {
-        let stored = stored_between(target, from, last).await?;
-        let Some(DocId::Uint(end)) = stored.last().map(|row| row.id.clone()) else {
+        let stored_page = stored_between(target, start_number, last).await?;
+        let Some(DocId::Uint(end)) = stored_page.last().map(|row| row.id.clone()) else {
             return Ok(());
         };
         let mut pairs = Vec::new();
-        for stored in stored {
-            if let DocId::Uint(id) = stored.id
+        for stored_row in stored_page {
+            if let DocId::Uint(id) = stored_row.id
                 && let Ok(at) = rows.binary_search_by_key(&id, |(number, ..)| *number)
             {
                 let (_, document, line) = rows[at];
-                pairs.push((stored, document.clone(), id, line));
+                pairs.push((stored_row, document.clone(), id, line));
             }
         }
         let (schema, now) = (Arc::clone(&schema), target.clock().now());
         let compare = move || {
             let mut pairs = pairs.into_iter();
-            pairs.find_map(|(stored, document, id, line)| {
-                (!is_same_document(&schema, &stored, document, now)).then_some((id, line))
+            pairs.find_map(|(stored_row, document, id, line)| {
+                (!is_same_document(&schema, &stored_row, document, now)).then_some((id, line))
             })
         };
         if let Some((id, line)) = target.compute().run(compare).await? {
@@ -64,20 +64,20 @@ pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<(
                 ),
             ));
         }
-        from = end + 1;
+        start_number = end + 1;
     }
 }
 
 async fn stored_between(target: &dyn Target, first: u64, last: u64) -> Result<Vec<Row>> {
-    let bound = |op, id| Filter::Compare {
+    let id_bound = |op, id| Filter::Compare {
         attribute: "id".to_owned(),
         op,
         value: RawValue::Uint(id),
     };
     let query = Query {
         filter: Some(Filter::And(vec![
-            bound(CompareOp::Gte, first),
-            bound(CompareOp::Lte, last),
+            id_bound(CompareOp::Gte, first),
+            id_bound(CompareOp::Lte, last),
         ])),
         include: Include::Everything,
         ..Query::new(RankBy::Id, COMPARISON_PAGE_ROWS)

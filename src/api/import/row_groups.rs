@@ -28,7 +28,7 @@ const TRAILER_BYTES: u64 = 8;
 const HEADER_BYTES: [u64; 3] = [1 << 10, 64 << 10, 16 << 20];
 /// Memory that a batch may take beyond that of a single row, bytes.
 const BATCH_BYTES: u64 = 32 << 20;
-const SMALLER_PAGES: &str = "write smaller pages and row groups, with fewer values in a row";
+const SMALLER_PAGES_ADVICE: &str = "write smaller pages and row groups, with fewer values in a row";
 
 /// Reader of row groups.
 pub(super) struct RowGroupReader {
@@ -48,7 +48,7 @@ pub(super) struct RowGroupReader {
 struct ChunkScan {
     pages: SerializedPageReader<File>,
     /// The bytes of the file that `pages` has not read yet.
-    rest: Range<u64>,
+    unscanned_range: Range<u64>,
     memory: ChunkMemory,
 }
 
@@ -115,8 +115,8 @@ impl RowGroupReader {
             }
             return self.measure(file, chunk).map(Next::Busy);
         }
-        let fits = |bytes: &u64| *bytes <= self.memory[0].saturating_add(BATCH_BYTES);
-        let size = self.memory.iter().rposition(fits).unwrap_or(0);
+        let fits_memory = |bytes: &u64| *bytes <= self.memory[0].saturating_add(BATCH_BYTES);
+        let size = self.memory.iter().rposition(fits_memory).unwrap_or(0);
         self.reserve(self.memory[size])?;
         let builder = ParquetRecordBatchReaderBuilder::new_with_metadata(
             file.handle()?,
@@ -136,7 +136,7 @@ impl RowGroupReader {
             Some(scan) => scan,
             none => none.insert(ChunkScan::new(file, chunk)?),
         };
-        if scan.rest.is_empty() {
+        if scan.unscanned_range.is_empty() {
             for (size, bytes) in self.memory.iter_mut().enumerate() {
                 *bytes = bytes.saturating_add(scan.memory.bytes(size));
             }
@@ -144,23 +144,23 @@ impl RowGroupReader {
             return Ok(0);
         }
         let header = scan.header(file)?;
-        let start = scan.rest.start + header.header_bytes;
-        if start + header.stored_bytes > scan.rest.end {
+        let start = scan.unscanned_range.start + header.header_bytes;
+        if start + header.stored_bytes > scan.unscanned_range.end {
             return Err(not_parquet("a page ends after its column"));
         }
         let bytes = header.stored_bytes + header.plain_bytes;
         // A chunk that can never fit is refused at the first page that shows it.
-        let needed = scan.memory.bytes(0).saturating_add(self.memory[0]);
-        let needed = if needed > self.lease.capacity() {
-            needed
+        let needed_bytes = scan.memory.bytes(0).saturating_add(self.memory[0]);
+        let needed_bytes = if needed_bytes > self.lease.capacity() {
+            needed_bytes
         } else {
             bytes
         };
         reserve(
             &mut self.lease,
-            needed.saturating_add(self.metadata_bytes),
+            needed_bytes.saturating_add(self.metadata_bytes),
             "a row group",
-            SMALLER_PAGES,
+            SMALLER_PAGES_ADVICE,
         )?;
         header.check_expansion(chunk.compression(), || {
             file.read(start, header.stored_bytes)
@@ -170,7 +170,7 @@ impl RowGroupReader {
             &page.ok_or_else(|| not_parquet("a page is missing"))?,
             self.lease.capacity(),
         )?;
-        scan.rest.start = start + header.stored_bytes;
+        scan.unscanned_range.start = start + header.stored_bytes;
         Ok(bytes)
     }
 
@@ -179,7 +179,7 @@ impl RowGroupReader {
             &mut self.lease,
             bytes.saturating_add(self.metadata_bytes),
             "a row group",
-            SMALLER_PAGES,
+            SMALLER_PAGES_ADVICE,
         )
     }
 }
@@ -197,14 +197,14 @@ impl ChunkScan {
         let pages = SerializedPageReader::new(Arc::new(file.handle()?), chunk, 0, None);
         Ok(Self {
             pages: pages.map_err(not_parquet)?,
-            rest: start..end,
+            unscanned_range: start..end,
             memory: ChunkMemory::new(chunk),
         })
     }
 
     fn header(&self, file: &mut SpoolFile) -> Result<PageHeader> {
         for length in HEADER_BYTES {
-            if let Some(header) = PageHeader::parse(&file.read(self.rest.start, length)?) {
+            if let Some(header) = PageHeader::parse(&file.read(self.unscanned_range.start, length)?) {
                 return Ok(header);
             }
         }

@@ -108,8 +108,8 @@ impl Source {
             .iter()
             .map(|(name, attribute)| (name.clone(), attribute.kind))
             .collect();
-        let declared = options.schema.attributes.iter();
-        types.extend(declared.map(|(name, spec)| (name.clone(), spec.kind)));
+        let declared_attributes = options.schema.attributes.iter();
+        types.extend(declared_attributes.map(|(name, spec)| (name.clone(), spec.kind)));
         let id_kind = options.schema.id_kind.or(schema.id_kind);
         let reader =
             match Format::detect(options.format.as_deref(), upload.content_type.as_deref())? {
@@ -201,7 +201,7 @@ impl Source {
 
     /// Hands the next part of the body to the reader, and returns its bytes.
     fn feed_reader(&mut self) -> Result<u64> {
-        let plain = match self.frames.front_mut() {
+        let plain_bytes = match self.frames.front_mut() {
             Some(compressed) => self.decompressor.decompress(compressed)?,
             None => {
                 self.is_input_consumed = true;
@@ -211,18 +211,18 @@ impl Source {
         if self.frames.front().is_some_and(Bytes::is_empty) {
             self.frames.pop_front();
         }
-        self.push_plain(&plain, self.is_input_consumed)?;
-        Ok(plain.len() as u64)
+        self.push_plain(&plain_bytes, self.is_input_consumed)?;
+        Ok(plain_bytes.len() as u64)
     }
 
-    fn push_plain(&mut self, plain: &[u8], is_last: bool) -> Result<()> {
+    fn push_plain(&mut self, plain_bytes: &[u8], is_last: bool) -> Result<()> {
         match &mut self.reader {
             Reader::Vectors(vectors) => {
-                vectors.push(plain);
+                vectors.push(plain_bytes);
                 return Ok(());
             }
             Reader::Spooled(spool) => {
-                spool.push(plain)?;
+                spool.push(plain_bytes)?;
                 if is_last {
                     spool.end();
                 }
@@ -230,8 +230,8 @@ impl Source {
             }
             Reader::Json { .. } | Reader::Table(_) => {}
         }
-        let mut text = Vec::with_capacity(plain.len());
-        self.text.push(plain, is_last, &mut text)?;
+        let mut text = Vec::with_capacity(plain_bytes.len());
+        self.text.push(plain_bytes, is_last, &mut text)?;
         match &mut self.reader {
             Reader::Json { splitter, .. } => splitter.push(&text),
             Reader::Table(table) => table.push(&text),

@@ -36,7 +36,7 @@ pub(super) struct Spool {
     budget: MemoryBudget,
     columns: Columns,
     /// The rows of the last batch that are in no piece yet.
-    rest: Option<RecordBatch>,
+    remaining_rows: Option<RecordBatch>,
     /// The piece that is being filled, and its size.
     piece: Piece,
     size: Size,
@@ -67,7 +67,7 @@ impl Spool {
             batches: Batches::Unopened,
             budget,
             columns,
-            rest: None,
+            remaining_rows: None,
             piece: Piece::default(),
             size: Size::default(),
         }
@@ -81,7 +81,7 @@ impl Spool {
         }
         if let Some(hasher) = &mut self.hasher {
             hasher.update(bytes);
-        } else if self.file.bytes() == 0 && bytes.first() == messages::MARKER.first() {
+        } else if self.file.bytes() == 0 && bytes.first() == messages::CONTINUATION_MARKER.first() {
             let messages = MessageReader::for_stream(Lease::new(self.budget.clone()));
             self.batches = Batches::Stream(messages, bytes.to_vec().into());
             return Ok(());
@@ -107,18 +107,18 @@ impl Spool {
         lease: &mut Lease,
     ) -> Result<Next<(Piece, usize)>> {
         // The libraries panic on some invalid input. The error ends the load, so their state is not used again.
-        let next = catch_unwind(AssertUnwindSafe(|| self.fill(is_small, lease)));
-        next.unwrap_or_else(|_| Err(not_arrow("its parts contradict each other")))
+        let next_piece = catch_unwind(AssertUnwindSafe(|| self.fill(is_small, lease)));
+        next_piece.unwrap_or_else(|_| Err(not_arrow("its parts contradict each other")))
     }
 
     fn fill(&mut self, is_small: bool, lease: &mut Lease) -> Result<Next<(Piece, usize)>> {
-        let batch = match &self.rest {
-            Some(rest) => rest.clone(),
+        let batch = match &self.remaining_rows {
+            Some(remaining_rows) => remaining_rows.clone(),
             None => match self.next_batch()? {
                 Next::Ready(batch) if batch.num_rows() == 0 => {
                     return Ok(Next::Busy(batch.get_array_memory_size() as u64));
                 }
-                Next::Ready(batch) => self.rest.insert(batch).clone(),
+                Next::Ready(batch) => self.remaining_rows.insert(batch).clone(),
                 Next::Busy(bytes) => return Ok(Next::Busy(bytes)),
                 Next::NeedInput if self.piece.documents.is_empty() => return Ok(Next::NeedInput),
                 Next::NeedInput => return self.take_piece(),
@@ -136,11 +136,11 @@ impl Spool {
         );
         let n_rows = size.fill(&batch, rows_free)?;
         reserve_piece(lease, size.memory)?;
-        let mut part = self.columns.piece(&batch.slice(0, n_rows))?;
-        self.piece.documents.append(&mut part.documents);
-        self.piece.lines.append(&mut part.lines);
+        let mut batch_piece = self.columns.piece(&batch.slice(0, n_rows))?;
+        self.piece.documents.append(&mut batch_piece.documents);
+        self.piece.lines.append(&mut batch_piece.lines);
         let (added_memory, n_left) = (size.memory - self.size.memory, batch.num_rows() - n_rows);
-        (self.size, self.rest) = (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
+        (self.size, self.remaining_rows) = (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
         // The batches of Parquet are as small as its row groups and its largest rows require.
         if is_parquet && n_left == 0 && n_rows < rows_free {
             return Ok(Next::Busy(added_memory));

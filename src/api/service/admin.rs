@@ -85,9 +85,9 @@ impl Operator {
     /// Lists the namespaces with their statuses and quotas.
     pub fn tenants(&self, page: Page) -> Call<'_, Tenants> {
         async move {
-            let after = page.cursor.as_deref().map(NamespaceName::parse).transpose();
-            let after = after.map_err(|_| invalid_cursor())?;
-            let (tenants, next) = self.tenancy().list(after.as_ref(), page.size).await?;
+            let after_name = page.cursor.as_deref().map(NamespaceName::parse).transpose();
+            let after_name = after_name.map_err(|_| invalid_cursor())?;
+            let (tenants, next) = self.tenancy().list(after_name.as_ref(), page.size).await?;
             Ok(Tenants {
                 namespaces: tenants
                     .into_iter()
@@ -134,12 +134,12 @@ impl Operator {
     pub fn audit_log(&self, page: Page) -> Call<'_, AuditLog> {
         async move {
             let log = &self.tenancy().log;
-            let start = page.cursor.map_or(Ok(u64::MAX), |cursor| cursor.parse());
-            let start = start.map_err(|_| invalid_cursor())?;
+            let start_seq = page.cursor.map_or(Ok(u64::MAX), |cursor| cursor.parse());
+            let start_seq = start_seq.map_err(|_| invalid_cursor())?;
             log.refresh().await?;
-            let newest = start.min(log.read(Directory::seq));
-            let n_older = newest.saturating_sub(page.size as u64);
-            let entries = log.entries((n_older + 1..=newest).rev().collect()).await?;
+            let newest_seq = start_seq.min(log.read(Directory::seq));
+            let n_older = newest_seq.saturating_sub(page.size as u64);
+            let entries = log.entries((n_older + 1..=newest_seq).rev().collect()).await?;
             Ok(AuditLog {
                 entries: entries.into_iter().map(Into::into).collect(),
                 next_cursor: (n_older > 0).then(|| n_older.to_string()),

@@ -101,13 +101,13 @@ impl Caller {
             for pattern in self.principal().readable(&request.prefix) {
                 // A name sorts before all that it is a prefix of.
                 let limit = if pattern.is_prefix { page_size } else { 1 };
-                let listed = engine
+                let listing = engine
                     .list(&pattern.stem, request.after.as_ref(), limit)
                     .await?;
-                let names = listed.names.into_iter();
+                let names = listing.names.into_iter();
                 page.names
                     .extend(names.filter(|name| pattern.matches(name.as_str())));
-                let has_more = pattern.is_prefix && listed.next_after.is_some();
+                let has_more = pattern.is_prefix && listing.next_after.is_some();
                 if has_more || page.names.len() > page_size {
                     page.names.truncate(page_size);
                     page.next_after = page.names.last().cloned();

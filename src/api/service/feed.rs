@@ -39,7 +39,7 @@ struct Follower {
     /// The progress that caused the last query.
     last_progress: Option<Progress>,
     /// The documents that have left since `position` was reached, which the feed repeats until the next commit.
-    expired: BTreeSet<DocId>,
+    sent_expired_ids: BTreeSet<DocId>,
 }
 
 impl Tenant {
@@ -54,25 +54,25 @@ impl Tenant {
                 position: None,
                 is_paging: false,
                 last_progress: None,
-                expired: BTreeSet::new(),
+                sent_expired_ids: BTreeSet::new(),
             };
             if let Some(as_of) = resume_at {
                 follower.resume(as_of);
             }
-            let first = follower.query().await?;
-            follower.advance(&first);
-            let later = stream::unfold(Some(follower), |follower| async {
+            let first_page = follower.query().await?;
+            follower.advance(&first_page);
+            let later_pages = stream::unfold(Some(follower), |follower| async {
                 let mut follower = follower?;
                 let page = follower.next().await?;
                 let follower = page.is_ok().then_some(follower);
                 Some((page, follower))
             });
-            Ok(stream::iter([Ok(first)]).chain(later).boxed())
+            Ok(stream::iter([Ok(first_page)]).chain(later_pages).boxed())
         })
     }
 }
 
-async fn within<T>(limit_ms: u64, work: impl Future<Output = Result<T>> + Send) -> Result<T> {
+async fn with_timeout<T>(limit_ms: u64, work: impl Future<Output = Result<T>> + Send) -> Result<T> {
     within_ms(limit_ms, work).await.unwrap_or_else(|| {
         Err(Error::unavailable(format!(
             "the query timed out after {limit_ms} ms"
@@ -139,9 +139,9 @@ impl Follower {
             .settings()
             .request_timeout_ms
             .saturating_add(Progress::POLL_MS);
-        let progress = within(limit_ms, Box::pin(poll)).await?;
-        let last = self.last_progress.replace(progress);
-        let has_expired = progress.has_new_expiry(last) && self.expired.len() < EXPIRED_MAX;
+        let progress = with_timeout(limit_ms, Box::pin(poll)).await?;
+        let previous_progress = self.last_progress.replace(progress);
+        let has_expired = progress.has_new_expiry(previous_progress) && self.sent_expired_ids.len() < EXPIRED_MAX;
         Ok(has_expired || self.position != Some(progress.position))
     }
 
@@ -150,7 +150,7 @@ impl Follower {
         let [SubqueryResult::Rows(rows)] = page.found.as_mut_slice() else {
             return false;
         };
-        rows.retain(|row| self.expired.len() >= EXPIRED_MAX || self.expired.insert(row.id.clone()));
+        rows.retain(|row| self.sent_expired_ids.len() >= EXPIRED_MAX || self.sent_expired_ids.insert(row.id.clone()));
         !rows.is_empty()
     }
 
@@ -161,7 +161,7 @@ impl Follower {
             tenant.confirm(Action::Read).await?;
             tenant.run(request).await
         });
-        within(limit_ms, page).await
+        with_timeout(limit_ms, page).await
     }
 
     /// Moves the request past a page.
@@ -181,7 +181,7 @@ impl Follower {
 
     fn resume(&mut self, as_of: AsOf) {
         if self.position.replace(as_of) != Some(as_of) {
-            self.expired.clear();
+            self.sent_expired_ids.clear();
         }
         (self.request.since, self.request.as_of, self.is_paging) =
             (Some(Point::Seq(as_of)), None, false);

@@ -129,10 +129,10 @@ impl Tenant {
             self.check_destination(url.as_deref())?;
             self.check_backup(&backup).await?;
             self.begin(|engine, name| async move {
-                let verified = engine.verify_backup(&name, &backup, url.as_deref()).await?;
+                let verification = engine.verify_backup(&name, &backup, url.as_deref()).await?;
                 Ok(Report::Backup(BackupReport {
                     name: backup,
-                    backup: verified,
+                    backup: verification,
                     copied_files: 0,
                     copied_bytes: 0,
                 }))

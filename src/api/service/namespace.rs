@@ -82,19 +82,19 @@ impl Tenant {
     }
 
     pub(super) async fn visible_description(&self) -> Result<Description> {
-        let unrestricted = self.engine().describe(self.name()).await?;
+        let full_description = self.engine().describe(self.name()).await?;
         let Some(policy) = self.policy() else {
-            return Ok(unrestricted);
+            return Ok(full_description);
         };
         let mut count = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);
         let response = Box::pin(self.run(&mut count)).await?;
         Ok(Description {
-            schema: Arc::new(policy.restrict(&unrestricted.schema)),
+            schema: Arc::new(policy.restrict(&full_description.schema)),
             rows: response.found.first().map_or(0, SubqueryResult::count),
             bytes: 0,
             unindexed_rows: 0,
             unindexed_bytes: 0,
-            ..unrestricted
+            ..full_description
         })
     }
 

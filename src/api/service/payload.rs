@@ -144,17 +144,17 @@ impl Payload {
         } = self;
         let span = Span::child("parse");
         span.number("elacsym.bytes", bytes.len());
-        let held = permits.iter().map(Permit::bytes).sum();
+        let held_bytes = permits.iter().map(Permit::bytes).sum();
         let meter = Meter::new(
             budget,
-            held,
+            held_bytes,
             PARSED_BYTES_BASE + MAX_EXPANSION * bytes.len() as u64,
         );
         let is_small = bytes.len() <= INLINE_BYTES_MAX;
         let work = move || {
-            let parsed = parse(&bytes, &meter)?;
+            let value = parse(&bytes, &meter)?;
             permits.extend(meter.into_permits());
-            Ok((parsed, Reservation { _permits: permits }))
+            Ok((value, Reservation { _permits: permits }))
         };
         if is_small {
             return work();
@@ -210,7 +210,7 @@ impl Buffer {
 
     /// Doubles the capacity, up to `limit` and to at least `bytes`.
     async fn grow(&mut self, bytes: u64, limit: u64) -> Result<()> {
-        let held = self.bytes.capacity() as u64;
+        let held_bytes = self.bytes.capacity() as u64;
         let budget_bytes = self.budget.total_bytes();
         if bytes > budget_bytes {
             return Err(too_large(
@@ -219,12 +219,12 @@ impl Buffer {
                 &format!("at least {bytes}"),
             ));
         }
-        let capacity = (2 * held)
+        let capacity = (2 * held_bytes)
             .max(GROW_BYTES_MIN)
             .min(limit.min(budget_bytes))
             .max(bytes);
-        let more = self.budget.reserve(capacity.saturating_sub(held)).await?;
-        self.permits.push(more);
+        let extra_permit = self.budget.reserve(capacity.saturating_sub(held_bytes)).await?;
+        self.permits.push(extra_permit);
         // Both limits are far below `usize::MAX`.
         self.bytes
             .reserve_exact(capacity as usize - self.bytes.len());
@@ -236,20 +236,20 @@ impl Buffer {
 /// exhaust memory.
 async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result<Buffer> {
     let mut decoder = MultiGzDecoder::new(Cursor::new(compressed.bytes));
-    let mut decoded = Buffer::new(compressed.budget);
+    let mut output = Buffer::new(compressed.budget);
     loop {
         // One extra byte distinguishes a body over the limit from one exactly at it.
-        let min_bytes = decoded.bytes.len() as u64 + 1;
-        decoded.grow(min_bytes, limit + 1).await?;
-        let free = decoded.bytes.capacity() - decoded.bytes.len();
+        let min_bytes = output.bytes.len() as u64 + 1;
+        output.grow(min_bytes, limit + 1).await?;
+        let free_bytes = output.bytes.capacity() - output.bytes.len();
         let work = move || {
-            let step = free as u64;
-            let read = (&mut decoder).take(step).read_to_end(&mut decoded.bytes);
-            (decoder, decoded, read)
+            let step = free_bytes as u64;
+            let n_read = (&mut decoder).take(step).read_to_end(&mut output.bytes);
+            (decoder, output, n_read)
         };
-        let (decoder_back, decoded_back, read) = compute.run(work).await?;
-        (decoder, decoded) = (decoder_back, decoded_back);
-        let read = read.map_err(|error| {
+        let (decoder_back, output_back, n_read) = compute.run(work).await?;
+        (decoder, output) = (decoder_back, output_back);
+        let n_read = n_read.map_err(|error| {
             Error::new(
                 ErrorKind::InvalidRequest,
                 Code::BadGzip,
@@ -257,19 +257,19 @@ async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result
             )
             .with_source(error)
         })?;
-        if decoded.bytes.len() as u64 > limit {
-            let found = format!("at least {}", decoded.bytes.len());
-            return Err(too_large("the decoded body", limit, &found));
+        if output.bytes.len() as u64 > limit {
+            let found_size = format!("at least {}", output.bytes.len());
+            return Err(too_large("the decoded body", limit, &found_size));
         }
-        if read < free {
-            return Ok(decoded);
+        if n_read < free_bytes {
+            return Ok(output);
         }
     }
 }
 
-fn too_large(what: &str, limit: u64, found: &str) -> Error {
-    let message = format!("{what} is too large: expected at most {limit} bytes, found {found}");
+fn too_large(what: &str, limit: u64, found_size: &str) -> Error {
+    let message = format!("{what} is too large: expected at most {limit} bytes, found {found_size}");
     Error::new(ErrorKind::TooLarge, Code::BodyTooLarge, message)
         .with_fact(Fact::Limit(limit))
-        .with_fact(Fact::Found(found.to_string()))
+        .with_fact(Fact::Found(found_size.to_string()))
 }

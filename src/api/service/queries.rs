@@ -156,12 +156,12 @@ fn redact(response: Result<QueryResponse>) -> Result<QueryResponse> {
             })
         }
         Err(error) if error.code() == Code::IndexBuilding => {
-            let redacted = Error::new(
+            let redacted_error = Error::new(
                 error.kind(),
                 error.code(),
                 "an index that the query needs is being built",
             );
-            Err(redacted.with_retry_after_ms(error.retry_after_ms().unwrap_or_default()))
+            Err(redacted_error.with_retry_after_ms(error.retry_after_ms().unwrap_or_default()))
         }
         Err(error) => Err(error),
     }

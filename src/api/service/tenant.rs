@@ -125,10 +125,10 @@ impl Tenant {
     ///
     /// Errors: `Unauthenticated`, `PermissionDenied`.
     pub(super) async fn confirm(&self, action: Action) -> Result<()> {
-        let renewed = self.caller().renew().await?;
-        let quotas = renewed.allow(action, self.name())?;
+        let renewed_caller = self.caller().renew().await?;
+        let quotas = renewed_caller.allow(action, self.name())?;
         let mut terms = self.terms().lock();
-        terms.policy.clone_from(&renewed.principal().policy);
+        terms.policy.clone_from(&renewed_caller.principal().policy);
         terms.needs_recheck |= terms.quotas != quotas;
         terms.quotas = quotas;
         Ok(())

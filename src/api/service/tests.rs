@@ -297,7 +297,7 @@ async fn every_operation_enforces_its_role_and_the_tenant_status() {
 }
 
 #[test]
-fn matrix_covers_every_operation() {
+fn access_matrix_covers_every_service_operation() {
     let mut methods = BTreeSet::new();
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/service");
     for entry in std::fs::read_dir(folder).expect("the sources") {

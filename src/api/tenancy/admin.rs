@@ -128,12 +128,12 @@ impl Tenancy {
         id: &NamespaceName,
         status: TenantStatus,
     ) -> Result<TenantRecord> {
-        let set = |tenant: &mut TenantRecord, now| {
+        let apply_status = |tenant: &mut TenantRecord, now| {
             if tenant.status != status {
                 (tenant.status, tenant.status_since) = (status, now);
             }
         };
-        self.update((actor, "set_status"), id, set).await
+        self.update((actor, "set_status"), id, apply_status).await
     }
 
     /// Deletes a namespace permanently, with its record and its usage. Only an operator can create it again.
@@ -205,7 +205,7 @@ impl Tenancy {
                     }),
                     (),
                 )),
-                None => Err(being_deleted(&id)),
+                None => Err(being_deleted_error(&id)),
             };
             outcome = outcome.and(
                 match self
@@ -274,11 +274,11 @@ impl Tenancy {
         id: &NamespaceName,
         change: impl Fn(&mut TenantRecord, Timestamp) + Send + Sync,
     ) -> Result<TenantRecord> {
-        let current = self.tenant(id).await?;
+        let current_tenant = self.tenant(id).await?;
         let update = |directory: &Directory, now| {
-            let mut tenant = directory.tenant(id.as_str()).unwrap_or(&current).clone();
+            let mut tenant = directory.tenant(id.as_str()).unwrap_or(&current_tenant).clone();
             if tenant.deleting_since.is_some() {
-                return Err(being_deleted(id.as_str()));
+                return Err(being_deleted_error(id.as_str()));
             }
             change(&mut tenant, now);
             Ok((AccessChange::PutTenant(tenant.clone()), tenant))
@@ -336,7 +336,7 @@ pub fn existing<T>(outcome: Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn being_deleted(id: &str) -> Error {
+fn being_deleted_error(id: &str) -> Error {
     Error::new(
         ErrorKind::Conflict,
         Code::NamespacePendingDeletion,

@@ -80,10 +80,10 @@ impl Tenancy {
         limit: NamespaceLimit,
     ) -> Result<NewKey> {
         check_limit(spec.role, &spec.namespaces, limit)?;
-        let new = self.auth.create_key(actor, spec).await?;
-        let name = &new.key.name;
-        let reset = |_| async move { Ok(empty_record(name, limit)) };
-        if let Err(error) = self.creators.update(name, reset).await {
+        let new_key = self.auth.create_key(actor, spec).await?;
+        let name = &new_key.key.name;
+        let reset_record = |_| async move { Ok(empty_record(name, limit)) };
+        if let Err(error) = self.creators.update(name, reset_record).await {
             // Nobody learns the secret, but a rotation would issue one without the limit.
             if self.auth.revoke_key(actor, name).await.is_ok() {
                 return Err(error);
@@ -92,15 +92,15 @@ impl Tenancy {
                 format!("key `{name}` may exist without its limit: revoke it, and create it again");
             return Err(Error::outcome_unknown(message).with_source(error));
         }
-        Ok(new)
+        Ok(new_key)
     }
 
     /// Returns the limit of a stored key and its use. Errors: `NotFound`, `Unavailable`, `Corrupted`. Cancel safe.
     pub async fn key_quotas(&self, name: &str) -> Result<KeyQuotas> {
         let key = self.auth.key(name).await?;
         let record = self.creators.read(name).await?;
-        let live = self.live(record.reservations).await?;
-        let mut namespaces: Vec<_> = live
+        let live_reservations = self.live_reservations(record.reservations).await?;
+        let mut namespaces: Vec<_> = live_reservations
             .into_iter()
             .map(|reservation| reservation.name)
             .collect();
@@ -130,8 +130,8 @@ impl Tenancy {
             ))
         };
         self.log.commit((actor, "set_key_quotas"), audit).await?;
-        let set = |record: CreatorRecord| async move { Ok(CreatorRecord { limit, ..record }) };
-        self.creators.update(name, set).await.map(drop)
+        let set_limit = |record: CreatorRecord| async move { Ok(CreatorRecord { limit, ..record }) };
+        self.creators.update(name, set_limit).await.map(drop)
     }
 
     pub(super) async fn is_closed(&self, name: &NamespaceName) -> Result<bool> {
@@ -171,14 +171,14 @@ impl Tenancy {
             return Ok(record);
         };
         let (name, now) = (creation.name.as_str(), self.engine.clock().now());
-        let covers = |reservation: &Reservation| {
+        let covers_creation = |reservation: &Reservation| {
             // A later record means that this creation has already lost its race.
             reservation.name == name
                 && (reservation.record > creation.record
                     || (reservation.record == creation.record
                         && now.0.saturating_sub(reservation.at.0) < RESERVATION_TTL_MS / 2))
         };
-        if record.reservations.iter().any(covers) {
+        if record.reservations.iter().any(covers_creation) {
             return Ok(record);
         }
         let mut reservations = record.reservations.clone();
@@ -216,7 +216,7 @@ impl Tenancy {
             pauses.contains_key(creator)
         };
         if !is_paused {
-            reservations = self.live(reservations).await?;
+            reservations = self.live_reservations(reservations).await?;
             if (reservations.len() as u64) < max {
                 return Ok(reservations);
             }
@@ -236,16 +236,16 @@ impl Tenancy {
     }
 
     /// The reservations whose namespaces exist, or may be about to.
-    async fn live(&self, reservations: Vec<Reservation>) -> Result<Vec<Reservation>> {
+    async fn live_reservations(&self, reservations: Vec<Reservation>) -> Result<Vec<Reservation>> {
         let now = self.engine.clock().now();
         let lookups = stream::iter(reservations).map(|reservation| async move {
-            let newest = self
+            let newest_record = self
                 .engine
                 .count_name_records(&NamespaceName::parse(&reservation.name)?)
                 .await?;
-            let is_pending = newest < reservation.record
+            let is_pending = newest_record < reservation.record
                 && now.0.saturating_sub(reservation.at.0) < RESERVATION_TTL_MS;
-            Ok::<_, Error>((newest == reservation.record || is_pending).then_some(reservation))
+            Ok::<_, Error>((newest_record == reservation.record || is_pending).then_some(reservation))
         });
         let results: Vec<_> = lookups.buffered(LOOKUP_CONCURRENCY).try_collect().await?;
         Ok(results.into_iter().flatten().collect())

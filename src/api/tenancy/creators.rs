@@ -39,31 +39,31 @@ impl Creators {
         let prefix = access::creator_prefix(creator);
         for _ in 0..ATTEMPTS_MAX {
             let mut seq = self.list_seqs(&prefix).await?.pop().unwrap_or(0);
-            let Some(old) = self.state(creator, &prefix, seq).await? else {
+            let Some(old_record) = self.state(creator, &prefix, seq).await? else {
                 continue;
             };
-            let new = decide(old.clone()).await?;
-            let is_changed = new != old;
+            let new_record = decide(old_record.clone()).await?;
+            let is_changed = new_record != old_record;
             if is_changed {
                 seq += 1;
-                let (key, bytes) = (access::key(&prefix, seq), record::encode(&new).into());
+                let (key, bytes) = (access::key(&prefix, seq), record::encode(&new_record).into());
                 if create_once(&*self.0, &key, bytes).await? != Ownership::Ours {
                     continue;
                 }
             } else if seq == 0 {
-                return Ok(new);
+                return Ok(new_record);
             }
             let seqs = self.list_seqs(&prefix).await?;
             if seqs.last() != Some(&seq) {
                 continue;
             }
             if is_changed {
-                for old in &seqs[..seqs.len().saturating_sub(RETAINED_STATES)] {
+                for old_seq in &seqs[..seqs.len().saturating_sub(RETAINED_STATES)] {
                     // The next change tries again.
-                    let _ = self.0.delete(&access::key(&prefix, *old)).await;
+                    let _ = self.0.delete(&access::key(&prefix, *old_seq)).await;
                 }
             }
-            return Ok(new);
+            return Ok(new_record);
         }
         Err(Error::unavailable(format!(
             "lost the race for the namespaces of key `{creator}` to other requests {ATTEMPTS_MAX} times"

@@ -72,12 +72,12 @@ struct Terms {
 
 impl Terms {
     fn lookup(&self, name: &NamespaceName) -> (TenantStatus, Quotas) {
-        let configured = self.log.read(|directory| {
+        let configured_terms = self.log.read(|directory| {
             directory
                 .tenant(name.as_str())
                 .map(|tenant| (tenant.status, tenant.quotas))
         });
-        configured.unwrap_or((TenantStatus::Active, self.default))
+        configured_terms.unwrap_or((TenantStatus::Active, self.default))
     }
 }
 

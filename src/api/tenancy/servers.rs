@@ -55,18 +55,18 @@ impl Servers {
         };
         self.bucket.put(&key, Bytes::new()).await?;
         let heartbeats = self.bucket.list(SERVERS, None, None).await?;
-        let newest = heartbeats
+        let newest_heartbeat_ms = heartbeats
             .iter()
             .map(|heartbeat| heartbeat.last_modified.0)
             .max()
             .unwrap_or(0);
-        let alive = heartbeats
+        let live_heartbeats = heartbeats
             .iter()
-            .filter(|heartbeat| newest - heartbeat.last_modified.0 < LIVENESS_TIMEOUT_MS);
+            .filter(|heartbeat| newest_heartbeat_ms - heartbeat.last_modified.0 < LIVENESS_TIMEOUT_MS);
         self.count
-            .store((alive.count() as u64).max(1), Ordering::Relaxed);
+            .store((live_heartbeats.count() as u64).max(1), Ordering::Relaxed);
         for heartbeat in &heartbeats {
-            if newest - heartbeat.last_modified.0 > HEARTBEAT_RETENTION_MS {
+            if newest_heartbeat_ms - heartbeat.last_modified.0 > HEARTBEAT_RETENTION_MS {
                 self.bucket.delete(&heartbeat.key).await?;
             }
         }

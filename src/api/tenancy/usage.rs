@@ -27,7 +27,7 @@ const STORE_CONCURRENCY: usize = 32;
 pub(super) struct UsageStore {
     engine: Engine,
     /// This server's usage that is not in the bucket yet. Locked during writes, so that a read sees it exactly once.
-    pending: AsyncMutex<UsageRecord>,
+    pending_usage: AsyncMutex<UsageRecord>,
     /// The time in the key of the last delta. Each sorts after the one before, so that a reset follows what it clears.
     last_ms: AtomicI64,
 }
@@ -36,29 +36,29 @@ impl UsageStore {
     pub(super) fn new(engine: &Engine) -> Self {
         Self {
             engine: engine.clone(),
-            pending: AsyncMutex::default(),
+            pending_usage: AsyncMutex::default(),
             last_ms: AtomicI64::default(),
         }
     }
 
     /// Restarts the counters of a name. Errors: as `flush`.
     pub(super) async fn reset(&self, name: &NamespaceName) -> Result<()> {
-        let mut pending = self.pending.lock().await;
-        self.collect(&mut pending);
-        pending.namespaces.remove(name.as_str());
-        pending.resets.insert(name.to_string());
-        self.write(&mut pending).await
+        let mut pending_usage = self.pending_usage.lock().await;
+        self.collect(&mut pending_usage);
+        pending_usage.namespaces.remove(name.as_str());
+        pending_usage.resets.insert(name.to_string());
+        self.write(&mut pending_usage).await
     }
 
     /// Writes a delta, if there was any usage. Errors: `Unavailable`, after which the next flush includes it; `OutcomeUnknown`.
     pub(super) async fn flush(&self) -> Result<()> {
-        let mut pending = self.pending.lock().await;
-        self.collect(&mut pending);
-        if *pending == UsageRecord::default() {
+        let mut pending_usage = self.pending_usage.lock().await;
+        self.collect(&mut pending_usage);
+        if *pending_usage == UsageRecord::default() {
             return Ok(());
         }
-        self.write(&mut pending).await?;
-        drop(pending);
+        self.write(&mut pending_usage).await?;
+        drop(pending_usage);
         match self
             .engine
             .bucket()
@@ -73,16 +73,16 @@ impl UsageStore {
 
     /// Sums the usage in the bucket and this server's own. Errors: `Unavailable`; `Corrupted` naming the totals. Cancel safe.
     pub(super) async fn read(&self) -> Result<UsageRecord> {
-        let mut pending = self.pending.lock().await;
+        let mut pending_usage = self.pending_usage.lock().await;
         let (_, mut sum) = self.read_stored().await?;
-        self.collect(&mut pending);
-        sum.apply(&pending);
+        self.collect(&mut pending_usage);
+        sum.apply(&pending_usage);
         Ok(sum)
     }
 
-    fn collect(&self, pending: &mut UsageRecord) {
+    fn collect(&self, pending_usage: &mut UsageRecord) {
         for (name, usage) in self.engine.take_usage() {
-            pending
+            pending_usage
                 .namespaces
                 .entry(name.to_string())
                 .or_default()
@@ -90,8 +90,8 @@ impl UsageStore {
         }
     }
 
-    async fn write(&self, pending: &mut UsageRecord) -> Result<()> {
-        let delta = std::mem::take(pending);
+    async fn write(&self, pending_usage: &mut UsageRecord) -> Result<()> {
+        let delta = std::mem::take(pending_usage);
         let at_ms = self
             .engine
             .clock()
@@ -106,15 +106,15 @@ impl UsageStore {
             .as_ref()
             .is_err_and(|error| error.kind() != ErrorKind::OutcomeUnknown)
         {
-            *pending = delta;
+            *pending_usage = delta;
         }
         result.map(drop)
     }
 
     async fn fold(&self) -> Result<()> {
         let (bucket, (seq, sum)) = (self.engine.bucket(), self.read_stored().await?);
-        let next = key(TOTALS, seq + 1);
-        if create_once(&**bucket, &next, record::encode(&sum).into()).await? != Ownership::Ours {
+        let next_totals_key = key(TOTALS, seq + 1);
+        if create_once(&**bucket, &next_totals_key, record::encode(&sum).into()).await? != Ownership::Ours {
             return Ok(());
         }
         let totals = bucket
@@ -122,8 +122,8 @@ impl UsageStore {
             .await?
             .into_iter()
             .map(|object| object.key);
-        let obsolete: Vec<String> = totals.filter(|key| *key < next).chain(sum.folded).collect();
-        let deletes = stream::iter(obsolete).map(|key| async move { bucket.delete(&key).await });
+        let obsolete_keys: Vec<String> = totals.filter(|key| *key < next_totals_key).chain(sum.folded).collect();
+        let deletes = stream::iter(obsolete_keys).map(|key| async move { bucket.delete(&key).await });
         Ok(deletes
             .buffer_unordered(STORE_CONCURRENCY)
             .try_collect()
@@ -145,12 +145,12 @@ impl UsageStore {
                 .into_iter()
                 .map(|object| object.key)
                 .collect();
-            let unfolded: Vec<String> = delta_keys
+            let unfolded_keys: Vec<String> = delta_keys
                 .iter()
                 .filter(|key| !sum.folded.contains(*key))
                 .cloned()
                 .collect();
-            let mut deltas = stream::iter(unfolded)
+            let mut deltas = stream::iter(unfolded_keys)
                 .map(|key| self.get(key))
                 .buffered(STORE_CONCURRENCY);
             while let Some(delta) = deltas.next().await {

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn last_value_counts_but_all_must_be_valid() {
+    fn repeated_parameter_uses_its_last_value_and_validates_all() {
         let number = |query| Parameters::from_query(query).number("n", 1..=9_u8);
         assert_eq!(number("m=0").expect("absent"), None);
         assert_eq!(number("n=1&n=%39").expect("valid"), Some(9));

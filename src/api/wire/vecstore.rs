@@ -11,7 +11,7 @@ use super::query::explanation::{ExplanationView, to_score};
 use super::query::stream::{Completion, Delimiters, Messages};
 use super::query::views::{ObjectView, RowFormat};
 use super::write::documents::{build_batch, operations_write, record_to_document};
-use super::write::envelope::{self, take};
+use super::write::envelope::{self, take_attribute};
 use crate::error::Result;
 use crate::query::reply::{Dist, QueryResponse, SubqueryResult};
 use crate::query::request::QueryRequest;
@@ -23,7 +23,7 @@ use crate::types::operation::{DocumentOperation, OperationKind};
 
 /// The attribute that holds a record's vector.
 pub const VECTOR: &str = "vector";
-const NAMESPACE: &str = "namespace";
+const NAMESPACE_FIELD: &str = "namespace";
 const DEFAULT_LIMIT: u64 = 10;
 const DEFAULT_ALPHA: f64 = 0.7;
 /// Each side of a hybrid query returns this multiple of the limit, so that a row that is good on both can win.
@@ -34,7 +34,7 @@ pub type InNamespace<T> = (T, Option<NamespaceName>);
 
 fn parse_namespace_field(name: Option<&Value>) -> Result<Option<NamespaceName>> {
     let name = name
-        .map(|name| Option::<&str>::from_json(NAMESPACE, name))
+        .map(|name| Option::<&str>::from_json(NAMESPACE_FIELD, name))
         .transpose()?;
     name.flatten().map(NamespaceName::parse).transpose()
 }
@@ -50,12 +50,12 @@ fn upsert(record: Document) -> Result<DocumentOperation> {
 pub fn parse_upsert(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatch>> {
     let mut attributes = envelope::parse_attributes(body, meter)?;
     let name = parse_namespace_field(
-        take(&mut attributes, NAMESPACE)
+        take_attribute(&mut attributes, NAMESPACE_FIELD)
             .as_ref()
             .map(RawValue::to_json)
             .as_ref(),
     )?;
-    let id = required(take(&mut attributes, "id"), "", "id")?;
+    let id = required(take_attribute(&mut attributes, "id"), "", "id")?;
     Ok((
         operations_write(vec![upsert(Document { id, attributes })?]),
         name,
@@ -65,7 +65,7 @@ pub fn parse_upsert(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatch
 /// Parses `{records}`. Errors: as for a write.
 pub fn parse_records(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatch>> {
     let (records, mut options) = envelope::parse_list(body, meter, "records")?;
-    let name = parse_namespace_field(options.remove(NAMESPACE).as_ref())?;
+    let name = parse_namespace_field(options.remove(NAMESPACE_FIELD).as_ref())?;
     let operations = Some(records.into_iter().map(upsert).collect::<Result<_>>()?);
     Ok((
         WriteBatch {
@@ -79,7 +79,7 @@ pub fn parse_records(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatc
 /// Parses `{operations}`. Errors: as for a batch.
 pub fn parse_operations(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatch>> {
     let (operations, mut options) = envelope::parse_list(body, meter, "operations")?;
-    let name = parse_namespace_field(options.remove(NAMESPACE).as_ref())?;
+    let name = parse_namespace_field(options.remove(NAMESPACE_FIELD).as_ref())?;
     Ok((build_batch(operations, &options)?, name))
 }
 
@@ -88,7 +88,7 @@ pub fn parse_namespace(body: &[u8], meter: &Meter) -> Result<Option<NamespaceNam
     if body.trim_ascii().is_empty() {
         Ok(None)
     } else {
-        parse_namespace_field(parse_object(body, meter)?.get(NAMESPACE))
+        parse_namespace_field(parse_object(body, meter)?.get(NAMESPACE_FIELD))
     }
 }
 
@@ -131,10 +131,10 @@ pub fn parse_query(
     let filter = query
         .filter
         .filter(|filter| filter.as_str().is_none_or(|text| !text.trim().is_empty()));
-    let side = |name: &str, ranking: Value, limit: u64| json!({name: ranking, "limit": limit, "filters": filter, "exclude_attributes": [VECTOR]});
-    let nearest = json!([VECTOR, "ANN", required(query.vector, "", VECTOR)?]);
-    let native = match (is_hybrid, query.text_query, query.alpha) {
-        (false, None, None) => side("rank_by", nearest, limit),
+    let subquery = |name: &str, ranking: Value, limit: u64| json!({name: ranking, "limit": limit, "filters": filter, "exclude_attributes": [VECTOR]});
+    let ann_ranking = json!([VECTOR, "ANN", required(query.vector, "", VECTOR)?]);
+    let native_query = match (is_hybrid, query.text_query, query.alpha) {
+        (false, None, None) => subquery("rank_by", ann_ranking, limit),
         (false, ..) => {
             return Err(invalid(
                 "text_query",
@@ -142,7 +142,7 @@ pub fn parse_query(
             ));
         }
         (true, text, alpha) => {
-            let depth = limit
+            let overfetch_limit = limit
                 .saturating_mul(HYBRID_OVERFETCH_FACTOR)
                 .min(QUERY_LIMIT_MAX as u64)
                 .max(limit);
@@ -151,13 +151,13 @@ pub fn parse_query(
                 .filter(|text| !text.trim().is_empty())
                 .unwrap_or("-*");
             let queries = [
-                side("rank_by", nearest, depth),
-                side("search", text.into(), depth),
+                subquery("rank_by", ann_ranking, overfetch_limit),
+                subquery("search", text.into(), overfetch_limit),
             ];
             json!({"queries": queries, "fusion": {"alpha": alpha.unwrap_or(DEFAULT_ALPHA)}, "limit": limit})
         }
     };
-    let request = parse_query_fields(native.as_object().unwrap_or(&Map::new()))?.request;
+    let request = parse_query_fields(native_query.as_object().unwrap_or(&Map::new()))?.request;
     Ok((request, parse_namespace_field(query.namespace)?))
 }
 

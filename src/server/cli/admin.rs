@@ -155,10 +155,10 @@ impl QuotaArgs {
                 .map(|tier| ("tier".to_owned(), json!(tier))),
         );
         for quota in &self.quotas {
-            let parsed = quota
+            let name_and_value = quota
                 .split_once('=')
                 .and_then(|(name, value)| Some((name, serde_json::from_str(value).ok()?)));
-            let (name, value) = parsed.ok_or_else(|| {
+            let (name, value) = name_and_value.ok_or_else(|| {
                 Error::invalid(format!(
                     "expected QUOTA=NUMBER or QUOTA=null, found `{quota}`"
                 ))

@@ -19,7 +19,7 @@ const NAMESPACE: &str = "tate";
 /// Dimensions of its vectors.
 const DIMS: usize = 64;
 /// Gzipped NDJSON; origin and licence in `demo/README.md`.
-const SAMPLE: &[u8] = include_bytes!("demo/tate.ndjson.gz");
+const SAMPLE_GZIP: &[u8] = include_bytes!("demo/tate.ndjson.gz");
 
 /// Loads the sample, unless the namespace exists.
 pub(super) async fn load(engine: &Engine) -> Result<()> {
@@ -31,7 +31,7 @@ pub(super) async fn load(engine: &Engine) -> Result<()> {
     }
     let upserts = documents()?;
     let batch = WriteBatch {
-        bytes: SAMPLE.len() * 8,
+        bytes: SAMPLE_GZIP.len() * 8,
         upserts,
         has_upserts: true,
         schema: Some(schema()),
@@ -75,15 +75,15 @@ fn schema() -> SchemaSpec {
 }
 
 fn documents() -> Result<Vec<Document>> {
-    let damaged = |error: &dyn std::fmt::Display| {
+    let damaged_sample_error = |error: &dyn std::fmt::Display| {
         Error::internal(format!("the bundled sample is damaged: {error}"))
     };
-    BufReader::new(GzDecoder::new(SAMPLE))
+    BufReader::new(GzDecoder::new(SAMPLE_GZIP))
         .lines()
         .map(|line| {
-            let line = line.map_err(|error| damaged(&error))?;
+            let line = line.map_err(|error| damaged_sample_error(&error))?;
             let record: BTreeMap<String, Json> =
-                serde_json::from_str(&line).map_err(|error| damaged(&error))?;
+                serde_json::from_str(&line).map_err(|error| damaged_sample_error(&error))?;
             let title = record.get("title").and_then(Json::as_str).unwrap_or("");
             let vector = RawValue::Numbers {
                 values: hash_embedding(title)
@@ -137,22 +137,22 @@ pub(super) fn queries(url: &str) -> String {
     let vector = hash_embedding("A Pink Sky above a Grey Sea")
         .map(|x| format!("{x}"))
         .join(",");
-    let nearest = format!(
+    let vector_query = format!(
         r#"{{"rank_by":["vector","ANN",[{vector}]],"limit":3,"include_attributes":["title","artist"]}}"#
     );
-    let filtered = format!(
+    let filtered_query = format!(
         r#"{{"rank_by":["vector","ANN",[{vector}]],"filters":["And",[["classification","Eq","on paper, print"],["acquisition_year","Gte",1900]]],"limit":3,"include_attributes":["title","acquisition_year"]}}"#
     );
     let words = r#"{"rank_by":["title","BM25","fishing boats at sea"],"limit":3,"include_attributes":["title","artist"]}"#;
-    let ordered = r#"{"rank_by":["year_start","desc"],"limit":3,"include_attributes":["title","artist","year_start"]}"#;
+    let ordered_query = r#"{"rank_by":["year_start","desc"],"limit":3,"include_attributes":["title","artist","year_start"]}"#;
     [
         curl(
             "titles nearest to \"A Pink Sky above a Grey Sea\"",
-            &nearest,
+            &vector_query,
         ),
-        curl("the same among prints acquired since 1900", &filtered),
+        curl("the same among prints acquired since 1900", &filtered_query),
         curl("titles about fishing boats at sea", words),
-        curl("the newest works", ordered),
+        curl("the newest works", ordered_query),
     ]
     .concat()
 }

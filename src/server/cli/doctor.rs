@@ -35,7 +35,7 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
 
 /// The hosts and origins that the server accepts, with the settings that add more.
 fn describe_access(settings: &Settings) -> String {
-    let list = |always: &str, allowed: &[String]| {
+    let join_names = |always: &str, allowed: &[String]| {
         let names: Vec<_> = [always]
             .into_iter()
             .chain(allowed.iter().map(String::as_str))
@@ -45,12 +45,12 @@ fn describe_access(settings: &Settings) -> String {
     let (keys, hosts) = if settings.is_open() {
         (
             "not required",
-            list("localhost, IP addresses", &settings.server.allowed_hosts),
+            join_names("localhost, IP addresses", &settings.server.allowed_hosts),
         )
     } else {
         ("required", "any, since keys are required".to_owned())
     };
-    let origins = list("the server's own", &settings.server.allowed_origins);
+    let origins = join_names("the server's own", &settings.server.allowed_origins);
     format!(
         "API keys: {keys}\nhosts (`server.allowed_hosts`): {hosts}\norigins of web pages (`server.allowed_origins`): {origins}"
     )

@@ -87,14 +87,14 @@ async fn print_sums(engine: &Engine, namespace: Option<&NamespaceName>) -> Resul
         print_sum(engine, name).await;
         return Ok(());
     }
-    let mut after: Option<NamespaceName> = None;
+    let mut after_name: Option<NamespaceName> = None;
     loop {
-        let page = engine.list("", after.as_ref(), LIST_PAGE_SIZE).await?;
+        let page = engine.list("", after_name.as_ref(), LIST_PAGE_SIZE).await?;
         for name in &page.names {
             print_sum(engine, name).await;
         }
-        after = page.next_after;
-        if after.is_none() {
+        after_name = page.next_after;
+        if after_name.is_none() {
             return Ok(());
         }
     }

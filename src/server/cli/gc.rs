@@ -32,41 +32,41 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
 }
 
 async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
-    let mut total = GcReport::default();
-    let mut after: Option<NamespaceName> = None;
+    let mut total_report = GcReport::default();
+    let mut after_name: Option<NamespaceName> = None;
     loop {
-        let page = engine.list("", after.as_ref(), LIST_PAGE_SIZE).await?;
+        let page = engine.list("", after_name.as_ref(), LIST_PAGE_SIZE).await?;
         for name in &page.names {
-            match collect(engine, name, dry_run, &mut total).await {
+            match collect(engine, name, dry_run, &mut total_report).await {
                 // Deleted since the listing.
                 Err(error) if error.code() == Code::NamespaceNotFound => {}
                 outcome => outcome?,
             }
         }
         match page.next_after {
-            Some(last) => after = Some(last),
+            Some(last) => after_name = Some(last),
             None => break,
         }
     }
     let n_strays = engine.mark_strays(dry_run).await?;
     let reap_report = engine.reap(dry_run).await?;
-    let verb = verb(dry_run);
+    let delete_verb = delete_verb(dry_run);
     let GcReport {
         objects,
         bytes,
         kept,
         held,
         ..
-    } = total;
+    } = total_report;
     println!(
-        "{verb} {objects} unreferenced objects, {bytes} bytes; {kept} kept for historical states or claims, {held} for snapshots or branches"
+        "{delete_verb} {objects} unreferenced objects, {bytes} bytes; {kept} kept for historical states or claims, {held} for snapshots or branches"
     );
     let ReapReport {
         namespaces,
         objects,
         waiting,
     } = reap_report;
-    println!("{verb} {objects} objects of {namespaces} deleted namespaces; {waiting} pending");
+    println!("{delete_verb} {objects} objects of {namespaces} deleted namespaces; {waiting} pending");
     if n_strays > 0 {
         println!(
             "found {n_strays} namespaces without a name: they are deleted after the undelete period"
@@ -79,7 +79,7 @@ async fn collect(
     engine: &Engine,
     name: &NamespaceName,
     dry_run: bool,
-    total: &mut GcReport,
+    total_report: &mut GcReport,
 ) -> Result<()> {
     let report = engine.collect(name, dry_run).await?;
     if dry_run {
@@ -89,18 +89,18 @@ async fn collect(
     }
     println!(
         "{name}: {} {} objects, {} bytes; {} kept",
-        verb(dry_run),
+        delete_verb(dry_run),
         report.objects,
         report.bytes,
         report.kept + report.held
     );
-    total.objects += report.objects;
-    total.bytes += report.bytes;
-    total.kept += report.kept;
-    total.held += report.held;
+    total_report.objects += report.objects;
+    total_report.bytes += report.bytes;
+    total_report.kept += report.kept;
+    total_report.held += report.held;
     Ok(())
 }
 
-fn verb(dry_run: bool) -> &'static str {
+fn delete_verb(dry_run: bool) -> &'static str {
     if dry_run { "would delete" } else { "deleted" }
 }

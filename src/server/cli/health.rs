@@ -12,16 +12,16 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Errors: `Unavailable` if the server is unreachable or not ready.
 pub(super) fn health(settings: &Settings) -> Result<()> {
     let address = probe_address(settings.server.listen);
-    let unreachable = |error| {
+    let unreachable_error = |error| {
         Error::unavailable(format!("cannot reach a server on {address}")).with_source(error)
     };
     if settings.tls.cert.is_some() {
         // The probe has no client certificate. A server listens exactly while it is ready.
         return TcpStream::connect_timeout(&address, TIMEOUT)
             .map(drop)
-            .map_err(unreachable);
+            .map_err(unreachable_error);
     }
-    let status = request_status_line(address).map_err(unreachable)?;
+    let status = request_status_line(address).map_err(unreachable_error)?;
     match status.split(' ').nth(1) {
         Some("200") => Ok(()),
         _ => Err(Error::unavailable(format!(

@@ -242,14 +242,14 @@ impl Repository {
             None => {
                 let listing = self.list(client).await?;
                 check_readable(&listing, "the newest may be among them, so name a backup")?;
-                let newest = listing["backups"]
+                let newest_backup = listing["backups"]
                     .as_array()
                     .and_then(|backups| backups.last()?["name"].as_str());
                 let message = format!(
                     "namespace `{}` has no backups there: check the name and `--from`",
                     self.subject.namespace
                 );
-                newest
+                newest_backup
                     .ok_or_else(|| Error::new(ErrorKind::NotFound, Code::BackupNotFound, message))?
                     .to_owned()
             }

@@ -5,9 +5,9 @@ use clap::{Arg, Args, Command, CommandFactory};
 use super::client::TargetArgs;
 use super::{Cli, SettingsArgs};
 
-const PAGE: &str = "docs/commands.md";
+const PAGE_PATH: &str = "docs/commands.md";
 /// The first heading that is derived. The text above it is written by hand.
-const START: &str = "## Settings options\n";
+const FIRST_GENERATED_HEADING: &str = "## Settings options\n";
 
 /// Options that many commands have, and that the page lists once.
 struct SharedOptions {
@@ -35,7 +35,7 @@ fn has_option(list: &[Arg], option: &Arg) -> bool {
 }
 
 fn row(argument: &Arg) -> String {
-    let short = argument.get_short().map(|letter| format!("-{letter}, "));
+    let short_flag = argument.get_short().map(|letter| format!("-{letter}, "));
     let mut meaning = Vec::from_iter(argument.get_help().map(ToString::to_string));
     if argument.get_action().takes_values() {
         let choices = argument.get_possible_values();
@@ -59,23 +59,23 @@ fn row(argument: &Arg) -> String {
         .replace('|', "\\|");
     format!(
         "| `{}{argument}` | {meaning} |\n",
-        short.unwrap_or_default()
+        short_flag.unwrap_or_default()
     )
 }
 
 /// A table of the arguments that have a description; the usage line shows the others.
 fn table(arguments: &[Arg]) -> String {
-    let described = arguments
+    let described_arguments = arguments
         .iter()
         .filter(|argument| argument.get_help().is_some());
-    let rows: String = described.map(row).collect();
+    let rows: String = described_arguments.map(row).collect();
     if rows.is_empty() {
         return rows;
     }
     format!("\n| Argument | Meaning |\n| --- | --- |\n{rows}")
 }
 
-fn section(command: &Command, path: &str, shared: &[SharedOptions]) -> String {
+fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> String {
     let level = "#".repeat((1 + path.split(' ').count()).min(4));
     let about = command
         .get_about()
@@ -83,10 +83,10 @@ fn section(command: &Command, path: &str, shared: &[SharedOptions]) -> String {
         .unwrap_or_default();
     let mut text = format!("\n{level} {path}\n\n{about}.");
     if command.has_subcommands() {
-        return format!("{text}\n{}", sections(command, &format!("{path} "), shared));
+        return format!("{text}\n{}", sections(command, &format!("{path} "), shared_options));
     }
     let (mut specific, mut links) = (arguments(command), Vec::new());
-    for SharedOptions { heading, options } in shared {
+    for SharedOptions { heading, options } in shared_options {
         if options.iter().all(|option| has_option(&specific, option)) {
             specific.retain(|argument| !has_option(options, argument));
             let name = heading.to_lowercase();
@@ -104,12 +104,12 @@ fn section(command: &Command, path: &str, shared: &[SharedOptions]) -> String {
     )
 }
 
-fn sections(parent: &Command, prefix: &str, shared: &[SharedOptions]) -> String {
+fn sections(parent: &Command, prefix: &str, shared_options: &[SharedOptions]) -> String {
     let commands = parent
         .get_subcommands()
         .filter(|command| command.get_name() != "help");
     commands
-        .map(|command| section(command, &format!("{prefix}{}", command.get_name()), shared))
+        .map(|command| section(command, &format!("{prefix}{}", command.get_name()), shared_options))
         .collect()
 }
 
@@ -119,14 +119,14 @@ fn reference() -> String {
         built_options::<TargetArgs>(),
     );
     server.retain(|option| !has_option(&settings, option));
-    let shared = [("Settings options", settings), ("Server options", server)]
+    let shared_options = [("Settings options", settings), ("Server options", server)]
         .map(|(heading, options)| SharedOptions { heading, options });
-    let tables = shared
+    let tables = shared_options
         .each_ref()
         .map(|group| format!("## {}\n{}", group.heading, table(&group.options)));
     let mut root = Cli::command();
     root.build();
-    tables.join("\n") + &sections(&root, "", &shared)
+    tables.join("\n") + &sections(&root, "", &shared_options)
 }
 
 #[test]
@@ -135,14 +135,14 @@ fn reference() -> String {
     reason = "a switch of this test, not a setting"
 )]
 fn command_reference_matches_the_commands() {
-    let page = std::fs::read_to_string(PAGE).expect("the page exists");
-    let (introduction, _) = page.split_once(START).expect("the first derived heading");
+    let page = std::fs::read_to_string(PAGE_PATH).expect("the page exists");
+    let (introduction, _) = page.split_once(FIRST_GENERATED_HEADING).expect("the first derived heading");
     let expected = format!("{introduction}{}", reference());
     if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
-        return std::fs::write(PAGE, expected).expect("the page is written");
+        return std::fs::write(PAGE_PATH, expected).expect("the page is written");
     }
     assert!(
         page == expected,
-        "{PAGE} is stale: run `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test -p elacsym --lib reference`"
+        "{PAGE_PATH} is stale: run `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test -p elacsym --lib reference`"
     );
 }

@@ -71,13 +71,13 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     }
 
     node.start_background(&settings);
-    let stop = shutdown.clone();
+    let stop_signal = shutdown.clone();
     let server = http::serve(
         Listener::new(listener, &settings.server, tls),
         router(app),
         &loops,
         async move {
-            stop.triggered().await;
+            stop_signal.triggered().await;
         },
     );
     let mut server = std::pin::pin!(server);
@@ -91,14 +91,14 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     node.engine().drain();
     let grace_ms = settings.server.shutdown_grace_ms;
     // One deadline covers in-flight requests, the work they started, dirty hints, disk cache writes and usage.
-    let finish = async {
+    let finish_shutdown = async {
         if !has_stopped {
             server.await;
         }
         node.finish().await;
         tenancy.finish().await;
     };
-    if within_ms(grace_ms, finish).await.is_none() {
+    if within_ms(grace_ms, finish_shutdown).await.is_none() {
         tracing::warn!(grace_ms, "stopped with requests still open");
     }
     Ok(())
@@ -106,6 +106,6 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
 
 /// Prints and flushes a line for the parent process, ignoring a closed stdout.
 fn announce(line: &str) {
-    let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+    let mut stdout = std::io::stdout().lock();
+    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
 }

@@ -85,7 +85,7 @@ pub(super) async fn authorize(
 ///
 /// Most clients read the response only after sending the body. Without this they would see a broken connection instead.
 async fn refuse(error: Error, headers: &HeaderMap, body: Body, bytes_max: u64) -> Response {
-    let discard = async {
+    let discard_body = async {
         let (mut frames, mut n_bytes) = (body.into_data_stream(), 0);
         while let Some(frame) = frames.next().await {
             n_bytes += frame.ok()?.len() as u64;
@@ -98,12 +98,12 @@ async fn refuse(error: Error, headers: &HeaderMap, body: Body, bytes_max: u64) -
     // Reading would ask such a client for the body that it is holding back.
     let is_waiting = headers.contains_key(header::EXPECT);
     let is_discarded = !is_waiting
-        && Box::pin(within_ms(DISCARD_MS, discard))
+        && Box::pin(within_ms(DISCARD_MS, discard_body))
             .await
             .flatten()
             .is_some();
-    let close = (!is_discarded).then_some([(header::CONNECTION, "close")]);
-    (close, Problem::from(error)).into_response()
+    let close_header = (!is_discarded).then_some([(header::CONNECTION, "close")]);
+    (close_header, Problem::from(error)).into_response()
 }
 
 /// Checks a permission, and leaves its proof for the handler.

@@ -21,7 +21,7 @@ pub(super) const SUBPROTOCOL: &str = "elacsym";
 const BEARER_SUBPROTOCOL: &str = "bearer.";
 
 const FETCH_SITE: &str = "sec-fetch-site";
-const METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
+const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
 /// Time for which a browser may keep the answer to a preflight, seconds.
 const PREFLIGHT_SECS: &str = "600";
 
@@ -92,8 +92,8 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
     let in_brackets = name
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
-    let is_listed = |allowed: &String| {
-        allowed == "*" || allowed.trim_end_matches('.').eq_ignore_ascii_case(name)
+    let is_listed = |allowed_host: &String| {
+        allowed_host == "*" || allowed_host.trim_end_matches('.').eq_ignore_ascii_case(name)
     };
     name.parse::<Ipv4Addr>().is_ok()
         || in_brackets.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
@@ -105,17 +105,17 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
 }
 
 fn is_allowed_origin(settings: &ServerSettings, origin: &str) -> bool {
-    let mut allowed = settings.allowed_origins.iter();
-    allowed.any(|allowed| allowed == "*" || allowed.eq_ignore_ascii_case(origin))
+    let mut allowed_origins = settings.allowed_origins.iter();
+    allowed_origins.any(|allowed| allowed == "*" || allowed.eq_ignore_ascii_case(origin))
 }
 
 /// The credential among the subprotocols of a WebSocket handshake, on which a page cannot set `Authorization`.
 pub(super) fn subprotocol_bearer(headers: &HeaderMap) -> Option<&str> {
     let values = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).into_iter();
-    let mut offers = values
+    let mut subprotocols = values
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','));
-    offers.find_map(|offer| offer.trim().strip_prefix(BEARER_SUBPROTOCOL))
+    subprotocols.find_map(|offer| offer.trim().strip_prefix(BEARER_SUBPROTOCOL))
 }
 
 /// Whether a browser asks for leave to send a request. It sends no key with that.
@@ -129,14 +129,14 @@ pub(super) fn is_preflight(request: &Request) -> bool {
 
 /// Answers a preflight that has passed `check`, alike for every path.
 pub(super) fn preflight(headers: &HeaderMap) -> Response {
-    let fixed = [
-        (header::ACCESS_CONTROL_ALLOW_METHODS, METHODS),
+    let fixed_headers = [
+        (header::ACCESS_CONTROL_ALLOW_METHODS, ALLOWED_METHODS),
         (header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_SECS),
     ];
     // A wildcard would not cover `Authorization`.
-    let requested = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
-    let allowed = requested.map(|names| [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone())]);
-    (StatusCode::NO_CONTENT, fixed, allowed, ()).into_response()
+    let requested_headers = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
+    let allowed_headers = requested_headers.map(|names| [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone())]);
+    (StatusCode::NO_CONTENT, fixed_headers, allowed_headers, ()).into_response()
 }
 
 /// The middleware that lets pages of the allowed origins read responses, errors included.

@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::runtime::clock::sleep_ms;
 
 /// Looks that the watchdog takes within its timeout.
-const LOOKS: u64 = 4;
+const CHECKS_PER_TIMEOUT: u64 = 4;
 
 /// A byte stream, encrypted or not.
 pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -48,12 +48,12 @@ impl Activity {
 
     /// Resolves once no handler has run and nothing was written for `timeout_ms`. Cancel safe.
     pub(super) async fn stalled(&self, timeout_ms: u64) {
-        let mut quiet_looks = 0;
-        while quiet_looks < LOOKS {
-            sleep_ms(timeout_ms.div_ceil(LOOKS)).await;
+        let mut idle_checks = 0;
+        while idle_checks < CHECKS_PER_TIMEOUT {
+            sleep_ms(timeout_ms.div_ceil(CHECKS_PER_TIMEOUT)).await;
             let is_active = self.requests.load(Ordering::Acquire) > 0
                 || self.has_written.swap(false, Ordering::Relaxed);
-            quiet_looks = if is_active { 0 } else { quiet_looks + 1 };
+            idle_checks = if is_active { 0 } else { idle_checks + 1 };
         }
     }
 }
@@ -66,11 +66,11 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    fn record_write(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        if written.is_ready() {
+    fn record_write(&self, write_result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if write_result.is_ready() {
             self.activity.has_written.store(true, Ordering::Relaxed);
         }
-        written
+        write_result
     }
 }
 
@@ -90,8 +90,8 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.record_write(written)
+        let write_result = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.record_write(write_result)
     }
 
     fn poll_write_vectored(
@@ -99,8 +99,8 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        self.record_write(written)
+        let write_result = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.record_write(write_result)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -52,8 +52,8 @@ impl Problem {
             }
         }
         if !retry_may_help(&self.error, self.status) {
-            let never = HeaderValue::from_static("false");
-            response.headers_mut().insert(SHOULD_RETRY, never);
+            let no_retry = HeaderValue::from_static("false");
+            response.headers_mut().insert(SHOULD_RETRY, no_retry);
         }
         if let Some(ms) = self.error.retry_after_ms() {
             let seconds = ms.div_ceil(1_000).max(1);

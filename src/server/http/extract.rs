@@ -25,8 +25,8 @@ macro_rules! authorized {
             type Rejection = Problem;
 
             async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, Problem> {
-                let missing = || Error::internal(format!("the route has no `{}`", type_name::<Self>()));
-                Ok(parts.extensions.get::<Self>().cloned().ok_or_else(missing)?)
+                let missing_error = || Error::internal(format!("the route has no `{}`", type_name::<Self>()));
+                Ok(parts.extensions.get::<Self>().cloned().ok_or_else(missing_error)?)
             }
         }
     )*};
@@ -102,8 +102,8 @@ impl FromRequestParts<AppState> for PathName {
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let path = Path::<Vec<String>>::from_request_parts(parts, state).await;
         let name = path.ok().and_then(|Path(mut names)| names.pop());
-        let invalid = || Error::invalid("invalid path: expected percent-encoded UTF-8");
-        Ok(Self(name.ok_or_else(invalid)?))
+        let invalid_path_error = || Error::invalid("invalid path: expected percent-encoded UTF-8");
+        Ok(Self(name.ok_or_else(invalid_path_error)?))
     }
 }
 

@@ -31,17 +31,17 @@ pub(super) async fn follow(
         cursor_fingerprint: None,
         ..body.format
     };
-    let resume_at = last_event.map(|id| {
+    let resume_position = last_event.map(|id| {
         id.to_str().ok().and_then(parse_event_id).ok_or_else(|| {
             Error::invalid("`Last-Event-ID`: expected the `id` of an event of this feed")
         })
     });
-    let pages = tenant.follow(body.request, resume_at.transpose()?).await?;
+    let pages = tenant.follow(body.request, resume_position.transpose()?).await?;
     let caller = tenant.caller().clone();
     let mut events = pages.map(move |page| encode_page(&caller, &page?, format));
-    let first = events.next().await.transpose()?;
+    let first_event = events.next().await.transpose()?;
     let service = tenant.caller().service().clone();
-    let later = stream::unfold(Some((events, service)), |state| async {
+    let later_events = stream::unfold(Some((events, service)), |state| async {
         let (mut events, service) = state?;
         Some(match events.next().await? {
             Ok(bytes) => (bytes, Some((events, service))),
@@ -51,7 +51,7 @@ pub(super) async fn follow(
             }
         })
     });
-    let events = stream::iter(first).chain(later).map(Ok::<_, Infallible>);
+    let events = stream::iter(first_event).chain(later_events).map(Ok::<_, Infallible>);
     Ok((EVENT_HEADERS, Body::from_stream(events)).into_response())
 }
 

@@ -213,9 +213,9 @@ fn route_label(matched: Option<&MatchedPath>) -> &'static str {
     let Some(matched) = matched else {
         return NO_ROUTE;
     };
-    let served = routes_of(matched.as_str()).iter().map(|route| route.path);
-    served
-        .chain(unserved::PATHS)
+    let served_paths = routes_of(matched.as_str()).iter().map(|route| route.path);
+    served_paths
+        .chain(unserved::RESERVED_PATHS)
         .find(|path| *path == matched.as_str())
         .unwrap_or(NO_ROUTE)
 }
@@ -233,11 +233,11 @@ fn namespace_label(route: &str, path: &str) -> String {
 
 /// The caller's request id if it is short and plain, else a random one.
 fn request_id(headers: &HeaderMap, entropy: &dyn Entropy) -> String {
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/+=".contains(&byte);
+    let is_legal_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/+=".contains(&byte);
     headers
         .get(REQUEST_ID)
         .and_then(|value| value.to_str().ok())
-        .filter(|id| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(legal))
+        .filter(|id| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_legal_byte))
         .map_or_else(|| format!("{:032x}", entropy.next_u128()), str::to_owned)
 }
 

@@ -69,12 +69,12 @@ impl Preferences {
 
 /// Waits up to `wait_ms` for an operation. With 0, responds with 202 even if it has ended.
 pub(super) async fn respond(tenant: &Tenant, operation: &Operation, wait_ms: u64) -> Reply {
-    let ended = match wait_ms {
+    let final_outcome = match wait_ms {
         0 => None,
         wait_ms => within_ms(wait_ms, operation.ended()).await,
     };
-    if let Some(ended) = ended {
-        return Ok(Json(ReportView::from_outcome(operation, &ended)?).into_response());
+    if let Some(final_outcome) = final_outcome {
+        return Ok(Json(ReportView::from_outcome(operation, &final_outcome)?).into_response());
     }
     let handle = Json(OperationHandle {
         status: OperationState::Running,
@@ -104,11 +104,11 @@ pub(super) async fn respond(tenant: &Tenant, operation: &Operation, wait_ms: u64
 /// `GET /v1/namespaces/{ns}/operations/{token}`: the status of an operation that returned 202.
 pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
     let operation = tenant.operation(&token)?;
-    let ended = operation.has_ended();
-    let result = match ended.as_deref() {
+    let final_outcome = operation.has_ended();
+    let result = match final_outcome.as_deref() {
         None => None,
-        Some(ended) if operation.is_compaction => Some(OperationResult::Compaction(
-            ReportView::from_outcome(&operation, ended)?,
+        Some(final_outcome) if operation.is_compaction => Some(OperationResult::Compaction(
+            ReportView::from_outcome(&operation, final_outcome)?,
         )),
         Some(OperationOutcome {
             outcome: Err(error),
@@ -119,12 +119,12 @@ pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
                 detail: ErrorReply::new(error, &token),
             },
         }),
-        Some(ended) => Some(OperationResult::Success {
-            success: ReportView::from_outcome(&operation, ended)?,
+        Some(final_outcome) => Some(OperationResult::Success {
+            success: ReportView::from_outcome(&operation, final_outcome)?,
         }),
     };
     let reply = OperationStatus {
-        finish_time: ended.as_ref().map(|ended| ended.at.to_rfc3339()),
+        finish_time: final_outcome.as_ref().map(|final_outcome| final_outcome.at.to_rfc3339()),
         status: if result.is_some() {
             OperationState::Finished
         } else {

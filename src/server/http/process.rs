@@ -100,8 +100,8 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
         (true, None) => (StatusCode::OK, "OK"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "degraded"),
     };
-    let unreadable = health.unreadable_namespaces.iter();
-    let unreadable = unreadable.map(|(name, object)| UnreadableNamespace {
+    let unreadable_namespaces = health.unreadable_namespaces.iter();
+    let unreadable_namespaces = unreadable_namespaces.map(|(name, object)| UnreadableNamespace {
         namespace: name.as_str(),
         object,
     });
@@ -124,7 +124,7 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
             rows: health.tail_rows,
         },
         unknown_outcomes: health.unknown_outcomes,
-        unreadable_namespaces: unreadable.collect(),
+        unreadable_namespaces: unreadable_namespaces.collect(),
         version: env!("CARGO_PKG_VERSION"),
     };
     (status, Json(body)).into_response()

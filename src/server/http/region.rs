@@ -5,11 +5,11 @@ use axum::http::uri::{PathAndQuery, Uri};
 
 /// Strips a region segment that precedes `/v1/` or `/v2/`.
 pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
-    let whole = request.uri().path_and_query();
-    let rest = whole.and_then(|whole| behind_region(whole.as_str()));
-    if let Some(rest) = rest.and_then(|rest| rest.parse::<PathAndQuery>().ok()) {
+    let full_path = request.uri().path_and_query();
+    let stripped_path = full_path.and_then(|full_path| path_after_region(full_path.as_str()));
+    if let Some(stripped_path) = stripped_path.and_then(|stripped_path| stripped_path.parse::<PathAndQuery>().ok()) {
         let mut parts = request.uri().clone().into_parts();
-        parts.path_and_query = Some(rest);
+        parts.path_and_query = Some(stripped_path);
         if let Ok(uri) = Uri::from_parts(parts) {
             *request.uri_mut() = uri;
         }
@@ -17,14 +17,14 @@ pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
     request
 }
 
-fn behind_region(path: &str) -> Option<&str> {
+fn path_after_region(path: &str) -> Option<&str> {
     let is_versioned = |path: &str| path.starts_with("/v1/") || path.starts_with("/v2/");
     if is_versioned(path) {
         return None;
     }
     let segment = path.strip_prefix('/')?;
-    let rest = &segment[segment.find('/')?..];
-    is_versioned(rest).then_some(rest)
+    let stripped_path = &segment[segment.find('/')?..];
+    is_versioned(stripped_path).then_some(stripped_path)
 }
 
 #[cfg(test)]

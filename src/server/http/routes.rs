@@ -82,13 +82,13 @@ pub fn routes() -> &'static [Route] {
 
 /// The routes of a path pattern.
 pub(super) fn routes_of(path: &str) -> &'static [Route] {
-    let rest = &routes()[routes().partition_point(|route| route.path < path)..];
-    &rest[..rest.partition_point(|route| route.path == path)]
+    let later_routes = &routes()[routes().partition_point(|route| route.path < path)..];
+    &later_routes[..later_routes.partition_point(|route| route.path == path)]
 }
 
 /// Builds the router, without middleware.
 pub(super) fn router() -> Router<AppState> {
-    let reserved = unserved::PATHS
+    let reserved_routes = unserved::RESERVED_PATHS
         .into_iter()
         .fold(table().router, |router, path| {
             router.route(path, any(unserved::not_implemented))
@@ -96,7 +96,7 @@ pub(super) fn router() -> Router<AppState> {
     // Other methods on these paths are not implemented yet.
     let router = [EXPORT, EXPORT_PAGES]
         .into_iter()
-        .fold(reserved, |router, path| {
+        .fold(reserved_routes, |router, path| {
             router.route(path, any(unserved::not_implemented))
         });
     router

@@ -33,10 +33,10 @@ use crate::runtime::{EventLoops, Shutdown};
 const REFUSALS_MAX: usize = 64;
 const REFUSAL_MS: u64 = 2_000;
 /// The first byte of a TLS handshake.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// Backoff after `accept` runs out of file descriptors or memory.
-const EXHAUSTED_MS: u64 = 1_000;
+const ACCEPT_BACKOFF_MS: u64 = 1_000;
 
 /// Executor for HTTP/2 streams. A connection may carry a hundred at once, so they are spread over all the runtime's workers.
 #[derive(Debug, Clone)]
@@ -108,26 +108,26 @@ pub async fn serve(
     let message = format!(
         "the server is at its limit of {max_connections} connections (`server.max_connections`)"
     );
-    let full = refusal(
+    let at_capacity_router = refusal(
         Error::new(ErrorKind::Unavailable, Code::TooManyConnections, message)
             .with_retry_after_ms(1_000),
     );
     let (graceful, stopping) = (GracefulShutdown::new(), Shutdown::new());
     let mut connections = JoinSet::new();
-    let accepting = async {
+    let accept_loop = async {
         loop {
             let stream = accept(&socket).await;
             while connections.try_join_next().is_some() {}
-            let admitted = Arc::clone(&open)
+            let admission = Arc::clone(&open)
                 .try_acquire_owned()
                 .map(|permit| (permit, &router, u64::MAX));
-            let admitted = admitted.or_else(|_| {
+            let admission = admission.or_else(|_| {
                 Arc::clone(&refusals)
                     .try_acquire_owned()
-                    .map(|permit| (permit, &full, REFUSAL_MS))
+                    .map(|permit| (permit, &at_capacity_router, REFUSAL_MS))
             });
             // Deregister the socket from this event loop to move it to another.
-            let (Ok((permit, router, lifetime_ms)), Ok(stream)) = (admitted, stream.into_std())
+            let (Ok((permit, router, lifetime_ms)), Ok(stream)) = (admission, stream.into_std())
             else {
                 continue;
             };
@@ -138,23 +138,23 @@ pub async fn serve(
                 watcher: graceful.watcher(),
                 stopping: stopping.clone(),
             };
-            let assigned = loops.assign();
-            let runtime = assigned.runtime.clone();
+            let loop_assignment = loops.assign();
+            let runtime = loop_assignment.runtime.clone();
             let task = RepollFuture::new(async move {
-                let _assigned = assigned;
+                let _loop_assignment = loop_assignment;
                 let (Ok(stream), activity) =
                     (TcpStream::from_std(stream), Arc::<Activity>::default())
                 else {
                     return;
                 };
-                let served = connection.serve(Socket {
+                let serve_connection = connection.serve(Socket {
                     stream,
                     activity: Arc::clone(&activity),
                     _permit: permit,
                 });
                 tokio::select! {
                     biased;
-                    ended = within_ms(lifetime_ms, served) => if let Some(Err(error)) = ended {
+                    ended = within_ms(lifetime_ms, serve_connection) => if let Some(Err(error)) = ended {
                         tracing::trace!(error = error.to_string(), "connection failed");
                     },
                     () = activity.stalled(idle_timeout_ms) => {}
@@ -163,15 +163,15 @@ pub async fn serve(
             connections.spawn_on(task, &runtime);
         }
     };
-    let reloading = async {
+    let tls_reload_loop = async {
         match &tls {
             Some(tls) => tls.follow().await,
             None => std::future::pending().await,
         }
     };
     tokio::select! {
-        () = accepting => {}
-        () = reloading => {}
+        () = accept_loop => {}
+        () = tls_reload_loop => {}
         () = stop => {}
     }
     drop(socket);
@@ -199,11 +199,11 @@ impl Connection {
             },
         };
         let service = hyper::service::service_fn(move |request: Request<_>| {
-            let running = activity.begin_request();
+            let request_guard = activity.begin_request();
             router
                 .clone()
                 .oneshot(without_region(request.map(Body::new)))
-                .inspect_ok(move |_| drop(running))
+                .inspect_ok(move |_| drop(request_guard))
         });
         let connection = self
             .builder
@@ -218,10 +218,10 @@ async fn handshake(
     socket: Socket,
     router: Router,
 ) -> io::Result<(Box<dyn Transport>, Router)> {
-    let mut first = [0];
-    socket.stream.peek(&mut first).await?;
-    Ok(match first {
-        [HANDSHAKE] => (Box::new(tls.accept(socket).await?), router),
+    let mut first_byte = [0];
+    socket.stream.peek(&mut first_byte).await?;
+    Ok(match first_byte {
+        [TLS_HANDSHAKE_BYTE] => (Box::new(tls.accept(socket).await?), router),
         _ => (
             Box::new(socket),
             refusal(Error::invalid(
@@ -250,7 +250,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
             Err(error) => {
                 let error = error.to_string();
                 tracing::error!(error, "cannot accept connections");
-                sleep_ms(EXHAUSTED_MS).await;
+                sleep_ms(ACCEPT_BACKOFF_MS).await;
             }
         }
     }

@@ -59,12 +59,12 @@ fn wants_events(headers: &HeaderMap) -> bool {
     let types = values
         .flat_map(|value| value.split(','))
         .map(|range| range.split(';').next().unwrap_or_default().trim());
-    let mut known = types.filter(|name| {
+    let mut known_types = types.filter(|name| {
         [EVENT_STREAM, "application/json"]
             .iter()
             .any(|known| name.eq_ignore_ascii_case(known))
     });
-    known
+    known_types
         .next()
         .is_some_and(|first| first.eq_ignore_ascii_case(EVENT_STREAM))
 }
@@ -140,13 +140,13 @@ impl Upgrade {
         let Self(upgrade, caller) = self;
         upgrade.on_upgrade(move |mut socket| async move {
             let (code, reason) = serve_messages(&mut socket, &caller, &handler).await;
-            let close = Message::Close(Some(CloseFrame {
+            let close_message = Message::Close(Some(CloseFrame {
                 code,
                 reason: reason.into(),
             }));
             // The peer may be gone. Closing the sink also answers a close of its own.
             let _ = within_ms(IDLE_MS, async {
-                (socket.send(close).await, socket.close().await)
+                (socket.send(close_message).await, socket.close().await)
             })
             .await;
         })
@@ -165,17 +165,17 @@ where
     let service = caller.service();
     let mut idle_ms = 0;
     loop {
-        let received = tokio::select! {
+        let incoming_message = tokio::select! {
             biased;
             () = service.draining() => return (close_code::AWAY, "the server is shutting down"),
-            received = within_ms(PING_MS, socket.recv()) => received,
+            incoming_message = within_ms(PING_MS, socket.recv()) => incoming_message,
         };
-        idle_ms = match &received {
+        idle_ms = match &incoming_message {
             None => idle_ms + PING_MS,
             Some(Some(Ok(Message::Pong(payload)))) if payload == PING => idle_ms,
             Some(_) => 0,
         };
-        let bytes = match received {
+        let bytes = match incoming_message {
             None if idle_ms >= SOCKET_IDLE_MS => {
                 return (close_code::NORMAL, "idle for five minutes");
             }
@@ -202,13 +202,13 @@ where
                 handler(caller.renew().await?, started, caller.payload(bytes).await?).await?;
             Ok((caller.charge_response(messages.bytes)?, messages.ranges))
         };
-        let timed_out = || {
+        let timeout_error = || {
             Err(
                 Error::unavailable(format!("the query timed out after {limit_ms} ms"))
                     .with_retry_after_ms(1_000),
             )
         };
-        let reply = within_ms(limit_ms, reply).await.unwrap_or_else(timed_out);
+        let reply = within_ms(limit_ms, reply).await.unwrap_or_else(timeout_error);
         let is_revoked = reply
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::Unauthenticated);

@@ -56,14 +56,14 @@ impl Tls {
 
     /// Reloads at an interval, for ever, and logs each distinct failure once. Cancel safe.
     pub(super) async fn follow(&self) {
-        let mut last = None;
+        let mut last_outcome = None;
         loop {
             sleep_ms(RELOAD_MS).await;
             let failure = self.reload().await.err().map(|error| error.chain());
-            if let Some(error) = failure.as_ref().filter(|_| failure != last) {
+            if let Some(error) = failure.as_ref().filter(|_| failure != last_outcome) {
                 tracing::warn!(error, "keeping the earlier TLS certificates");
             }
-            last = failure;
+            last_outcome = failure;
         }
     }
 
@@ -110,21 +110,21 @@ impl Files {
                 let verifier =
                     WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build();
                 builder.with_client_cert_verifier(verifier.map_err(|error| {
-                    invalid("tls.client_ca", "has no usable authority").with_source(error)
+                    invalid_setting("tls.client_ca", "has no usable authority").with_source(error)
                 })?)
             }
         };
         // The parser's error could quote a line of the key.
         let key = PrivateKeyDer::from_pem_slice(without_bom(&self.key));
         let key = key.map_err(|_| {
-            invalid(
+            invalid_setting(
                 "tls.key",
                 "has no private key: expected unencrypted PEM, beginning with `-----BEGIN`",
             )
         })?;
         let config = builder.with_single_cert(certificates("tls.cert", &self.cert)?, key);
         let mut config = config.map_err(|error| {
-            invalid(
+            invalid_setting(
                 "tls.key",
                 "does not fit the first certificate of `tls.cert`",
             )
@@ -140,14 +140,14 @@ async fn read(setting: &str, path: &Option<String>) -> Result<Option<Vec<u8>>> {
         return Ok(None);
     };
     if path.contains("-----BEGIN") {
-        return Err(invalid(
+        return Err(invalid_setting(
             setting,
             "holds PEM text: expected the path of a file",
         ));
     }
     let bytes = tokio::fs::read(path).await;
     bytes.map(Some).map_err(|error| {
-        invalid(setting, &format!("names `{path}`, which cannot be read")).with_source(error)
+        invalid_setting(setting, &format!("names `{path}`, which cannot be read")).with_source(error)
     })
 }
 
@@ -155,7 +155,7 @@ fn certificates(setting: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>
     let chain = CertificateDer::pem_slice_iter(without_bom(pem)).collect::<Result<Vec<_>, _>>();
     let chain = chain.ok().filter(|chain| !chain.is_empty());
     chain.ok_or_else(|| {
-        invalid(
+        invalid_setting(
             setting,
             "has no certificate: expected PEM, beginning with `-----BEGIN CERTIFICATE-----`",
         )
@@ -166,7 +166,7 @@ fn without_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
 }
 
-fn invalid(setting: &str, problem: &str) -> Error {
+fn invalid_setting(setting: &str, problem: &str) -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
         Code::InvalidConfig,

@@ -7,7 +7,7 @@ use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind};
 
 /// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
-pub(super) const PATHS: [&str; 4] = [
+pub(super) const RESERVED_PATHS: [&str; 4] = [
     "/v1/namespaces/{ns}/query",
     "/v1/namespaces/{ns}/vectors",
     "/v1/admin/replication",

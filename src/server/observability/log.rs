@@ -97,8 +97,8 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     if let Some((level, word)) = misspelling.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
         return Err(format!("`{word}`: expected `{level}`?"));
     }
-    let parsed = EnvFilter::builder().parse(silence_foyer(&targets::expand(filter)));
-    parsed.map_err(|error| format!("`{filter}`: {error}"))
+    let parsed_filter = EnvFilter::builder().parse(silence_foyer(&targets::expand(filter)));
+    parsed_filter.map_err(|error| format!("`{filter}`: {error}"))
 }
 
 /// Parses `log.level`. A bare word must be a level; otherwise `inf` would be accepted as a target.

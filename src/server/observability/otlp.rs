@@ -54,16 +54,16 @@ impl Export {
             metrics: metrics.clone(),
             is_failing: AtomicBool::new(false),
         };
-        let number = |name| environment.get(name)?.parse::<u32>().ok();
-        let staging = StagingProcessor::start(
+        let env_number = |name| environment.get(name)?.parse::<u32>().ok();
+        let staging_processor = StagingProcessor::start(
             BatchSpanProcessor::builder(exporter).build(),
-            number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(DEFAULT_QUEUE_SPANS) as usize,
-            number("OTEL_BSP_SCHEDULE_DELAY")
+            env_number("OTEL_BSP_MAX_QUEUE_SIZE").unwrap_or(DEFAULT_QUEUE_SPANS) as usize,
+            env_number("OTEL_BSP_SCHEDULE_DELAY")
                 .map_or(STAGING_MS_MAX, |ms| u64::from(ms).clamp(1, STAGING_MS_MAX)),
         );
         let builder = SdkTracerProvider::builder()
             .with_resource(resource(environment))
-            .with_span_processor(staging);
+            .with_span_processor(staging_processor);
         install_tracer(builder).map(Self)
     }
 }

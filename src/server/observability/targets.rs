@@ -28,44 +28,44 @@ const COVERED_MODULES: [(&str, &str); 9] = [
 
 /// Adds directives for the modules behind each target. They come first, so that explicit ones override them.
 pub(super) fn expand(filter: &str) -> String {
-    let explicit = filter.split(',').map(str::trim);
-    let paths = explicit
+    let explicit_directives = filter.split(',').map(str::trim);
+    let paths = explicit_directives
         .clone()
         .filter_map(|directive| directive.strip_prefix("elacsym::"));
-    let implied: Vec<String> = paths.flat_map(aliases).collect();
+    let implied_directives: Vec<String> = paths.flat_map(aliases).collect();
     let mut directives = Vec::new();
     for (target, module) in COVERED_MODULES {
-        let sources = implied.iter().map(String::as_str).chain(explicit.clone());
+        let sources = implied_directives.iter().map(String::as_str).chain(explicit_directives.clone());
         directives.extend(sources.filter_map(|directive| retarget(directive, target, module)));
     }
-    directives.extend(implied);
+    directives.extend(implied_directives);
     directives.push(filter.to_owned());
     directives.join(",")
 }
 
 /// Replaces `target` by `module` in a directive that names it or one of its submodules.
 fn retarget(directive: &str, target: &str, module: &str) -> Option<String> {
-    let rest = directive.strip_prefix(target)?;
-    let is_whole_name = split_module(rest).0.is_empty();
-    is_whole_name.then(|| format!("{module}{rest}"))
+    let suffix = directive.strip_prefix(target)?;
+    let is_whole_name = split_module(suffix).0.is_empty();
+    is_whole_name.then(|| format!("{module}{suffix}"))
 }
 
 /// The directives that `elacsym::{directive}` implies. Those for modules that do not exist match nothing.
 fn aliases(directive: &str) -> Vec<String> {
     match split_module(directive) {
-        ("namespace", rest) => {
-            let nested = NAMESPACE_MODULES
+        ("namespace", suffix) => {
+            let nested_targets = NAMESPACE_MODULES
                 .iter()
-                .map(|module| format!("elacsym_engine::{module}{rest}"));
-            let top_level = rest
+                .map(|module| format!("elacsym_engine::{module}{suffix}"));
+            let top_level_target = suffix
                 .strip_prefix("::")
                 .filter(|child| NAMESPACE_MODULES.contains(&split_module(child).0))
                 .map(|child| format!("elacsym_engine::{child}"));
-            nested.chain(top_level).collect()
+            nested_targets.chain(top_level_target).collect()
         }
-        ("cli", rest) => vec![format!("elacsym_engine::db{rest}")],
-        ("telemetry", rest) => vec![
-            format!("elacsym::observability{rest}"),
+        ("cli", suffix) => vec![format!("elacsym_engine::db{suffix}")],
+        ("telemetry", suffix) => vec![
+            format!("elacsym::observability{suffix}"),
             format!("elacsym_engine::{directive}"),
         ],
         _ => vec![format!("elacsym_engine::{directive}")],

@@ -138,7 +138,7 @@ async fn numbered_arrow_load_cannot_overwrite_a_changed_document() {
 }
 
 #[tokio::test]
-async fn load_with_its_key_is_resumed_after_its_documents_have_changed() {
+async fn keyed_load_resumes_after_its_documents_have_changed() {
     let (app, headers) = (app(&[]).await, [NDJSON[0], ("idempotency-key", "k")]);
     let start = format!("{{\"t\":\"a\"}}\n{{\"t\":\"b\"{}", " ".repeat(9 << 20));
     let (status, answer) = load(&app, NUMBERED, &headers, start.clone()).await;

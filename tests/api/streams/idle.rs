@@ -106,7 +106,7 @@ async fn idle_feeds_of_a_namespace_share_one_poll_that_counts_as_no_query() {
 }
 
 #[tokio::test]
-async fn quiet_websocket_is_pinged_and_closed_five_minutes_after_the_last_sign_of_its_client() {
+async fn idle_websocket_is_pinged_and_closed_after_five_minutes_of_client_silence() {
     let rig = Rig::new();
     serving(rig.app.clone(), async |address| {
         let socket = connect(&address, "/v1/namespaces/t/query/stream", &[]).await;

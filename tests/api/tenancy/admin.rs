@@ -8,7 +8,7 @@ use crate::rig::{START, assert_includes};
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 #[tokio::test]
-async fn tenants_are_created_listed_and_changed_under_both_addresses() {
+async fn tenants_are_created_listed_and_changed_under_both_path_prefixes() {
     for base in [TENANTS, "/admin/namespaces"] {
         let mut server = Server::new().await;
         let created = server.admin("POST", base, json!({"id": "b", "name": "Beta Ltd", "quotas": {"tier": "Free", "max_batch_size": 5}})).await;
@@ -222,7 +222,7 @@ async fn wrong_admin_request_names_its_cause_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn status_reaches_other_servers_with_their_next_refresh() {
+async fn tenant_status_reaches_other_servers_with_their_next_refresh() {
     let mut first = Server::new().await;
     let second = first.another().await;
     first.write(upsert([1])).await.ok();

@@ -247,7 +247,7 @@ async fn audience_may_be_in_another_claim_and_issuers_and_audiences_may_be_sever
 }
 
 #[tokio::test]
-async fn both_names_of_ed25519_work_in_tokens_and_keys() {
+async fn eddsa_and_ed25519_are_synonyms_in_tokens_and_keys() {
     for (of_key, status) in [
         ("EdDSA", 200),
         ("Ed25519", 200),

@@ -195,7 +195,7 @@ async fn mutual_tls_admits_only_certificates_of_its_authority() {
 }
 
 #[tokio::test]
-async fn wrong_tls_file_is_named_at_the_start_and_at_a_reload() {
+async fn invalid_tls_file_is_named_at_startup_and_on_reload() {
     let (dir, authority) = (tempfile::tempdir().expect("a folder"), Authority::new("a"));
     let ([cert, key], [_, other_key]) = (authority.issue(), authority.issue());
     let windows = |pem: &String| format!("\u{feff}{}", pem.replace('\n', "\r\n"));

@@ -276,7 +276,7 @@ async fn unknown_key_id_refetches_the_jwks_url_at_a_limited_rate() {
 }
 
 #[tokio::test]
-async fn wrong_settings_for_tokens_are_named_at_the_start() {
+async fn invalid_token_settings_are_named_at_startup() {
     for (jwks, rule, cause) in [
         ("missing.json", "a=read:*", "cannot read `missing.json`"),
         ("Cargo.toml", "a=read:*", "signing keys"),

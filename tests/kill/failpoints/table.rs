@@ -283,7 +283,7 @@ const MEANINGLESS: &[(FailPoint, Action, &str)] = &[
 const NO_WRITE: &str = "a read of blocks changes nothing, wherever it ends";
 
 #[test]
-fn table_covers_or_exempts_every_failpoint_and_action() {
+fn every_failpoint_and_action_has_a_test_case_or_an_exemption() {
     for point in FailPoint::ALL {
         for action in Action::ALL {
             let order = format!("{}={}@", point.name(), action.name());

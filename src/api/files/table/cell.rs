@@ -17,7 +17,7 @@ pub(super) enum Style {
 }
 
 impl Style {
-    pub(super) const BOTH: [Self; 2] = [Self::Point, Self::Comma];
+    pub(super) const ALL: [Self; 2] = [Self::Point, Self::Comma];
 
     /// The decimal separator and the thousands separator.
     fn separators(self) -> (char, char) {
@@ -80,8 +80,8 @@ fn strip_grouping(integer_part: &str, group: char) -> Option<String> {
         return Some(integer_part.to_owned());
     }
     let mut groups = integer_part.split(group);
-    let first = groups.next()?;
-    let is_grouped = (1..=3).contains(&first.len()) && groups.all(|group| group.len() == 3);
+    let first_group = groups.next()?;
+    let is_grouped = (1..=3).contains(&first_group.len()) && groups.all(|group| group.len() == 3);
     is_grouped.then(|| integer_part.replace(group, ""))
 }
 
@@ -134,8 +134,8 @@ pub(super) fn date(text: &str, order: DateOrder) -> Option<RawValue> {
         None => (text, None),
     };
     let sign = date.chars().find(|sign| !sign.is_ascii_digit())?;
-    let parts: Vec<&str> = date.split(sign).collect();
-    let &[a, b, c] = parts.as_slice() else {
+    let date_fields: Vec<&str> = date.split(sign).collect();
+    let &[a, b, c] = date_fields.as_slice() else {
         return None;
     };
     let (year, month, day) = match (order, sign) {
@@ -148,12 +148,12 @@ pub(super) fn date(text: &str, order: DateOrder) -> Option<RawValue> {
         return None;
     }
     let date = NaiveDate::from_ymd_opt(year.parse().ok()?, month.parse().ok()?, day.parse().ok()?)?;
-    let iso = match time {
+    let iso_text = match time {
         None => date.to_string(),
         Some(time) => format!("{date}T{}", normalize_time(time)?),
     };
     // The common datetime parser validates the rest of the time.
-    Some(RawValue::String(Arc::from(iso)))
+    Some(RawValue::String(Arc::from(iso_text)))
 }
 
 /// Reads `31 Mar 2024`, `March 31, 2024` and the like.
@@ -172,10 +172,10 @@ fn date_with_name(text: &str) -> Option<RawValue> {
         "november",
         "december",
     ];
-    let mut parts = text
+    let mut date_fields = text
         .split([' ', '-', ',', '.'])
         .filter(|part| !part.is_empty());
-    let (a, b, year) = (parts.next()?, parts.next()?, parts.next()?);
+    let (a, b, year) = (date_fields.next()?, date_fields.next()?, date_fields.next()?);
     let parse_month = |name: &str| {
         let name = name.to_lowercase();
         let is_name = |month: &str| name.len() >= 3 && month.starts_with(&name);
@@ -186,18 +186,18 @@ fn date_with_name(text: &str) -> Option<RawValue> {
         (None, Some(month)) => (month, a),
         _ => return None,
     };
-    let is_complete = parts.next().is_none() && year.len() == 4;
+    let is_complete = date_fields.next().is_none() && year.len() == 4;
     let date = NaiveDate::from_ymd_opt(year.parse().ok()?, month as u32 + 1, day.parse().ok()?)?;
     is_complete.then(|| RawValue::String(Arc::from(date.to_string())))
 }
 
 /// Normalizes a time such as `9:05` or `9:05 PM` to a two-digit hour on the 24-hour clock.
 fn normalize_time(time: &str) -> Option<String> {
-    let upper = time.to_ascii_uppercase();
-    let (clock, hour_offset) = match (upper.strip_suffix("AM"), upper.strip_suffix("PM")) {
+    let uppercase_time = time.to_ascii_uppercase();
+    let (clock, hour_offset) = match (uppercase_time.strip_suffix("AM"), uppercase_time.strip_suffix("PM")) {
         (Some(clock), _) => (clock.trim_end(), Some(0)),
         (_, Some(clock)) => (clock.trim_end(), Some(12)),
-        _ => (upper.as_str(), None),
+        _ => (uppercase_time.as_str(), None),
     };
     let (hour, rest) = clock.split_once(':')?;
     let hour: u32 = hour.parse().ok()?;

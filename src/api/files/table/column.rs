@@ -24,7 +24,7 @@ pub(super) struct Column {
 impl Column {
     /// Parses a fraction in a column of integers, for which the load may widen the attribute.
     pub(super) fn fraction(&self, cell: &str, style: Style, separator: u8) -> Option<RawValue> {
-        let [point, comma] = Style::BOTH.map(|style| cell::number(cell.trim(), style));
+        let [point, comma] = Style::ALL.map(|style| cell::number(cell.trim(), style));
         // Integers are no evidence for the decimal separator: `1.500` may be 1500.
         let is_ambiguous = separator == b';' && point.zip(comma).is_some_and(|(a, b)| a != b);
         let number = cell::number(cell.trim(), style)?;
@@ -47,18 +47,18 @@ pub(super) enum Kind {
 }
 
 /// Case-insensitive markers for a missing value in a non-text column.
-const MISSING: [&str; 13] = [
+const MISSING_MARKERS: [&str; 13] = [
     "na", "n/a", "#n/a", "nan", "null", "none", "nat", "-", "#div/0!", "#value!", "#ref!",
     "#name?", "#num!",
 ];
 
 /// Currency and unit symbols.
-const UNITS: [char; 5] = ['$', '€', '£', '¥', '%'];
+const UNIT_SYMBOLS: [char; 5] = ['$', '€', '£', '¥', '%'];
 
 /// Whether a cell has no value.
 fn is_missing(cell: &str) -> bool {
     let cell = cell.trim();
-    cell.is_empty() || MISSING.iter().any(|word| word.eq_ignore_ascii_case(cell))
+    cell.is_empty() || MISSING_MARKERS.iter().any(|word| word.eq_ignore_ascii_case(cell))
 }
 
 impl Kind {
@@ -156,7 +156,7 @@ pub(super) fn infer_columns(
     for (at, name) in names.iter().enumerate() {
         let (name, is_id) = name.clone().unwrap_or_else(|| (Arc::from(""), false));
         let cells = move || rows.iter().map(move |row| row.cell(at));
-        let known = if is_id {
+        let declared_or_existing_kind = if is_id {
             options
                 .text_ids
                 .map(|is_text| if is_text { Kind::Text } else { Kind::Int })
@@ -166,7 +166,7 @@ pub(super) fn infer_columns(
                 .get(&*name)
                 .and_then(|kind| known_kind(*kind, cells, options))
         };
-        let kind = match known {
+        let kind = match declared_or_existing_kind {
             Some(kind) => kind,
             // Reject a stray row, such as a trailing total, rather than turn all ids into strings.
             None if is_id && has_mostly_integers(cells, style) => Kind::Int,
@@ -249,10 +249,10 @@ fn infer_kind<'a, I: Iterator<Item = &'a str>>(
         ));
     }
     let is_amount = |cell: &str| {
-        let bare = cell
+        let without_unit = cell
             .trim()
-            .trim_matches(|sign: char| UNITS.contains(&sign) || sign == ' ');
-        bare.len() < cell.trim().len() && cell::number(bare, style).is_some()
+            .trim_matches(|sign: char| UNIT_SYMBOLS.contains(&sign) || sign == ' ');
+        without_unit.len() < cell.trim().len() && cell::number(without_unit, style).is_some()
     };
     if present_cells().all(is_amount) {
         notes.push(format!(
@@ -311,7 +311,7 @@ fn detect_date_order<'a, I: Iterator<Item = &'a str>>(
     cells: &impl Fn() -> I,
     options: &TableOptions,
 ) -> Option<DateOrder> {
-    let fits = |order: DateOrder| {
+    let fits_order = |order: DateOrder| {
         let mut dates = cells().map(str::trim).filter(|cell| !cell.is_empty());
         dates.all(|cell| Kind::Date(order).read(cell, Style::Point).is_some())
     };
@@ -319,10 +319,10 @@ fn detect_date_order<'a, I: Iterator<Item = &'a str>>(
     if !has_values {
         return None;
     }
-    if fits(DateOrder::YearMonthDay) {
+    if fits_order(DateOrder::YearMonthDay) {
         return Some(DateOrder::YearMonthDay);
     }
-    match (fits(DateOrder::DayMonthYear), fits(DateOrder::MonthDayYear)) {
+    match (fits_order(DateOrder::DayMonthYear), fits_order(DateOrder::MonthDayYear)) {
         (true, true) => options.day_first.map(|day_first| {
             if day_first {
                 DateOrder::DayMonthYear
@@ -384,24 +384,24 @@ enum StyleEvidence {
 }
 
 fn style_evidence(at: usize, rows: &[Row]) -> StyleEvidence {
-    let (mut fits, mut ambiguous_cell) = ([true; 2], None);
+    let (mut fits_style, mut ambiguous_cell) = ([true; 2], None);
     for row in rows {
         let cell = row.cell(at).trim();
         if is_missing(cell) {
             continue;
         }
-        let read = Style::BOTH.map(|style| cell::number(cell, style));
-        for (fits, read) in fits.iter_mut().zip(&read) {
-            *fits &= read.is_some();
+        let number_by_style = Style::ALL.map(|style| cell::number(cell, style));
+        for (fits, number) in fits_style.iter_mut().zip(&number_by_style) {
+            *fits &= number.is_some();
         }
-        if fits == [false; 2] {
+        if fits_style == [false; 2] {
             return StyleEvidence::Nothing;
         }
-        if read[0] != read[1] && ambiguous_cell.is_none() {
+        if number_by_style[0] != number_by_style[1] && ambiguous_cell.is_none() {
             ambiguous_cell = Some((cell.to_owned(), row.line));
         }
     }
-    match (fits, ambiguous_cell) {
+    match (fits_style, ambiguous_cell) {
         ([true, false], _) => StyleEvidence::Point,
         ([false, true], _) => StyleEvidence::Comma,
         (_, Some(cell)) => StyleEvidence::Either(cell),

@@ -26,7 +26,7 @@ pub(super) fn piece_end(
     text: &[u8],
     separator: u8,
     width: Option<usize>,
-    is_rest: bool,
+    is_last_window: bool,
 ) -> Result<(usize, u64)> {
     // The first piece is the sample for the types of the columns.
     let memory_max = width.map_or(2 * PIECE_MEMORY_BYTES, |_| PIECE_MEMORY_BYTES);
@@ -37,7 +37,7 @@ pub(super) fn piece_end(
             end += 1;
             continue;
         }
-        let Some(row) = row_at(text, end, separator, is_rest) else {
+        let Some(row) = row_at(text, end, separator, is_last_window) else {
             break;
         };
         (width, n_rows) = (width.max(row.n_cells), n_rows + 1);
@@ -51,9 +51,9 @@ pub(super) fn piece_end(
 }
 
 /// Measures the row at `start`; `None` if it is incomplete. A quoted line break does not end a row.
-fn row_at(text: &[u8], start: usize, separator: u8, is_rest: bool) -> Option<RowExtent> {
+fn row_at(text: &[u8], start: usize, separator: u8, is_last_window: bool) -> Option<RowExtent> {
     let has_mark = start == 0 && text.starts_with(BYTE_ORDER_MARK);
-    let mut at = if has_mark {
+    let mut offset = if has_mark {
         BYTE_ORDER_MARK.len()
     } else {
         start
@@ -61,21 +61,21 @@ fn row_at(text: &[u8], start: usize, separator: u8, is_rest: bool) -> Option<Row
     let (mut n_cells, mut list_bytes) = (1, 0);
     // `may_open` holds at the start of a cell, and after a closing quote: a doubled quote is an escape.
     let (mut is_quoted, mut may_open) = (false, true);
-    while at < text.len() {
-        let byte = text[at];
-        at += 1;
+    while offset < text.len() {
+        let byte = text[offset];
+        offset += 1;
         match byte {
             b'"' => {
                 list_bytes += QUOTE_BYTES;
                 (is_quoted, may_open) = (!is_quoted && may_open, is_quoted);
             }
-            b'\n' | b'\r' if !is_quoted => return Some(extent(start, at, n_cells, list_bytes)),
+            b'\n' | b'\r' if !is_quoted => return Some(extent(start, offset, n_cells, list_bytes)),
             _ if byte == separator && !is_quoted => (n_cells, may_open) = (n_cells + 1, true),
             b',' => (list_bytes, may_open) = (list_bytes + COMMA_BYTES, false),
             _ => may_open = false,
         }
     }
-    is_rest.then(|| extent(start, at, n_cells, list_bytes))
+    is_last_window.then(|| extent(start, offset, n_cells, list_bytes))
 }
 
 fn extent(start: usize, end: usize, n_cells: usize, list_bytes: u64) -> RowExtent {

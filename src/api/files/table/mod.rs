@@ -81,7 +81,7 @@ struct RawPiece {
 #[derive(Debug)]
 struct Layout {
     /// Index of the id column.
-    id_at: Option<usize>,
+    id_index: Option<usize>,
     separator: u8,
     columns: Vec<Column>,
     style: cell::Style,
@@ -128,7 +128,7 @@ impl Table {
 
     /// Bytes of input that wait for their piece.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.buffer.text.len() + self.next.as_ref().map_or(0, |next| next.text.len())
+        self.buffer.text.len() + self.next.as_ref().map_or(0, |piece| piece.text.len())
     }
 
     /// Cuts off the next piece, and returns the memory for its documents in bytes. Errors: as [`Self::piece`].
@@ -137,19 +137,19 @@ impl Table {
             let mut known_separator = self.layout.as_ref().map(|layout| layout.separator);
             let width = self.layout.as_ref().map(|layout| layout.columns.len());
             let mut memory = 0;
-            let cut = self.buffer.cut(is_eof, |text, is_rest| {
+            let piece_text = self.buffer.cut(is_eof, |text, is_last_window| {
                 let separator = *known_separator.get_or_insert_with(|| sniff::separator(text));
                 let end;
-                (end, memory) = cut::piece_end(text, separator, width, is_rest)?;
+                (end, memory) = cut::piece_end(text, separator, width, is_last_window)?;
                 Ok(end)
             })?;
-            self.next = cut.zip(known_separator).map(|(text, separator)| RawPiece {
+            self.next = piece_text.zip(known_separator).map(|(text, separator)| RawPiece {
                 text,
                 separator,
                 memory,
             });
         }
-        Ok(self.next.as_ref().map_or(0, |next| next.memory))
+        Ok(self.next.as_ref().map_or(0, |piece| piece.memory))
     }
 
     /// Returns the next piece and its source text; `is_eof` marks the end of input.
@@ -192,7 +192,7 @@ impl Table {
             column::infer_columns(&names, rows, separator, &self.options, &mut self.notes)?;
         let mut names = header.record.iter().skip(1).peekable();
         Ok(Layout {
-            id_at: columns.iter().position(|column| column.is_id),
+            id_index: columns.iter().position(|column| column.is_id),
             separator,
             columns,
             style,
@@ -202,9 +202,9 @@ impl Table {
 
     /// The names of the columns.
     fn headings(&self, header: &Row, rows: &[Row]) -> Result<Vec<Heading>> {
-        let trimmed = |at: usize| cell::text(header.cell(at).trim());
+        let trimmed_cell = |index: usize| cell::text(header.cell(index).trim());
         let n_columns = header.record.len();
-        let header_cells: Vec<&str> = (0..n_columns).map(trimmed).collect();
+        let header_cells: Vec<&str> = (0..n_columns).map(trimmed_cell).collect();
         let location = format!("line {}", header.line);
         let ids =
             self.options
@@ -212,17 +212,17 @@ impl Table {
                 .find_id_column(&header_cells, self.options.numbered, &location)?;
         let mut used_names = BTreeSet::new();
         let mut names = Vec::with_capacity(n_columns);
-        for at in 0..n_columns {
-            if Some(at) == ids {
+        for index in 0..n_columns {
+            if Some(index) == ids {
                 names.push(Some((Arc::from("id"), true)));
                 continue;
             }
-            let name = match trimmed(at) {
-                "" if rows.iter().all(|row| row.cell(at).trim().is_empty()) => {
+            let name = match trimmed_cell(index) {
+                "" if rows.iter().all(|row| row.cell(index).trim().is_empty()) => {
                     names.push(None);
                     continue;
                 }
-                "" => format!("column_{}", at + 1).into(),
+                "" => format!("column_{}", index + 1).into(),
                 name => self.resolve_attribute_name(self.options.names.of(&Arc::from(name))),
             };
             // The write would refuse it too, but only after every row had repeated it.
@@ -276,27 +276,27 @@ impl Table {
 
 fn parse_row(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Document, String> {
     let columns = &layout.columns;
-    let surplus = (columns.len()..row.record.len()).find(|at| !row.cell(*at).trim().is_empty());
-    if let Some(at) = surplus {
+    let surplus_cell_index = (columns.len()..row.record.len()).find(|index| !row.cell(*index).trim().is_empty());
+    if let Some(index) = surplus_cell_index {
         return Err(format!(
             "expected {} columns, found {}: quote values that contain the separator",
             columns.len(),
-            at + 1
+            index + 1
         ));
     }
     let columns = &columns[..columns.len().min(row.record.len())];
     let mut id = layout
-        .id_at
+        .id_index
         .map_or(RawValue::Uint(number), |_| RawValue::Null);
     let mut attributes = Vec::with_capacity(columns.len());
-    for (at, column) in columns.iter().enumerate() {
+    for (index, column) in columns.iter().enumerate() {
         if column.is_empty {
             continue;
         }
         let text = if layout.is_spaced {
-            row.cell(at).trim_start()
+            row.cell(index).trim_start()
         } else {
-            row.cell(at)
+            row.cell(index)
         };
         let value = column.kind.read(text, layout.style);
         let value = value.or_else(|| column.fraction(text, layout.style, layout.separator));
@@ -330,9 +330,9 @@ struct Row {
 
 impl Row {
     /// The text of a cell; empty beyond the last one.
-    fn cell(&self, at: usize) -> &str {
+    fn cell(&self, index: usize) -> &str {
         // The input is valid UTF-8.
-        let bytes = self.record.get(at).unwrap_or_default();
+        let bytes = self.record.get(index).unwrap_or_default();
         std::str::from_utf8(bytes).unwrap_or_default()
     }
 
@@ -353,10 +353,10 @@ fn parse_rows(text: &[u8], separator: u8, lines_before: u64) -> Vec<Row> {
     while reader.read_byte_record(&mut record).unwrap_or(false) {
         let line = record.position().map_or(1, csv::Position::line);
         // A clone would have the capacity of the largest row so far.
-        let mut exact = ByteRecord::with_capacity(record.as_slice().len(), record.len());
-        exact.extend(&record);
+        let mut exact_size_record = ByteRecord::with_capacity(record.as_slice().len(), record.len());
+        exact_size_record.extend(&record);
         rows.push(Row {
-            record: exact,
+            record: exact_size_record,
             line: lines_before + line,
         });
     }

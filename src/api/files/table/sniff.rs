@@ -16,7 +16,7 @@ pub(super) fn separator(text: &[u8]) -> u8 {
         return declared;
     }
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
-    let best = SEPARATORS.into_iter().max_by_key(|separator| {
+    let best_separator = SEPARATORS.into_iter().max_by_key(|separator| {
         let mut rows = parse_rows(sample, *separator, 0);
         rows.retain(|row| !row.is_empty());
         // The last row may be truncated.
@@ -26,7 +26,7 @@ pub(super) fn separator(text: &[u8]) -> u8 {
         let preference = SEPARATORS.iter().rev().position(|other| other == separator);
         (width > 1, n_rows, width, preference)
     });
-    best.unwrap_or(b',')
+    best_separator.unwrap_or(b',')
 }
 
 /// Parses the `sep=;` directive that spreadsheets write on the first line.
@@ -58,10 +58,10 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
         let cells = row.record.iter();
         cells.filter(|cell| !cell.trim_ascii().is_empty()).count()
     };
-    let mut usual: Vec<usize> = rows.iter().map(count_filled).filter(|n| *n > 0).collect();
-    usual.truncate(SAMPLE_ROWS);
-    usual.sort_unstable();
-    let usual = *usual.get(usual.len() / 2)?;
+    let mut filled_cells: Vec<usize> = rows.iter().map(count_filled).filter(|n| *n > 0).collect();
+    filled_cells.truncate(SAMPLE_ROWS);
+    filled_cells.sort_unstable();
+    let median_filled = *filled_cells.get(filled_cells.len() / 2)?;
     // The header spans the width of the data, whereas titles sit on the left.
     let width = |row: &Row| {
         (0..row.record.len())
@@ -74,7 +74,7 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
     let is_separator_directive =
         |row: &Row| row.line == 1 && row.cell(0).eq_ignore_ascii_case("sep=");
     rows.iter().position(|row| {
-        2 * count_filled(row) > usual
+        2 * count_filled(row) > median_filled
             && width(row).is_some_and(|width| width >= usual_width)
             && !is_separator_directive(row)
     })

@@ -110,28 +110,28 @@ impl FromJson<'_> for Cost {
 }
 
 impl QuotasUpdate {
-    pub fn apply(&self, old: Quotas) -> Quotas {
-        let old = self.tier.as_ref().map_or(old, |tier| tier.0.quotas());
+    pub fn apply(&self, old_quotas: Quotas) -> Quotas {
+        let old_quotas = self.tier.as_ref().map_or(old_quotas, |tier| tier.0.quotas());
         let (rate, cost) = (&self.max_requests_per_second.0, &self.max_query_cost.0);
         Quotas {
-            max_vectors: self.max_vectors.0.unwrap_or(old.max_vectors),
-            max_storage_bytes: self.max_storage_bytes.0.unwrap_or(old.max_storage_bytes),
-            max_requests_per_second: rate.as_ref().map_or(old.max_requests_per_second, |rate| {
+            max_vectors: self.max_vectors.0.unwrap_or(old_quotas.max_vectors),
+            max_storage_bytes: self.max_storage_bytes.0.unwrap_or(old_quotas.max_storage_bytes),
+            max_requests_per_second: rate.as_ref().map_or(old_quotas.max_requests_per_second, |rate| {
                 rate.as_ref().map(|rate| rate.0)
             }),
             max_concurrent_queries: self
                 .max_concurrent_queries
                 .0
-                .unwrap_or(old.max_concurrent_queries),
-            max_dimension: self.max_dimension.0.unwrap_or(old.max_dimension),
+                .unwrap_or(old_quotas.max_concurrent_queries),
+            max_dimension: self.max_dimension.0.unwrap_or(old_quotas.max_dimension),
             max_results_per_query: self
                 .max_results_per_query
                 .0
-                .unwrap_or(old.max_results_per_query),
-            max_batch_size: self.max_batch_size.0.unwrap_or(old.max_batch_size),
+                .unwrap_or(old_quotas.max_results_per_query),
+            max_batch_size: self.max_batch_size.0.unwrap_or(old_quotas.max_batch_size),
             max_query_cost: cost
                 .as_ref()
-                .map_or(old.max_query_cost, |cost| cost.as_ref().map(|cost| cost.0)),
+                .map_or(old_quotas.max_query_cost, |cost| cost.as_ref().map(|cost| cost.0)),
         }
     }
 }

@@ -125,20 +125,20 @@ pub(crate) struct AttributeNames(pub(crate) Vec<String>);
 
 impl FromJson<'_> for AttributeNames {
     fn from_json(path: &str, value: &Value) -> Result<Self> {
-        let parts = <&Vec<Value>>::from_json(path, value)?;
-        if parts.len() > limits::ATTRIBUTES_MAX {
+        let items = <&Vec<Value>>::from_json(path, value)?;
+        if items.len() > limits::ATTRIBUTES_MAX {
             let message = format!(
                 "too many names: expected at most {}, found {}",
                 limits::ATTRIBUTES_MAX,
-                parts.len()
+                items.len()
             );
             return Err(invalid(path, message));
         }
-        let mut names = Vec::with_capacity(parts.len());
-        let mut seen = BTreeSet::new();
-        for part in parts {
+        let mut names = Vec::with_capacity(items.len());
+        let mut seen_names = BTreeSet::new();
+        for part in items {
             let name = <&str>::from_json(path, part)?;
-            if seen.insert(name) {
+            if seen_names.insert(name) {
                 names.push(name.to_owned());
             }
         }

@@ -21,18 +21,18 @@ pub(crate) fn scan(body: &[u8]) -> Escapes {
     if !body.contains(&b'\\') {
         return escapes;
     }
-    let mut rest = body.iter().enumerate();
-    while let Some((start, _)) = rest.find(|(_, byte)| **byte == b'"') {
+    let mut remaining_bytes = body.iter().enumerate();
+    while let Some((start, _)) = remaining_bytes.find(|(_, byte)| **byte == b'"') {
         let mut has_escape = false;
         let mut end = body.len();
-        while let Some((idx, byte)) = rest.next() {
+        while let Some((idx, byte)) = remaining_bytes.next() {
             match byte {
                 b'\\' => {
                     let (len, is_lone_surrogate) = measure_escape(&body[idx..]);
                     has_escape = true;
                     escapes.has_lone_surrogates |= is_lone_surrogate;
                     // The backslash is already consumed.
-                    rest.nth(len - 2);
+                    remaining_bytes.nth(len - 2);
                 }
                 b'"' => {
                     end = idx;
@@ -51,29 +51,29 @@ pub(crate) fn scan(body: &[u8]) -> Escapes {
 /// Copies a body with lone surrogates replaced, preserving byte offsets.
 pub(crate) fn replace_lone_surrogates(body: &[u8]) -> Vec<u8> {
     let mut text = body.to_vec();
-    let mut at = 0;
-    while let Some(rest) = text.get_mut(at..)
+    let mut offset = 0;
+    while let Some(rest) = text.get_mut(offset..)
         && let Some(next) = rest.iter().position(|byte| *byte == b'\\')
     {
         let (len, is_lone_surrogate) = measure_escape(&rest[next..]);
         if is_lone_surrogate {
             rest[next..next + len].copy_from_slice(REPLACEMENT);
         }
-        at += next + len;
+        offset += next + len;
     }
     text
 }
 
 /// Whether a JSON string contains a replaced surrogate.
 pub(crate) fn has_replaced_surrogate(text: &str) -> bool {
-    let mut parts = text.as_bytes().windows(REPLACEMENT.len());
-    text.contains('\\') && parts.any(|part| part == REPLACEMENT)
+    let mut windows = text.as_bytes().windows(REPLACEMENT.len());
+    text.contains('\\') && windows.any(|part| part == REPLACEMENT)
 }
 
 /// Length of the leading escape (at least 2), and whether it is a lone surrogate.
 fn measure_escape(text: &[u8]) -> (usize, bool) {
     // The second hex digit distinguishes high surrogates (8 to b) from low ones.
-    let surrogate = |at: usize| match text.get(at..at + 6)? {
+    let surrogate = |offset: usize| match text.get(offset..offset + 6)? {
         [b'\\', b'u', b'd' | b'D', digits @ ..] if digits.iter().all(u8::is_ascii_hexdigit) => {
             Some(digits[0].to_ascii_lowercase()).filter(|digit| !(b'0'..=b'7').contains(digit))
         }

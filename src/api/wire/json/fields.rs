@@ -201,8 +201,8 @@ macro_rules! object {
 
             impl<'a> Object<'a> for $name $(<$life>)? {
                 fn names() -> Vec<&'static str> {
-                    let declared = [$(unraw(stringify!($field)),)* $($(stringify!($stream),)*)?];
-                    declared.into_iter()$(.chain(<$base_type>::names()))?.collect()
+                    let declared_names = [$(unraw(stringify!($field)),)* $($(stringify!($stream),)*)?];
+                    declared_names.into_iter()$(.chain(<$base_type>::names()))?.collect()
                 }
 
                 fn set(&mut self, path: &str, name: &str, value: &'a Value) -> Result<bool> {

@@ -16,17 +16,17 @@ pub(crate) fn count(text: &str) -> Option<usize> {
 ///
 /// `None` for a non-number, a number out of range or an integer that f64 may round; the caller falls back to the general parser.
 pub(crate) fn read(text: &str, n_numbers: usize) -> Option<(Vec<f64>, bool)> {
-    let mut rest = text.strip_prefix('[')?.as_bytes();
+    let mut remaining_bytes = text.strip_prefix('[')?.as_bytes();
     let mut numbers = Vec::with_capacity(n_numbers);
     let mut all_integers = true;
     loop {
-        rest = rest.trim_ascii_start();
+        remaining_bytes = remaining_bytes.trim_ascii_start();
         // The float parser accepts `inf` and `nan`, but JSON does not.
-        if !matches!(rest.first()?, b'-' | b'0'..=b'9') {
+        if !matches!(remaining_bytes.first()?, b'-' | b'0'..=b'9') {
             return None;
         }
-        let (number, len) = fast_float2::parse_partial::<f64, _>(rest).ok()?;
-        let (literal, after) = rest.split_at_checked(len)?;
+        let (number, len) = fast_float2::parse_partial::<f64, _>(remaining_bytes).ok()?;
+        let (literal, after) = remaining_bytes.split_at_checked(len)?;
         if all_integers || len > EXACT_DIGITS_MAX {
             let is_integer_literal = is_integer(literal);
             if is_integer_literal && len > EXACT_DIGITS_MAX {
@@ -38,9 +38,9 @@ pub(crate) fn read(text: &str, n_numbers: usize) -> Option<(Vec<f64>, bool)> {
             return None;
         }
         numbers.push(number);
-        rest = after.trim_ascii_start();
-        match rest.split_first()? {
-            (b',', after) => rest = after,
+        remaining_bytes = after.trim_ascii_start();
+        match remaining_bytes.split_first()? {
+            (b',', after) => remaining_bytes = after,
             (b']', _) => return Some((numbers, all_integers)),
             _ => return None,
         }

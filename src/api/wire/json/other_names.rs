@@ -101,14 +101,14 @@ fn vector_hint(attribute: &str, value: &Value) -> String {
     {
         None => "[0.1, 0.2]".to_owned(),
         Some(numbers) => {
-            let quoted = numbers.iter().take(QUOTED_ITEMS_MAX).map(Value::to_string);
-            let quoted: Vec<String> = quoted.collect();
+            let quoted_numbers = numbers.iter().take(QUOTED_ITEMS_MAX).map(Value::to_string);
+            let quoted_numbers: Vec<String> = quoted_numbers.collect();
             let ellipsis = if numbers.len() > QUOTED_ITEMS_MAX {
                 ", ..."
             } else {
                 ""
             };
-            format!("[{}{ellipsis}]", quoted.join(", "))
+            format!("[{}{ellipsis}]", quoted_numbers.join(", "))
         }
     };
     format!("\"rank_by\": [\"{attribute}\", \"ANN\", {vector}]")

@@ -87,13 +87,13 @@ impl<'a> Scope<'a> {
         list: &mut Vec<T>,
         value: T,
     ) -> std::result::Result<(), E> {
-        let old = list.capacity();
-        if list.len() == old {
-            let new = old.saturating_mul(2).max(INITIAL_LIST_CAPACITY);
+        let old_capacity = list.capacity();
+        if list.len() == old_capacity {
+            let new_capacity = old_capacity.saturating_mul(2).max(INITIAL_LIST_CAPACITY);
             // The old and new buffers coexist during the copy.
-            self.charge(list_bytes::<T>(new))?;
-            list.reserve_exact(new - old);
-            self.meter.refund(list_bytes::<T>(old) as u64);
+            self.charge(list_bytes::<T>(new_capacity))?;
+            list.reserve_exact(new_capacity - old_capacity);
+            self.meter.refund(list_bytes::<T>(old_capacity) as u64);
         }
         list.push(value);
         Ok(())
@@ -101,10 +101,10 @@ impl<'a> Scope<'a> {
 
     /// Shrinks a finished list and refunds the spare capacity.
     pub(crate) fn shrink<T>(&self, list: &mut Vec<T>) {
-        let before = list_bytes::<T>(list.capacity());
+        let bytes_before = list_bytes::<T>(list.capacity());
         list.shrink_to_fit();
-        let after = list_bytes::<T>(list.capacity());
-        self.meter.refund(before.saturating_sub(after) as u64);
+        let bytes_after = list_bytes::<T>(list.capacity());
+        self.meter.refund(bytes_before.saturating_sub(bytes_after) as u64);
     }
 
     /// Refunds the charge for a list with this capacity.
@@ -126,9 +126,9 @@ impl<'a> Scope<'a> {
 
     /// Aborts the parse; the caller receives `error` instead of serde's.
     pub(crate) fn refuse<E: serde::de::Error>(&self, error: Error) -> E {
-        let carrier = E::custom(error.message());
+        let serde_error = E::custom(error.message());
         *self.refusal.borrow_mut() = Some(error);
-        carrier
+        serde_error
     }
 
     /// Converts a crate result to a serde result.
@@ -173,17 +173,17 @@ where
     };
     let scratch_bytes = (2 * escapes.longest_string_bytes + copy_bytes) as u64;
     scope.meter.charge(scratch_bytes)?;
-    let replaced = escapes
+    let repaired_body = escapes
         .has_lone_surrogates
         .then(|| escapes::replace_lone_surrogates(body));
-    let body = replaced.as_deref().unwrap_or(body);
+    let body = repaired_body.as_deref().unwrap_or(body);
     let mut reader = serde_json::Deserializer::from_slice(body);
-    let parsed = seed.deserialize(&mut reader);
-    let parsed = parsed.and_then(|value| reader.end().map(|()| value));
+    let parse_result = seed.deserialize(&mut reader);
+    let parse_result = parse_result.and_then(|value| reader.end().map(|()| value));
     drop(reader);
-    let parsed = parsed.map_err(|error| classify_error(body, scope, error));
+    let parse_result = parse_result.map_err(|error| classify_error(body, scope, error));
     scope.meter.refund(scratch_bytes);
-    parsed
+    parse_result
 }
 
 fn classify_error(body: &[u8], scope: &Scope<'_>, error: serde_json::Error) -> Error {
@@ -274,11 +274,11 @@ pub(crate) fn unknown_variant(path: &str, variant: &str, variants: &[&str]) -> E
 
 /// The message of [`unknown_variant`].
 pub(crate) fn unknown_variant_message(variant: &str, variants: &[&str]) -> String {
-    let quoted: Vec<String> = variants.iter().map(|name| format!("`{name}`")).collect();
-    let expected = match quoted.as_slice() {
+    let quoted_variants: Vec<String> = variants.iter().map(|name| format!("`{name}`")).collect();
+    let expected = match quoted_variants.as_slice() {
         [one] => one.clone(),
         [one, two] => format!("{one} or {two}"),
-        _ => format!("one of {}", quoted.join(", ")),
+        _ => format!("one of {}", quoted_variants.join(", ")),
     };
     format!("unknown variant `{}`, expected {expected}", clip(variant))
 }
@@ -295,11 +295,11 @@ pub(crate) fn malformed(path: &str, message: impl Into<String>) -> Error {
 
 /// 400: an unknown field, suggesting the closest known one.
 pub(crate) fn unknown_field(name: &str, field_names: &[&str]) -> Error {
-    let closest = field_names
+    let closest_name = field_names
         .iter()
         .map(|field| (strsim::damerau_levenshtein(&clip(name), field), *field))
         .min();
-    let hint = match closest {
+    let hint = match closest_name {
         Some((distance, field)) if distance <= 1 + name.len() / 3 => {
             format!("; did you mean `{field}`?")
         }
@@ -485,10 +485,10 @@ pub(crate) fn next_tree<'de, A: MapAccess<'de>>(
     scope: &Scope<'_>,
     map: &mut A,
 ) -> std::result::Result<Value, A::Error> {
-    let before = scope.meter.charged();
+    let bytes_before = scope.meter.charged();
     let value = map.next_value_seed(AnyValue(scope))?;
-    let tree = scope.meter.charged().saturating_sub(before);
-    scope.lift(scope.meter.charge(TYPED_SIZE_FACTOR * tree))?;
+    let tree_bytes = scope.meter.charged().saturating_sub(bytes_before);
+    scope.lift(scope.meter.charge(TYPED_SIZE_FACTOR * tree_bytes))?;
     Ok(value)
 }
 

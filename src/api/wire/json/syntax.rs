@@ -43,10 +43,10 @@ fn diagnose_encoding(body: &[u8]) -> Option<String> {
 /// Diagnoses the first invalid UTF-8 byte, which often indicates a single-byte encoding.
 fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
     let error = str::from_utf8(body).err()?;
-    let (before, rest) = body.split_at(error.valid_up_to());
+    let (bytes_before, rest) = body.split_at(error.valid_up_to());
     let byte = *rest.first()?;
-    let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-    let column = 1 + before
+    let line = 1 + bytes_before.iter().filter(|byte| **byte == b'\n').count();
+    let column = 1 + bytes_before
         .iter()
         .rev()
         .take_while(|byte| **byte != b'\n')
@@ -56,7 +56,7 @@ fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
         return Some("the body is truncated: it ends within a character".to_owned());
     }
     // Earlier multi-byte characters suggest corrupt UTF-8.
-    if !before.is_ascii() {
+    if !bytes_before.is_ascii() {
         return Some(format!("the body is not UTF-8: {location} is invalid"));
     }
     let byte_alone = [byte];
@@ -68,12 +68,12 @@ fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
 }
 
 /// Byte offsets of the failing line and of the error itself.
-fn stop(body: &[u8], error: &serde_json::Error) -> Option<(usize, usize)> {
+fn error_offsets(body: &[u8], error: &serde_json::Error) -> Option<(usize, usize)> {
     let line_start = match error.line().checked_sub(2) {
         None => 0,
         Some(n) => {
-            let breaks = body.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
-            1 + breaks.map(|(at, _)| at).nth(n)?
+            let line_breaks = body.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+            1 + line_breaks.map(|(offset, _)| offset).nth(n)?
         }
     };
     Some((line_start, line_start + error.column().saturating_sub(1)))
@@ -84,8 +84,8 @@ fn quote_unexpected(body: &[u8], error: &serde_json::Error) -> String {
     let cause = error.to_string();
     let is_prefix = |start: &&str| cause.starts_with(*start);
     let has_position = ["expected value", "key must be"].iter().any(is_prefix);
-    let stop = stop(body, error).filter(|_| has_position);
-    let rest = stop.and_then(|(_, at)| body.get(at..)).unwrap_or_default();
+    let error_offsets = error_offsets(body, error).filter(|_| has_position);
+    let rest = error_offsets.and_then(|(_, offset)| body.get(offset..)).unwrap_or_default();
     let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
     match String::from_utf8_lossy(line).trim() {
         "" => String::new(),
@@ -95,15 +95,15 @@ fn quote_unexpected(body: &[u8], error: &serde_json::Error) -> String {
 
 /// Diagnoses and locates a non-JSON literal such as `NaN` or `None`.
 fn word(body: &[u8], error: &serde_json::Error) -> Option<String> {
-    let (line_start, at) = stop(body, error)?;
+    let (line_start, offset) = error_offsets(body, error)?;
     let is_word_byte =
         |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'_');
-    let before = body
-        .get(..at)?
+    let bytes_before = body
+        .get(..offset)?
         .iter()
         .rev()
         .take_while(|byte| is_word_byte(byte));
-    let start = at - before.count();
+    let start = offset - bytes_before.count();
     let word = body
         .get(start..)?
         .split(|byte| !is_word_byte(byte))
@@ -159,16 +159,16 @@ impl<'a> JsonPath<'a> {
     /// Finds the path to the byte at `end`, which must be outside a string.
     fn locate(body: &'a [u8], end: usize) -> Self {
         let mut containers: Vec<Container<'a>> = Vec::new();
-        let mut at = 0;
-        while let Some(byte) = body.get(at).filter(|_| at < end) {
-            let mut next = at + 1;
+        let mut offset = 0;
+        while let Some(byte) = body.get(offset).filter(|_| offset < end) {
+            let mut next_offset = offset + 1;
             match (byte, containers.last_mut()) {
                 (b'{', _) => containers.push(Container {
-                    start: at,
+                    start: offset,
                     key: Key::Name(b""),
                 }),
                 (b'[', _) => containers.push(Container {
-                    start: at,
+                    start: offset,
                     key: Key::Index(0),
                 }),
                 (b'}' | b']', _) => {
@@ -180,17 +180,17 @@ impl<'a> JsonPath<'a> {
                     }
                 }
                 (b'"', container) => {
-                    next = text_end(body, at);
-                    let is_name = body[next..].trim_ascii_start().starts_with(b":");
+                    next_offset = text_end(body, offset);
+                    let is_name = body[next_offset..].trim_ascii_start().starts_with(b":");
                     if let Some(Container { key, .. }) = container
                         && is_name
                     {
-                        *key = Key::Name(&body[at + 1..next - 1]);
+                        *key = Key::Name(&body[offset + 1..next_offset - 1]);
                     }
                 }
                 _ => {}
             }
-            at = next;
+            offset = next_offset;
         }
         Self { body, containers }
     }
@@ -224,8 +224,8 @@ impl<'a> JsonPath<'a> {
             }
             [] => return String::new(),
             path => {
-                let steps = path.iter().enumerate().map(|(at, key)| match key {
-                    Key::Name(name) if at == 0 => quote(name),
+                let steps = path.iter().enumerate().map(|(index, key)| match key {
+                    Key::Name(name) if index == 0 => quote(name),
                     Key::Name(name) => format!(".{}", quote(name)),
                     Key::Index(idx) => format!("[{idx}]"),
                 });
@@ -249,33 +249,33 @@ impl<'a> JsonPath<'a> {
     /// Finds the start of a child of the list or map that begins at `start`.
     fn child(&self, start: usize, target: Key<'_>) -> Option<usize> {
         let mut depth = 0_usize;
-        let mut current = Key::Index(0);
-        let mut at = start + 1;
+        let mut current_key = Key::Index(0);
+        let mut offset = start + 1;
         loop {
-            let byte = *self.body.get(at)?;
-            let mut next = at + 1;
+            let byte = *self.body.get(offset)?;
+            let mut next_offset = offset + 1;
             let text = if byte == b'"' {
-                next = text_end(self.body, at);
-                self.body.get(at + 1..next - 1)
+                next_offset = text_end(self.body, offset);
+                self.body.get(offset + 1..next_offset - 1)
             } else {
                 None
             };
-            let is_name = text.is_some() && self.body[next..].trim_ascii_start().starts_with(b":");
+            let is_name = text.is_some() && self.body[next_offset..].trim_ascii_start().starts_with(b":");
             match byte {
                 _ if depth > 0 && !matches!(byte, b'{' | b'[' | b'}' | b']') => {}
-                b'"' if is_name => current = Key::Name(text?),
+                b'"' if is_name => current_key = Key::Name(text?),
                 b',' => {
-                    if let Key::Index(idx) = &mut current {
+                    if let Key::Index(idx) = &mut current_key {
                         *idx += 1;
                     }
                 }
                 b':' | b' ' | b'\t' | b'\r' | b'\n' => {}
                 b'}' | b']' => depth = depth.checked_sub(1)?,
-                _ if depth == 0 && current == target => return Some(at),
+                _ if depth == 0 && current_key == target => return Some(offset),
                 b'{' | b'[' => depth += 1,
                 _ => {}
             }
-            at = next;
+            offset = next_offset;
         }
     }
 

@@ -46,9 +46,9 @@ impl AnyRaw<'_> {
             }
         }
         // Usually a base64 vector.
-        if let Some(plain) = unescaped(text) {
-            scope.charge(plain.len() + SHARED_TEXT_BYTES)?;
-            return Ok(RawValue::String(plain.into()));
+        if let Some(plain_text) = unescaped(text) {
+            scope.charge(plain_text.len() + SHARED_TEXT_BYTES)?;
+            return Ok(RawValue::String(plain_text.into()));
         }
         let mut reader = serde_json::Deserializer::from_str(text);
         // On a syntax error, reparsing the whole body recovers the position.
@@ -60,8 +60,8 @@ impl AnyRaw<'_> {
 
 /// The content of a JSON string, if it has no escapes.
 fn unescaped(text: &str) -> Option<&str> {
-    let plain = text.strip_prefix('"')?.strip_suffix('"')?;
-    (!plain.as_bytes().contains(&b'\\')).then_some(plain)
+    let plain_text = text.strip_prefix('"')?.strip_suffix('"')?;
+    (!plain_text.as_bytes().contains(&b'\\')).then_some(plain_text)
 }
 
 /// The general parser: reads a value element by element.
@@ -175,10 +175,10 @@ fn read_mixed_list<'de, A: SeqAccess<'de>>(
     visitor: ValueVisitor<'_>,
     numbers: Vec<f64>,
     integers: bool,
-    first_other: RawValue,
+    first_non_number: RawValue,
     mut seq: A,
 ) -> std::result::Result<RawValue, A::Error> {
-    let restore = |number: f64| {
+    let restore_number = |number: f64| {
         if integers {
             RawValue::Int(number as i64)
         } else {
@@ -189,9 +189,9 @@ fn read_mixed_list<'de, A: SeqAccess<'de>>(
     let (n_numbers, old_capacity) = (numbers.len(), numbers.capacity());
     scope.charge(list_bytes::<RawValue>(n_numbers))?;
     let mut values = Vec::with_capacity(n_numbers);
-    values.extend(numbers.into_iter().map(restore));
+    values.extend(numbers.into_iter().map(restore_number));
     scope.refund::<f64>(old_capacity);
-    scope.push(&mut values, first_other)?;
+    scope.push(&mut values, first_non_number)?;
     while let Some(value) = seq.next_element_seed(visitor)? {
         scope.push(&mut values, value)?;
     }
@@ -216,11 +216,11 @@ impl Names {
     /// Errors: `InvalidRequest` for an illegal name, too many names, or a duplicate in row `row_idx`.
     pub(crate) fn intern(&self, name: &str, row_idx: usize) -> Result<Name> {
         let mut interned = self.interned.borrow_mut();
-        if let Some((shared, last_row)) = interned.get_mut(name) {
+        if let Some((shared_name, last_row)) = interned.get_mut(name) {
             if std::mem::replace(last_row, row_idx + 1) == row_idx + 1 {
                 return Err(super::reader::duplicate(name));
             }
-            return Ok(Arc::clone(shared));
+            return Ok(Arc::clone(shared_name));
         }
         if name != "id" && !system::is_expiry_field(name) {
             schema::validate_attribute_name(name)?;
@@ -233,8 +233,8 @@ impl Names {
             );
             return Err(Error::invalid(message));
         }
-        let shared = Name::from(name);
-        interned.insert(Arc::clone(&shared), (Arc::clone(&shared), row_idx + 1));
-        Ok(shared)
+        let shared_name = Name::from(name);
+        interned.insert(Arc::clone(&shared_name), (Arc::clone(&shared_name), row_idx + 1));
+        Ok(shared_name)
     }
 }

@@ -34,7 +34,7 @@ object! {
 /// Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields and values out of range.
 pub fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
     let update = CompactionUpdate::read("", &parse_object(body, meter)?)?;
-    let merging = MergeSettingsChange {
+    let merge_change = MergeSettingsChange {
         enabled: update.enabled.0,
         purge_soft_deleted: update.purge_soft_deleted.0,
         max_segments: update.max_segments.0.map(|new| new.map(|count| count.0)),
@@ -48,7 +48,7 @@ pub fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
             .map(|new| new.map(|percent| percent.0)),
     };
     Ok(SettingsChange {
-        merging,
+        merging: merge_change,
         ..SettingsChange::default()
     })
 }
@@ -153,18 +153,18 @@ pub struct CompactionReply {
 impl From<&CompactionReport> for CompactionReply {
     fn from(report: &CompactionReport) -> Self {
         // A background merge that just finished counts towards this request.
-        let earlier = report.earlier.as_ref();
+        let earlier_merge = report.earlier.as_ref();
         Self {
             duration_ms: report.duration_ms,
             reason: report
                 .reason
-                .or(earlier.map(|_| "already_merged"))
+                .or(earlier_merge.map(|_| "already_merged"))
                 .unwrap_or("not_needed"),
             purged_count: report.purged_rows,
             // A purged document that never left the tail needs no merge.
             removed_count: report
                 .purged_rows
-                .max(report.removed_rows + earlier.map_or(0, |earlier| earlier.removed_rows)),
+                .max(report.removed_rows + earlier_merge.map_or(0, |earlier_merge| earlier_merge.removed_rows)),
             segments_after: report.segments_after,
             segments_before: report.segments_before,
             status: "OK",

@@ -256,13 +256,13 @@ pub struct ListRequest {
 ///
 /// Errors: `InvalidRequest` for a page size outside 1 to 1,000 or an invalid cursor.
 pub fn parse_list(parameters: &[(String, String)]) -> Result<ListRequest> {
-    let find = |key: &str| {
+    let find_parameter = |key: &str| {
         let parameter = parameters.iter().find(|(name, _)| name == key);
         parameter
             .map(|(_, value)| value.as_str())
             .filter(|value| !value.is_empty())
     };
-    let page_size = match find("page_size") {
+    let page_size = match find_parameter("page_size") {
         None => DEFAULT_PAGE_SIZE,
         Some(text) => text
             .parse()
@@ -276,8 +276,8 @@ pub fn parse_list(parameters: &[(String, String)]) -> Result<ListRequest> {
             })?,
     };
     Ok(ListRequest {
-        prefix: find("prefix").unwrap_or_default().to_owned(),
-        after: find("cursor").map(parse_cursor).transpose()?,
+        prefix: find_parameter("prefix").unwrap_or_default().to_owned(),
+        after: find_parameter("cursor").map(parse_cursor).transpose()?,
         page_size,
     })
 }

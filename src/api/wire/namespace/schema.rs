@@ -221,16 +221,16 @@ fn is_drop(path: &str, declaration: &Declaration<'_>, json: &Value) -> Result<bo
     let (Declaration::Options(options), Value::Object(entries)) = (declaration, json) else {
         return Ok(false);
     };
-    let drops = options.drop.get()? == Some(true);
+    let is_dropped = options.drop.get()? == Some(true);
     match entries.keys().find(|option| *option != "drop") {
-        Some(other) if drops => Err(invalid(
+        Some(other) if is_dropped => Err(invalid(
             path,
             format!(
                 "`drop` cannot be combined with other options, found `{}`",
                 clip(other)
             ),
         )),
-        _ => Ok(drops),
+        _ => Ok(is_dropped),
     }
 }
 
@@ -313,13 +313,13 @@ fn parse_type(path: &str, name: &str) -> Result<AttributeType> {
 }
 
 fn is_unsupported_type(name: &str) -> bool {
-    let dense = name.strip_prefix("[]").unwrap_or(name);
-    let element = dense
+    let item_type = name.strip_prefix("[]").unwrap_or(name);
+    let element = item_type
         .strip_prefix('[')
         .and_then(|rest| rest.split_once(']'))
         .filter(|(dims, _)| dims.parse::<u32>().is_ok())
         .map(|(_, element)| element);
-    let is_nested = dense.len() != name.len();
+    let is_nested = item_type.len() != name.len();
     is_nested && element.is_some()
 }
 

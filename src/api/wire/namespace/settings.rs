@@ -70,7 +70,7 @@ impl FromJson<'_> for NonZeroU32 {
         let Some(number) = value.as_u64() else {
             return Err(wrong_type(path, value, "a positive integer"));
         };
-        let positive = u32::try_from(number).ok().and_then(Self::new);
-        positive.ok_or_else(|| invalid(path, format!("expected 1 to {}, found {number}", u32::MAX)))
+        let nonzero_count = u32::try_from(number).ok().and_then(Self::new);
+        nonzero_count.ok_or_else(|| invalid(path, format!("expected 1 to {}, found {number}", u32::MAX)))
     }
 }

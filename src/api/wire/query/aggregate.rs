@@ -44,10 +44,10 @@ impl FromJson<'_> for Aggregations {
 }
 
 fn parse_function(path: &str, fold: &Value) -> Result<Fold> {
-    let Value::Array(parts) = fold else {
+    let Value::Array(items) = fold else {
         return Err(wrong_type(path, fold, "a sequence"));
     };
-    match parts.as_slice() {
+    match items.as_slice() {
         [Value::String(name)] if name == "Count" => Ok(Fold::Count),
         // Older clients count ids.
         [Value::String(name), Value::String(id)] if name == "Count" => match id.as_str() {
@@ -107,16 +107,16 @@ pub(crate) struct GroupKeys(Vec<GroupBy>);
 
 impl FromJson<'_> for GroupKeys {
     fn from_json(path: &str, value: &Value) -> Result<Self> {
-        let parts = <&Vec<Value>>::from_json(path, value)?;
-        if parts.len() > limits::GROUP_KEYS_MAX {
+        let items = <&Vec<Value>>::from_json(path, value)?;
+        if items.len() > limits::GROUP_KEYS_MAX {
             let message = format!(
                 "too many attributes: expected at most {}, found {}",
                 limits::GROUP_KEYS_MAX,
-                parts.len()
+                items.len()
             );
             return Err(invalid(GROUP_BY, message));
         }
-        let groups: Vec<GroupBy> = parts.iter().map(parse_group).collect::<Result<_>>()?;
+        let groups: Vec<GroupBy> = items.iter().map(parse_group).collect::<Result<_>>()?;
         if groups.iter().filter(|group| group.each).count() > limits::GROUP_LISTS_MAX {
             return Err(invalid(GROUP_BY, "at most one `ForEachUnique` is allowed"));
         }

@@ -28,20 +28,20 @@ pub(crate) struct Computations(pub(crate) Vec<(String, Compute)>);
 
 impl FromJson<'_> for Computations {
     fn from_json(path: &str, value: &Value) -> Result<Self> {
-        let computed = as_object(path, value, "a map")?;
-        if computed.len() > limits::COMPUTE_ATTRIBUTES_MAX {
+        let computations = as_object(path, value, "a map")?;
+        if computations.len() > limits::COMPUTE_ATTRIBUTES_MAX {
             let message = format!(
                 "expected at most {}, found {}",
                 limits::COMPUTE_ATTRIBUTES_MAX,
-                computed.len()
+                computations.len()
             );
             return Err(invalid(path, message));
         }
-        let computed = computed.iter().map(|(name, expr)| {
+        let computations = computations.iter().map(|(name, expr)| {
             let attribute_path = format!("{path}.{}", clip(name));
             Ok((name.clone(), parse_computation(&attribute_path, expr)?))
         });
-        computed.collect::<Result<_>>().map(Self)
+        computations.collect::<Result<_>>().map(Self)
     }
 }
 

@@ -135,12 +135,12 @@ fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<
         let message = format!("`{RERANK}` and `{FUSION}`: expected one of them");
         return Err(Error::invalid(message));
     }
-    let by = match (multi.rerank_by.get()?, multi.fusion.get()?) {
+    let method = match (multi.rerank_by.get()?, multi.fusion.get()?) {
         (Some(RankFusion(options)), _) => Some(parse_rank_fusion(&options, subqueries.len())?),
         (None, Some(fusion)) => Some(parse_score_fusion(&fusion, subqueries)?),
         (None, None) => None,
     };
-    let Some((by, weights)) = by else {
+    let Some((method, weights)) = method else {
         return match (limit, offset) {
             (None, None) => Ok(None),
             _ => Err(Error::invalid(format!(
@@ -152,12 +152,12 @@ fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<
         Subquery::Rows(query) => query.limit,
         _ => 0,
     });
-    let largest = rows.max().unwrap_or(0);
+    let largest_limit = rows.max().unwrap_or(0);
     // Fusion rejects an excessive offset.
     Ok(Some(Fuse {
-        by,
+        by: method,
         weights,
-        limit: limit.map_or(largest, |limit| limit.0),
+        limit: limit.map_or(largest_limit, |limit| limit.0),
         offset: offset.unwrap_or(0),
     }))
 }
@@ -172,12 +172,12 @@ struct RankFusion<'a>(RrfOptions<'a>);
 
 impl<'a> FromJson<'a> for RankFusion<'a> {
     fn from_json(path: &str, value: &'a Value) -> Result<Self> {
-        let parts = match value {
-            Value::Array(parts) => parts,
+        let items = match value {
+            Value::Array(items) => items,
             Value::Object(_) => return Err(unsupported(format!("`{path}` by a model"))),
             other => return Err(wrong_type(path, other, "a sequence")),
         };
-        match parts.as_slice() {
+        match items.as_slice() {
             [Value::String(name), ..] if name != "RRF" => {
                 Err(unknown_variant(path, name, &["RRF"]))
             }
@@ -225,7 +225,7 @@ fn parse_score_fusion(
 
 /// Validates rank fusion and returns a weight for each query.
 fn parse_rank_fusion(options: &RrfOptions<'_>, n_queries: usize) -> Result<(FuseBy, Vec<f64>)> {
-    let positive = |path: &str, number: f64| {
+    let check_positive = |path: &str, number: f64| {
         if number > 0.0 {
             Ok(number)
         } else {
@@ -235,14 +235,14 @@ fn parse_rank_fusion(options: &RrfOptions<'_>, n_queries: usize) -> Result<(Fuse
             ))
         }
     };
-    let constant = options.rank_constant.get()?.unwrap_or(RANK_CONSTANT);
-    let constant = positive("rerank_by.rank_constant", constant)?;
+    let rank_constant = options.rank_constant.get()?.unwrap_or(RANK_CONSTANT);
+    let rank_constant = check_positive("rerank_by.rank_constant", rank_constant)?;
     let path = "rerank_by.weights";
     let weights = match options.weights.get()? {
         None => vec![1.0; n_queries],
         Some(weights) if weights.len() == n_queries => weights
             .iter()
-            .map(|weight| positive(path, f64::from_json(path, weight)?))
+            .map(|weight| check_positive(path, f64::from_json(path, weight)?))
             .collect::<Result<_>>()?,
         Some(weights) => {
             let count = weights.len();
@@ -250,5 +250,5 @@ fn parse_rank_fusion(options: &RrfOptions<'_>, n_queries: usize) -> Result<(Fuse
             return Err(invalid(path, message));
         }
     };
-    Ok((FuseBy::Ranks { constant }, weights))
+    Ok((FuseBy::Ranks { constant: rank_constant }, weights))
 }

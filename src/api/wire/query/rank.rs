@@ -34,18 +34,18 @@ impl FromJson<'_> for Ranking {
 ///
 /// Errors: `Malformed` for unknown forms, `InvalidRequest` for unsupported forms and empty or oversized lists.
 fn parse_rank(value: &Value) -> Result<RankBy> {
-    let Value::Array(parts) = value else {
+    let Value::Array(items) = value else {
         return Err(wrong_type(RANK_BY, value, "a sequence"));
     };
-    match parts.as_slice() {
+    match items.as_slice() {
         [] => Err(invalid(RANK_BY, "empty list: expected at least one key")),
-        [Value::Array(_), ..] => parse_keys(parts),
+        [Value::Array(_), ..] => parse_keys(items),
         [Value::String(attribute), Value::String(operator), rest @ ..]
-            if is_attribute_ranking(operator, rest) || !is_score(parts) =>
+            if is_attribute_ranking(operator, rest) || !is_score(items) =>
         {
             parse_attribute_ranking(attribute, operator, rest)
         }
-        parts if is_score(parts) => parse_score(RANK_BY, value).map(RankBy::Score),
+        items if is_score(items) => parse_score(RANK_BY, value).map(RankBy::Score),
         _ => Err(unknown_form()),
     }
 }
@@ -129,12 +129,12 @@ fn parse_keys(keys: &[Value]) -> Result<RankBy> {
 
 /// Parses a query vector found at `path`: numbers, or base64.
 pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
-    let parts = match value {
+    let items = match value {
         Value::String(base64) => return Ok(RawValue::String(base64.as_str().into())),
-        Value::Array(parts) => parts,
+        Value::Array(items) => items,
         other => return Err(wrong_type(path, other, "a vector")),
     };
-    match parts.as_slice() {
+    match items.as_slice() {
         [] => return Err(invalid(path, "the query vector is empty")),
         [Value::String(name), ..] if name == "Embed" => {
             return Err(unsupported(format!("`{path}`: `Embed`")));
@@ -157,8 +157,8 @@ pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
             .ok_or_else(|| wrong_type(path, part, "a number"))
     };
     Ok(RawValue::Numbers {
-        values: parts.iter().map(number).collect::<Result<_>>()?,
-        integers: parts.iter().all(|part| !part.is_f64()),
+        values: items.iter().map(number).collect::<Result<_>>()?,
+        integers: items.iter().all(|part| !part.is_f64()),
     })
 }
 

@@ -49,12 +49,12 @@ pub fn parse_recall(body: &[u8], seed: u64, meter: &Meter) -> Result<QueryReques
         })) => Some((attribute, vector)),
         Some(_) => return Err(invalid("rank_by", "expected a ranking by a vector")),
     };
-    let default = if rank_by.is_some() {
+    let default_searches = if rank_by.is_some() {
         1
     } else {
         DEFAULT_SEARCHES
     };
-    let searches = query.num.get()?.unwrap_or(default);
+    let searches = query.num.get()?.unwrap_or(default_searches);
     if rank_by.is_some() && searches != 1 {
         return Err(invalid("num", "must be 1 or omitted with `rank_by`"));
     }
@@ -110,8 +110,8 @@ fn view(report: &RecallReport) -> RecallReply<'_> {
         encoding: VectorEncoding::Float,
         nesting: None,
     };
-    let truth = report.truth.as_ref().map(|truth| {
-        let searches = truth.iter().map(|search| GroundTruth {
+    let ground_truth = report.truth.as_ref().map(|ground_truth| {
+        let searches = ground_truth.iter().map(|search| GroundTruth {
             query_vector: &search.vector,
             nearest_neighbors: Rows {
                 rows: &search.nearest,
@@ -124,6 +124,6 @@ fn view(report: &RecallReport) -> RecallReply<'_> {
         avg_recall: report.recall,
         avg_exhaustive_count: report.exhaustive_count,
         avg_ann_count: report.ann_count,
-        ground_truth: truth,
+        ground_truth,
     }
 }

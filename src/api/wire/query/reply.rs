@@ -257,13 +257,13 @@ impl<'a> QueryReply<'a> {
         } else {
             (results.next().unwrap_or_default(), None)
         };
-        let next = response.next.as_ref();
+        let continuation = response.next.as_ref();
         Self {
             result,
             results,
             next_cursor: response_format
                 .cursor_fingerprint
-                .map(|query| next.map(|next| next.to_text(query))),
+                .map(|query| continuation.map(|continuation| continuation.to_text(query))),
             next_since: response.next_since.map(Position::from),
             billing: QueryBilling {
                 billable_logical_bytes_queried: response.coverage.bytes_total.max(BILLED_BYTES_MIN),

@@ -10,7 +10,7 @@ use crate::wire::json::fields::{FromJson, non_null};
 use crate::wire::json::reader::{clip, invalid, malformed, unknown_field, wrong_type};
 
 /// Functions over subexpressions or an attribute.
-const FUNCTIONS: [&str; 7] = [
+const SCORE_FUNCTIONS: [&str; 7] = [
     "Sum",
     "Max",
     "Product",
@@ -21,13 +21,13 @@ const FUNCTIONS: [&str; 7] = [
 ];
 
 /// Ranks by a sparse vector.
-const SPARSE: &str = "SparseKNN";
+const SPARSE_OPERATOR: &str = "SparseKNN";
 
 /// Scores text.
-const TEXT: &str = "BM25";
+const BM25_OPERATOR: &str = "BM25";
 
 /// Units of a duration and their milliseconds; `ms` before `m` and `s`.
-const UNITS: [(&str, f64); 6] = [
+const DURATION_UNITS: [(&str, f64); 6] = [
     ("ms", 1.0),
     ("s", 1_000.0),
     ("m", 60_000.0),
@@ -37,15 +37,15 @@ const UNITS: [(&str, f64); 6] = [
 ];
 
 /// Whether an array is a rank expression, judging by its first two elements.
-pub(crate) fn is_score(parts: &[Value]) -> bool {
-    match parts {
+pub(crate) fn is_score(items: &[Value]) -> bool {
+    match items {
         [Value::String(_), Value::String(operator), ..]
-            if operator == SPARSE || operator == TEXT =>
+            if operator == SPARSE_OPERATOR || operator == BM25_OPERATOR =>
         {
             true
         }
         [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => true,
-        [Value::String(name), ..] => FUNCTIONS.contains(&name.as_str()) || is_connective(name),
+        [Value::String(name), ..] => SCORE_FUNCTIONS.contains(&name.as_str()) || is_connective(name),
         _ => false,
     }
 }
@@ -78,20 +78,20 @@ impl Parser<'_> {
         if self.clauses > limits::RANK_CLAUSES_MAX {
             return Err(limit_error("clauses", limits::RANK_CLAUSES_MAX));
         }
-        let parts = match value {
-            Value::Array(parts) => parts.as_slice(),
+        let items = match value {
+            Value::Array(items) => items.as_slice(),
             Value::Number(number) => {
                 let message = format!("expected a clause, found the number {number}");
                 return Err(invalid(self.path, message));
             }
             other => return Err(wrong_type(self.path, other, "a rank expression")),
         };
-        match parts {
-            [Value::String(attribute), Value::String(operator), rest @ ..] if operator == TEXT => {
+        match items {
+            [Value::String(attribute), Value::String(operator), rest @ ..] if operator == BM25_OPERATOR => {
                 self.text(attribute, rest)
             }
             [Value::String(attribute), Value::String(operator), rest @ ..]
-                if operator == SPARSE =>
+                if operator == SPARSE_OPERATOR =>
             {
                 self.sparse(attribute, rest)
             }
@@ -132,7 +132,7 @@ impl Parser<'_> {
                 })
             }
             [Value::String(name), operand, origin] if name == "Dist" => self.dist(operand, origin),
-            [Value::String(name), ..] if FUNCTIONS.contains(&name.as_str()) => {
+            [Value::String(name), ..] if SCORE_FUNCTIONS.contains(&name.as_str()) => {
                 let message = format!("expected {}", expected_form(name));
                 Err(invalid(self.path, message))
             }
@@ -148,10 +148,10 @@ impl Parser<'_> {
         clauses.collect()
     }
 
-    fn max(&mut self, parts: &[Value], depth: usize) -> Result<ScoreExpr> {
+    fn max(&mut self, items: &[Value], depth: usize) -> Result<ScoreExpr> {
         let mut clauses = Vec::new();
         let mut floor: Option<f64> = None;
-        for part in parts {
+        for part in items {
             if part.is_number() {
                 let number = self.at_least_zero("a number in `Max`", part)?;
                 floor = Some(floor.map_or(number, |floor| floor.max(number)));
@@ -170,7 +170,7 @@ impl Parser<'_> {
             }),
             [other] => Err(wrong_type(self.path, other, "a map of numbers")),
             _ => {
-                let expected = format!("[attribute, \"{SPARSE}\", {{dimension: weight}}]");
+                let expected = format!("[attribute, \"{SPARSE_OPERATOR}\", {{dimension: weight}}]");
                 let message = format!("invalid length {}, expected {expected}", rest.len() + 2);
                 Err(malformed(self.path, message))
             }
@@ -183,7 +183,7 @@ impl Parser<'_> {
             [query, Value::Object(options)] => (query, Some(options)),
             [_, other] => return Err(wrong_type(self.path, other, "a map of options")),
             _ => {
-                let expected = format!("[attribute, \"{TEXT}\", text]");
+                let expected = format!("[attribute, \"{BM25_OPERATOR}\", text]");
                 let message = format!("invalid length {}, expected {expected}", rest.len() + 2);
                 return Err(malformed(self.path, message));
             }
@@ -246,7 +246,7 @@ impl Parser<'_> {
 
     /// Parses a duration such as `6h` into milliseconds.
     fn duration(&self, text: &str) -> Result<f64> {
-        let duration_ms = UNITS.iter().find_map(|(unit, ms)| {
+        let duration_ms = DURATION_UNITS.iter().find_map(|(unit, ms)| {
             let number = text.strip_suffix(unit)?;
             let is_decimal = number
                 .bytes()

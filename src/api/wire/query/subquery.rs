@@ -144,15 +144,15 @@ impl<'a> SingleQuery<'a> {
                 "needs `rank_by` with `search`: page by relevance with `offset`",
             ));
         }
-        let base = self.base(consistency, allow_degraded, paging)?;
+        let base_query = self.base_query(consistency, allow_degraded, paging)?;
         Ok(
             match (
                 self.search.get()?.map(|search| search.0),
                 self.facets.get()?.map(|facets| facets.0),
             ) {
-                (None, None) => base,
+                (None, None) => base_query,
                 (search, facets) => Subquery::Search(Box::new(SearchQuery {
-                    base,
+                    base: base_query,
                     search,
                     facets,
                 })),
@@ -160,7 +160,7 @@ impl<'a> SingleQuery<'a> {
         )
     }
 
-    fn base(
+    fn base_query(
         &self,
         consistency: Consistency,
         allow_degraded: bool,

@@ -89,8 +89,8 @@ impl Serialize for RowView<'_> {
             }
         }
         if !self.row.explained.is_empty() {
-            let explained = self.row.explained.iter().map(ExplanationView::new);
-            map.serialize_entry("$explain", &explained.collect::<Vec<_>>())?;
+            let explanations = self.row.explained.iter().map(ExplanationView::new);
+            map.serialize_entry("$explain", &explanations.collect::<Vec<_>>())?;
         }
         map.end()
     }
@@ -124,19 +124,19 @@ impl<'a> ObjectView<'a> {
         let RowFormat { encoding, nesting } = self.format;
         let nesting = nesting.filter(|nesting| !nesting.is_empty());
         let key = |path: &'a str| path.get(self.prefix_len..).unwrap_or_default();
-        let inner = |name: &'a str| {
+        let nested_name = |name: &'a str| {
             nesting?
                 .ancestors(name, Container::Object)
                 .find(|path| path.len() >= self.prefix_len)
         };
-        let mut rest = self.attributes;
-        while let [(name, value), later @ ..] = rest {
-            if let Some(path) = inner(name) {
-                let n_inside = rest
+        let mut remaining_attributes = self.attributes;
+        while let [(name, value), later @ ..] = remaining_attributes {
+            if let Some(path) = nested_name(name) {
+                let n_nested = remaining_attributes
                     .iter()
                     .take_while(|(other, _)| is_below(other, path))
                     .count();
-                let attributes = rest.split_off(..n_inside).unwrap_or_default();
+                let attributes = remaining_attributes.split_off(..n_nested).unwrap_or_default();
                 map.serialize_entry(
                     key(path),
                     &Self {
@@ -154,7 +154,7 @@ impl<'a> ObjectView<'a> {
                 None if *value == Value::Null => {}
                 None => map.serialize_entry(key(name), &ValueView { value, encoding })?,
             }
-            rest = later;
+            remaining_attributes = later;
         }
         Ok(())
     }
@@ -183,12 +183,12 @@ fn stored_objects(value: &Value) -> Option<Vec<&RawValue>> {
 fn fragment_view(fragment: &Fragment) -> Json {
     let mut view = json!({"text": fragment.text});
     if let Some(location) = &fragment.place {
-        let ends = |range: &Range<usize>| [range.start, range.end];
-        view["fragment_range"] = json!(ends(&location.range));
+        let offset_pair = |range: &Range<usize>| [range.start, range.end];
+        view["fragment_range"] = json!(offset_pair(&location.range));
         view["match_ranges"] = location
             .matches
             .iter()
-            .map(|range| json!(ends(range)))
+            .map(|range| json!(offset_pair(range)))
             .collect();
         if let Some(element) = location.element {
             view["array_index"] = json!(element);

@@ -77,11 +77,11 @@ object! {
     }
 }
 
-const COPY: &str = "copy_from_namespace";
-const BRANCH: &str = "branch_from_namespace";
+const COPY_FIELD: &str = "copy_from_namespace";
+const BRANCH_FIELD: &str = "branch_from_namespace";
 
 /// API fields that this version rejects as unsupported.
-const UNSUPPORTED: [&str; 2] = ["encryption", "sharding"];
+const UNSUPPORTED_FIELDS: [&str; 2] = ["encryption", "sharding"];
 
 /// The request in the body of a write.
 #[derive(Debug)]
@@ -116,11 +116,11 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
         fields.branch_from_namespace.take(),
     ) {
         (None, None) => return Ok(WriteBody::Batch(Box::new(into_batch(fields, body.len())?))),
-        (Some(copy), None) => (COPY, Fork::Copy(copy.into_copy(COPY)?)),
-        (None, Some(branch)) => (BRANCH, Fork::Branch(branch.into_name(BRANCH)?)),
+        (Some(copy), None) => (COPY_FIELD, Fork::Copy(copy.into_copy(COPY_FIELD)?)),
+        (None, Some(branch)) => (BRANCH_FIELD, Fork::Branch(branch.into_name(BRANCH_FIELD)?)),
         (Some(_), Some(_)) => {
             return Err(Error::invalid(format!(
-                "expected `{COPY}` or `{BRANCH}`, found both"
+                "expected `{COPY_FIELD}` or `{BRANCH_FIELD}`, found both"
             )));
         }
     };
@@ -254,9 +254,9 @@ impl<'de> Visitor<'de> for Body<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> ParseResult<Write, A::Error> {
         let scope = self.upserts.scope;
         let mut fields = Write::default();
-        let mut seen = KeySet::default();
+        let mut seen_keys = KeySet::default();
         while let Some(name) = map.next_key::<String>()? {
-            seen.insert_unique(scope, &name)?;
+            seen_keys.insert_unique(scope, &name)?;
             match name.as_str() {
                 "upsert_rows" => fields.upsert_rows = rows(&name, self.upserts, &mut map)?,
                 "patch_rows" => fields.patch_rows = rows(&name, self.patches, &mut map)?,
@@ -273,7 +273,7 @@ impl<'de> Visitor<'de> for Body<'_> {
                     let value = json::next_tree(scope, &mut map)?;
                     scope.lift(fields.set("", field, &value))?;
                 }
-                field if UNSUPPORTED.contains(&field) => {
+                field if UNSUPPORTED_FIELDS.contains(&field) => {
                     let value = json::next_tree(scope, &mut map)?;
                     scope.lift(reject_unsupported(field, &value))?;
                 }
@@ -307,7 +307,7 @@ fn unknown_write_field(name: &str) -> Error {
     if let Some(form) = other_names::suggest_for_write(name) {
         return unknown_field_suggesting(name, form);
     }
-    let field_names: Vec<&str> = Write::names().into_iter().chain(UNSUPPORTED).collect();
+    let field_names: Vec<&str> = Write::names().into_iter().chain(UNSUPPORTED_FIELDS).collect();
     unknown_field(name, &field_names)
 }
 

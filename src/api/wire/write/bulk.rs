@@ -14,7 +14,7 @@ use crate::wire::json::reader::{HEAP_BYTES, Scope};
 use crate::wire::json::value::Names;
 
 /// The field whose entries are attributes of the document itself: `{"id": 1, "vector": [..], "attributes": {..}}`.
-const ATTRIBUTES: &str = "attributes";
+const ATTRIBUTES_FIELD: &str = "attributes";
 
 /// Whether the error is due to memory rather than the document's content.
 fn is_memory_error(error: &Error) -> bool {
@@ -42,11 +42,11 @@ pub(crate) fn parse_texts(
         Err(error) if is_memory_error(&error) => return Err(error),
         // Parse one by one to isolate the invalid documents.
         _ => {
-            for ((range, line), at) in texts.places.iter().zip(&texts.lines).zip(0..) {
+            for ((range, line), index) in texts.places.iter().zip(&texts.lines).zip(0..) {
                 match parse_document(
                     &texts.list[range.clone()],
                     id,
-                    first_number.map(|first| first + at),
+                    first_number.map(|first| first + index),
                     meter,
                 ) {
                     Ok(document) => {
@@ -124,23 +124,23 @@ fn flatten(
         return Ok(None);
     }
     let mut last_flattened = None;
-    let mut flat = Vec::with_capacity(document.attributes.len());
+    let mut flat_attributes = Vec::with_capacity(document.attributes.len());
     for (name, value) in std::mem::take(&mut document.attributes) {
         match value {
-            RawValue::Object(entries) if &*name == ATTRIBUTES => {
+            RawValue::Object(entries) if &*name == ATTRIBUTES_FIELD => {
                 for (name, value) in entries {
-                    flatten_value(names.of(&name), value, keeps_object, meter, &mut flat)?;
+                    flatten_value(names.of(&name), value, keeps_object, meter, &mut flat_attributes)?;
                 }
             }
             value => {
                 let is_object = matches!(value, RawValue::Object(_)) && !keeps_object(&name);
-                flatten_value(names.of(&name), value, keeps_object, meter, &mut flat)?;
-                let last = flat.last().filter(|_| is_object);
-                last_flattened = last.map(|(name, _)| Arc::clone(name)).or(last_flattened);
+                flatten_value(names.of(&name), value, keeps_object, meter, &mut flat_attributes)?;
+                let last_attribute = flat_attributes.last().filter(|_| is_object);
+                last_flattened = last_attribute.map(|(name, _)| Arc::clone(name)).or(last_flattened);
             }
         }
     }
-    document.attributes = flat;
+    document.attributes = flat_attributes;
     Ok(last_flattened)
 }
 
@@ -149,7 +149,7 @@ fn flatten_value(
     value: RawValue,
     keeps_object: &dyn Fn(&str) -> bool,
     meter: &Meter,
-    flat: &mut Vec<(Arc<str>, RawValue)>,
+    flat_attributes: &mut Vec<(Arc<str>, RawValue)>,
 ) -> Result<()> {
     match value {
         // Each entry repeats the name. One that is too long already is left for the write to refuse.
@@ -159,10 +159,10 @@ fn flatten_value(
             for (inner, value) in entries {
                 meter.charge((name.len() + inner.len() + HEAP_BYTES) as u64)?;
                 let name = Arc::from(format!("{name}.{inner}"));
-                flatten_value(name, value, keeps_object, meter, flat)?;
+                flatten_value(name, value, keeps_object, meter, flat_attributes)?;
             }
         }
-        value => flat.push((name, value)),
+        value => flat_attributes.push((name, value)),
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::envelope::{self, take};
+use super::envelope::{self, take_attribute};
 use crate::error::{Error, Result};
 use crate::filter;
 use crate::runtime::Meter;
@@ -84,7 +84,7 @@ pub(crate) fn build_batch(
 }
 
 fn parse_operation(mut record: Document) -> Result<DocumentOperation> {
-    let name = required(take(&mut record.attributes, "op"), "", "op")?.to_string();
+    let name = required(take_attribute(&mut record.attributes, "op"), "", "op")?.to_string();
     let kind = OperationKind::ALL
         .into_iter()
         .find(|kind| kind.name().eq_ignore_ascii_case(&name));
@@ -132,7 +132,7 @@ pub(crate) fn record_to_document(record: Document) -> Result<Document> {
 /// Parses the attributes of the document `id`, which the body may repeat.
 pub fn parse_document(body: &[u8], meter: &Meter, id: &RawValue) -> Result<RawAttributes> {
     let mut attributes = envelope::parse_attributes(body, meter)?;
-    match take(&mut attributes, "id").map(|body_id| body_id.to_string()) {
+    match take_attribute(&mut attributes, "id").map(|body_id| body_id.to_string()) {
         Some(body_id) if body_id != id.to_string() => Err(invalid(
             "id",
             format!("expected `{id}` as in the path, found `{}`", clip(&body_id)),

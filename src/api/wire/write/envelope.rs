@@ -46,9 +46,9 @@ pub(crate) fn parse_list(
 }
 
 /// Removes a field from attributes and returns its value.
-pub(crate) fn take(attributes: &mut RawAttributes, name: &str) -> Option<RawValue> {
-    let at = attributes.iter().position(|(other, _)| **other == *name)?;
-    Some(attributes.remove(at).1)
+pub(crate) fn take_attribute(attributes: &mut RawAttributes, name: &str) -> Option<RawValue> {
+    let index = attributes.iter().position(|(other, _)| **other == *name)?;
+    Some(attributes.remove(index).1)
 }
 
 struct Envelope<'a> {

@@ -123,18 +123,18 @@ impl<'de> Visitor<'de> for Row<'_> {
                 scope.push(&mut attributes, (name, value))?
             }
         }
-        let missing = || {
+        let missing_id_error = || {
             let name = self.rows.id;
             Error::invalid(format!(
                 "missing `{name}`: expected an unsigned integer or a string"
             ))
         };
-        let number = || {
+        let row_number_id = || {
             Some(RawValue::Uint(
                 self.rows.first_number? + self.row_idx as u64,
             ))
         };
-        let id = scope.lift(id.or_else(number).ok_or_else(missing))?;
+        let id = scope.lift(id.or_else(row_number_id).ok_or_else(missing_id_error))?;
         scope.shrink(&mut attributes);
         Ok(Document { id, attributes })
     }
@@ -165,11 +165,11 @@ impl Visitor<'_> for Key<'_> {
     fn visit_str<E: serde::de::Error>(self, name: &str) -> ParseResult<Name, E> {
         let (scope, names) = (self.rows.scope, self.rows.names);
         let n_interned = names.len();
-        let shared = scope.lift(names.intern(name, self.row_idx))?;
+        let shared_name = scope.lift(names.intern(name, self.row_idx))?;
         if names.len() > n_interned {
             scope.charge(name.len() + NAME_BYTES)?;
         }
-        Ok(shared)
+        Ok(shared_name)
     }
 }
 
@@ -184,7 +184,7 @@ impl<'de> DeserializeSeed<'de> for Id<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> ParseResult<RawValue, D::Error> {
         let text = <&RawJson>::deserialize(reader)?.get();
-        let unexpected = match AnyRaw(self.0).read(text)? {
+        let unexpected_value = match AnyRaw(self.0).read(text)? {
             RawValue::String(_) if escapes::has_replaced_surrogate(text) => {
                 let message = "an id cannot have half of a surrogate pair, such as `\\ud83d` alone";
                 return Err(self.0.refuse(Error::invalid(message)));
@@ -199,7 +199,7 @@ impl<'de> DeserializeSeed<'de> for Id<'_> {
             RawValue::Numbers { .. } | RawValue::Array(_) => Unexpected::Seq,
             RawValue::Object(_) => Unexpected::Map,
         };
-        Err(expected(unexpected, EXPECTED_ID))
+        Err(expected(unexpected_value, EXPECTED_ID))
     }
 }
 
@@ -232,14 +232,14 @@ impl<'de> Visitor<'de> for Cells<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> ParseResult<Self::Value, A::Error> {
         let mut cells = Vec::new();
         loop {
-            let next = self.scope.within(Step::Index(cells.len()), || {
+            let next_cell = self.scope.within(Step::Index(cells.len()), || {
                 if self.ids {
                     seq.next_element_seed(Id(self.scope))
                 } else {
                     seq.next_element_seed(AnyRaw(self.scope))
                 }
             })?;
-            match next {
+            match next_cell {
                 Some(cell) => self.scope.push(&mut cells, cell)?,
                 None => return Ok(Some(cells)),
             }
@@ -314,8 +314,8 @@ fn validate_columns(
     columns: &[(Name, Vec<RawValue>)],
 ) -> Result<Vec<RawValue>> {
     let ids = ids.ok_or_else(|| Error::invalid("missing column `id`"))?;
-    let differs = |(_, column): &&(Name, Vec<RawValue>)| column.len() != ids.len();
-    match columns.iter().find(differs) {
+    let has_wrong_length = |(_, column): &&(Name, Vec<RawValue>)| column.len() != ids.len();
+    match columns.iter().find(has_wrong_length) {
         None => Ok(ids),
         Some((name, column)) => Err(Error::invalid(format!(
             "columns differ in length: expected {} values as in `id`, found {} in `{name}`",

@@ -12,8 +12,8 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::runtime::clock::sleep_ms;
 use crate::types::NamespaceName;
 
-const KEYS: &str = "/v1/admin/keys";
-const TENANTS: &str = "/v1/admin/namespaces";
+const KEYS_PATH: &str = "/v1/admin/keys";
+const TENANTS_PATH: &str = "/v1/admin/namespaces";
 /// Interval between polls of a running operation, milliseconds.
 const POLL_MS: u64 = 500;
 
@@ -143,33 +143,33 @@ fn to_request(call: Call<'_>) -> Request<'_> {
             format!(
                 "/v1/namespaces?prefix={}{}",
                 percent_encode(prefix),
-                optional("&cursor=", cursor)
+                optional_parameter("&cursor=", cursor)
             )
         }
         Call::Tiers => "/v1/admin/tiers".to_owned(),
-        Call::Tenant { name } => format!("{TENANTS}/{}", percent_encode(name)),
-        Call::TenantUsage { name } => format!("{TENANTS}/{}/stats", percent_encode(name)),
+        Call::Tenant { name } => format!("{TENANTS_PATH}/{}", percent_encode(name)),
+        Call::TenantUsage { name } => format!("{TENANTS_PATH}/{}/stats", percent_encode(name)),
     };
     (Method::GET, path, None)
 }
 
 fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> Request<'a> {
-    let v1 = format!("/v1/namespaces/{namespace}");
-    let v2 = format!("/v2/namespaces/{namespace}");
-    let snapshot = |name: &str| format!("{v1}/snapshots/{}", percent_encode(name));
-    let backup = |name: &str| format!("{v1}/backups/{}", percent_encode(name));
-    let destination = |url: Option<&str>| optional("?destination_url=", url);
+    let v1_path = format!("/v1/namespaces/{namespace}");
+    let v2_path = format!("/v2/namespaces/{namespace}");
+    let snapshot = |name: &str| format!("{v1_path}/snapshots/{}", percent_encode(name));
+    let backup = |name: &str| format!("{v1_path}/backups/{}", percent_encode(name));
+    let destination = |url: Option<&str>| optional_parameter("?destination_url=", url);
     match call {
-        NamespaceCall::Schema => (Method::GET, format!("{v1}/schema"), None),
-        NamespaceCall::Metadata => (Method::GET, format!("{v2}/metadata"), None),
-        NamespaceCall::Stats => (Method::GET, format!("{v1}/stats"), None),
-        NamespaceCall::Query(body) => (Method::POST, format!("{v2}/query"), Some(body)),
-        NamespaceCall::Branch(body) => (Method::POST, v2, Some(body)),
-        NamespaceCall::Delete => (Method::DELETE, v2, None),
-        NamespaceCall::Undelete => (Method::POST, format!("{v1}/undelete"), None),
-        NamespaceCall::ListSnapshots => (Method::GET, format!("{v1}/snapshots"), None),
+        NamespaceCall::Schema => (Method::GET, format!("{v1_path}/schema"), None),
+        NamespaceCall::Metadata => (Method::GET, format!("{v2_path}/metadata"), None),
+        NamespaceCall::Stats => (Method::GET, format!("{v1_path}/stats"), None),
+        NamespaceCall::Query(body) => (Method::POST, format!("{v2_path}/query"), Some(body)),
+        NamespaceCall::Branch(body) => (Method::POST, v2_path, Some(body)),
+        NamespaceCall::Delete => (Method::DELETE, v2_path, None),
+        NamespaceCall::Undelete => (Method::POST, format!("{v1_path}/undelete"), None),
+        NamespaceCall::ListSnapshots => (Method::GET, format!("{v1_path}/snapshots"), None),
         NamespaceCall::CreateSnapshot(body) => {
-            (Method::POST, format!("{v1}/snapshots"), Some(body))
+            (Method::POST, format!("{v1_path}/snapshots"), Some(body))
         }
         NamespaceCall::DeleteSnapshot { name } => (Method::DELETE, snapshot(name), None),
         NamespaceCall::RestoreSnapshot { name, body } => {
@@ -177,10 +177,10 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
         }
         NamespaceCall::ListBackups { url } => (
             Method::GET,
-            format!("{v1}/backups{}", destination(url)),
+            format!("{v1_path}/backups{}", destination(url)),
             None,
         ),
-        NamespaceCall::CreateBackup(body) => (Method::POST, format!("{v1}/backups"), Some(body)),
+        NamespaceCall::CreateBackup(body) => (Method::POST, format!("{v1_path}/backups"), Some(body)),
         NamespaceCall::VerifyBackup { name, url } => (
             Method::GET,
             backup(name) + "/verify" + &destination(url),
@@ -196,20 +196,20 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
 }
 
 fn operator_request(call: OperatorCall<'_>) -> Request<'_> {
-    let key = |name: &str| format!("{KEYS}/{}", percent_encode(name));
-    let tenant = |name: &str| format!("{TENANTS}/{}", percent_encode(name));
+    let key = |name: &str| format!("{KEYS_PATH}/{}", percent_encode(name));
+    let tenant = |name: &str| format!("{TENANTS_PATH}/{}", percent_encode(name));
     let page = |path: &str, cursor: &str| format!("{path}?cursor={}", percent_encode(cursor));
     match call {
-        OperatorCall::ListKeys { cursor } => (Method::GET, page(KEYS, cursor), None),
-        OperatorCall::CreateKey(body) => (Method::POST, KEYS.to_owned(), Some(body)),
+        OperatorCall::ListKeys { cursor } => (Method::GET, page(KEYS_PATH, cursor), None),
+        OperatorCall::CreateKey(body) => (Method::POST, KEYS_PATH.to_owned(), Some(body)),
         OperatorCall::KeyQuotas { name } => (Method::GET, key(name) + "/quotas", None),
         OperatorCall::SetKeyQuotas { name, body } => {
             (Method::PUT, key(name) + "/quotas", Some(body))
         }
         OperatorCall::RotateKey { name, body } => (Method::POST, key(name) + "/rotate", Some(body)),
         OperatorCall::RevokeKey { name } => (Method::DELETE, key(name), None),
-        OperatorCall::ListTenants { cursor } => (Method::GET, page(TENANTS, cursor), None),
-        OperatorCall::CreateTenant(body) => (Method::POST, TENANTS.to_owned(), Some(body)),
+        OperatorCall::ListTenants { cursor } => (Method::GET, page(TENANTS_PATH, cursor), None),
+        OperatorCall::CreateTenant(body) => (Method::POST, TENANTS_PATH.to_owned(), Some(body)),
         OperatorCall::SetQuotas { name, body } => {
             (Method::PUT, tenant(name) + "/quotas", Some(body))
         }
@@ -223,7 +223,7 @@ fn operator_request(call: OperatorCall<'_>) -> Request<'_> {
 }
 
 /// A part of a query string, which is empty without a value.
-fn optional(prefix: &str, value: Option<&str>) -> String {
+fn optional_parameter(prefix: &str, value: Option<&str>) -> String {
     value.map_or_else(String::new, |value| {
         format!("{prefix}{}", percent_encode(value))
     })

@@ -34,14 +34,14 @@ impl ServerArgs {
     /// Begins an HTTP client with the certificates of the flags. Errors: `InvalidRequest` naming a file.
     pub(in crate::cli) fn http(&self) -> Result<reqwest::ClientBuilder> {
         store::cloud::provide_tls();
-        let read = |path: &Path| {
+        let read_file = |path: &Path| {
             std::fs::read(path).map_err(|error| {
                 Error::invalid(format!("cannot read `{}`", path.display())).with_source(error)
             })
         };
         let mut http = reqwest::Client::builder();
         if let Some(path) = &self.ca_cert {
-            let authorities = reqwest::Certificate::from_pem_bundle(&read(path)?)
+            let authorities = reqwest::Certificate::from_pem_bundle(&read_file(path)?)
                 .ok()
                 .filter(|certificates| !certificates.is_empty());
             http = http.tls_certs_merge(
@@ -54,7 +54,7 @@ impl ServerArgs {
                 .client_cert
                 .iter()
                 .chain(&self.client_key)
-                .map(|path| read(path));
+                .map(|path| read_file(path));
             let identity =
                 reqwest::Identity::from_pem(&files.collect::<Result<Vec<_>>>()?.join(&b'\n'));
             http = http.identity(identity.map_err(|_| Error::invalid("--client-cert and --client-key: expected a PEM certificate and its private key"))?);

@@ -26,14 +26,14 @@ const ROW_GROUP_ROWS: usize = 50_000;
 
 /// Writer for a Parquet file.
 pub(super) struct ParquetFile {
-    out: Option<Box<dyn Write + Send>>,
+    output: Option<Box<dyn Write + Send>>,
     writer: Option<ArrowWriter<Box<dyn Write + Send>>>,
     columns: Vec<(String, AttributeType)>,
 }
 
 impl ParquetFile {
     /// Errors: `InvalidRequest` for an attribute type with no Parquet equivalent.
-    pub(super) fn new(out: Box<dyn Write + Send>, schema: &Map<String, Value>) -> Result<Self> {
+    pub(super) fn new(output: Box<dyn Write + Send>, schema: &Map<String, Value>) -> Result<Self> {
         let mut columns = Vec::with_capacity(schema.len());
         for (name, options) in schema {
             let kind = options["type"].as_str().unwrap_or_default();
@@ -47,7 +47,7 @@ impl ParquetFile {
             columns.push((name.clone(), kind));
         }
         Ok(Self {
-            out: Some(out),
+            output: Some(output),
             writer: None,
             columns,
         })
@@ -59,13 +59,13 @@ impl ParquetFile {
             (name.as_str(), column(*kind, &values), true)
         });
         let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(write_error)?;
-        if let Some(out) = self.out.take() {
+        if let Some(output) = self.output.take() {
             let level = ZstdLevel::try_new(3).map_err(write_error)?;
             let properties = WriterProperties::builder()
                 .set_compression(Compression::ZSTD(level))
                 .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
                 .build();
-            let writer = ArrowWriter::try_new(out, batch.schema(), Some(properties));
+            let writer = ArrowWriter::try_new(output, batch.schema(), Some(properties));
             self.writer = Some(writer.map_err(write_error)?);
         }
         match &mut self.writer {
@@ -75,7 +75,7 @@ impl ParquetFile {
     }
 
     pub(super) fn finish(mut self) -> Result<()> {
-        if self.out.is_some() {
+        if self.output.is_some() {
             // No rows: write only the schema.
             self.write(&[])?;
         }
@@ -113,12 +113,12 @@ fn lists(values: &[&Value], build_items: impl FnOnce(&[&Value]) -> ArrayRef) -> 
         .iter()
         .map(|value| value.as_array().map_or(&[][..], Vec::as_slice))
         .collect();
-    let flat: Vec<&Value> = items.iter().flat_map(|items| items.iter()).collect();
-    let inner = build_items(&flat);
-    let field = Field::new("item", inner.data_type().clone(), true);
+    let flat_items: Vec<&Value> = items.iter().flat_map(|items| items.iter()).collect();
+    let item_array = build_items(&flat_items);
+    let field = Field::new("item", item_array.data_type().clone(), true);
     let offsets = OffsetBuffer::from_lengths(items.iter().map(|items| items.len()));
     let nulls = NullBuffer::from_iter(values.iter().map(|value| value.is_array()));
-    Arc::new(ListArray::new(Arc::new(field), offsets, inner, Some(nulls)))
+    Arc::new(ListArray::new(Arc::new(field), offsets, item_array, Some(nulls)))
 }
 
 fn scalars(kind: ScalarType, values: &[&Value]) -> ArrayRef {
@@ -136,9 +136,9 @@ fn scalars(kind: ScalarType, values: &[&Value]) -> ArrayRef {
                 .collect::<BooleanArray>(),
         ),
         ScalarType::Datetime => {
-            let times = values.map(|value| Some(raw::datetime(value.as_str()?)?.0));
-            let times: TimestampMillisecondArray = times.collect();
-            Arc::new(times.with_timezone("UTC"))
+            let timestamps = values.map(|value| Some(raw::datetime(value.as_str()?)?.0));
+            let timestamps: TimestampMillisecondArray = timestamps.collect();
+            Arc::new(timestamps.with_timezone("UTC"))
         }
     }
 }

@@ -115,7 +115,7 @@ async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) ->
         let schema_file = format!("{}{SCHEMA_SUFFIX}", path.display());
         let text = format!("{:#}\n", Value::Object(schema));
         std::fs::write(&schema_file, text)
-            .map_err(|error| unwritable(Path::new(&schema_file), error))?;
+            .map_err(|error| unwritable_error(Path::new(&schema_file), error))?;
     }
     Ok(n_rows)
 }
@@ -126,29 +126,29 @@ fn open_writer(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportW
         .as_ref()
         .and_then(|path| path.extension()?.to_str());
     let format = args.format.as_deref().or(extension).unwrap_or("ndjson");
-    let open = || -> Result<Output> {
+    let open_output = || -> Result<Output> {
         Ok(match &args.output {
             None => Box::new(Stdout),
             Some(path) => {
-                let file = File::create(path).map_err(|error| unwritable(path, error))?;
+                let file = File::create(path).map_err(|error| unwritable_error(path, error))?;
                 Box::new(BufWriter::new(file))
             }
         })
     };
     match format {
-        "ndjson" | "jsonl" | "json" => Ok(ExportWriter::Lines(open()?)),
+        "ndjson" | "jsonl" | "json" => Ok(ExportWriter::Lines(open_output()?)),
         "csv" => {
             let columns: Vec<String> = ["id".to_owned()]
                 .into_iter()
                 .chain(schema.keys().filter(|name| *name != "id").cloned())
                 .collect();
-            let mut writer = Box::new(csv::Writer::from_writer(open()?));
+            let mut writer = Box::new(csv::Writer::from_writer(open_output()?));
             let names = columns.iter().map(|name| cell_text(name).into_owned());
             writer.write_record(names).map_err(write_error)?;
             Ok(ExportWriter::Table { writer, columns })
         }
         "parquet" => Ok(ExportWriter::Parquet(Box::new(ParquetFile::new(
-            open()?,
+            open_output()?,
             schema,
         )?))),
         other => Err(Error::invalid(format!(
@@ -194,7 +194,7 @@ impl ExportWriter {
     }
 }
 
-fn unwritable(path: &Path, error: std::io::Error) -> Error {
+fn unwritable_error(path: &Path, error: std::io::Error) -> Error {
     Error::unavailable(format!("`{}` cannot be written", path.display())).with_source(error)
 }
 

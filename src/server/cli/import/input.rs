@@ -36,9 +36,9 @@ pub(super) fn expand(argument: &str) -> Result<Vec<PathBuf>> {
     let path = Path::new(argument);
     let mut files = Vec::new();
     if path.is_dir() {
-        let entries = path.read_dir().map_err(|error| unreadable(path, error))?;
+        let entries = path.read_dir().map_err(|error| unreadable_error(path, error))?;
         for entry in entries {
-            let path = entry.map_err(|error| unreadable(path, error))?.path();
+            let path = entry.map_err(|error| unreadable_error(path, error))?.path();
             let is_schema = path.to_string_lossy().ends_with(SCHEMA_SUFFIX);
             if path.is_file() && !is_schema && format_of_path(&path).is_some() {
                 files.push(path);
@@ -60,14 +60,14 @@ pub(super) fn expand(argument: &str) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-pub(super) fn unreadable(path: &Path, error: std::io::Error) -> Error {
+pub(super) fn unreadable_error(path: &Path, error: std::io::Error) -> Error {
     Error::unavailable(format!("`{}` cannot be read", path.display())).with_source(error)
 }
 
 /// Determines the format of a file. Errors: `InvalidRequest` if neither `format` nor the name tells it.
 pub(super) fn resolve(path: PathBuf, format: Option<&str>) -> Result<Input> {
-    let inferred = format_of_path(&path);
-    let format = format.or(inferred.map(|(format, _)| format)).ok_or_else(|| {
+    let inferred_format = format_of_path(&path);
+    let format = format.or(inferred_format.map(|(format, _)| format)).ok_or_else(|| {
         Error::invalid(format!(
             "`{}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs)",
             path.display()
@@ -75,7 +75,7 @@ pub(super) fn resolve(path: PathBuf, format: Option<&str>) -> Result<Input> {
     })?;
     Ok(Input {
         format: format.to_owned(),
-        compression: inferred.and_then(|(_, compression)| compression),
+        compression: inferred_format.and_then(|(_, compression)| compression),
         path,
     })
 }
@@ -86,13 +86,13 @@ pub(super) async fn open(path: &Path) -> Result<File> {
         use std::io::Seek;
         use std::os::windows::io::AsHandle;
         let handle = std::io::stdin().as_handle().try_clone_to_owned();
-        let mut file = std::fs::File::from(handle.map_err(|error| unreadable(path, error))?);
+        let mut file = std::fs::File::from(handle.map_err(|error| unreadable_error(path, error))?);
         // A retry reads a redirected file from its start.
         if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            file.rewind().map_err(|error| unreadable(path, error))?;
+            file.rewind().map_err(|error| unreadable_error(path, error))?;
         }
         return Ok(File::from_std(file));
     }
     let file = File::open(path).await;
-    file.map_err(|error| unreadable(path, error))
+    file.map_err(|error| unreadable_error(path, error))
 }

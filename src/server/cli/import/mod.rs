@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use self::attempt::Attempt;
 pub(super) use self::input::SCHEMA_SUFFIX;
-use self::input::{Input, unreadable};
+use self::input::{Input, unreadable_error};
 use self::transfer::{BACKOFF, Failure, Transfer};
 use super::client::{Client, TargetArgs, import_path, with_client};
 use crate::error::{Code, Error, Result};
@@ -123,7 +123,7 @@ async fn import_file(
     let label = input.label();
     let file = input::open(&input.path).await?;
     let metadata = file.metadata().await;
-    let metadata = metadata.map_err(|error| unreadable(&input.path, error))?;
+    let metadata = metadata.map_err(|error| unreadable_error(&input.path, error))?;
     let parameters = parameters(input, args)?;
     let mut attempt = (metadata.is_file() && !args.dry_run).then(|| {
         Attempt::begin(
@@ -204,7 +204,7 @@ fn parameters(input: &Input, args: &ImportArgs) -> Result<Parameters> {
 }
 
 fn read_schema(path: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(path).map_err(|error| unreadable(path, error))?;
+    let text = std::fs::read_to_string(path).map_err(|error| unreadable_error(path, error))?;
     // Minify the schema, since it goes into the URL.
     let schema: Value = serde_json::from_str(&text).map_err(|error| {
         Error::invalid(format!("`{}` is not JSON", path.display())).with_source(error)
@@ -213,18 +213,18 @@ fn read_schema(path: &Path) -> Result<String> {
 }
 
 fn report(label: &str, name: &NamespaceName, response: &Value, args: &ImportArgs) {
-    let mut out = std::io::stdout().lock();
+    let mut stdout = std::io::stdout().lock();
     // A closed pipe must not fail a completed import.
     let _ = if args.json {
-        writeln!(out, "{response}")
+        writeln!(stdout, "{response}")
     } else if args.dry_run {
-        writeln!(out, "{response:#}")
+        writeln!(stdout, "{response:#}")
     } else {
         let count = |field: &str| response[field].as_u64().unwrap_or_default();
         let rows = count("rows_upserted") + count("rows_repeated");
         let seconds = count("duration_ms") as f64 / 1_000.0;
         writeln!(
-            out,
+            stdout,
             "{label}: {rows} rows in `{name}`, {seconds:.1} s, {:.0} rows/s",
             rows as f64 / seconds.max(0.001)
         )

@@ -105,12 +105,12 @@ fn draw(lines: &[String]) -> io::Result<()> {
         terminal.clear_screen()?;
     }
     for line in lines.iter().take(rows) {
-        let printable: String = line
+        let printable_line: String = line
             .chars()
             .filter(|c| !c.is_control())
             .take(columns)
             .collect();
-        writeln!(terminal, "{printable}")?;
+        writeln!(terminal, "{printable_line}")?;
     }
     terminal.flush()
 }

@@ -35,26 +35,26 @@ impl Scrape {
         let start_time = |scrape: &Self| scrape.sum("process_start_time_seconds", &[]);
         let is_same_process = start_time(self) == start_time(earlier);
         let rates = self.0.iter().map(|(series, now)| {
-            let before = match earlier.0.get(series) {
-                Some(before) if is_same_process && before <= now => *before,
+            let earlier_value = match earlier.0.get(series) {
+                Some(earlier_value) if is_same_process && earlier_value <= now => *earlier_value,
                 // A namespace newly among the busiest appears with its accumulated count.
                 None if series.1.contains_key("namespace") => *now,
                 _ => 0.0,
             };
-            (series.clone(), (now - before) / seconds)
+            (series.clone(), (now - earlier_value) / seconds)
         });
         Self(rates.collect())
     }
 
     fn select(&self, name: &str, selector: Selector<'_>) -> impl Iterator<Item = (&Labels, f64)> {
-        let matches = |labels: &Labels| {
+        let matches_selector = |labels: &Labels| {
             selector
                 .iter()
                 .all(|(label, value)| labels.get(*label).is_some_and(|actual| actual == value))
         };
         self.0
             .iter()
-            .filter(move |((actual, labels), _)| actual == name && matches(labels))
+            .filter(move |((actual, labels), _)| actual == name && matches_selector(labels))
             .map(|((_, labels), value)| (labels, *value))
     }
 
@@ -91,10 +91,10 @@ impl Scrape {
             .collect();
         buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
         let rank = quantile * buckets.last().filter(|(_, total)| *total > 0.0)?.1;
-        let at = buckets.iter().position(|(_, count)| *count >= rank)?;
+        let bucket_index = buckets.iter().position(|(_, count)| *count >= rank)?;
         let ((low, below), (high, within)) = (
-            at.checked_sub(1).map_or((0.0, 0.0), |at| buckets[at]),
-            buckets[at],
+            bucket_index.checked_sub(1).map_or((0.0, 0.0), |previous| buckets[previous]),
+            buckets[bucket_index],
         );
         Some(if high.is_finite() {
             low + (high - low) * (rank - below) / (within - below)

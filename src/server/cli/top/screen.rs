@@ -6,10 +6,10 @@ use super::scrape::Scrape;
 
 /// Renders a scrape and the rates since the previous one.
 pub(super) fn render(now: &Scrape, rates: &Scrape) -> Vec<String> {
-    [latencies(rates), server(now, rates), namespaces(now, rates)].join(&String::new())
+    [latency_lines(rates), server_lines(now, rates), namespaces(now, rates)].join(&String::new())
 }
 
-fn latencies(rates: &Scrape) -> Vec<String> {
+fn latency_lines(rates: &Scrape) -> Vec<String> {
     let histograms = [
         ("queries", "elacsym_query_duration_seconds"),
         ("upserts", "elacsym_upsert_duration_seconds"),
@@ -21,7 +21,7 @@ fn latencies(rates: &Scrape) -> Vec<String> {
     )];
     lines.extend(histograms.map(|(title, name)| {
         let [p50, p95, p99] =
-            [0.5, 0.95, 0.99].map(|quantile| time(rates.quantile(name, quantile)));
+            [0.5, 0.95, 0.99].map(|quantile| format_duration(rates.quantile(name, quantile)));
         format!(
             "{title:<10}{:>10.1}{p50:>12}{p95:>12}{p99:>12}",
             rates.sum(&format!("{name}_count"), &[])
@@ -30,10 +30,10 @@ fn latencies(rates: &Scrape) -> Vec<String> {
     lines
 }
 
-fn server(now: &Scrape, rates: &Scrape) -> Vec<String> {
+fn server_lines(now: &Scrape, rates: &Scrape) -> Vec<String> {
     let (gauge, rate) = (|name| now.sum(name, &[]), |name| rates.sum(name, &[]));
     let throughput = |operations: [&str; 2]| {
-        bytes(
+        format_bytes(
             operations
                 .iter()
                 .map(|operation| {
@@ -69,33 +69,33 @@ fn server(now: &Scrape, rates: &Scrape) -> Vec<String> {
         ),
         format!(
             "cache     {hit_ratio}, blocks {}, vectors {}",
-            bytes(gauge("elacsym_cache_used_bytes")),
-            bytes(gauge("elacsym_cache_code_bytes"))
+            format_bytes(gauge("elacsym_cache_used_bytes")),
+            format_bytes(gauge("elacsym_cache_code_bytes"))
         ),
         format!(
             "open      namespaces {}, rows {}, segments {} ({})",
-            count(gauge("elacsym_namespaces")),
-            count(gauge("elacsym_rows")),
-            count(gauge("elacsym_segments")),
-            bytes(gauge("elacsym_index_size_bytes"))
+            format_count(gauge("elacsym_namespaces")),
+            format_count(gauge("elacsym_rows")),
+            format_count(gauge("elacsym_segments")),
+            format_bytes(gauge("elacsym_index_size_bytes"))
         ),
         format!(
             "backlog   {} to flush (for {:.0} s), {} to merge",
-            bytes(gauge("elacsym_tail_bytes")),
+            format_bytes(gauge("elacsym_tail_bytes")),
             gauge("elacsym_flush_lag_seconds"),
-            bytes(gauge("elacsym_compaction_debt_bytes"))
+            format_bytes(gauge("elacsym_compaction_debt_bytes"))
         ),
         format!(
             "process   {} resident, {:.0} % CPU",
-            bytes(gauge("process_resident_memory_bytes")),
+            format_bytes(gauge("process_resident_memory_bytes")),
             100.0 * rate("process_cpu_seconds_total")
         ),
     ]
 }
 
 fn namespaces(now: &Scrape, rates: &Scrape) -> Vec<String> {
-    const REQUESTS: &str = "elacsym_namespace_requests_total";
-    if !now.has(REQUESTS) {
+    const REQUESTS_METRIC: &str = "elacsym_namespace_requests_total";
+    if !now.has(REQUESTS_METRIC) {
         return vec![
             "The busiest namespaces appear here with `metrics.per_namespace = true`.".to_owned(),
         ];
@@ -104,18 +104,18 @@ fn namespaces(now: &Scrape, rates: &Scrape) -> Vec<String> {
         "{:>9}{:>9}{:>10}{:>13}{:>9}  NAMESPACE",
         "QUERIES/S", "WRITES/S", "MEAN", "ROWS", "SEGMENTS"
     )];
-    for (name, request_rate) in rates.sum_by(REQUESTS, "namespace") {
+    for (name, request_rate) in rates.sum_by(REQUESTS_METRIC, "namespace") {
         let namespace_label = ("namespace", name);
         let [queries, writes] = ["query", "write"]
-            .map(|operation| rates.sum(REQUESTS, &[namespace_label, ("operation", operation)]));
-        let mean = time((request_rate > 0.0).then(|| {
+            .map(|operation| rates.sum(REQUESTS_METRIC, &[namespace_label, ("operation", operation)]));
+        let mean = format_duration((request_rate > 0.0).then(|| {
             rates.sum(
                 "elacsym_namespace_request_seconds_total",
                 &[namespace_label],
             ) / request_rate
         }));
         let [rows, segments] = ["elacsym_namespace_rows", "elacsym_namespace_segments"]
-            .map(|size| count(now.sum(size, &[namespace_label])));
+            .map(|size| format_count(now.sum(size, &[namespace_label])));
         lines.push(format!(
             "{queries:>9.1}{writes:>9.1}{mean:>10}{rows:>13}{segments:>9}  {name}"
         ));
@@ -124,21 +124,21 @@ fn namespaces(now: &Scrape, rates: &Scrape) -> Vec<String> {
 }
 
 fn breakdown(rates: &Scrape, name: &str, label: &str) -> String {
-    let parts = rates
+    let label_rates = rates
         .sum_by(name, label)
         .into_iter()
         .filter(|(_, rate)| *rate > 0.0);
-    let parts: Vec<String> = parts
+    let label_rates: Vec<String> = label_rates
         .map(|(value, rate)| format!("{value} {rate:.1}"))
         .collect();
-    if parts.is_empty() {
+    if label_rates.is_empty() {
         "none".to_owned()
     } else {
-        parts.join(", ")
+        label_rates.join(", ")
     }
 }
 
-fn time(seconds: Option<f64>) -> String {
+fn format_duration(seconds: Option<f64>) -> String {
     match seconds {
         None => "-".to_owned(),
         Some(seconds) if seconds < 1.0 => format!("{:.2} ms", seconds * 1e3),
@@ -146,10 +146,10 @@ fn time(seconds: Option<f64>) -> String {
     }
 }
 
-fn bytes(value: f64) -> HumanBytes {
+fn format_bytes(value: f64) -> HumanBytes {
     HumanBytes(value as u64)
 }
 
-fn count(value: f64) -> String {
+fn format_count(value: f64) -> String {
     HumanCount(value as u64).to_string()
 }

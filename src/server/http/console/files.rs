@@ -1,7 +1,7 @@
 //! The console's files, embedded at compile time.
 
 /// The page of `/console` and `/docs`; `{mode}` stands for `server.console`.
-pub(super) const PAGE: &str = include_str!("web/index.html");
+pub(super) const INDEX_HTML: &str = include_str!("web/index.html");
 
 macro_rules! embed {
     ($($path:literal,)*) => { &[$(($path, include_str!(concat!("web/", $path)))),*] };

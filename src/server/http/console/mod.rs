@@ -22,38 +22,38 @@ use super::{AppState, unserved};
 use crate::config::ConsoleMode;
 use crate::error::{Code, Error, ErrorKind};
 
-const ROOT: &str = "/";
-const CONSOLE: &str = "/console";
-const DOCS: &str = "/docs";
-const FOLDER: &str = "/console/";
-const FILE: &str = "/console/{*file}";
+const ROOT_PATH: &str = "/";
+const CONSOLE_PATH: &str = "/console";
+const DOCS_PATH: &str = "/docs";
+const FOLDER_PATH: &str = "/console/";
+const FILE_ROUTE: &str = "/console/{*file}";
 
 /// The content security policy. Trusted Types without a policy disable every way of turning text into markup. Only the pictures
 /// that documents name may come from other hosts.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src data: http: https:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// Adds the routes. Redirects are relative, so they work below a proxy's path prefix.
 pub(super) fn add_routes(table: &mut Table) {
-    table.add(Method::GET, ROOT, Public, root);
-    table.add(Method::GET, CONSOLE, Public, page);
-    table.add(Method::GET, DOCS, Public, page);
-    table.add(Method::GET, FOLDER, Public, Redirect::to("../console"));
-    table.add(Method::GET, FILE, Public, file);
+    table.add(Method::GET, ROOT_PATH, Public, root);
+    table.add(Method::GET, CONSOLE_PATH, Public, page);
+    table.add(Method::GET, DOCS_PATH, Public, page);
+    table.add(Method::GET, FOLDER_PATH, Public, Redirect::to("../console"));
+    table.add(Method::GET, FILE_ROUTE, Public, file);
 }
 
 /// Whether a path belongs to this module.
 #[cfg(test)]
-pub(super) fn serves(path: &str) -> bool {
-    matches!(path, ROOT | CONSOLE | DOCS) || path.starts_with(FOLDER)
+pub(super) fn serves_path(path: &str) -> bool {
+    matches!(path, ROOT_PATH | CONSOLE_PATH | DOCS_PATH) || path.starts_with(FOLDER_PATH)
 }
 
 /// `GET /`: sends browsers to the console, and tells programs where the API is.
 async fn root(State(state): State<AppState>, headers: HeaderMap) -> Response {
     let is_on = state.settings().console != ConsoleMode::Off;
     let vary = [(header::VARY, "accept")];
-    if is_on && mentions(&headers, header::ACCEPT, "text/html") {
+    if is_on && header_contains(&headers, header::ACCEPT, "text/html") {
         return (vary, Redirect::to("console")).into_response();
     }
     let index = json!({
@@ -63,21 +63,21 @@ async fn root(State(state): State<AppState>, headers: HeaderMap) -> Response {
         "namespaces": NAMESPACES,
         "health": HEALTH,
         "metrics": METRICS,
-        "console": is_on.then_some(CONSOLE),
-        "docs": is_on.then_some(DOCS),
+        "console": is_on.then_some(CONSOLE_PATH),
+        "docs": is_on.then_some(DOCS_PATH),
     });
     (vary, Json(index)).into_response()
 }
 
 async fn page(State(state): State<AppState>, headers: HeaderMap) -> Result<Response, Problem> {
-    let page = files::PAGE.replace("{mode}", mode(&state)?);
+    let page = files::INDEX_HTML.replace("{mode}", mode(&state)?);
     Ok(respond(&headers, "text/html; charset=utf-8", page.into()))
 }
 
 async fn file(State(state): State<AppState>, request: Request) -> Result<Response, Problem> {
     mode(&state)?;
-    let wanted = request.uri().path().strip_prefix(FOLDER);
-    let Some(&(path, text)) = files::FILES.iter().find(|(path, _)| Some(*path) == wanted) else {
+    let requested_path = request.uri().path().strip_prefix(FOLDER_PATH);
+    let Some(&(path, text)) = files::FILES.iter().find(|(path, _)| Some(*path) == requested_path) else {
         return Err(unserved::no_such_route(request).await);
     };
     let content_type = match path.rsplit('.').next() {
@@ -109,18 +109,18 @@ fn respond(request: &HeaderMap, content_type: &str, text: Cow<'static, str>) -> 
         (header::CONTENT_TYPE, content_type),
         (header::CACHE_CONTROL, "no-cache"),
         (header::ETAG, &tag),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_SECURITY_POLICY, CSP),
         (header::REFERRER_POLICY, "no-referrer"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
-    if mentions(request, header::IF_NONE_MATCH, &tag) {
+    if header_contains(request, header::IF_NONE_MATCH, &tag) {
         (StatusCode::NOT_MODIFIED, headers).into_response()
     } else {
         (headers, text).into_response()
     }
 }
 
-fn mentions(headers: &HeaderMap, name: header::HeaderName, text: &str) -> bool {
+fn header_contains(headers: &HeaderMap, name: header::HeaderName, text: &str) -> bool {
     let value = headers.get(name).and_then(|value| value.to_str().ok());
     value.is_some_and(|value| value.contains(text))
 }

@@ -65,8 +65,8 @@ impl Builder {
     pub(super) fn finish(mut self) -> Value {
         let mut schemas = self.requests.take_definitions(true);
         for (name, schema) in self.responses.take_definitions(true) {
-            let known = schemas.entry(&name).or_insert_with(|| schema.clone());
-            assert_eq!(*known, schema, "two components are named `{name}`");
+            let known_schema = schemas.entry(&name).or_insert_with(|| schema.clone());
+            assert_eq!(*known_schema, schema, "two components are named `{name}`");
         }
         json!({
             "openapi": "3.1.0",
@@ -161,14 +161,14 @@ fn normalize(schema: &mut Schema) {
 
 /// Removes null from the optional fields of a response, which are omitted instead, unless they are marked `nullable`.
 fn omit_nulls(schema: &mut Schema) {
-    let required = schema.get("required").and_then(Value::as_array);
-    let required = required.cloned().unwrap_or_default();
+    let required_fields = schema.get("required").and_then(Value::as_array);
+    let required_fields = required_fields.cloned().unwrap_or_default();
     let fields = schema.get_mut("properties").and_then(Value::as_object_mut);
     for (name, field) in fields.into_iter().flatten() {
         let Value::Object(field) = field else {
             continue;
         };
-        if field.remove("nullable").is_some() || required.contains(&json!(name)) {
+        if field.remove("nullable").is_some() || required_fields.contains(&json!(name)) {
             continue;
         }
         if let Some(Value::Array(types)) = field.get("type")

@@ -43,7 +43,7 @@ fn documented_routes_match_the_served_routes() {
     assert_eq!(
         described,
         served
-            .filter(|path| !crate::http::console::serves(path))
+            .filter(|path| !crate::http::console::serves_path(path))
             .collect()
     );
 }
