@@ -181,9 +181,9 @@ impl Finder {
                 self.world.metrics.finder.hints_put_total.inc();
                 let spread_ms = self.draw_spread();
                 // An attempt started in this round may predate these rows.
-                let at = (now, self.rounds.saturating_add(1));
+                let now_and_round = (now, self.rounds.saturating_add(1));
                 let hint = draft.hint.clone();
-                self.schedule.add_hint(key.clone(), hint, 0, spread_ms, at);
+                self.schedule.add_hint(key.clone(), hint, 0, spread_ms, now_and_round);
                 self.own_hints.record_stored(draft, key);
             }
             Err(error) => self.report_failure("failed to write dirty hint", &error.into()),
@@ -241,27 +241,27 @@ impl Finder {
 
     /// Lists one page of hints and forgets the deleted ones. If there are more pages, the next round continues.
     async fn list(&mut self) -> Result<Vec<ListEntry>, StoreError> {
-        let after = self.cursor.take();
+        let start_after = self.cursor.take();
         let max_keys = limits::HINTS_LISTED_MAX;
         let bucket = &self.world.bucket;
         let listing = bucket
-            .list(path::DIRTY, after.as_deref(), Some(max_keys))
+            .list(path::DIRTY, start_after.as_deref(), Some(max_keys))
             .await?;
         if listing.len() >= max_keys {
             self.cursor = listing.last().map(|last| last.key.clone());
         }
         let keys: BTreeSet<&str> = listing.iter().map(|listing| listing.key.as_str()).collect();
-        let (after, end) = (after.as_deref(), self.cursor.as_deref());
-        self.schedule.forget_unlisted(after, end, &keys);
+        let (start_after, end) = (start_after.as_deref(), self.cursor.as_deref());
+        self.schedule.forget_unlisted(start_after, end, &keys);
         self.own_hints
-            .forget_deleted(|key| is_within(key, after, end) && !keys.contains(key));
+            .forget_deleted(|key| is_within(key, start_after, end) && !keys.contains(key));
         Ok(listing)
     }
 
     /// Reads the hints that this node has not seen.
     async fn read(&mut self, listed: &[ListEntry]) {
-        let unread: Vec<ListEntry> = self.schedule.unread(listed).into_iter().cloned().collect();
-        for listed in unread {
+        let unread_hints: Vec<ListEntry> = self.schedule.hints_to_read(listed).into_iter().cloned().collect();
+        for listed in unread_hints {
             let key = &listed.key;
             if path::parse_dirty(key).is_err() {
                 self.world.metrics.finder.hints_damaged_total.inc();
@@ -285,9 +285,9 @@ impl Finder {
             match dirty::decode(key, &bytes) {
                 Ok(hint) => {
                     let spread_ms = self.draw_spread();
-                    let at = (self.now(), self.rounds);
+                    let now_and_round = (self.now(), self.rounds);
                     self.schedule
-                        .add_hint(key.clone(), hint, age_ms, spread_ms, at);
+                        .add_hint(key.clone(), hint, age_ms, spread_ms, now_and_round);
                 }
                 Err(error) => self.report_unusable_hint(key, &error),
             }
@@ -360,10 +360,10 @@ impl Finder {
         let now = self.world.clock.now().0;
         let waited_ms = now.saturating_sub(unflushed.written_at.0).max(0);
         let age_ms = i64::try_from(self.options.flush_age_ms).unwrap_or(i64::MAX);
-        let since = i64::try_from(self.now()).unwrap_or(i64::MAX);
+        let since_ms = i64::try_from(self.now()).unwrap_or(i64::MAX);
         let note = crate::engine::DirtyNote {
             name: name.clone(),
-            since_ms: since.saturating_sub(waited_ms.min(age_ms)),
+            since_ms: since_ms.saturating_sub(waited_ms.min(age_ms)),
             flushed: unflushed.flushed,
         };
         self.own_hints.add_note(id, note);

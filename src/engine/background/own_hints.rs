@@ -133,12 +133,12 @@ impl OwnHints {
         if self.has_pending() {
             return Vec::new();
         }
-        let obsolete = self
+        let obsolete_hints = self
             .published
             .values()
             .filter(|(_, notes)| notes.is_empty());
-        let obsolete = obsolete.map(|(key, _)| key.clone());
-        obsolete.take(limits::HINTS_READ_MAX).collect()
+        let obsolete_hints = obsolete_hints.map(|(key, _)| key.clone());
+        obsolete_hints.take(limits::HINTS_READ_MAX).collect()
     }
 
     /// Forgets hints that were deleted, by this node or by another that processed them.

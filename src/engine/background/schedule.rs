@@ -89,7 +89,7 @@ impl Schedule {
     }
 
     /// Selects a bounded number of listed hints to read; none if the tracking limit is reached.
-    pub(super) fn unread<'a>(&self, listed: &'a [ListEntry]) -> Vec<&'a ListEntry> {
+    pub(super) fn hints_to_read<'a>(&self, listed: &'a [ListEntry]) -> Vec<&'a ListEntry> {
         if self.n_hinted >= limits::HINTED_NAMESPACES_MAX {
             return Vec::new();
         }
@@ -97,8 +97,8 @@ impl Schedule {
             None | Some(HintState::Damaged { .. }) => true,
             Some(HintState::Read { .. } | HintState::Unknown) => false,
         };
-        let unread = listed.iter().filter(is_unread);
-        unread.take(limits::HINTS_READ_MAX).collect()
+        let unread_hints = listed.iter().filter(is_unread);
+        unread_hints.take(limits::HINTS_READ_MAX).collect()
     }
 
     /// Adds a hint that is `age_ms` old. `spread_ms` is jitter that staggers the nodes reading it.
@@ -167,36 +167,36 @@ impl Schedule {
         let Delays {
             age_ms, slack_ms, ..
         } = self.delays;
-        let mut due: BTreeMap<NamespaceId, (u64, &NamespaceName)> = BTreeMap::new();
-        let hinted = self.hinted_namespaces().filter(|hinted| !hinted.is_done);
-        let hinted = hinted.map(|hinted| (hinted.namespace, hinted.due_ms, &hinted.name));
-        let local = tails.iter().filter_map(|(id, tail)| {
+        let mut due_times: BTreeMap<NamespaceId, (u64, &NamespaceName)> = BTreeMap::new();
+        let hinted_tails = self.hinted_namespaces().filter(|tail| !tail.is_done);
+        let hinted_tails = hinted_tails.map(|tail| (tail.namespace, tail.due_ms, &tail.name));
+        let local_tails = tails.iter().filter_map(|(id, tail)| {
             let after_ms = [age_ms, slack_ms, spread_ms];
             let due_ms = after_ms
                 .into_iter()
                 .fold(tail.waits_since_ms?, u64::saturating_add);
             Some((*id, due_ms, &tail.name))
         });
-        for (id, due_ms, name) in hinted.chain(local) {
-            let earliest = due.entry(id).or_insert((due_ms, name));
-            earliest.0 = earliest.0.min(due_ms);
+        for (id, due_ms, name) in hinted_tails.chain(local_tails) {
+            let earliest_due = due_times.entry(id).or_insert((due_ms, name));
+            earliest_due.0 = earliest_due.0.min(due_ms);
         }
-        let candidate_ids: BTreeSet<NamespaceId> = due.keys().copied().collect();
+        let candidate_ids: BTreeSet<NamespaceId> = due_times.keys().copied().collect();
         let is_ready = |id: &NamespaceId, due_ms: u64| {
             let retry = self.retries.get(id);
             due_ms <= now_ms
                 && retry.is_none_or(|retry| retry.not_before_ms <= now_ms)
                 && !self.in_flight.contains_key(id)
         };
-        let mut ready: Vec<_> = due
+        let mut ready_flushes: Vec<_> = due_times
             .into_iter()
             .filter(|(id, (due_ms, _))| is_ready(id, *due_ms))
             .map(|(id, (due_ms, name))| (due_ms, id, name.clone()))
             .collect();
-        ready.sort_by_key(|(due_ms, id, _)| (*due_ms, *id));
+        ready_flushes.sort_by_key(|(due_ms, id, _)| (*due_ms, *id));
         self.retries.retain(|id, _| candidate_ids.contains(id));
         let capacity = limits::FINDER_IN_FLIGHT_MAX.saturating_sub(self.in_flight.len());
-        ready
+        ready_flushes
             .into_iter()
             .take(capacity)
             .map(|(_, id, name)| (id, name))
@@ -279,9 +279,9 @@ impl Schedule {
             HintState::Damaged { reads } => *reads >= FAILED_DECODES_MAX,
             HintState::Unknown => false,
         };
-        let finished = self.hints.iter().filter(|(_, state)| is_finished(state));
-        let finished = finished.map(|(key, _)| key.clone());
-        finished.take(limits::HINTS_READ_MAX).collect()
+        let finished_hints = self.hints.iter().filter(|(_, state)| is_finished(state));
+        let finished_hints = finished_hints.map(|(key, _)| key.clone());
+        finished_hints.take(limits::HINTS_READ_MAX).collect()
     }
 
     /// Forgets a hint that has been deleted.

@@ -180,10 +180,10 @@ async fn pin(
         return is_held(&source.current_view().await?.state);
     }
     // Older versions ignore pins, so they must stop collecting the source. The commit also proves its state current.
-    let raised = maintain::commit_with(source, |state, _| {
+    let level_commit = maintain::commit_with(source, |state, _| {
         Ok(is_held(state)?.then_some(Entry::SetLevel { level }))
     });
-    Ok(raised.await?.is_some())
+    Ok(level_commit.await?.is_some())
 }
 
 impl Fork {
@@ -246,8 +246,8 @@ impl Fork {
             batch,
             settings: [].into(),
         };
-        let confirmed = maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, confirm).await;
-        confirmed.map_err(|error| {
+        let confirmation = maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, confirm).await;
+        confirmation.map_err(|error| {
             Error::outcome_unknown(format!(
                 "namespace `{name}` may or may not have been created"
             ))

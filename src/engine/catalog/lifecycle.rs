@@ -15,7 +15,7 @@ use crate::format::record::NameRecord;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
-use crate::namespace::{Namespace, admit_creation, not_found, purged};
+use crate::namespace::{Namespace, admit_creation, not_found, purge_marker_time};
 use crate::store::Ownership;
 use crate::types::quota::{Footprint, Quotas};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
@@ -32,14 +32,14 @@ impl Catalog {
         // The drop is committed and the record only frees the name. The next open completes this step, so a failure here is
         // not returned.
         let (id, name) = (namespace.id(), &namespace.name);
-        let next = namespace.binding_record(&last_live_state) + 1;
-        let since = purge.then(|| purged(&last_live_state));
-        if let Err(error) = self.free_name(name, id, next, since).await {
+        let next_record = namespace.binding_record(&last_live_state) + 1;
+        let marker_time = purge.then(|| purge_marker_time(&last_live_state));
+        if let Err(error) = self.free_name(name, id, next_record, marker_time).await {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
         }
-        let is_limited = self.shared.quotas.of(name).max_storage_bytes.is_some();
-        if is_limited && let Err(error) = self.purge_predecessor(namespace, next - 1).await {
+        let is_limited = self.shared.quotas.for_name(name).max_storage_bytes.is_some();
+        if is_limited && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
         }
@@ -63,23 +63,23 @@ impl Catalog {
         let view = self.open_incarnation(name, id, 0).await?.view();
         if view.state.life == Lifecycle::Dropped {
             self.shared
-                .mark_dropped(id, Some(purged(&view.state)))
+                .mark_dropped(id, Some(purge_marker_time(&view.state)))
                 .await?;
         }
         Ok(())
     }
 
-    /// Completes a drop: writes the reaper's marker, then name record `next`.
+    /// Completes a drop: writes the reaper's marker, then name record `next_record`.
     pub(super) async fn free_name(
         &self,
         name: &NamespaceName,
         id: NamespaceId,
-        next: u64,
+        next_record: u64,
         since: Option<Timestamp>,
     ) -> Result<()> {
         self.shared.mark_dropped(id, since).await?;
-        let dropped = NameRecord::Dropped { namespace: id };
-        name::put_record(&*self.shared.bucket, name, next, dropped).await?;
+        let drop_record = NameRecord::Dropped { namespace: id };
+        name::put_record(&*self.shared.bucket, name, next_record, drop_record).await?;
         Ok(())
     }
 
@@ -96,22 +96,22 @@ impl Catalog {
             }
             return Ok(Attempt::Dropped(open));
         }
-        let next = match name::resolve(bucket, name).await? {
+        let next_record = match name::resolve(bucket, name).await? {
             NameBinding::Live { .. } => return Ok(Attempt::Again),
             NameBinding::Nothing { next: 1 } => return Err(not_found(name)),
-            NameBinding::Nothing { next } => next,
+            NameBinding::Nothing { next: next_record } => next_record,
         };
         // The reaper may not have run yet.
-        if next - 1 <= self.last_retired_record(name).await? {
-            return Err(reaped(name));
+        if next_record - 1 <= self.last_retired_record(name).await? {
+            return Err(reaped_error(name));
         }
-        let id = name::dropped_by(bucket, name, next - 1).await?;
-        let namespace = self.open_incarnation(name, id, next).await?;
+        let id = name::dropped_by(bucket, name, next_record - 1).await?;
+        let namespace = self.open_incarnation(name, id, next_record).await?;
         let state = Arc::clone(&namespace.view().state);
         match state.life {
-            Lifecycle::Reaped => return Err(reaped(name)),
+            Lifecycle::Reaped => return Err(reaped_error(name)),
             // Another undelete came first.
-            Lifecycle::Live if state.restored_by() >= next => return Ok(Attempt::Again),
+            Lifecycle::Live if state.restored_by() >= next_record => return Ok(Attempt::Again),
             // A format level 1 undelete crashed halfway, leaving a live log without a name.
             Lifecycle::Live => {
                 drop_unnamed(&namespace, &state).await?;
@@ -124,16 +124,16 @@ impl Catalog {
             let footprint = namespace.footprint(&namespace.view()).await?;
             quotas.check_growth(Footprint::default(), footprint)?;
         }
-        admit_creation(name, next, true).await?;
-        let restored = NameRecord::Restored { namespace: id };
-        if let Ownership::Other(_) = name::put_record(bucket, name, next, restored).await? {
+        admit_creation(name, next_record, true).await?;
+        let restore_record = NameRecord::Restored { namespace: id };
+        if let Ownership::Other(_) = name::put_record(bucket, name, next_record, restore_record).await? {
             return Ok(Attempt::Again);
         }
         // The name is bound from here on. Only an earlier reap can undo that.
-        match revive_log(&namespace, next).await {
+        match revive_log(&namespace, next_record).await {
             Ok(()) => Ok(Attempt::Done(())),
             Err(error) if error.code() == Code::NamespaceReaped => {
-                self.free_name(name, id, next + 1, None).await?;
+                self.free_name(name, id, next_record + 1, None).await?;
                 Err(error)
             }
             Err(error) => Err(Error::outcome_unknown(format!(
@@ -147,14 +147,14 @@ impl Catalog {
 /// Commits `Drop` and returns the last live state. Errors: `NotFound` if already dropped.
 async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
     let last_live_state = Mutex::new(None);
-    let dropped = maintain::commit_with(namespace, |state, batch| {
+    let drop_commit = maintain::commit_with(namespace, |state, batch| {
         if state.life != Lifecycle::Live {
             return Err(not_found(&namespace.name));
         }
         *last_live_state.lock() = Some(state.clone());
         Ok(Some(Entry::Drop { batch }))
     });
-    dropped.await?;
+    drop_commit.await?;
     last_live_state
         .into_inner()
         .ok_or_else(|| not_found(&namespace.name))
@@ -162,27 +162,27 @@ async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
 
 /// Drops an unnamed log if it is unchanged since `expected`. Returns whether it did.
 pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, expected: &State) -> Result<bool> {
-    let dropped = maintain::commit_with(namespace, |state, batch| {
+    let drop_commit = maintain::commit_with(namespace, |state, batch| {
         let is_same = state.seq == expected.seq && state.life == Lifecycle::Live;
         Ok(is_same.then_some(Entry::Drop { batch }))
     });
-    Ok(dropped.await?.is_some())
+    Ok(drop_commit.await?.is_some())
 }
 
 /// Commits `Undrop` for an existing name record. Idempotent.
 ///
 /// Errors: `Gone` with code `namespace_reaped`; `Unavailable`; `OutcomeUnknown`.
 pub(super) async fn revive_log(namespace: &Arc<Namespace>, record: u64) -> Result<()> {
-    let revived = maintain::commit_with(namespace, |state, _| match state.life {
+    let revive_commit = maintain::commit_with(namespace, |state, _| match state.life {
         // Already restored, regardless of what happened since.
         _ if state.restored_by() >= record => Ok(None),
-        Lifecycle::Reaped => Err(reaped(&namespace.name)),
+        Lifecycle::Reaped => Err(reaped_error(&namespace.name)),
         Lifecycle::Dropped => Ok(Some(Entry::Undrop {
             record: Some(record),
         })),
         Lifecycle::Live => Ok(None),
     });
-    revived.await.map(drop)
+    revive_commit.await.map(drop)
 }
 
 pub(super) fn exists(name: &NamespaceName) -> Error {
@@ -194,7 +194,7 @@ pub(super) fn exists(name: &NamespaceName) -> Error {
     .with_fact(Fact::Namespace(name.to_string()))
 }
 
-fn reaped(name: &NamespaceName) -> Error {
+fn reaped_error(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::NamespaceReaped,

@@ -36,9 +36,9 @@ pub(crate) struct Catalog {
     open: RwLock<BTreeMap<NamespaceName, Arc<Namespace>>>,
     /// Locks that serialize opens and creates. Keyed by name rather than hash, so that a hung open blocks no other
     /// namespace. The next open prunes unused entries.
-    opening: Mutex<BTreeMap<NamespaceName, Weak<AsyncMutex<()>>>>,
+    open_locks: Mutex<BTreeMap<NamespaceName, Weak<AsyncMutex<()>>>>,
     /// Whether the reaper is running.
-    reaping: AtomicBool,
+    is_reaping: AtomicBool,
 }
 
 /// The outcome of one attempt at a request to a name.
@@ -52,7 +52,7 @@ pub(crate) enum Attempt<T> {
 
 impl<T> Attempt<T> {
     /// Classifies the outcome of an operation on `namespace`.
-    pub(crate) fn of(namespace: Arc<Namespace>, outcome: Result<T>) -> Result<Self> {
+    pub(crate) fn from_outcome(namespace: Arc<Namespace>, outcome: Result<T>) -> Result<Self> {
         match outcome {
             Err(error) if error.code() == Code::NamespaceNotFound => Ok(Self::Dropped(namespace)),
             outcome => outcome.map(Self::Done),
@@ -65,8 +65,8 @@ impl Catalog {
         Self {
             shared,
             open: RwLock::default(),
-            opening: Mutex::default(),
-            reaping: AtomicBool::new(false),
+            open_locks: Mutex::default(),
+            is_reaping: AtomicBool::new(false),
         }
     }
 

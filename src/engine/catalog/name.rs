@@ -46,12 +46,12 @@ pub(crate) enum NameBinding {
 ///
 /// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
 pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<NameBinding> {
-    let (newest, hint) = look(bucket, name).await?;
+    let (newest, hint) = find_newest_record(bucket, name).await?;
     read_binding(bucket, name, newest, hint.map(|hint| hint.namespace)).await
 }
 
 /// Finds the number of a name's newest record, and its hint if that can be read. Errors: as `resolve`.
-pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u64, Option<Hint>)> {
+pub(crate) async fn find_newest_record(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u64, Option<Hint>)> {
     let prefix = path::name_prefix(name);
     let hint_key = path::name_hint(name);
     let (listing, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));
@@ -74,14 +74,14 @@ pub(crate) async fn look(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u
             message,
         ));
     }
-    let newest = newest_record(name, &listing)?;
+    let record_number = newest_record(name, &listing)?;
     // The hint is advisory, so ignore an unreadable one.
     let hint = hint.ok().and_then(GetOutcome::found).and_then(|found| {
         let hint: Hint = record::decode(&hint_key, &found.bytes).ok()?;
         invariant::check(&hint.state, None).ok()?;
         Some(hint)
     });
-    Ok((newest, hint))
+    Ok((record_number, hint))
 }
 
 /// Resolves a name from its newest record. `hinted` is the incarnation in its hint. Errors: as `resolve`.
@@ -95,12 +95,12 @@ pub(crate) async fn read_binding(
         return Ok(NameBinding::Nothing { next: newest + 1 });
     }
     let key = path::name_record(name, newest);
-    let read = read_verified(
+    let read_result = read_verified(
         &key,
         || bucket.get(&key),
         |bytes| record::decode(&key, &bytes),
     );
-    let name_record = read.await?.found().ok_or_else(|| {
+    let name_record = read_result.await?.found().ok_or_else(|| {
         Error::corrupted(format!("name record `{key}` was listed and is missing"))
             .with_fact(Fact::Object(key.clone()))
     })?;
@@ -132,8 +132,8 @@ async fn check_birth_name(
 ) -> Result<()> {
     let genesis = path::genesis(id);
     let decode = |bytes: Bytes| record::decode::<Genesis>(&genesis, &bytes);
-    let read = read_verified(&genesis, || bucket.get(&genesis), decode);
-    match read.await?.found() {
+    let read_result = read_verified(&genesis, || bucket.get(&genesis), decode);
+    match read_result.await?.found() {
         Some(birth) if birth.name() != name.as_str() => {
             Err(corrupt(key, "name", name, birth.name()))
         }
@@ -144,20 +144,20 @@ async fn check_birth_name(
 
 /// Returns the highest record number in a listing, or 0. Records are dense, so a gap is corruption.
 pub(crate) fn newest_record(name: &NamespaceName, listing: &[ListEntry]) -> Result<u64> {
-    let mut newest = 0;
+    let mut newest_number = 0;
     for object in listing {
         if let (_, NameKey::Record(k)) = path::parse_name_key(&object.key)? {
-            if k != newest + 1 {
+            if k != newest_number + 1 {
                 return Err(Error::corrupted(format!(
                     "records of name `{name}` have a gap: expected {}, found {k}",
-                    newest + 1
+                    newest_number + 1
                 ))
-                .with_fact(Fact::Object(path::name_record(name, newest + 1))));
+                .with_fact(Fact::Object(path::name_record(name, newest_number + 1))));
             }
-            newest = k;
+            newest_number = k;
         }
     }
-    Ok(newest)
+    Ok(newest_number)
 }
 
 /// Returns the incarnation that record `k` drops. Errors: `Unavailable`; `Corrupted`.
@@ -168,8 +168,8 @@ pub(crate) async fn dropped_by(
 ) -> Result<NamespaceId> {
     let key = path::name_record(name, k);
     let decode = |bytes: Bytes| record::decode::<NameRecord>(&key, &bytes);
-    let read = read_verified(&key, || bucket.get(&key), decode);
-    match read.await?.found() {
+    let read_result = read_verified(&key, || bucket.get(&key), decode);
+    match read_result.await?.found() {
         Some(NameRecord::Dropped { namespace }) => Ok(namespace),
         other => Err(corrupt(
             &key,
@@ -192,15 +192,15 @@ pub(crate) async fn put_record(
 ) -> Result<Ownership> {
     let bytes = Bytes::from(record::encode(&entry));
     let key = path::name_record(name, k);
-    let creating = failpoint::reach(FailPoint::N1);
-    if creating.before().await.is_some() {
+    let create_failpoint = failpoint::reach(FailPoint::N1);
+    if create_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint n1"));
     }
-    let resolved = create_once(bucket, &key, bytes.clone()).await;
-    match creating.after().await {
+    let create_outcome = create_once(bucket, &key, bytes.clone()).await;
+    match create_failpoint.after().await {
         // Simulate a lost response: the retry finds the first create.
         Some(_) => create_once(bucket, &key, bytes).await,
-        None => resolved,
+        None => create_outcome,
     }
 }
 
@@ -226,7 +226,7 @@ pub(crate) async fn list(
     let mut start_after = after.map(|name| format!("{}~~", path::name_prefix(name)));
     let mut page = NamespacePage::default();
     // The current name and its newest record so far. Its keys may span list requests.
-    let mut current: Option<(NamespaceName, u64)> = None;
+    let mut current_name: Option<(NamespaceName, u64)> = None;
     loop {
         let listing = bucket
             .list(
@@ -237,18 +237,18 @@ pub(crate) async fn list(
             .await?;
         for object in &listing {
             let (name, key) = path::parse_name_key(&object.key)?;
-            if current.as_ref().is_none_or(|(last, _)| *last != name) {
-                if page.push_if_live(current.take(), limit) {
+            if current_name.as_ref().is_none_or(|(last, _)| *last != name) {
+                if page.push_if_live(current_name.take(), limit) {
                     return Ok(page);
                 }
-                current = Some((name, 0));
+                current_name = Some((name, 0));
             }
-            if let (NameKey::Record(k), Some((_, newest))) = (key, current.as_mut()) {
+            if let (NameKey::Record(k), Some((_, newest))) = (key, current_name.as_mut()) {
                 *newest = k;
             }
         }
         if listing.len() < KEYS_PER_REQUEST {
-            page.push_if_live(current, limit);
+            page.push_if_live(current_name, limit);
             return Ok(page);
         }
         start_after = listing.last().map(|object| object.key.clone());

@@ -19,7 +19,7 @@ use crate::lsm::state::Lifecycle;
 use crate::lsm::{Entry, State};
 use crate::maintain;
 use crate::manifest::pins;
-use crate::namespace::{Namespace, NodeState, is_purge, purged};
+use crate::namespace::{Namespace, NodeState, is_purge, purge_marker_time};
 use crate::store::{StoreKind, read_decoded};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
@@ -56,15 +56,15 @@ impl Catalog {
     pub(crate) fn reap_soon(self: &Arc<Self>) {
         if !self.shared.options.gc.enabled
             || self.shared.shutdown.is_triggered()
-            || self.reaping.swap(true, Ordering::AcqRel)
+            || self.is_reaping.swap(true, Ordering::AcqRel)
         {
             return;
         }
         let catalog = Arc::clone(self);
         self.shared.tasks.spawn(async move {
-            let reaped = catalog.reap(false).await;
-            catalog.reaping.store(false, Ordering::Release);
-            if let Err(error) = reaped {
+            let reap_result = catalog.reap(false).await;
+            catalog.is_reaping.store(false, Ordering::Release);
+            if let Err(error) = reap_result {
                 catalog.shared.metrics.gc.failures_total.inc();
                 tracing::warn!(error = %error.chain(), "reaper pass failed");
             }
@@ -76,23 +76,23 @@ impl Catalog {
         let bucket = &self.shared.bucket;
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
         let mut report = ReapReport::default();
-        let mut after: Option<String> = None;
+        let mut start_after: Option<String> = None;
         loop {
-            let listing = bucket.list(path::DROPPED, after.as_deref(), Some(MARKERS_PER_REQUEST));
+            let listing = bucket.list(path::DROPPED, start_after.as_deref(), Some(MARKERS_PER_REQUEST));
             let listing = listing.await?;
             if listing.is_empty() {
                 return Ok(report);
             }
             let now = self.shared.store_time_or_own().await?;
             for object in &listing {
-                let (since, id) = match path::parse_dropped(&object.key) {
+                let (marker_time, id) = match path::parse_dropped(&object.key) {
                     Ok(marker) => marker,
                     Err(error) => {
                         tracing::warn!(error = %error.chain(), "skipping unrecognized object");
                         continue;
                     }
                 };
-                let is_grace_over = now.0.saturating_sub(since.0) >= grace_ms || is_purge(since);
+                let is_grace_over = now.0.saturating_sub(marker_time.0) >= grace_ms || is_purge(marker_time);
                 if !is_grace_over || self.shared.shutdown.is_triggered() {
                     report.waiting += 1;
                     continue;
@@ -100,13 +100,13 @@ impl Catalog {
                 let outcome = if dry_run {
                     self.count_remaining(id).await
                 } else {
-                    self.reap_namespace(id, since, now).await
+                    self.reap_namespace(id, marker_time, now).await
                 };
                 match outcome {
                     Ok(ReapOutcome::Nothing) if dry_run => {}
                     Ok(ReapOutcome::Nothing) => bucket.delete(&object.key).await?,
                     Ok(ReapOutcome::Alive(namespace)) if !dry_run => {
-                        self.delete_marker(&namespace, &object.key, since).await?;
+                        self.delete_marker(&namespace, &object.key, marker_time).await?;
                     }
                     Ok(ReapOutcome::Alive(_)) => {}
                     Ok(ReapOutcome::Deleted(objects)) => {
@@ -124,7 +124,7 @@ impl Catalog {
             }
             match listing.last() {
                 Some(last) if listing.len() == MARKERS_PER_REQUEST => {
-                    after = Some(last.key.clone())
+                    start_after = Some(last.key.clone())
                 }
                 _ => return Ok(report),
             }
@@ -134,7 +134,7 @@ impl Catalog {
     async fn reap_namespace(
         &self,
         id: NamespaceId,
-        since: Timestamp,
+        marker_time: Timestamp,
         now: Timestamp,
     ) -> Result<ReapOutcome> {
         let shared = &self.shared;
@@ -153,7 +153,7 @@ impl Catalog {
         let mut state = Arc::clone(&namespace.view().state);
         if state.life != Lifecycle::Reaped {
             if let Some(outcome) = self
-                .reason_to_skip(&name, &namespace, &state, since)
+                .reason_to_skip(&name, &namespace, &state, marker_time)
                 .await?
             {
                 return Ok(outcome);
@@ -245,12 +245,12 @@ impl Catalog {
         name: &NamespaceName,
         namespace: &Arc<Namespace>,
         state: &State,
-        since: Timestamp,
+        marker_time: Timestamp,
     ) -> Result<Option<ReapOutcome>> {
         if state.life == Lifecycle::Live && state.restored.is_some() {
             return Ok(Some(ReapOutcome::Alive(Arc::clone(namespace))));
         }
-        if is_purge(since) && since != purged(state) {
+        if is_purge(marker_time) && marker_time != purge_marker_time(state) {
             // The marker predates an undelete.
             return Ok(Some(ReapOutcome::Nothing));
         }
@@ -271,7 +271,7 @@ impl Catalog {
                 self.peek(name).await?;
                 Some(ReapOutcome::Held)
             }
-            (_, false) if is_purge(since) => None,
+            (_, false) if is_purge(marker_time) => None,
             // The marker may predate the undelete, or be the one that a fork starts with.
             (_, false) if state.restored.is_some() || state.reset_at.is_some() => {
                 let now = self.shared.store_time_or_own().await?;
@@ -286,10 +286,10 @@ impl Catalog {
         let markers = list_markers(&self.shared).await?;
         let own_markers = markers
             .into_iter()
-            .filter(|(since, marked_id)| *marked_id == id && !is_purge(*since));
+            .filter(|(marker_time, marked_id)| *marked_id == id && !is_purge(*marker_time));
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
-        let newest = own_markers.map(|(since, _)| since).max();
-        Ok(newest.is_some_and(|since| now.0.saturating_sub(since.0) >= grace_ms))
+        let last_dropped_at = own_markers.map(|(marker_time, _)| marker_time).max();
+        Ok(last_dropped_at.is_some_and(|marker_time| now.0.saturating_sub(marker_time.0) >= grace_ms))
     }
 
     /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
@@ -297,14 +297,14 @@ impl Catalog {
         &self,
         namespace: &Arc<Namespace>,
         marker: &str,
-        since: Timestamp,
+        marker_time: Timestamp,
     ) -> Result<()> {
         self.shared.bucket.delete(marker).await?;
         // A later delete may have written the same marker, since the clock has one-second resolution.
         match namespace.refresh().await?.state.life {
             Lifecycle::Live => Ok(()),
             Lifecycle::Dropped | Lifecycle::Reaped => {
-                self.shared.mark_dropped(namespace.id(), Some(since)).await
+                self.shared.mark_dropped(namespace.id(), Some(marker_time)).await
             }
         }
     }
@@ -313,17 +313,17 @@ impl Catalog {
 /// Lists the markers of all dropped namespaces, skipping malformed keys.
 pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, NamespaceId)>> {
     let mut markers = Vec::new();
-    let mut after: Option<String> = None;
+    let mut start_after: Option<String> = None;
     loop {
         let bucket = &shared.bucket;
-        let listing = bucket.list(path::DROPPED, after.as_deref(), Some(MARKERS_PER_REQUEST));
+        let listing = bucket.list(path::DROPPED, start_after.as_deref(), Some(MARKERS_PER_REQUEST));
         let listing = listing.await?;
-        let parsed = listing
+        let parsed_markers = listing
             .iter()
             .map(|object| path::parse_dropped(&object.key));
-        markers.extend(parsed.filter_map(Result::ok));
+        markers.extend(parsed_markers.filter_map(Result::ok));
         match listing.last() {
-            Some(last) if listing.len() == MARKERS_PER_REQUEST => after = Some(last.key.clone()),
+            Some(last) if listing.len() == MARKERS_PER_REQUEST => start_after = Some(last.key.clone()),
             _ => return Ok(markers),
         }
     }
@@ -352,11 +352,11 @@ async fn delete_files(
     parent: Option<NamespaceId>,
 ) -> Result<(u64, bool)> {
     let bucket = &*shared.bucket;
-    let mut borrowed = match parent {
+    let mut borrowed_files = match parent {
         Some(parent) => pins::read(bucket, parent, id).await?,
         None => BTreeSet::new(),
     };
-    let mut files: BTreeMap<String, ()> = borrowed.iter().map(|key| (key.clone(), ())).collect();
+    let mut files: BTreeMap<String, ()> = borrowed_files.iter().map(|key| (key.clone(), ())).collect();
     for prefix in [path::segment_prefix(id), path::deletions_prefix(id)] {
         files.extend(
             bucket
@@ -366,15 +366,15 @@ async fn delete_files(
                 .map(|object| (object.key, ())),
         );
     }
-    let held = pins::exclude(bucket, id, &mut files).await?;
-    let n_borrowed = borrowed.len();
-    files.retain(|key, ()| !borrowed.remove(key));
-    if let Some(parent) = parent.filter(|_| borrowed.len() < n_borrowed) {
-        pins::shrink(bucket, parent, id, borrowed).await?;
+    let n_pinned = pins::exclude(bucket, id, &mut files).await?;
+    let n_borrowed = borrowed_files.len();
+    files.retain(|key, ()| !borrowed_files.remove(key));
+    if let Some(parent) = parent.filter(|_| borrowed_files.len() < n_borrowed) {
+        pins::shrink(bucket, parent, id, borrowed_files).await?;
     }
     Ok((
         delete_keys(shared, files.into_keys().collect()).await?,
-        !held.is_empty(),
+        !n_pinned.is_empty(),
     ))
 }
 
@@ -396,6 +396,6 @@ async fn delete_keys(shared: &NodeState, keys: Vec<String>) -> Result<u64> {
 /// Whether an object is older than any proof a node may trust, by the store's clock.
 async fn outlived_proofs(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
     let listing = shared.bucket.list(key, None, Some(1)).await?;
-    let written = listing.first().map_or(now, |object| object.last_modified);
-    Ok(now.0.saturating_sub(written.0) >= maintain::log_grace_ms(shared))
+    let written_at = listing.first().map_or(now, |object| object.last_modified);
+    Ok(now.0.saturating_sub(written_at.0) >= maintain::log_grace_ms(shared))
 }

@@ -18,7 +18,7 @@ use crate::lsm::{Entry, Rotation, State};
 use crate::maintain;
 use crate::namespace::{
     FreshView, Log, Namespace, NodeState, Speculation, TailAnchor, TailLoad, View, admit_creation,
-    load_tail, not_found, open_log, purged, while_proving,
+    load_tail, not_found, open_log, purge_marker_time, while_proving,
 };
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
@@ -32,13 +32,13 @@ const TRIES_MAX: u32 = 5;
 
 impl Catalog {
     fn open_lock(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
-        let mut opening = self.opening.lock();
-        opening.retain(|_, lock| lock.strong_count() > 0);
-        if let Some(lock) = opening.get(name).and_then(Weak::upgrade) {
+        let mut open_locks = self.open_locks.lock();
+        open_locks.retain(|_, lock| lock.strong_count() > 0);
+        if let Some(lock) = open_locks.get(name).and_then(Weak::upgrade) {
             return lock;
         }
         let lock = Arc::new(Mutex::new(()));
-        opening.insert(name.clone(), Arc::downgrade(&lock));
+        open_locks.insert(name.clone(), Arc::downgrade(&lock));
         lock
     }
 
@@ -105,10 +105,10 @@ impl Catalog {
                 Ok(lookup) => return Ok(self.register(lookup.namespace)),
                 Err(next_record) => {
                     admit_creation(name, next_record, true).await?;
-                    let created = self.create(name, next_record).boxed().await;
-                    self.shared.writable.record_outcome(&created, RECORD_BYTES);
-                    if let Some(created) = created? {
-                        return Ok(self.register(created));
+                    let creation = self.create(name, next_record).boxed().await;
+                    self.shared.writable.record_outcome(&creation, RECORD_BYTES);
+                    if let Some(creation) = creation? {
+                        return Ok(self.register(creation));
                     }
                 }
             }
@@ -136,18 +136,18 @@ impl Catalog {
     pub(crate) fn close_idle(&self, idle_ms: u64) -> u64 {
         let now = self.shared.clock.monotonic_ms();
         let mut open = self.open.write();
-        let before = open.len();
+        let n_open_before = open.len();
         // A handle that only the registry holds is unused, and the lock keeps it so.
         open.retain(|_, namespace| {
             Arc::strong_count(namespace) > 1
                 || namespace.waits_since_ms().is_some()
                 || now.saturating_sub(namespace.used_at_ms()) < idle_ms
         });
-        let closed = before - open.len();
+        let n_closed = n_open_before - open.len();
         let metrics = &self.shared.metrics;
-        metrics.namespace.open_namespaces.sub(closed as i64);
-        metrics.namespace.closed_total.inc_by(closed as u64);
-        closed as u64
+        metrics.namespace.open_namespaces.sub(n_closed as i64);
+        metrics.namespace.closed_total.inc_by(n_closed as u64);
+        n_closed as u64
     }
 
     /// Closes a handle whose incarnation was dropped.
@@ -167,8 +167,8 @@ impl Catalog {
         let view = namespace.view();
         maintain::start_upkeep(&namespace, &view);
         let handle = Arc::clone(&namespace);
-        let previous = self.open.write().insert(namespace.name.clone(), namespace);
-        if previous.is_none() {
+        let previous_handle = self.open.write().insert(namespace.name.clone(), namespace);
+        if previous_handle.is_none() {
             self.shared.metrics.namespace.open_namespaces.inc();
         }
         handle
@@ -180,20 +180,20 @@ impl Catalog {
         let mut open = self.open.write();
         let mut total: u64 = open.values().map(|ns| ns.view().tail.memory_bytes).sum();
         let options = &self.shared.options;
-        let fits = |total: u64, n_open: usize| {
+        let fits_budget = |total: u64, n_open: usize| {
             total <= options.node_tail_bytes && n_open < options.open_namespaces_max
         };
-        if fits(total, open.len()) {
+        if fits_budget(total, open.len()) {
             return;
         }
-        let mut idle: Vec<_> = open
+        let mut idle_namespaces: Vec<_> = open
             .iter()
             .filter(|(name, ns)| *name != except && Arc::strong_count(ns) == 1)
             .map(|(name, ns)| (ns.used_at_ms(), name.clone()))
             .collect();
-        idle.sort();
-        for (_, name) in idle {
-            if fits(total, open.len()) {
+        idle_namespaces.sort();
+        for (_, name) in idle_namespaces {
+            if fits_budget(total, open.len()) {
                 break;
             }
             if let Some(closed) = open.remove(&name) {
@@ -237,10 +237,10 @@ impl Catalog {
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
         let bucket = &*self.shared.bucket;
         for _ in 0..TRIES_MAX {
-            let (newest, hint) = name::look(bucket, name).await?;
-            let hinted = hint.as_ref().map(|hint| hint.namespace);
+            let (newest, hint) = name::find_newest_record(bucket, name).await?;
+            let hinted_id = hint.as_ref().map(|hint| hint.namespace);
             let (binding, unverified) = futures::join!(
-                name::read_binding(bucket, name, newest, hinted),
+                name::read_binding(bucket, name, newest, hinted_id),
                 self.open_from_hint((name, newest), hint, work.is_some())
             );
             let (id, record, is_restore) = match binding? {
@@ -251,16 +251,16 @@ impl Catalog {
                     is_restore,
                 } => (id, record, is_restore),
             };
-            let proven = match unverified.filter(|(namespace, _)| namespace.id() == id) {
+            let verified_lookup = match unverified.filter(|(namespace, _)| namespace.id() == id) {
                 Some((namespace, anchor)) => verify_hint(namespace, &anchor, work).await?,
                 None => None,
             };
-            let lookup = match proven {
+            let lookup = match verified_lookup {
                 Some(lookup) => lookup,
                 None => {
-                    let opened = self.open_incarnation(name, id, record).await?;
-                    let view = opened.view();
-                    NamespaceLookup::opened(opened, view, None)
+                    let open_result = self.open_incarnation(name, id, record).await?;
+                    let view = open_result.view();
+                    NamespaceLookup::opened(open_result, view, None)
                 }
             };
             let state = Arc::clone(&lookup.namespace.view().state);
@@ -288,12 +288,12 @@ impl Catalog {
     ) -> Option<(Arc<Namespace>, TailAnchor)> {
         let Hint { namespace, state } = hint?;
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
-        let prefetching = async {
+        let prefetch_segments = async {
             if prefetch && shared.bucket.kind() == StoreKind::Http {
                 shared.open_segments(&state).await;
             }
         };
-        let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetching);
+        let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetch_segments);
         match loaded {
             // A time of 0 marks the view as never proven.
             Ok(TailLoad::Loaded(log, anchor)) => {
@@ -317,8 +317,8 @@ impl Catalog {
         let wal = self.shared.wal(id);
         let began_ms = self.shared.clock.monotonic_ms();
         let log = begin_empty_log(&self.shared, &wal).await?;
-        let created = NameRecord::Created { namespace: id };
-        match name::put_record(bucket, name, record, created).await? {
+        let create_record = NameRecord::Created { namespace: id };
+        match name::put_record(bucket, name, record, create_record).await? {
             Ownership::Ours => {
                 let (shared, name_record) = (Arc::clone(&self.shared), (name.clone(), record));
                 Ok(Some(Namespace::new(
@@ -331,8 +331,8 @@ impl Catalog {
             }
             Ownership::Other(_) => {
                 // No name will ever resolve to it. If this fails, an object or two leak.
-                let since = purged(&log.state);
-                self.shared.mark_dropped(id, Some(since)).await?;
+                let marker_time = purge_marker_time(&log.state);
+                self.shared.mark_dropped(id, Some(marker_time)).await?;
                 Ok(None)
             }
         }
@@ -369,19 +369,19 @@ async fn verify_hint<T: Send>(
     work: Option<&dyn Speculation<T>>,
 ) -> Result<Option<NamespaceLookup<T>>> {
     let hinted_view = namespace.view();
-    let newest = async { futures::try_join!(namespace.refresh(), anchor.holds(&namespace.wal)) };
+    let newest_view = async { futures::try_join!(namespace.refresh(), anchor.holds(&namespace.wal)) };
     let is_hint_current =
         |(view, anchor_holds): &(Arc<View>, bool)| *anchor_holds && view.seq == hinted_view.seq;
-    let ((view, anchor_holds), early) = match work {
+    let ((view, anchor_holds), early_result) = match work {
         Some(work) => {
-            let early = work.speculate(&namespace, &hinted_view);
-            while_proving(newest, is_hint_current, early).await?
+            let early_result = work.speculate(&namespace, &hinted_view);
+            while_proving(newest_view, is_hint_current, early_result).await?
         }
-        None => (newest.await?, None),
+        None => (newest_view.await?, None),
     };
     Ok(
         anchor_holds
-            .then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early.flatten())),
+            .then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early_result.flatten())),
     )
 }
 

@@ -24,7 +24,7 @@ impl Catalog {
         let bucket = &*self.shared.bucket;
         // Opening the name completes a drop whose record is missing.
         self.peek(name).await?;
-        let (newest, _) = name::look(bucket, name).await?;
+        let (newest, _) = name::find_newest_record(bucket, name).await?;
         let last_drop = newest - newest % 2;
         if last_drop <= self.last_retired_record(name).await? {
             return Ok(false);
@@ -52,7 +52,7 @@ impl Catalog {
         if retired == 0 {
             return Ok(None);
         }
-        let (newest, _) = name::look(bucket, name).await?;
+        let (newest, _) = name::find_newest_record(bucket, name).await?;
         let bindings: Vec<NameBinding> = stream::iter(retired.saturating_add(1)..=newest)
             .map(|k| name::read_binding(bucket, name, k, None))
             .buffered(READ_CONCURRENCY)

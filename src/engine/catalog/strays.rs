@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::format::path::{self, KeyKind};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Rotation, State};
-use crate::namespace::purged;
+use crate::namespace::purge_marker_time;
 use crate::store::ListEntry;
 use crate::types::NamespaceId;
 
@@ -24,24 +24,24 @@ impl Catalog {
     /// Counts strays, and marks them for the reaper unless `dry_run` is set.
     pub(crate) async fn mark_strays(&self, dry_run: bool) -> Result<u64> {
         let bucket = &*self.shared.bucket;
-        let marked = list_markers(&self.shared).await?.into_iter();
-        let marked: BTreeSet<NamespaceId> = marked.map(|(_, id)| id).collect();
-        let mut after: Option<String> = None;
+        let marked_ids = list_markers(&self.shared).await?.into_iter();
+        let marked_ids: BTreeSet<NamespaceId> = marked_ids.map(|(_, id)| id).collect();
+        let mut start_after: Option<String> = None;
         let mut n_strays = 0;
         loop {
             // The birth record, the final manifest, and one more object if there is any.
-            let listing = bucket.list(path::NAMESPACES, after.as_deref(), Some(3));
+            let listing = bucket.list(path::NAMESPACES, start_after.as_deref(), Some(3));
             let mut listing = listing.await?;
             let Some(first) = listing.first() else {
                 return Ok(n_strays);
             };
             let id = path::namespace_of(&first.key);
-            after = Some(path::end_of(id));
+            start_after = Some(path::end_of(id));
             listing.retain(|object| path::namespace_of(&object.key) == id);
-            if !marked.contains(&id) && self.is_stray(id, &listing, dry_run).await? {
+            if !marked_ids.contains(&id) && self.is_stray(id, &listing, dry_run).await? {
                 n_strays += 1;
             }
-            n_strays += self.mark_stray_pins(id, &marked, dry_run).await?;
+            n_strays += self.mark_stray_pins(id, &marked_ids, dry_run).await?;
         }
     }
 
@@ -108,15 +108,15 @@ impl Catalog {
             }
             opened => Arc::clone(&opened?.view().state),
         };
-        let since = match state.life {
+        let marker_time = match state.life {
             Lifecycle::Live if now.0.saturating_sub(birth.last_modified.0) < CREATION_MS_MAX => {
                 return Ok(false);
             }
             Lifecycle::Live | Lifecycle::Dropped => now,
-            Lifecycle::Reaped => purged(&state),
+            Lifecycle::Reaped => purge_marker_time(&state),
         };
         if !dry_run {
-            self.shared.mark_dropped(id, Some(since)).await?;
+            self.shared.mark_dropped(id, Some(marker_time)).await?;
         }
         Ok(true)
     }

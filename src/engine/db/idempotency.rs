@@ -64,10 +64,10 @@ impl ContentHasher {
 
     /// Sorts by name: a document that is built from a hash map has another order in each process.
     fn add_entries(&mut self, entries: &[(Arc<str>, RawValue)]) {
-        let mut sorted: Vec<_> = entries.iter().collect();
-        sorted.sort_by(|a, b| a.0.cmp(&b.0));
-        self.add_length(sorted.len());
-        for (name, value) in sorted {
+        let mut sorted_entries: Vec<_> = entries.iter().collect();
+        sorted_entries.sort_by(|a, b| a.0.cmp(&b.0));
+        self.add_length(sorted_entries.len());
+        for (name, value) in sorted_entries {
             self.add_text(name);
             self.add_value(value);
         }

@@ -88,8 +88,8 @@ fn invalid(subject: &str, problem: &str) -> Error {
 }
 
 fn check_distinct<'a>(subject: &str, mut names: impl Iterator<Item = &'a String>) -> Result<()> {
-    let mut earlier = BTreeSet::new();
-    match names.find(|name| !earlier.insert(*name)) {
+    let mut seen_names = BTreeSet::new();
+    match names.find(|name| !seen_names.insert(*name)) {
         Some(name) => Err(Error::invalid(format!("{subject}: `{name}` appears twice"))),
         None => Ok(()),
     }

@@ -66,7 +66,7 @@ impl Engine {
     /// Checksums all documents with a full scan. Flushes and merges preserve the sum. Errors: as `query`.
     #[boxed]
     pub async fn row_sum(&self, name: &NamespaceName) -> Result<(WalSeq, RowSum)> {
-        let namespace = self.live(name).await?;
+        let namespace = self.open_live(name).await?;
         let view = namespace.view_at(Consistency::Strong).await?;
         if view.state.life != Lifecycle::Live {
             return Err(not_found(name));

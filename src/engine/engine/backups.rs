@@ -46,15 +46,15 @@ impl Engine {
         backup: &str,
         url: Option<&str>,
         is_full: bool,
-        room: Option<HistoryBudget>,
+        history_room: Option<HistoryBudget>,
     ) -> Result<BackupReport> {
         let report = async {
             validate_name("backup", backup)?;
             // A request for a missing namespace must not create a directory.
-            self.live(name).await?;
+            self.open_live(name).await?;
             let repository = Arc::new(self.repository(name, url, Access::Write).await?);
-            let quota = match room {
-                Some(room) => Some(self.backup_quota(name, room).await?),
+            let quota = match history_room {
+                Some(history_room) => Some(self.backup_quota(name, history_room).await?),
                 None => None,
             };
             let create = |namespace| {
@@ -73,7 +73,7 @@ impl Engine {
     }
 
     /// Exempts the backups of earlier tenants, and as many as the schedule keeps: anyone may choose their prefix.
-    async fn backup_quota(&self, name: &NamespaceName, room: HistoryBudget) -> Result<BackupQuota> {
+    async fn backup_quota(&self, name: &NamespaceName, history_room: HistoryBudget) -> Result<BackupQuota> {
         let options = &self.shared.options.backup;
         let mut scheduled_to_keep = if options.interval_ms == 0 {
             0
@@ -81,19 +81,19 @@ impl Engine {
             options.keep.max(1)
         };
         let incarnations = self.catalog.tenant_incarnations(name).await?;
-        let mut exempt = Vec::new();
+        let mut exempt_manifests = Vec::new();
         for (label, backup) in self.backups(name, None).await?.iter().rev() {
             if incarnations
                 .as_ref()
                 .is_some_and(|incarnations| !incarnations.contains(&backup.namespace))
             {
-                exempt.push(backup.manifest);
+                exempt_manifests.push(backup.manifest);
             } else if label.starts_with(SCHEDULED_PREFIX) && scheduled_to_keep > 0 {
-                exempt.push(backup.manifest);
+                exempt_manifests.push(backup.manifest);
                 scheduled_to_keep -= 1;
             }
         }
-        Ok(BackupQuota { room, exempt })
+        Ok(BackupQuota { history_room, exempt_manifests })
     }
 
     /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.
@@ -205,13 +205,13 @@ impl Engine {
                 .open(backup)
                 .await?;
             let (source, target) = (Source::Backup(capture), target.unwrap_or(name).clone());
-            let existing = if target == *name {
-                self.live(name).await.map(Some)
+            let existing_target = if target == *name {
+                self.open_live(name).await.map(Some)
             } else {
                 Ok(None)
             };
             let catalog = Arc::clone(&self.catalog);
-            match existing {
+            match existing_target {
                 Ok(Some(namespace)) => {
                     self.detach(async move { history::copy_over(&namespace, &source).await })
                         .await
@@ -266,10 +266,10 @@ impl Engine {
     pub async fn back_up_all(&self) -> Result<()> {
         let options = &self.shared.options.backup;
         let backup = scheduled_name(self.shared.clock.now(), options.interval_ms);
-        let mut after = None;
+        let mut start_after = None;
         loop {
             let page = self
-                .list(&options.prefix, after.as_ref(), NAMES_PER_PAGE)
+                .list(&options.prefix, start_after.as_ref(), NAMES_PER_PAGE)
                 .await?;
             for name in page.names.iter().take_while(|_| self.ready()) {
                 match self.back_up_if_changed(name, &backup).await {
@@ -284,8 +284,8 @@ impl Engine {
                     _ => {}
                 }
             }
-            after = page.next_after.filter(|_| self.ready());
-            if after.is_none() {
+            start_after = page.next_after.filter(|_| self.ready());
+            if start_after.is_none() {
                 return Ok(());
             }
         }
@@ -293,14 +293,14 @@ impl Engine {
 
     async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
         let inspection = async {
-            let mut scheduled = self.backups(name, None).await?;
-            scheduled.retain(|(name, _)| name.starts_with(SCHEDULED_PREFIX));
+            let mut scheduled_backups = self.backups(name, None).await?;
+            scheduled_backups.retain(|(name, _)| name.starts_with(SCHEDULED_PREFIX));
             let namespace = self
                 .catalog
                 .peek(name)
                 .await?
                 .ok_or_else(|| crate::namespace::not_found(name))?;
-            let is_up_to_date = match scheduled.last() {
+            let is_up_to_date = match scheduled_backups.last() {
                 None => false,
                 Some((last, _)) if last == backup => true,
                 Some((last, _)) => {
@@ -308,9 +308,9 @@ impl Engine {
                     repository.is_current(last, &namespace).await?
                 }
             };
-            Ok((scheduled, is_up_to_date))
+            Ok((scheduled_backups, is_up_to_date))
         };
-        let (scheduled, is_up_to_date) = inspection.await.inspect_err(|error| {
+        let (scheduled_backups, is_up_to_date) = inspection.await.inspect_err(|error| {
             self.shared
                 .metrics
                 .history
@@ -319,9 +319,9 @@ impl Engine {
         if !is_up_to_date {
             self.back_up(name, backup, None, false, None).await?;
         }
-        let surplus = (scheduled.len() + usize::from(!is_up_to_date))
+        let n_surplus = (scheduled_backups.len() + usize::from(!is_up_to_date))
             .saturating_sub(self.shared.options.backup.keep.max(1));
-        for (old, _) in scheduled.iter().take(surplus) {
+        for (old, _) in scheduled_backups.iter().take(n_surplus) {
             self.delete_backup(name, old, None).await?;
         }
         Ok(())

@@ -29,7 +29,7 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let count = purge_expired(&namespace, 0).await;
-            Attempt::of(namespace, self.shared.inspect_damage(count))
+            Attempt::from_outcome(namespace, self.shared.inspect_damage(count))
         };
         self.catalog.retry(name, attempt).await
     }
@@ -88,12 +88,12 @@ async fn reclaim(namespace: &Arc<Namespace>) -> Result<()> {
     maintain::flush(namespace).await?;
     let state = Arc::clone(&namespace.view().state);
     let total_rows: u64 = state.segments.iter().map(|segment| segment.rows).sum();
-    let deleted: u64 = state
+    let n_deleted: u64 = state
         .segments
         .iter()
         .map(|segment| segment.deletions.rows)
         .sum();
-    if 100 * deleted >= namespace.compaction_policy(&state).dead_percent * total_rows {
+    if 100 * n_deleted >= namespace.compaction_policy(&state).dead_percent * total_rows {
         maintain::compact(namespace, false).await?;
     }
     Ok(())
@@ -117,7 +117,7 @@ pub(super) async fn purge_and_compact(
 
 async fn purge_after_grace(namespace: &Arc<Namespace>) -> Result<u64> {
     let grace_ms = namespace.shared.options.expiry_grace_ms;
-    let until = Timestamp(
+    let expired_until = Timestamp(
         namespace
             .shared
             .clock
@@ -125,7 +125,7 @@ async fn purge_after_grace(namespace: &Arc<Namespace>) -> Result<u64> {
             .0
             .saturating_sub_unsigned(grace_ms),
     );
-    if !may_purge(namespace, Purge::Expired(until)) {
+    if !may_purge(namespace, Purge::Expired(expired_until)) {
         return Ok(0);
     }
     purge_expired(namespace, grace_ms).await
@@ -174,12 +174,12 @@ fn may_purge(namespace: &Namespace, purge: Purge) -> bool {
     let Some(cutoff) = purge.cutoff(&view.schema).filter(|_| is_writable) else {
         return false;
     };
-    let mut earliest = view
+    let mut earliest_times = view
         .state
         .segments
         .iter()
         .filter_map(|segment| segment.stats.earliest(cutoff.attr));
-    earliest.any(|time| time <= cutoff.until)
+    earliest_times.any(|time| time <= cutoff.until)
         || view
             .tail
             .chunks

@@ -72,7 +72,7 @@ impl<F: FnOnce(Result<AttendOutcome>)> Drop for CompletionGuard<F> {
 impl Engine {
     /// Resolves when a commit adds a dirty note. Cancel safe.
     pub async fn dirtied(&self) {
-        self.shared.dirty.added().await;
+        self.shared.dirty.note_added().await;
     }
 
     /// Takes the notes made since the last call.

@@ -16,10 +16,10 @@ pub use crate::repair::fsck::{CheckReport, Finding, QuarantineStatus, Repair, ch
 #[boxed]
 pub async fn check_and_repair(
     engine: &Engine,
-    only: Option<&NamespaceName>,
+    only_name: Option<&NamespaceName>,
     accept_loss: bool,
     on_finding: &mut (dyn FnMut(&Finding) + Send),
     on_repair: &mut (dyn FnMut(&Repair) + Send),
 ) -> Result<CheckReport> {
-    fsck::check_and_repair(&engine.catalog, only, accept_loss, on_finding, on_repair).await
+    fsck::check_and_repair(&engine.catalog, only_name, accept_loss, on_finding, on_repair).await
 }

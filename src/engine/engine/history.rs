@@ -161,7 +161,7 @@ impl Engine {
             ..request.clone()
         };
         let report = async {
-            let branch = self.live(&request.from).await?;
+            let branch = self.open_live(&request.from).await?;
             let merge = |source: Arc<Namespace>| {
                 let (branch, request) = (Arc::clone(&branch), request.clone());
                 async move {
@@ -209,14 +209,14 @@ impl Engine {
         limit: usize,
     ) -> Result<Versions> {
         let _permit = self.shared.admission.acquire(name).await?;
-        let namespace = self.live(name).await?;
+        let namespace = self.open_live(name).await?;
         let run = || history::versions(&namespace, id, since, limit);
         self.shared
             .inspect_damage(self.shared.with_memory_indexes(run).await)
     }
 
     /// Opens the namespace that has a name now.
-    pub(super) async fn live(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
+    pub(super) async fn open_live(&self, name: &NamespaceName) -> Result<Arc<Namespace>> {
         self.with_namespace(name, |namespace| async move {
             namespace.live_view().await.map(|_| namespace)
         })
@@ -235,7 +235,7 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let result = self.detach(work(Arc::clone(&namespace))).await;
-            Attempt::of(namespace, result)
+            Attempt::from_outcome(namespace, result)
         };
         self.catalog.retry(name, attempt).await
     }

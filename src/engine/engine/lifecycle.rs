@@ -22,7 +22,7 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.find_or_create(name).await?;
             let is_live = namespace.live_view().await.map(drop);
-            Attempt::of(namespace, is_live)
+            Attempt::from_outcome(namespace, is_live)
         };
         self.catalog.retry(name, attempt).await
     }
@@ -32,14 +32,14 @@ impl Engine {
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: it may still be dropped.
     #[boxed]
     pub async fn delete(&self, name: &NamespaceName) -> Result<()> {
-        self.end(name, false).await
+        self.delete_or_purge(name, false).await
     }
 
     /// Deletes permanently, without the undelete period. Objects are removed as soon as no node can rely on them. Errors
     /// and cancel safety: as `delete`.
     #[boxed]
     pub async fn purge(&self, name: &NamespaceName) -> Result<()> {
-        self.end(name, true).await
+        self.delete_or_purge(name, true).await
     }
 
     /// Ends the tenant of a name: purges its namespace, live or dropped, and hides its backups from `tenant_backups`.
@@ -63,14 +63,14 @@ impl Engine {
         had_namespace.then_some(()).ok_or_else(|| not_found(name))
     }
 
-    async fn end(&self, name: &NamespaceName, purge: bool) -> Result<()> {
+    async fn delete_or_purge(&self, name: &NamespaceName, purge: bool) -> Result<()> {
         let attempt = || async {
             let result = match self.catalog.require(name).await {
                 Ok(namespace) => {
                     // Cancellation must not leave the name half dropped.
                     let (catalog, handle) = (Arc::clone(&self.catalog), Arc::clone(&namespace));
                     let deletion = async move { catalog.drop_namespace(&handle, purge).await };
-                    Attempt::of(namespace, self.shared.run_detached(deletion).await)
+                    Attempt::from_outcome(namespace, self.shared.run_detached(deletion).await)
                 }
                 Err(error) => Err(error),
             };
@@ -95,7 +95,7 @@ impl Engine {
     /// still be restored.
     #[boxed]
     pub async fn undelete(&self, name: &NamespaceName) -> Result<()> {
-        self.undelete_within(name, self.shared.quotas.of(name))
+        self.undelete_within(name, self.shared.quotas.for_name(name))
             .await
     }
 

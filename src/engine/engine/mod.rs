@@ -84,7 +84,7 @@ impl Engine {
             let namespace = self.catalog.require(name).await?;
             let counts = read::count_rows(&namespace).await;
             let counts = counts.inspect_err(|error| maintain::consider_repair(&namespace, error));
-            Attempt::of(namespace, self.shared.inspect_damage(counts))
+            Attempt::from_outcome(namespace, self.shared.inspect_damage(counts))
         };
         let counts = self.catalog.retry(name, attempt).await?;
         let view = &counts.view;
@@ -126,7 +126,7 @@ impl Engine {
             let namespace = self.catalog.require(name).await?;
             let handle = Arc::clone(&namespace);
             let commit = async move { write::configure(&handle, change).await };
-            Attempt::of(namespace, self.shared.run_detached(commit).await)
+            Attempt::from_outcome(namespace, self.shared.run_detached(commit).await)
         };
         self.catalog.retry(name, attempt).await
     }

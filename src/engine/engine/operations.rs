@@ -22,7 +22,7 @@ use crate::telemetry::Span;
 use crate::types::{NamespaceName, Timestamp};
 
 /// Operations tracked per node. Beyond this, the oldest finished ones are evicted.
-const TRACKED_MAX: usize = 256;
+const TRACKED_OPERATIONS_MAX: usize = 256;
 
 /// The outcome and end time of an operation.
 #[derive(Debug)]
@@ -96,11 +96,11 @@ impl Operations {
         is_compaction: bool,
     ) -> Result<(Arc<Operation>, OutcomeSender)> {
         let mut operations = self.0.lock();
-        if operations.len() >= TRACKED_MAX {
+        if operations.len() >= TRACKED_OPERATIONS_MAX {
             let mut ended = operations.iter();
             let Some(oldest) = ended.position(|operation| operation.has_ended().is_some()) else {
                 return Err(Error::unavailable(format!(
-                    "{TRACKED_MAX} operations are already running on this node"
+                    "{TRACKED_OPERATIONS_MAX} operations are already running on this node"
                 ))
                 .with_retry_after_ms(5_000));
             };
@@ -159,7 +159,7 @@ impl Engine {
         name: &NamespaceName,
         if_needed: bool,
     ) -> Result<Arc<Operation>> {
-        let namespace = self.live(name).await?;
+        let namespace = self.open_live(name).await?;
         let work = async move {
             namespace
                 .shared
@@ -191,9 +191,9 @@ impl Engine {
                 .begin(name, id, shared.clock.now(), is_compaction)?;
         self.shared.tasks.spawn(async move {
             let outcome = work.await;
-            let at = shared.clock.now();
+            let ended_at = shared.clock.now();
             // The receiver may have been dropped.
-            let _ = sender.send(OperationOutcome { at, outcome });
+            let _ = sender.send(OperationOutcome { at: ended_at, outcome });
         });
         Ok(operation)
     }
@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn oldest_finished_operation_is_evicted_but_never_a_running_one() {
         let operations = Operations::default();
-        let mut running: Vec<_> = (0..TRACKED_MAX as u128)
+        let mut running: Vec<_> = (0..TRACKED_OPERATIONS_MAX as u128)
             .map(|id| begin(&operations, id).expect("room"))
             .collect();
         let refused = begin(&operations, 999).expect_err("full");

@@ -58,7 +58,7 @@ impl Engine {
             };
             let result = write::write(&namespace, request.clone()).await;
             let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
-            Attempt::of(namespace, result)
+            Attempt::from_outcome(namespace, result)
         };
         let result = self.catalog.retry(name, attempt).await;
         let seconds = self.shared.clock.seconds_since(began_us);
@@ -89,19 +89,19 @@ impl Engine {
             report: maintain::on_read,
         };
         let attempt = || async {
-            let found = self.catalog.find_speculating(name, Some(&runner)).await;
-            let found = self
+            let lookup = self.catalog.find_speculating(name, Some(&runner)).await;
+            let lookup = self
                 .shared
-                .inspect_damage(found)?
+                .inspect_damage(lookup)?
                 .ok_or_else(|| not_found(name))?;
-            let (namespace, mut opened) = (found.namespace, found.opened);
+            let (namespace, mut opened) = (lookup.namespace, lookup.opened);
             let response = if request.as_of.is_some() || request.since.is_some() {
                 let run = || runner.run(&namespace, opened.take());
                 self.shared.with_memory_indexes(run).await
             } else {
                 runner.run(&namespace, opened).await
             };
-            Attempt::of(namespace, self.shared.inspect_damage(response))
+            Attempt::from_outcome(namespace, self.shared.inspect_damage(response))
         };
         let response = async {
             let _permit = Span::child("admission")
@@ -140,7 +140,7 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let estimate = read::estimate(&namespace, request);
-            Attempt::of(namespace, estimate)
+            Attempt::from_outcome(namespace, estimate)
         };
         self.catalog.retry(name, attempt).await
     }

@@ -21,12 +21,12 @@ impl Engine {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
             let counts = read::count_rows(&namespace).await;
-            Attempt::of(namespace, self.shared.inspect_damage(counts))
+            Attempt::from_outcome(namespace, self.shared.inspect_damage(counts))
         };
         let counts = self.catalog.retry(name, attempt).await?;
         let view = &counts.view;
-        let merging = view.state.settings().merging;
-        let compaction = self.shared.options.compaction.of(&merging);
+        let merge_settings = view.state.settings().merging;
+        let compaction = self.shared.options.compaction.of(&merge_settings);
         let mut stats = namespace_stats(&counts, compaction);
         stats.segments.cached_bytes = self.cached_bytes(&view.state);
         Ok(stats)

@@ -50,7 +50,7 @@ impl Engine {
                 })
             };
             let progress = self.shared.inspect_damage(progress.await);
-            Attempt::of(namespace, progress)
+            Attempt::from_outcome(namespace, progress)
         };
         self.catalog.retry(name, attempt).await
     }

@@ -41,8 +41,8 @@ impl Engine {
         let (mut spec, now) = (SchemaSpec::default(), self.shared.clock.now());
         for operation in operations() {
             let is_patch = operation.kind == OperationKind::Patch;
-            let needed = widen::needed(&view.schema, batch, &operation.document, is_patch, now);
-            spec.attributes.extend(needed.attributes);
+            let widening = widen::required_change(&view.schema, batch, &operation.document, is_patch, now);
+            spec.attributes.extend(widening.attributes);
         }
         if !spec.attributes.is_empty() {
             for path in operations().flat_map(|operation| inexact_integers(&operation.document)) {
@@ -143,7 +143,7 @@ impl Widener {
                 Err(refusal) => refusal,
             };
             let (_, spec) = self.widening_for(schema, batch, &refusal).ok_or(refusal)?;
-            *schema = widen::applied(schema, &spec);
+            *schema = widen::apply_change(schema, &spec);
             self.widened_attributes.extend(spec.attributes.into_keys());
         }
     }
@@ -156,7 +156,7 @@ impl Widener {
         refusal: &Error,
     ) -> Option<(usize, SchemaSpec)> {
         let (row, now) = (refusal.row()?, self.engine.shared.clock.now());
-        let spec = widen::needed(schema, batch, batch.upserts.get(row)?, false, now);
+        let spec = widen::required_change(schema, batch, batch.upserts.get(row)?, false, now);
         let may_widen =
             |name| !self.fixed_attributes.contains(name) && !self.widened_attributes.contains(name);
         (!spec.attributes.is_empty() && spec.attributes.keys().all(may_widen))

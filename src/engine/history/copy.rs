@@ -50,12 +50,12 @@ pub(crate) async fn copy_to_new(
     let vacancy = catalog.vacancy(target).await?;
     let capture = source.capture(shared).await?;
     let fork = catalog.begin_fork(vacancy, None).await?;
-    let prepared = async {
+    let preparation = async {
         let (checkpoint, copied_bytes) =
             copy_files(shared, source, capture, Destination::New(target, fork.id)).await?;
         Ok((fork.begin_log(&checkpoint, None).await?, copied_bytes))
     };
-    match prepared.await {
+    match preparation.await {
         Ok((log, copied_bytes)) => {
             let state = fork.publish(log).await?;
             Ok(CopyReport::of_new_namespace(&state, copied_bytes))
@@ -70,17 +70,17 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
     shared.options.check_checkpoints()?;
     maintain::check_writable(namespace, &namespace.live_view().await?.state)?;
     let capture = source.capture(shared).await?;
-    let claimed = maintain::commit_with(namespace, |state, _| {
+    let claim_commit = maintain::commit_with(namespace, |state, _| {
         maintain::check_writable(namespace, state)?;
         Ok(Some(Entry::Claim {
             claim: ClaimKind::Write,
             inputs: Vec::new(),
         }))
     });
-    let claim = claimed
+    let claim = claim_commit
         .await?
         .ok_or_else(|| maintain::contended_error(namespace))?;
-    let restored = async {
+    let restoration = async {
         let (checkpoint, copied_bytes) = copy_files(
             shared,
             source,
@@ -95,12 +95,12 @@ pub(crate) async fn copy_over(namespace: &Arc<Namespace>, source: &Source) -> Re
             copied_bytes,
         })
     };
-    let restored = restored.await;
-    if restored.is_err() {
+    let restoration = restoration.await;
+    if restoration.is_err() {
         maintain::abort_claim(namespace, ClaimKind::Write, claim).await;
         maintain::consider_collection(namespace);
     }
-    restored
+    restoration
 }
 
 /// Replaces the documents and the schema of a namespace with those of its snapshot. Errors: `NotFound`; as `write`.
@@ -130,8 +130,8 @@ async fn check_replacement(namespace: &Arc<Namespace>, checkpoint: &Checkpoint) 
         return Ok(());
     }
     let view = namespace.live_view().await?;
-    let before = namespace.footprint(&view).await?;
-    quotas.check_replacement(name, (&view.schema, before), checkpoint)
+    let old_footprint = namespace.footprint(&view).await?;
+    quotas.check_replacement(name, (&view.schema, old_footprint), checkpoint)
 }
 
 /// The namespace that files are copied into.

@@ -25,9 +25,9 @@ pub(super) struct Fold {
     pub(super) revert: Revert,
     selection: Arc<Selection>,
     /// The selections that are in effect without this undo.
-    before: Vec<Arc<Selection>>,
+    selections_before: Vec<Arc<Selection>>,
     /// The selections that are in effect with it.
-    after: Vec<Arc<Selection>>,
+    selections_after: Vec<Arc<Selection>>,
     /// Whether a selected write touched the document.
     pub(super) is_matched: bool,
     /// Whether the undo takes back or brings back a write. Later undos must learn that even if no value changes.
@@ -37,15 +37,15 @@ pub(super) struct Fold {
 impl Fold {
     /// Begins with the version before all writes, and the undos that wrote the document since, oldest first.
     pub(super) fn new(
-        first: Option<Fields>,
+        first_version: Option<Fields>,
         selection: &Arc<Selection>,
         undos: &[PastUndo],
     ) -> Self {
         Self {
-            revert: Revert::new(first),
+            revert: Revert::new(first_version),
             selection: Arc::clone(selection),
-            before: in_effect(undos, Vec::new()),
-            after: in_effect(undos, vec![Arc::clone(selection)]),
+            selections_before: in_effect(undos, Vec::new()),
+            selections_after: in_effect(undos, vec![Arc::clone(selection)]),
             is_matched: false,
             has_effect: false,
         }
@@ -59,8 +59,8 @@ impl Fold {
         version: Option<Fields>,
         nesting: &Containers,
     ) {
-        let is_undone = selects(&self.after, seq, key);
-        self.has_effect |= is_undone != selects(&self.before, seq, key);
+        let is_undone = selects(&self.selections_after, seq, key);
+        self.has_effect |= is_undone != selects(&self.selections_before, seq, key);
         if is_undone {
             self.exclude(seq, key, version);
         } else {

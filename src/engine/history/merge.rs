@@ -87,8 +87,8 @@ pub(crate) async fn merge(
     branch: &Arc<Namespace>,
     request: &Merge,
 ) -> Result<MergeReport> {
-    let (ours, newest) = (source.live_view().await?, branch.live_view().await?);
-    Bases::from_state(source, branch, &newest.state)?;
+    let (ours, newest_view) = (source.live_view().await?, branch.live_view().await?);
+    Bases::from_state(source, branch, &newest_view.state)?;
     maintain::check_writable(source, &ours.state)?;
     let _memory = reserve_memory(source).await?;
     let (report, unfinished) = check(source, branch, request).await?;
@@ -105,35 +105,35 @@ async fn check(
     branch: &Arc<Namespace>,
     request: &Merge,
 ) -> Result<(MergeReport, Option<Head>)> {
-    let mut newest = branch.live_view().await?;
+    let mut newest_view = branch.live_view().await?;
     for _ in 0..TRIES_MAX {
-        let bases = Bases::from_state(source, branch, &newest.state)?;
-        let checked = async {
-            let mut pass = Pass::new(source, branch, request, bases.clone(), &newest).await?;
+        let bases = Bases::from_state(source, branch, &newest_view.state)?;
+        let dry_run_result = async {
+            let mut pass = Pass::new(source, branch, request, bases.clone(), &newest_view).await?;
             let is_same = |view: &mut Arc<View>| {
-                newest.first_unflushed().is_none()
-                    && view.state.segments == newest.state.segments
-                    && view.schema == newest.schema
+                newest_view.first_unflushed().is_none()
+                    && view.state.segments == newest_view.state.segments
+                    && view.schema == newest_view.schema
             };
-            let unfinished = bases
+            let unfinished_head = bases
                 .heads
                 .last()
                 .filter(|_| pass.states.pop_if(is_same).is_some());
-            if unfinished.is_none() {
+            if unfinished_head.is_none() {
                 bases.check_head_limit(branch)?;
             }
-            pass.states.push(Arc::clone(&newest));
+            pass.states.push(Arc::clone(&newest_view));
             pass.run().await?;
-            Ok((pass.report, unfinished.cloned()))
+            Ok((pass.report, unfinished_head.cloned()))
         };
-        let checked = checked.await;
+        let dry_run_result = dry_run_result.await;
         // Another merge may have written later versions meanwhile, or released the files of these bases.
-        newest = branch.live_view().await?;
-        if bases.confirm(branch, &newest.state).is_ok() {
-            return checked;
+        newest_view = branch.live_view().await?;
+        if bases.confirm(branch, &newest_view.state).is_ok() {
+            return dry_run_result;
         }
     }
-    Err(bases::replaced(branch))
+    Err(bases::superseded_error(branch))
 }
 
 /// Writes the changes to the source, and advances the base.
@@ -144,34 +144,34 @@ async fn commit(
     unfinished: Option<Head>,
 ) -> Result<MergeReport> {
     let (head, is_resumed) = bases::take_head(branch, unfinished).await?;
-    let newest = branch.live_view().await?;
-    let bases = Bases::from_state(source, branch, &newest.state)?;
+    let newest_view = branch.live_view().await?;
+    let bases = Bases::from_state(source, branch, &newest_view.state)?;
     if bases.heads.last() != Some(&head) {
-        return Err(bases::replaced(branch));
+        return Err(bases::superseded_error(branch));
     }
     let mut commits = Commits::default();
-    let merged = async {
+    let merge_result = async {
         if is_resumed || bases.heads.len() > 1 {
             bases::fence(source, &head).await?;
         }
-        let mut pass = Pass::new(source, branch, request, bases.clone(), &newest).await?;
+        let mut pass = Pass::new(source, branch, request, bases.clone(), &newest_view).await?;
         pass.should_write = true;
         let lineage = pass.run().await;
         commits = pass.report.commits;
         bases.advance(branch, head.1, &lineage?).await?;
         Ok::<_, Error>(pass.report)
     };
-    let error = match merged.await {
+    let error = match merge_result.await {
         Ok(report) => return Ok(report),
         Err(error) if error.kind() == ErrorKind::OutcomeUnknown => error,
         Err(error) => {
             // The merge that replaced this one may have released its files.
-            let newest = branch.live_view().await.ok();
-            let replaced = newest.and_then(|view| bases.confirm(branch, &view.state).err());
+            let newest_view = branch.live_view().await.ok();
+            let replaced_error = newest_view.and_then(|view| bases.confirm(branch, &view.state).err());
             if commits.count == 0 && !is_resumed {
                 bases.abandon(branch).await;
             }
-            replaced.unwrap_or(error)
+            replaced_error.unwrap_or(error)
         }
     };
     Err(commits.annotate_error(error))
@@ -200,16 +200,16 @@ fn refuse_conflicts(request: &Merge, count: u64, ids: &[DocId]) -> Result<()> {
 }
 
 impl<'a> Pass<'a> {
-    /// Opens the bases, which come from the branch's view `newest`.
+    /// Opens the bases, which come from the branch's view `newest_view`.
     async fn new(
         source: &'a Arc<Namespace>,
         branch: &'a Arc<Namespace>,
         request: &'a Merge,
         bases: Bases,
-        newest: &Arc<View>,
+        newest_view: &Arc<View>,
     ) -> Result<Self> {
-        let states = bases.views(branch, newest).await?;
-        let lineage = bases.lineage(&states[0], &newest.state, &source.view())?;
+        let states = bases.views(branch, newest_view).await?;
+        let lineage = bases.lineage(&states[0], &newest_view.state, &source.view())?;
         Ok(Self {
             source,
             branch,
@@ -230,8 +230,8 @@ impl<'a> Pass<'a> {
         while let Some(next) = changes.next().await? {
             check_running(&self.source.shared)?;
             for change in next {
-                let largest = change.versions.iter().flatten().map(fields_bytes).max();
-                bytes += commit_cost_bytes(&schema, largest.unwrap_or(0)) * (self.states.len() - 1);
+                let largest_bytes = change.versions.iter().flatten().map(fields_bytes).max();
+                bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0)) * (self.states.len() - 1);
                 pending.push(change);
             }
             if bytes >= COMMIT_BYTES {
@@ -252,10 +252,10 @@ impl<'a> Pass<'a> {
         for _ in 0..TRIES_MAX {
             let view = self.source.live_view().await?;
             if self.should_write {
-                let newest = self.branch.live_view().await?;
-                self.bases.confirm(self.branch, &newest.state)?;
+                let newest_view = self.branch.live_view().await?;
+                self.bases.confirm(self.branch, &newest_view.state)?;
             }
-            let ours = Documents::all(self.source, Arc::clone(&view)).await?;
+            let ours = Documents::including_hidden(self.source, Arc::clone(&view)).await?;
             let ours = ours.get(&ids).await?;
             let lineage = self
                 .lineage
@@ -273,7 +273,7 @@ impl<'a> Pass<'a> {
                 documents,
                 conflicts,
             } = planner.plan(changes, ours)?;
-            let planned = Commits::planned(documents.iter().map(|(_, fields)| fields.as_ref()));
+            let planned_commit = Commits::from_documents(documents.iter().map(|(_, fields)| fields.as_ref()));
             let mut seq = None;
             if self.should_write {
                 refuse_conflicts(self.request, conflicts.len() as u64, &conflicts)?;
@@ -290,7 +290,7 @@ impl<'a> Pass<'a> {
                 };
                 seq = Some(outcome.seq);
             }
-            self.report.commits.add(planned, seq);
+            self.report.commits.add(planned_commit, seq);
             self.report.n_conflicts += conflicts.len() as u64;
             self.report.conflicts.extend(conflicts);
             self.report.conflicts.truncate(REPORTED_CONFLICTS_MAX);

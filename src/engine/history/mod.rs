@@ -57,15 +57,15 @@ pub struct Commits {
 
 impl Commits {
     /// Counts the documents of a commit; `None` deletes one.
-    fn planned<'a>(documents: impl Iterator<Item = Option<&'a rows::Fields>>) -> Self {
-        let mut planned = Self::default();
+    fn from_documents<'a>(documents: impl Iterator<Item = Option<&'a rows::Fields>>) -> Self {
+        let mut commits = Self::default();
         for document in documents {
             match document {
-                Some(_) => planned.rows_upserted += 1,
-                None => planned.rows_deleted += 1,
+                Some(_) => commits.rows_upserted += 1,
+                None => commits.rows_deleted += 1,
             }
         }
-        planned
+        commits
     }
 
     /// Adds planned documents, and the position of their commit if there was one.

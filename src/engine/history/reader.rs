@@ -25,12 +25,12 @@ impl Conversion {
         if convert::skips_a_number(old, new) {
             return Vec::new();
         }
-        let retyped = convert::retyped(old, new).map(|(name, from, to)| Self {
+        let conversions = convert::retyped(old, new).map(|(name, from, to)| Self {
             name: name.into(),
             from: from.clone(),
             to: to.id,
         });
-        retyped.collect()
+        conversions.collect()
     }
 }
 
@@ -66,7 +66,7 @@ impl PastReader {
 
     /// Reads a row of the log.
     pub(super) fn row(&self, batch: &RecordBatch, row: usize) -> Fields {
-        self.converted(self.reader.read(batch, row))
+        self.convert_fields(self.reader.read(batch, row))
     }
 
     /// Looks up the ascending `ids` in a view, hidden documents included. Errors: from the readers.
@@ -76,10 +76,10 @@ impl PastReader {
         view: &Arc<View>,
         ids: &[DocId],
     ) -> Result<Vec<Option<Fields>>> {
-        let documents = Documents::all(namespace, Arc::clone(view)).await?;
+        let documents = Documents::including_hidden(namespace, Arc::clone(view)).await?;
         let rows = documents.with_schema(&self.stored).get(ids).await?;
-        let converted = |fields: Option<Fields>| fields.map(|fields| self.converted(fields));
-        Ok(rows.into_iter().map(converted).collect())
+        let convert_fields = |fields: Option<Fields>| fields.map(|fields| self.convert_fields(fields));
+        Ok(rows.into_iter().map(convert_fields).collect())
     }
 
     /// Looks up the ascending `ids` in a segment, as `read::documents_in` does.
@@ -90,11 +90,11 @@ impl PastReader {
         ids: &[DocId],
     ) -> Result<Vec<(usize, Fields)>> {
         let rows = read::documents_in(namespace, segment, ids, &self.reader).await?;
-        let converted = |(index, fields)| (index, self.converted(fields));
-        Ok(rows.into_iter().map(converted).collect())
+        let convert_fields = |(index, fields)| (index, self.convert_fields(fields));
+        Ok(rows.into_iter().map(convert_fields).collect())
     }
 
-    fn converted(&self, mut fields: Fields) -> Fields {
+    fn convert_fields(&self, mut fields: Fields) -> Fields {
         for (alias, name) in &self.aliases {
             if let Some(value) = fields.remove(alias.as_str()) {
                 fields.entry(Arc::clone(name)).or_insert(value);

@@ -22,27 +22,27 @@ pub(super) async fn void_receipts(
     range: &RangeInclusive<WalSeq>,
 ) -> Result<()> {
     let state = Arc::clone(&namespace.view().state);
-    let standing = state.standing_receipts();
-    let mut receipts: Vec<_> = standing.filter(|(seq, _)| seq >= range.start()).collect();
+    let standing_receipts = state.standing_receipts();
+    let mut receipts: Vec<_> = standing_receipts.filter(|(seq, _)| seq >= range.start()).collect();
     let Some(&(last, _)) = receipts.first() else {
         return Ok(());
     };
-    let selected = selected_writes(namespace, author, range, last).await?;
-    receipts.retain(|(seq, _)| selected.contains(seq));
+    let selected_seqs = selected_writes(namespace, author, range, last).await?;
+    receipts.retain(|(seq, _)| selected_seqs.contains(seq));
     if receipts.is_empty() {
         return Ok(());
     }
-    let voided = maintain::commit_with(namespace, |state, batch| {
+    let void_commit = maintain::commit_with(namespace, |state, batch| {
         maintain::check_writable(namespace, state)?;
-        let keyed = receipts.iter().map(|(_, key)| KeyedRequest::void(*key));
+        let void_requests = receipts.iter().map(|(_, key)| KeyedRequest::void(*key));
         Ok(Some(Entry::Write(WriteEntry {
             batch,
-            keyed: keyed.collect(),
+            keyed: void_requests.collect(),
             schema: None,
             authors: Vec::new(),
         })))
     });
-    voided.await.map(drop)
+    void_commit.await.map(drop)
 }
 
 /// The positions up to `last` of the write entries that `author` and `range` select.
@@ -54,9 +54,9 @@ async fn selected_writes(
 ) -> Result<BTreeSet<WalSeq>> {
     let (wal, view, first) = (&namespace.wal, namespace.view(), *range.start());
     let not_retained_error = || not_retained(&namespace.name, first, view.seq);
-    let before = wal.last_slot(&view.state, |header| header.seq < first);
-    let before = before.await?.ok_or_else(not_retained_error)?;
-    let (mut slots, mut seq) = (SlotReader::after(wal.clone(), before), before.seq);
+    let preceding_slot = wal.last_slot(&view.state, |header| header.seq < first);
+    let preceding_slot = preceding_slot.await?.ok_or_else(not_retained_error)?;
+    let (mut slots, mut seq) = (SlotReader::after(wal.clone(), preceding_slot), preceding_slot.seq);
     // The receipt of a bulk load follows its segment, possibly after the end of the range.
     let (mut selected, mut awaits_receipt) = (BTreeSet::new(), false);
     while seq < last && (seq < *range.end() || awaits_receipt) {

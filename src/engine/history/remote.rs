@@ -64,7 +64,7 @@ pub(crate) async fn open_bucket(
         return Ok(Arc::clone(&shared.bucket));
     };
     let remote = &shared.options.remote;
-    let configured = remote
+    let configured_urls = remote
         .regions
         .iter()
         .map(|(_, url)| url)
@@ -72,7 +72,7 @@ pub(crate) async fn open_bucket(
     if !remote
         .allowed_urls
         .iter()
-        .chain(configured)
+        .chain(configured_urls)
         .any(|allowed| allows(allowed, url))
     {
         return Err(Error::invalid(

@@ -16,7 +16,7 @@ use crate::wal::SlotReader;
 use crate::write::Selection;
 
 /// Retained manifests tried as the start of a replay: the oldest may be collected at any moment.
-const STARTS_MAX: usize = 3;
+const START_MANIFESTS_MAX: usize = 3;
 
 /// The name of an API key; `None` if the server had no keys.
 pub(super) type Key = Option<Arc<str>>;
@@ -39,7 +39,7 @@ pub(super) struct Write {
     /// The writes that it takes back, if it is an undo.
     pub(super) undo: Option<Arc<Selection>>,
     /// Whether it changes the type of an attribute, and so rewrites documents.
-    converts: bool,
+    converts_types: bool,
 }
 
 /// A version that a step wrote.
@@ -69,16 +69,16 @@ pub(super) struct Replay {
 impl Replay {
     /// Begins after the state of `start`. Errors: `Gone` if the log does not reach back to it.
     pub(super) async fn after(namespace: &Arc<Namespace>, start: &View) -> Result<Self> {
-        let newest = namespace.view();
+        let newest_view = namespace.view();
         let last_slot = namespace
             .wal
-            .last_slot(&newest.state, |header| header.seq <= start.seq)
+            .last_slot(&newest_view.state, |header| header.seq <= start.seq)
             .await?;
         let Some(header) = last_slot.filter(|header| header.seq == start.seq) else {
             return Err(namespace
                 .with_oldest(
-                    not_retained(&namespace.name, start.seq, newest.seq),
-                    &newest.state,
+                    not_retained(&namespace.name, start.seq, newest_view.seq),
+                    &newest_view.state,
                 )
                 .await);
         };
@@ -106,7 +106,7 @@ impl Replay {
                 .with_fact(Fact::Seq(self.seq.next())));
             };
             self.seq = slot.header.seq;
-            let converts = self.follow_schema(&slot.entry);
+            let converts_types = self.follow_schema(&slot.entry);
             let step = match slot.entry {
                 Entry::Write(write) if !slot.effects.is_empty() => {
                     self.last_write = self.seq;
@@ -115,7 +115,7 @@ impl Replay {
                         authors: write.authors,
                         effects: slot.effects,
                         undo: undo.map(Arc::new),
-                        converts,
+                        converts_types,
                     })
                 }
                 Entry::Write(write) => match write.authors.first() {
@@ -157,12 +157,12 @@ impl Replay {
     }
 
     async fn check_floor(&self) -> Result<()> {
-        let newest = self.namespace.live_view().await?;
-        if newest.state.floor > self.start.slot.block {
+        let newest_view = self.namespace.live_view().await?;
+        if newest_view.state.floor > self.start.slot.block {
             Err(not_retained(
                 &self.namespace.name,
                 self.start.seq,
-                newest.seq,
+                newest_view.seq,
             ))
         } else {
             Ok(())
@@ -218,8 +218,8 @@ impl Step {
             }
             Self::Load(segments) => {
                 for segment in segments {
-                    let stored = reader.in_segment(namespace, segment, ids).await?;
-                    edits.extend(stored.into_iter().map(|(id_index, fields)| Edit {
+                    let stored_versions = reader.in_segment(namespace, segment, ids).await?;
+                    edits.extend(stored_versions.into_iter().map(|(id_index, fields)| Edit {
                         id_index,
                         key: None,
                         fields: Some(fields),
@@ -251,7 +251,7 @@ impl Step {
 
     /// Whether one of its versions only stores `before` under a new type.
     pub(super) fn only_converts(&self, edit: &Edit, before: Option<&Fields>) -> bool {
-        matches!(self, Self::Write(write) if write.converts) && edit.fields.as_ref() == before
+        matches!(self, Self::Write(write) if write.converts_types) && edit.fields.as_ref() == before
     }
 }
 
@@ -261,26 +261,26 @@ impl Step {
 pub(super) async fn starts(
     namespace: &Arc<Namespace>,
     since: Option<&Point>,
-    newest: &View,
+    newest_view: &View,
 ) -> Result<Vec<Point>> {
-    let first = newest.state.reset_seq().max(WalSeq(1));
+    let first_seq = newest_view.state.reset_seq().max(WalSeq(1));
     if let Some(since) = since {
-        let mut as_of = namespace.position_of(since, newest).await?;
+        let mut as_of = namespace.position_of(since, newest_view).await?;
         if as_of.seq == WalSeq(0) {
             as_of.seq = WalSeq(1);
         }
-        return if as_of.seq < first {
-            Err(spans_restore(first))
+        return if as_of.seq < first_seq {
+            Err(spans_restore(first_seq))
         } else {
             Ok(vec![as_of.into()])
         };
     }
-    let retained = namespace.retained_seqs(&newest.state).await?;
-    let later = retained
+    let retained_seqs = namespace.retained_seqs(&newest_view.state).await?;
+    let later_seqs = retained_seqs
         .into_iter()
-        .filter(|seq| (first.next()..=newest.seq).contains(seq))
-        .take(STARTS_MAX);
-    Ok([first].into_iter().chain(later).map(Point::from).collect())
+        .filter(|seq| (first_seq.next()..=newest_view.seq).contains(seq))
+        .take(START_MANIFESTS_MAX);
+    Ok([first_seq].into_iter().chain(later_seqs).map(Point::from).collect())
 }
 
 /// Whether a replay that failed may succeed from a later start.

@@ -89,14 +89,14 @@ impl Restarts {
             return Err(error);
         };
         if self.0.iter().any(|earlier| earlier == key) {
-            return Err(lost(key));
+            return Err(lost_file_error(key));
         }
         self.0.push(key.to_owned());
         Ok(())
     }
 }
 
-pub(super) fn lost(key: &str) -> Error {
+pub(super) fn lost_file_error(key: &str) -> Error {
     Error::corrupted(format!("object `{key}` is missing")).with_fact(Fact::Object(key.into()))
 }
 
@@ -191,8 +191,8 @@ pub(super) async fn read_file(bucket: &dyn Bucket, file: &ObjectRef) -> Result<B
             describe(&actual),
         )),
     };
-    let read = read_verified(&file.path, || bucket.get(&file.path), verify).await?;
-    read.found().ok_or_else(|| missing(&file.path))
+    let read_result = read_verified(&file.path, || bucket.get(&file.path), verify).await?;
+    read_result.found().ok_or_else(|| missing(&file.path))
 }
 
 /// Runs `action` on files, as many at a time as the memory budget allows. Adds those that succeed to `succeeded`.
@@ -208,12 +208,12 @@ where
     while !files.is_empty() {
         check_running(shared)?;
         let mut bytes = 0_u64;
-        let fitting = files.iter().take(FILES_IN_FLIGHT_MAX).take_while(|file| {
+        let fitting_files = files.iter().take(FILES_IN_FLIGHT_MAX).take_while(|file| {
             bytes = bytes.saturating_add(file.bytes);
             bytes <= BYTES_IN_FLIGHT_MAX
         });
         let group;
-        (group, files) = files.split_at(fitting.count().max(1));
+        (group, files) = files.split_at(fitting_files.count().max(1));
         let _memory = shared
             .bulk
             .reserve_clamped(group.iter().map(|file| file.bytes).sum())
@@ -235,11 +235,11 @@ where
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     /// The key of each file that is complete in the destination.
-    pub(super) present: BTreeMap<ContentId, String>,
+    pub(super) present_keys: BTreeMap<ContentId, String>,
     /// The keys of the files to copy.
-    planned: BTreeMap<ContentId, String>,
+    planned_copies: BTreeMap<ContentId, String>,
     /// Files copied so far.
-    pub(super) copied: Vec<ObjectRef>,
+    pub(super) copied_files: Vec<ObjectRef>,
 }
 
 impl Transfer {
@@ -249,11 +249,11 @@ impl Transfer {
         checkpoint: &Checkpoint,
         mut new_key: impl FnMut(&ObjectRef) -> String,
     ) -> Checkpoint {
-        self.planned.clear();
-        checkpoint.relocated(|file| match self.present.get(&content_id(file)) {
+        self.planned_copies.clear();
+        checkpoint.relocated(|file| match self.present_keys.get(&content_id(file)) {
             Some(key) => key.clone(),
             None => self
-                .planned
+                .planned_copies
                 .entry(content_id(file))
                 .or_insert_with(|| new_key(file))
                 .clone(),
@@ -268,34 +268,34 @@ impl Transfer {
         to: &dyn Bucket,
         verify_copy: bool,
     ) -> Result<()> {
-        let mut keys = std::mem::take(&mut self.planned);
-        let planned = keys.clone();
+        let mut keys = std::mem::take(&mut self.planned_copies);
+        let planned_keys = keys.clone();
         let files: Vec<ObjectRef> = from
             .checkpoint
             .objects()
             .filter(|file| keys.remove(&content_id(file)).is_some())
             .cloned()
             .collect();
-        let (mut copied, planned) = (Vec::new(), &planned);
-        let copy = |file| copy_file(from, file, to, &planned[&content_id(file)], verify_copy);
-        let outcome = for_each_file(shared, &files, &mut copied, copy).await;
-        self.present.extend(
-            copied
+        let (mut copied_files, planned_keys) = (Vec::new(), &planned_keys);
+        let copy = |file| copy_file(from, file, to, &planned_keys[&content_id(file)], verify_copy);
+        let outcome = for_each_file(shared, &files, &mut copied_files, copy).await;
+        self.present_keys.extend(
+            copied_files
                 .iter()
-                .map(|file| (content_id(file), planned[&content_id(file)].clone())),
+                .map(|file| (content_id(file), planned_keys[&content_id(file)].clone())),
         );
         shared
             .metrics
             .history
             .copied_bytes_total
-            .inc_by(copied.iter().map(|file| file.bytes).sum());
-        self.copied.extend(copied);
+            .inc_by(copied_files.iter().map(|file| file.bytes).sum());
+        self.copied_files.extend(copied_files);
         outcome
     }
 
     /// The bytes copied so far.
     pub(super) fn copied_bytes(&self) -> u64 {
-        self.copied.iter().map(|file| file.bytes).sum()
+        self.copied_files.iter().map(|file| file.bytes).sum()
     }
 }
 
@@ -322,7 +322,7 @@ async fn copy_file(
         };
         read_file(to, &copy)
             .await
-            .map_err(|error| if is_missing(&error) { lost(key) } else { error })?;
+            .map_err(|error| if is_missing(&error) { lost_file_error(key) } else { error })?;
     }
     Ok(())
 }

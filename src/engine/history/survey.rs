@@ -44,19 +44,19 @@ impl UndoScope {
         start: &Arc<View>,
         mut earliest_seq: WalSeq,
     ) -> Result<Self> {
-        let newest = namespace.live_view().await?;
-        let mut scope = Self::read(namespace, selection, Arc::clone(start), newest.seq).await?;
+        let newest_view = namespace.live_view().await?;
+        let mut scope = Self::read(namespace, selection, Arc::clone(start), newest_view.seq).await?;
         while let Some(since) = scope.undo_starts.range(earliest_seq..).next().copied()
             && since < scope.start.seq
             && !scope.documents.is_empty()
         {
-            let earlier = async {
+            let earlier_start = async {
                 let point = Point::from(since);
-                let start = namespace.view_of(&point, Arc::clone(&newest)).await?;
-                Self::read(namespace, selection, start, newest.seq).await
+                let start = namespace.view_of(&point, Arc::clone(&newest_view)).await?;
+                Self::read(namespace, selection, start, newest_view.seq).await
             };
-            match earlier.await {
-                Ok(earlier) => scope = earlier,
+            match earlier_start.await {
+                Ok(earlier_start) => scope = earlier_start,
                 Err(error) if is_too_early(&error) => earliest_seq = since.next(),
                 Err(error) => return Err(error),
             }
@@ -85,8 +85,8 @@ impl UndoScope {
             let seq = header.seq;
             match step {
                 Step::Write(write) => {
-                    let since = write.undo.as_ref().map(|undo| undo.since);
-                    scope.undo_starts.extend(since);
+                    let undo_since = write.undo.as_ref().map(|undo| undo.since);
+                    scope.undo_starts.extend(undo_since);
                     for (id, row, key) in write.edits() {
                         if selection.contains(seq, key) {
                             let row = write.effects.upserts.as_ref().zip(row);
@@ -136,8 +136,8 @@ impl UndoScope {
 
     fn add_document(&mut self, seq: WalSeq, id: DocId, bytes: u64) -> Result<()> {
         self.first = Some(self.first.map_or(seq, |first| first.min(seq)));
-        let largest = self.documents.entry(id).or_default();
-        *largest = bytes.max(*largest);
+        let largest_bytes = self.documents.entry(id).or_default();
+        *largest_bytes = bytes.max(*largest_bytes);
         if self.documents.len() <= DOCUMENTS_MAX {
             return Ok(());
         }

@@ -72,19 +72,19 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
             "the undo selects nothing: expected `key`, `since` or both",
         ));
     }
-    let newest = namespace.live_view().await?;
-    maintain::check_writable(namespace, &newest.state)?;
+    let newest_view = namespace.live_view().await?;
+    maintain::check_writable(namespace, &newest_view.state)?;
     let until = match &request.until {
         Some(until) => namespace
-            .position_of(until, &newest)
+            .position_of(until, &newest_view)
             .await?
             .seq
-            .min(newest.seq),
-        None => newest.seq,
+            .min(newest_view.seq),
+        None => newest_view.seq,
     };
     let _memory = reserve_memory(namespace).await?;
     let mut failure = maintain::contended_error(namespace);
-    let starts = replay::starts(namespace, request.since.as_ref(), &newest).await?;
+    let starts = replay::starts(namespace, request.since.as_ref(), &newest_view).await?;
     for (n_lost, start) in starts.into_iter().enumerate() {
         let mut report = UndoReport {
             until,
@@ -92,7 +92,7 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
             ..UndoReport::default()
         };
         let attempt = async {
-            let start = namespace.view_of(&start, Arc::clone(&newest)).await?;
+            let start = namespace.view_of(&start, Arc::clone(&newest_view)).await?;
             report.since = start.seq;
             if until < start.seq {
                 return Err(Error::invalid(format!(
@@ -214,11 +214,11 @@ impl UndoRun<'_> {
         let mut view = namespace.live_view().await?;
         let schema = Arc::clone(&view.schema);
         let reader = PastReader::new(&schema, &scope.conversions);
-        let first = reader.in_view(namespace, &scope.start, ids).await?;
-        let mut folds: Vec<Fold> = first
+        let first_versions = reader.in_view(namespace, &scope.start, ids).await?;
+        let mut folds: Vec<Fold> = first_versions
             .into_iter()
             .zip(self.past_undos(ids).await?)
-            .map(|(first, undos)| Fold::new(first, &self.selection, &undos))
+            .map(|(first_version, undos)| Fold::new(first_version, &self.selection, &undos))
             .collect();
         let mut replay = Replay::after(namespace, &scope.start).await?;
         for _ in 0..TRIES_MAX {
@@ -244,7 +244,7 @@ impl UndoRun<'_> {
             if view.schema != schema || replay.conversions != scope.conversions {
                 return Ok(false);
             }
-            let planned = Commits::planned(folds.iter().filter_map(|fold| fold.revert.change()));
+            let planned_commit = Commits::from_documents(folds.iter().filter_map(|fold| fold.revert.change()));
             let (replacement, mut seq) = (self.replacement(&schema, ids, &folds)?, None);
             if should_write && !replacement.documents.is_empty() {
                 let Some(outcome) = write::replace(namespace, &view, replacement).await? else {
@@ -253,7 +253,7 @@ impl UndoRun<'_> {
                 };
                 seq = Some(outcome.seq);
             }
-            report.commits.add(planned, seq);
+            report.commits.add(planned_commit, seq);
             for fold in &folds {
                 report.rows_matched += u64::from(fold.is_matched);
                 report.rows_with_later_writes += u64::from(fold.revert.has_later_writes());
@@ -303,8 +303,8 @@ impl UndoRun<'_> {
         let is_recorded = self.namespace.shared.options.records_authors();
         let mut documents = Vec::new();
         for (id, fold) in ids.iter().zip(folds) {
-            let unchanged = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
-            if let Some(version) = fold.revert.change().or(unchanged) {
+            let unchanged_version = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
+            if let Some(version) = fold.revert.change().or(unchanged_version) {
                 version.map_or(Ok(()), |fields| check_types(schema, id, fields))?;
                 documents.push((id.clone(), version.cloned()));
             }

@@ -53,11 +53,11 @@ pub(crate) async fn versions(
     since: Option<&Point>,
     limit: usize,
 ) -> Result<Versions> {
-    let newest = namespace.live_view().await?;
-    let id = raw::lenient_id(newest.schema.id_kind, id)?;
+    let newest_view = namespace.live_view().await?;
+    let id = raw::lenient_id(newest_view.schema.id_kind, id)?;
     let mut failure = maintain::contended_error(namespace);
-    for start in replay::starts(namespace, since, &newest).await? {
-        let start = match namespace.view_of(&start, Arc::clone(&newest)).await {
+    for start in replay::starts(namespace, since, &newest_view).await? {
+        let start = match namespace.view_of(&start, Arc::clone(&newest_view)).await {
             Ok(start) => start,
             Err(error) if is_too_early(&error) => {
                 failure = error;
@@ -65,7 +65,7 @@ pub(crate) async fn versions(
             }
             Err(error) => return Err(error),
         };
-        match read(namespace, &id, &start, &newest, limit).await {
+        match read(namespace, &id, &start, &newest_view, limit).await {
             Err(error) if is_too_early(&error) => {
                 failure = namespace.explain_past_read(error, start.seq).await
             }
@@ -79,17 +79,17 @@ async fn read(
     namespace: &Arc<Namespace>,
     id: &DocId,
     start: &Arc<View>,
-    newest: &View,
+    newest_view: &View,
     limit: usize,
 ) -> Result<Versions> {
     let (history, conversions) =
-        read_with_conversions(namespace, id, start, newest, limit, &[]).await?;
+        read_with_conversions(namespace, id, start, newest_view, limit, &[]).await?;
     if conversions.is_empty() {
         return Ok(history);
     }
     // Only now is it known under which numbers the older rows hold their values.
     let (history, _) =
-        read_with_conversions(namespace, id, start, newest, limit, &conversions).await?;
+        read_with_conversions(namespace, id, start, newest_view, limit, &conversions).await?;
     Ok(history)
 }
 
@@ -98,21 +98,21 @@ async fn read_with_conversions(
     namespace: &Arc<Namespace>,
     id: &DocId,
     start: &Arc<View>,
-    newest: &View,
+    newest_view: &View,
     limit: usize,
     conversions: &[Conversion],
 ) -> Result<(Versions, Vec<Conversion>)> {
     let ids = std::slice::from_ref(id);
-    let reader = PastReader::new(&newest.schema, conversions);
+    let reader = PastReader::new(&newest_view.schema, conversions);
     let mut history = Versions {
         id: id.clone(),
         since: start.seq,
         before: reader.in_view(namespace, start, ids).await?.pop().flatten(),
         versions: VecDeque::new(),
-        nesting: newest.schema.nesting.clone(),
+        nesting: newest_view.schema.nesting.clone(),
     };
     let (mut replay, mut last_load) = (Replay::after(namespace, start).await?, None);
-    while let Some((header, step)) = replay.next(newest.seq).await? {
+    while let Some((header, step)) = replay.next(newest_view.seq).await? {
         match &step {
             Step::Load(_) => last_load = Some(header.seq),
             Step::Receipt(key) => {
@@ -149,8 +149,8 @@ async fn read_with_conversions(
 
 impl Versions {
     fn newest(&self) -> Option<&Fields> {
-        let last = self.versions.back().map(|version| &version.fields);
-        last.unwrap_or(&self.before).as_ref()
+        let last_version = self.versions.back().map(|version| &version.fields);
+        last_version.unwrap_or(&self.before).as_ref()
     }
 
     fn push(&mut self, version: Version, limit: usize) {

@@ -47,7 +47,7 @@ pub(crate) async fn acquire_claim(
 ) -> Result<ClaimOutcome> {
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
-        let log = guard.live().await?;
+        let log = guard.get_live().await?;
         let is_finished = is_done(log);
         let (flushed_seq, expired) = (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
         if is_finished {
@@ -83,7 +83,7 @@ pub(crate) async fn acquire_claim(
 /// Whether another worker holds an unexpired claim on this work. If so, catches up with the log.
 pub(super) async fn is_claimed(namespace: &Arc<Namespace>, kind: ClaimKind) -> Result<bool> {
     let mut guard = namespace.lock_log().await;
-    let log = guard.live().await?;
+    let log = guard.get_live().await?;
     let is_claimed = expired_claims(namespace, kind, log).is_none();
     if is_claimed {
         guard.catch_up().await?;
@@ -101,9 +101,9 @@ fn claim_tracker(namespace: &Namespace, kind: ClaimKind) -> &Mutex<Claims> {
 
 /// Returns the expired claims to abort, or `None` while any claim is unexpired.
 fn claims_to_abort(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
-    let active = expired_claims(namespace, kind, log)?;
+    let active_claims = expired_claims(namespace, kind, log)?;
     record_revocation(namespace, kind, &log.state);
-    Some(active)
+    Some(active_claims)
 }
 
 /// Returns the expired merge claims. The timeout grows with the size of the inputs.
@@ -112,11 +112,11 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
     let now = shared.clock.monotonic_ms();
     let mut claims = namespace.compactor.claims.lock();
     claims
-        .first_seen
+        .first_seen_by_claim
         .retain(|claim, _| state.merging.contains_key(claim));
-    let mut expired = Vec::new();
+    let mut expired_seqs = Vec::new();
     for (claim, inputs) in &state.merging {
-        let first_seen_ms = *claims.first_seen.entry(*claim).or_insert(Some(now));
+        let first_seen_ms = *claims.first_seen_by_claim.entry(*claim).or_insert(Some(now));
         let inputs = inputs.iter().filter_map(|id| state.segment(*id));
         let bytes: u64 = inputs.map(|segment| segment.live_bytes()).sum();
         let work_ms = bytes / COMPACTION_BYTES_PER_MS;
@@ -124,16 +124,16 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
         let timeout_ms = base_ms.saturating_mul(1 << claims.revocations.min(TIMEOUT_DOUBLINGS_MAX));
         match first_seen_ms {
             Some(first_seen_ms) if now.saturating_sub(first_seen_ms) < timeout_ms => {}
-            _ => expired.push(*claim),
+            _ => expired_seqs.push(*claim),
         }
     }
-    expired
+    expired_seqs
 }
 
 /// Records a revocation of other nodes' claims.
 pub(super) fn record_revocation(namespace: &Namespace, kind: ClaimKind, state: &State) {
     let mut claims = claim_tracker(namespace, kind).lock();
-    if claims.first_seen.values().any(Option::is_some) {
+    if claims.first_seen_by_claim.values().any(Option::is_some) {
         claims.record_revocation(progress(kind, state));
     }
 }
@@ -141,7 +141,7 @@ pub(super) fn record_revocation(namespace: &Namespace, kind: ClaimKind, state: &
 /// Returns the active claims, or `None` while any of them is unexpired.
 fn expired_claims(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<Vec<WalSeq>> {
     let now = namespace.shared.clock.monotonic_ms();
-    let active: Vec<WalSeq> = log
+    let active_claims: Vec<WalSeq> = log
         .state
         .claims
         .iter()
@@ -149,30 +149,30 @@ fn expired_claims(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<V
         .map(|(claim, _)| *claim)
         .collect();
     let mut claims = claim_tracker(namespace, kind).lock();
-    claims.first_seen.retain(|claim, _| active.contains(claim));
-    for claim in &active {
-        claims.first_seen.entry(*claim).or_insert(Some(now));
+    claims.first_seen_by_claim.retain(|claim, _| active_claims.contains(claim));
+    for claim in &active_claims {
+        claims.first_seen_by_claim.entry(*claim).or_insert(Some(now));
     }
-    if active.is_empty() {
-        return Some(active);
+    if active_claims.is_empty() {
+        return Some(active_claims);
     }
     let progress = progress(kind, &log.state);
     let timeout_ms = claims.timeout_ms(namespace.shared.options.claim_patience_ms, progress);
-    let mut first_seen_times = claims.first_seen.values().flatten();
+    let mut first_seen_times = claims.first_seen_by_claim.values().flatten();
     let is_alive =
         first_seen_times.any(|first_seen_ms| now.saturating_sub(*first_seen_ms) < timeout_ms);
-    (!is_alive).then_some(active)
+    (!is_alive).then_some(active_claims)
 }
 
 /// Aborts a claim, best effort. On failure the next worker aborts it.
 pub(crate) async fn abort_claim(namespace: &Arc<Namespace>, kind: ClaimKind, claim: WalSeq) {
     claim_tracker(namespace, kind)
         .lock()
-        .first_seen
+        .first_seen_by_claim
         .insert(claim, None);
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
-        let Ok(log) = guard.live().await else {
+        let Ok(log) = guard.get_live().await else {
             return;
         };
         if !log.state.claims.contains_key(&claim) {

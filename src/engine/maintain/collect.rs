@@ -77,8 +77,8 @@ pub(crate) fn consider_collection(namespace: &Arc<Namespace>) {
         .store(true, Ordering::Release);
     if !namespace.collector.job.is_running() {
         let now = namespace.shared.clock.monotonic_ms();
-        let at = now.saturating_add(gc.interval_ms);
-        namespace.collector.job.backoff.delay_until(at);
+        let next_pass_ms = now.saturating_add(gc.interval_ms);
+        namespace.collector.job.backoff.delay_until(next_pass_ms);
         collect_soon(namespace);
     }
 }
@@ -155,14 +155,14 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
         mut orphans,
         pending,
     } = list_unreferenced(namespace, &state, &pin).await?;
-    let mut kept: u64 = pending.values().map(|(_, objects)| objects).sum();
+    let mut n_kept: u64 = pending.values().map(|(_, objects)| objects).sum();
     if !dry_run {
         finish_log_cleanup(namespace, &state).await?;
         abort_expired_claims(namespace, &state, &pending).await?;
     }
     let n_unreferenced = orphans.len();
     exclude_snapshots(namespace, &state, &mut orphans).await?;
-    let mut held = (n_unreferenced - orphans.len()) as u64;
+    let mut n_held = (n_unreferenced - orphans.len()) as u64;
     if !orphans.is_empty() {
         let n_before = orphans.len();
         let manifests = if dry_run {
@@ -172,16 +172,16 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
             list_manifests(namespace).await?
         };
         exclude_referenced(namespace, manifests, &mut orphans).await?;
-        kept += (n_before - orphans.len()) as u64;
+        n_kept += (n_before - orphans.len()) as u64;
     }
-    held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;
+    n_held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;
     let n_borrowed = pin.len();
     orphans.retain(|key, _| !pin.remove(key));
     let report = GcReport {
         objects: orphans.len() as u64,
         bytes: orphans.values().sum(),
-        kept,
-        held,
+        kept: n_kept,
+        held: n_held,
         released: (n_borrowed - pin.len()) as u64,
         keys: orphans.into_keys().collect(),
     };
@@ -210,10 +210,10 @@ async fn list_unreferenced(
     let mut references = References::default();
     references.add_state("the newest state", state)?;
     let mut candidates = GcCandidates::default();
-    let unused = borrowed.iter().filter(|key| !references.contains(key));
+    let unused_keys = borrowed.iter().filter(|key| !references.contains(key));
     candidates
         .orphans
-        .extend(unused.map(|key| (key.clone(), 0)));
+        .extend(unused_keys.map(|key| (key.clone(), 0)));
     for prefix in [
         path::segment_prefix(namespace.id()),
         path::deletions_prefix(namespace.id()),
@@ -231,8 +231,8 @@ async fn list_unreferenced(
                         candidates.orphans.insert(object.key, object.size_bytes);
                     }
                     Reachability::Pending(claim) => {
-                        let written = (object.last_modified, 0);
-                        let uploads = candidates.pending.entry(claim).or_insert(written);
+                        let new_uploads = (object.last_modified, 0);
+                        let uploads = candidates.pending.entry(claim).or_insert(new_uploads);
                         uploads.0 = uploads.0.max(object.last_modified);
                         uploads.1 += 1;
                     }
@@ -304,15 +304,15 @@ async fn put_another_manifest(
 ) -> Result<()> {
     let state = {
         let mut guard = namespace.lock_log().await;
-        let log = guard.live().await?;
-        let next = log.state.seq.next();
+        let log = guard.get_live().await?;
+        let next_seq = log.state.seq.next();
         // Include the manifest about to be written.
-        manifests.insert(0, (next, now));
-        let mut retained = truncate::retained(&manifests, now, namespace.shared.options.history_ms);
-        retained.retain(|seq| *seq != next);
+        manifests.insert(0, (next_seq, now));
+        let mut retained_seqs = truncate::retained(&manifests, now, namespace.shared.options.history_ms);
+        retained_seqs.retain(|seq| *seq != next_seq);
         let entry = Entry::Truncate {
             floor: None,
-            retained,
+            retained: retained_seqs,
         };
         append_plain(namespace, &mut guard, entry).await?;
         Arc::clone(&namespace.view().state)
@@ -323,11 +323,11 @@ async fn put_another_manifest(
 
 /// Ensures that a manifest of this state or a later one exists.
 async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
-    let newest = list_manifests(namespace)
+    let newest_seq = list_manifests(namespace)
         .await?
         .first()
         .map(|(seq, _)| *seq);
-    if newest >= Some(state.seq) {
+    if newest_seq >= Some(state.seq) {
         return Ok(());
     }
     create_manifest(&namespace.shared, namespace.id(), state).await?;
@@ -352,12 +352,12 @@ async fn manifests_kept(namespace: &Namespace, state: &State) -> Result<Vec<(Wal
         (0, _) => 1,
         _ => 0,
     };
-    let planned = (1..=n_new as u64)
+    let planned_manifests = (1..=n_new as u64)
         .rev()
         .map(|n| (WalSeq(state.seq.0 + n), now));
-    let with_planned: Vec<_> = planned.chain(manifests.iter().copied()).collect();
-    let retained = truncate::retained(&with_planned, now, history_ms);
-    manifests.retain(|(seq, _)| retained.contains(seq) || state.is_pinned(*seq));
+    let all_manifests: Vec<_> = planned_manifests.chain(manifests.iter().copied()).collect();
+    let retained_seqs = truncate::retained(&all_manifests, now, history_ms);
+    manifests.retain(|(seq, _)| retained_seqs.contains(seq) || state.is_pinned(*seq));
     Ok(manifests)
 }
 
@@ -389,12 +389,12 @@ async fn delete_all(namespace: &Namespace, keys: &[String]) -> Result<()> {
 }
 
 async fn delete_orphan(namespace: &Namespace, key: String) -> Result<()> {
-    let deleting = failpoint::reach(FailPoint::G1);
-    if deleting.before().await.is_some() {
+    let delete_failpoint = failpoint::reach(FailPoint::G1);
+    if delete_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint g1"));
     }
     namespace.shared.bucket.delete(&key).await?;
-    match deleting.after().await {
+    match delete_failpoint.after().await {
         Some(_) => Err(Error::outcome_unknown("failpoint g1")),
         None => Ok(()),
     }

@@ -21,14 +21,14 @@ pub(crate) async fn commit_in_lifecycle(
     lifecycle: Lifecycle,
     entry: impl Fn(Id16) -> Entry + Send + Sync,
 ) -> Result<WalSeq> {
-    let committed = commit_with(namespace, |state, batch| {
+    let commit_result = commit_with(namespace, |state, batch| {
         if state.life == lifecycle {
             Ok(Some(entry(batch)))
         } else {
             Err(not_found(&namespace.name))
         }
     });
-    committed.await?.ok_or_else(|| not_found(&namespace.name))
+    commit_result.await?.ok_or_else(|| not_found(&namespace.name))
 }
 
 /// Commits the entry that `decide` derives from the newest state, calling it again after each lost race; `None` if it returns
@@ -68,7 +68,7 @@ pub(crate) async fn commit_claimed(
 ) -> Result<std::result::Result<Arc<State>, &'static str>> {
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
-        let log = guard.live().await?;
+        let log = guard.get_live().await?;
         if !log.state.claims.contains_key(&claim) {
             return Ok(Err("its claim was revoked"));
         }
@@ -89,9 +89,9 @@ pub(crate) async fn append_plain(
     guard: &mut LogGuard<'_>,
     entry: Entry,
 ) -> Result<AppendAttempt> {
-    let appending = failpoint_around(&entry).map(failpoint::reach);
-    if let Some(appending) = &appending
-        && appending.before().await.is_some()
+    let append_failpoint = failpoint_around(&entry).map(failpoint::reach);
+    if let Some(append_failpoint) = &append_failpoint
+        && append_failpoint.before().await.is_some()
     {
         return Err(Error::unavailable("failpoint before an append"));
     }
@@ -99,8 +99,8 @@ pub(crate) async fn append_plain(
     let body = Body::encode(&entry, &effects)?;
     let (attempt, due) = guard.append(None, entry, effects, body).boxed().await?;
     after_commit(namespace, due);
-    if let Some(appending) = &appending
-        && appending.after().await.is_some()
+    if let Some(append_failpoint) = &append_failpoint
+        && append_failpoint.after().await.is_some()
     {
         return Err(Error::outcome_unknown("failpoint after an append"));
     }

@@ -170,11 +170,11 @@ pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<b
     let Ok(_running) = namespace.flusher.running.try_lock() else {
         return Ok(false);
     };
-    let flushed = flush_once(namespace).await;
-    if !matches!(&flushed, Err(error) if error.code() == Code::NamespaceNotFound) {
-        record_flush(namespace, &flushed);
+    let flush_result = flush_once(namespace).await;
+    if !matches!(&flush_result, Err(error) if error.code() == Code::NamespaceNotFound) {
+        record_flush(namespace, &flush_result);
     }
-    flushed.map(|_| true)
+    flush_result.map(|_| true)
 }
 
 /// Flushes all writes acknowledged before this call and waits for completion.
@@ -190,14 +190,14 @@ pub(crate) async fn flush_and_hold(
     namespace: &Arc<Namespace>,
 ) -> Result<(FlushOutcome, MutexGuard<'_, ()>)> {
     namespace.current_view().await?;
-    let running = namespace.flusher.running.lock().await;
-    Ok((flush_once(namespace).await?, running))
+    let flush_guard = namespace.flusher.running.lock().await;
+    Ok((flush_once(namespace).await?, flush_guard))
 }
 
 async fn flush_once(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
-    let flushed = flush_all(namespace).boxed().await;
+    let flush_result = flush_all(namespace).boxed().await;
     // Resolving deletions needs the ids in each segment's index file.
-    flushed.inspect_err(|error| consider_repair(namespace, error))
+    flush_result.inspect_err(|error| consider_repair(namespace, error))
 }
 
 async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
@@ -249,20 +249,20 @@ async fn flush_claimed(
     claim: WalSeq,
     view: &Arc<View>,
 ) -> Result<FlushOutcome> {
-    let mut changed = namespace.changed_segments(view, view.seq).await?;
-    let sealed = seal_tail(namespace, view).await?;
+    let mut changed_segments = namespace.changed_segments(view, view.seq).await?;
+    let sealed_segments = seal_tail(namespace, view).await?;
     let mut segments = Vec::new();
-    if let Some(sealed) = sealed {
-        segments.push(upload_segment(namespace, claim, 0, sealed, FailPoint::F2).await?);
+    if let Some(sealed_segments) = sealed_segments {
+        segments.push(upload_segment(namespace, claim, 0, sealed_segments, FailPoint::F2).await?);
     }
     let rows: u64 = segments.iter().map(|segment| segment.rows).sum();
     let (mut attempt, mut base_view) = (0, Arc::clone(view));
     let mut last_reason = "no commit was attempted";
     for _ in 0..REBASES_MAX {
-        let mut deletions = Vec::with_capacity(changed.len());
-        for changed in changed {
+        let mut deletions = Vec::with_capacity(changed_segments.len());
+        for segment_deletes in changed_segments {
             // Never reuse a key for different contents.
-            deletions.push(store_deletions(namespace, claim, attempt, changed).await?);
+            deletions.push(store_deletions(namespace, claim, attempt, segment_deletes).await?);
             attempt += 1;
         }
         let entry = Entry::Flush {
@@ -282,19 +282,19 @@ async fn flush_claimed(
             Err(reason) => last_reason = reason,
         }
         // Segments with deleted rows were merged meanwhile. Only the deletions need rebasing.
-        let newest = namespace.view();
-        let is_claim_active = newest.state.claims.contains_key(&claim);
-        let is_first = newest.state.flushed_seq == view.state.flushed_seq;
-        if !is_claim_active || !is_first || newest.state.segments == base_view.state.segments {
+        let newest_view = namespace.view();
+        let is_claim_active = newest_view.state.claims.contains_key(&claim);
+        let is_first = newest_view.state.flushed_seq == view.state.flushed_seq;
+        if !is_claim_active || !is_first || newest_view.state.segments == base_view.state.segments {
             break;
         }
-        changed = namespace.changed_segments(&newest, view.seq).await?;
-        base_view = newest;
+        changed_segments = namespace.changed_segments(&newest_view, view.seq).await?;
+        base_view = newest_view;
     }
-    Err(superseded(&namespace.name, last_reason))
+    Err(superseded_error(&namespace.name, last_reason))
 }
 
-fn superseded(name: &crate::types::NamespaceName, reason: &str) -> Error {
+fn superseded_error(name: &crate::types::NamespaceName, reason: &str) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         Code::FlushSuperseded,

@@ -58,13 +58,13 @@ pub(super) async fn release_merge_base(namespace: &Arc<Namespace>, state: &State
     let Some(parent) = state.parent.as_ref().filter(|_| !names.is_empty()) else {
         return Ok(());
     };
-    let newest = manifest::load_newest(
+    let parent_manifest = manifest::load_newest(
         &*namespace.shared.bucket,
         parent.namespace,
         LoadOptions::ANY,
     )
     .await?;
-    if newest
+    if parent_manifest
         .states
         .is_some_and(|(source, _)| source.life == Lifecycle::Reaped)
     {

@@ -32,7 +32,7 @@ use crate::types::WalSeq;
 /// Poll interval while another node holds the claim, in milliseconds.
 const POLL_MS: u64 = 1_000;
 /// Read attempts per document file, since corruption may happen in transit.
-const READS_MAX: u32 = 2;
+const READ_ATTEMPTS_MAX: u32 = 2;
 
 /// A segment that needs a new index file.
 #[derive(Debug, Clone)]
@@ -84,7 +84,7 @@ fn needs_index(namespace: &Namespace, view: &View) -> bool {
 /// Builds indexes under the node-wide permit. Returns `true` if more are needed.
 async fn build_step(namespace: &Arc<Namespace>) -> bool {
     let shutdown = &namespace.shared.shutdown;
-    let built = tokio::select! {
+    let build_result = tokio::select! {
         biased;
         // One at a time on a node: each takes a few times a segment's memory.
         permit = namespace.shared.index_builds.acquire() => match permit {
@@ -93,8 +93,8 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
         },
         () = shutdown.triggered() => return false,
     };
-    let is_dropped = matches!(&built, Err(error) if error.code() == Code::NamespaceNotFound);
-    if let Err(error) = &built
+    let is_dropped = matches!(&build_result, Err(error) if error.code() == Code::NamespaceNotFound);
+    if let Err(error) = &build_result
         && !is_dropped
     {
         let now = namespace.shared.clock.monotonic_ms();
@@ -113,7 +113,7 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
 ///
 /// Errors: the first corruption, once the other segments are done; any other error immediately. No documents are lost.
 async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
-    let mut tried: BTreeSet<SegmentId> = BTreeSet::new();
+    let mut tried_segments: BTreeSet<SegmentId> = BTreeSet::new();
     let (mut newest, mut damage) = (None, None);
     if namespace.builder.suspects.any() {
         // Another node may have replaced them.
@@ -121,10 +121,10 @@ async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
     }
     while !namespace.shared.shutdown.is_triggered() {
         let view = namespace.view();
-        let Some(target) = next_target(namespace, &view, &tried) else {
+        let Some(target) = next_target(namespace, &view, &tried_segments) else {
             break;
         };
-        tried.insert(target.segment.id);
+        tried_segments.insert(target.segment.id);
         match build_index(namespace, &target).await {
             Ok(BuildOutcome::Done(state)) => newest = Some(state),
             Ok(BuildOutcome::Nothing) => {}
@@ -165,13 +165,13 @@ pub(super) fn busy_retry_ms(namespace: &Namespace) -> u64 {
 fn next_target(
     namespace: &Namespace,
     view: &View,
-    tried: &BTreeSet<SegmentId>,
+    tried_segments: &BTreeSet<SegmentId>,
 ) -> Option<BuildTarget> {
     let suspects = namespace.builder.suspects.segments_in(&view.state);
     let mut suspects = suspects.into_iter().map(|segment| (segment, true));
-    let mut lacking = indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
-    let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried.contains(&segment.id);
-    let target = suspects.find(is_new).or_else(|| lacking.find(is_new));
+    let mut unindexed_segments = indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
+    let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried_segments.contains(&segment.id);
+    let target = suspects.find(is_new).or_else(|| unindexed_segments.find(is_new));
     target.map(|(segment, is_suspect)| BuildTarget {
         segment,
         is_suspect,
@@ -200,26 +200,26 @@ pub(super) async fn build_index(
         },
         read => read?,
     };
-    let claimed = acquire_claim(namespace, ClaimKind::IndexBuild, |log| {
+    let claim_outcome = acquire_claim(namespace, ClaimKind::IndexBuild, |log| {
         !target.is_needed(&log.state)
     });
-    let (claim, view) = match claimed.await? {
+    let (claim, view) = match claim_outcome.await? {
         ClaimOutcome::Nothing(_) => return Ok(BuildOutcome::Nothing),
         ClaimOutcome::Busy => return Ok(BuildOutcome::Busy),
         ClaimOutcome::Ours(claim, view) => (claim, view),
     };
-    let built = match view.state.segment(id) {
+    let build_result = match view.state.segment(id) {
         Some(segment) => build_claimed(namespace, claim, segment, &view, documents).await,
-        None => Err(discarded(namespace, "its segment is gone")),
+        None => Err(discarded_error(namespace, "its segment is gone")),
     };
-    if built.is_err() {
+    if build_result.is_err() {
         abort_claim(namespace, ClaimKind::IndexBuild, claim).await;
         // Merged meanwhile: the output has all indexes required at that time.
         if namespace.view().state.segment(id).is_none() {
             return Ok(BuildOutcome::Nothing);
         }
     }
-    let state = built?;
+    let state = build_result?;
     if target.is_suspect {
         record_repair(namespace, segment);
     }
@@ -245,21 +245,21 @@ async fn build_claimed(
         let (segment, schema) = (Arc::clone(segment), Arc::clone(&view.schema));
         let key = key.clone();
         move || {
-            let built = codec::reindex(&segment, &documents, &schema, &shared)?;
-            let index = codec::object_ref(key, &built.index);
-            Ok::<_, Error>((built, index))
+            let new_index = codec::reindex(&segment, &documents, &schema, &shared)?;
+            let index = codec::object_ref(key, &new_index.index);
+            Ok::<_, Error>((new_index, index))
         }
     };
-    let (built, index) = namespace.shared.compute.run_background(work).await??;
+    let (new_index, index) = namespace.shared.compute.run_background(work).await??;
     let RebuiltIndex {
         index: file,
         footer,
         stats,
         unindexed,
         texts,
-    } = built;
+    } = new_index;
     put_new(namespace, &key, file).await?;
-    let built = Box::new(IndexUpdate {
+    let new_index = Box::new(IndexUpdate {
         segment: segment.id,
         base: segment.index.path.clone(),
         index,
@@ -268,9 +268,9 @@ async fn build_claimed(
         unindexed,
         texts: Some(texts),
     });
-    let entry = Entry::IndexBuild { claim, built };
-    let committed = commit_claimed(namespace, claim, entry).await?;
-    committed.map_err(|reason| discarded(namespace, reason))
+    let entry = Entry::IndexBuild { claim, built: new_index };
+    let commit_result = commit_claimed(namespace, claim, entry).await?;
+    commit_result.map_err(|reason| discarded_error(namespace, reason))
 }
 
 /// Reads a segment's whole document file and verifies its hash.
@@ -280,19 +280,19 @@ async fn read_documents(namespace: &Namespace, segment: &Arc<Segment>) -> Result
     loop {
         let object = namespace.shared.bucket.get(&file.path).await?.into_bytes();
         let bytes = object.ok_or_else(|| missing(&file.path))?;
-        let (verified, expected) = (bytes.clone(), file.clone());
-        let verify = move || codec::verify_object(&expected, &verified);
-        let verified = namespace.shared.compute.run_background(verify).await?;
+        let (file_bytes, expected) = (bytes.clone(), file.clone());
+        let verify = move || codec::verify_object(&expected, &file_bytes);
+        let verification = namespace.shared.compute.run_background(verify).await?;
         reads += 1;
-        match verified {
+        match verification {
             Ok(()) => return Ok(bytes),
-            Err(error) if reads == READS_MAX => return Err(error),
+            Err(error) if reads == READ_ATTEMPTS_MAX => return Err(error),
             Err(_) => {}
         }
     }
 }
 
-fn discarded(namespace: &Namespace, reason: &str) -> Error {
+fn discarded_error(namespace: &Namespace, reason: &str) -> Error {
     Error::unavailable(format!(
         "index build of namespace `{}` was discarded: {reason}",
         namespace.name

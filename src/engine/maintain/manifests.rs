@@ -50,12 +50,12 @@ pub(crate) async fn create_manifest(
 /// Lists all manifests with their write times, newest first.
 pub(crate) async fn list_manifests(namespace: &Namespace) -> Result<Vec<(WalSeq, Timestamp)>> {
     let prefix = path::manifest_prefix(namespace.id());
-    let listed = namespace.shared.bucket.list(&prefix, None, None).await?;
-    let manifest = |listed: ListEntry| match path::parse_manifest(namespace.id(), &listed.key) {
-        Ok(seq) => Some((seq, listed.last_modified)),
+    let listing = namespace.shared.bucket.list(&prefix, None, None).await?;
+    let manifest = |object: ListEntry| match path::parse_manifest(namespace.id(), &object.key) {
+        Ok(seq) => Some((seq, object.last_modified)),
         Err(error) => skip_unrecognized(namespace, &error),
     };
-    Ok(listed.into_iter().filter_map(manifest).collect())
+    Ok(listing.into_iter().filter_map(manifest).collect())
 }
 
 /// Returns the listed manifests that history retention keeps, and whether it also covers the states before the first of them.
@@ -68,10 +68,10 @@ pub(super) async fn retained_manifests(
         0 => Timestamp(0),
         _ => namespace.shared.store_time_or_own().await?,
     };
-    let retained = truncate::retained(manifests, now, history_ms);
-    let are_all_young = truncate::n_young(manifests, now, history_ms) == retained.len();
-    let covers_start = are_all_young && retained.len() < limits::HISTORY_MANIFESTS_MAX;
-    Ok((retained, covers_start))
+    let retained_seqs = truncate::retained(manifests, now, history_ms);
+    let are_all_young = truncate::n_young(manifests, now, history_ms) == retained_seqs.len();
+    let covers_start = are_all_young && retained_seqs.len() < limits::HISTORY_MANIFESTS_MAX;
+    Ok((retained_seqs, covers_start))
 }
 
 /// Loads a manifest. Returns `None` if it is missing or corrupt.

@@ -29,8 +29,8 @@ const READ_CONCURRENCY: usize = 16;
 /// Errors: as `flush`. Cancel safe when run on its own task.
 pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint, Arc<State>)> {
     for _ in 0..TRIES_MAX {
-        let before = namespace.live_view().await?;
-        let mut view = Arc::clone(&before);
+        let unflushed_view = namespace.live_view().await?;
+        let mut view = Arc::clone(&unflushed_view);
         if view.first_unflushed().is_some() {
             flush(namespace).await?;
             view = namespace.view();
@@ -38,7 +38,7 @@ pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint
         // Writes during the flush are left out, so the schema must not be one of theirs.
         let seq = match view.first_unflushed() {
             None => view.seq,
-            Some(first) if first > before.seq && view.schema == before.schema => {
+            Some(first) if first > unflushed_view.seq && view.schema == unflushed_view.schema => {
                 WalSeq(first.0 - 1)
             }
             Some(_) => continue,
@@ -81,13 +81,13 @@ pub(crate) async fn create_snapshot(
             created_at: namespace.shared.clock.now(),
             rows: checkpoint.rows(),
         };
-        let committed = change_snapshots(namespace, |state| {
+        let commit_result = change_snapshots(namespace, |state| {
             admit(state)?;
             let is_intact = state.covers(&checkpoint) && !state.has_released(snapshot.manifest);
             let is_counted = !is_limited || state.snapshots == flushed.snapshots;
             Ok((is_intact && is_counted).then(|| [(name.to_owned(), Some(snapshot))].into()))
         });
-        if committed.await? {
+        if commit_result.await? {
             return Ok(snapshot);
         }
     }
@@ -102,11 +102,11 @@ async fn check_quota(
     checkpoint: &Checkpoint,
 ) -> Result<()> {
     let snapshots = state.snapshots.iter();
-    let counted: Vec<Snapshot> = snapshots
+    let counted_snapshots: Vec<Snapshot> = snapshots
         .filter(|(name, _)| *name != MERGE_BASE && !is_merge_head(name))
         .map(|(_, snapshot)| *snapshot)
         .collect();
-    let mut states = stream::iter(counted)
+    let mut states = stream::iter(counted_snapshots)
         .map(|snapshot| namespace.snapshot_state(snapshot))
         .buffered(READ_CONCURRENCY);
     while let Some(snapshot_state) = states.next().await {
@@ -161,11 +161,11 @@ pub(crate) async fn change_snapshots(
     namespace: &Arc<Namespace>,
     decide: impl Fn(&State) -> Result<Option<BTreeMap<String, Option<Snapshot>>>> + Send + Sync,
 ) -> Result<bool> {
-    let committed = commit_with(namespace, |state, batch| match state.life {
+    let commit_result = commit_with(namespace, |state, batch| match state.life {
         Lifecycle::Live => Ok(decide(state)?.map(|changes| Entry::Snapshots { batch, changes })),
         Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
     });
-    Ok(committed.await?.is_some())
+    Ok(commit_result.await?.is_some())
 }
 
 /// Checks that a state accepts changes to its documents. Errors: `NotFound`; `InvalidRequest` if it is read-only.
@@ -185,7 +185,7 @@ pub(crate) async fn restore(
     source: RestoreSource,
     checkpoint: &Checkpoint,
 ) -> Result<WalSeq> {
-    let committed = commit_with(namespace, |state, batch| {
+    let commit_result = commit_with(namespace, |state, batch| {
         check_writable(namespace, state)?;
         let checkpoint = checkpoint.clone();
         Ok(state.can_restore(source).then_some(Entry::Restore {
@@ -194,7 +194,7 @@ pub(crate) async fn restore(
             checkpoint,
         }))
     });
-    let seq = committed.await?.ok_or_else(|| contended_error(namespace))?;
+    let seq = commit_result.await?.ok_or_else(|| contended_error(namespace))?;
     put_manifest(namespace, &namespace.view().state).await;
     consider_collection(namespace);
     Ok(seq)

@@ -21,7 +21,7 @@ use crate::segment::missing;
 /// Time for which a verified index file is not suspected again, in milliseconds.
 const VERIFIED_TTL_MS: u64 = 60 * 1_000;
 /// Read attempts before a file is declared corrupt, since corruption may happen in transit.
-const READS_MAX: u32 = 2;
+const READ_ATTEMPTS_MAX: u32 = 2;
 /// Attempts of a manual repair while another node holds the claim.
 const REBUILD_TRIES_MAX: u32 = 3;
 
@@ -88,7 +88,7 @@ async fn verify_index(namespace: &Namespace, segment: &Arc<Segment>) -> Result<O
         };
         match namespace.shared.compute.run_background(verify).await? {
             Ok(()) => return Ok(None),
-            Err(error) if reads < READS_MAX => {
+            Err(error) if reads < READ_ATTEMPTS_MAX => {
                 tracing::debug!(namespace = %namespace.name, error = %error.chain(), "verification failed, rereading index");
             }
             Err(error) if error.kind() == ErrorKind::Corrupted => return Ok(Some(error)),

@@ -51,11 +51,11 @@ pub(crate) async fn finish_log_cleanup(namespace: &Arc<Namespace>, state: &State
         return Ok(());
     }
     let prefix = path::wal_prefix(namespace.id());
-    let first = bucket.list(&prefix, None, Some(1)).await?;
-    let first = first
+    let first_slot = bucket.list(&prefix, None, Some(1)).await?;
+    let first_slot = first_slot
         .first()
         .and_then(|listed| path::parse_slot(namespace.id(), &listed.key).ok());
-    match first {
+    match first_slot {
         Some(slot) if slot.block < state.floor => {
             truncate_log(namespace, RELEASED_MANIFESTS_MIN).await
         }
@@ -66,38 +66,38 @@ pub(crate) async fn finish_log_cleanup(namespace: &Arc<Namespace>, state: &State
 /// Like `clean_log`. Releases at least `min_released` manifests at a time, since each truncation costs a slot.
 pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize) -> Result<()> {
     let manifests = list_manifests(namespace).await?;
-    let mut protected = Vec::with_capacity(MANIFESTS_KEPT + 1);
+    let mut protected_states = Vec::with_capacity(MANIFESTS_KEPT + 1);
     for (seq, _) in &manifests {
-        protected.extend(load_manifest(namespace, *seq).await?);
-        if protected.len() == MANIFESTS_KEPT {
+        protected_states.extend(load_manifest(namespace, *seq).await?);
+        if protected_states.len() == MANIFESTS_KEPT {
             break;
         }
     }
-    let [newest, second] = protected.as_slice() else {
+    let [newest, second] = protected_states.as_slice() else {
         return Ok(());
     };
     let (newest, second) = (newest.seq, second.seq);
-    let (mut retained, covers_start) = retained_manifests(namespace, &manifests).await?;
+    let (mut retained_seqs, covers_start) = retained_manifests(namespace, &manifests).await?;
     // No manifest precedes the earliest retained states, so they are replayed from the first slot.
     if covers_start && namespace.view().state.floor == 0 {
         return Ok(());
     }
     // The manifests in between need no more of the log than the oldest does.
-    while let Some(oldest) = retained.last().filter(|oldest| **oldest < second) {
+    while let Some(oldest) = retained_seqs.last().filter(|oldest| **oldest < second) {
         if let Some(oldest) = load_manifest(namespace, *oldest).await? {
-            protected.push(oldest);
+            protected_states.push(oldest);
             break;
         }
-        retained.pop();
+        retained_seqs.pop();
     }
-    let mut retained: BTreeSet<WalSeq> = retained.into_iter().collect();
-    retained.extend([newest, second]);
-    let obsolete = manifests.iter().map(|(seq, _)| *seq);
-    let obsolete = obsolete.filter(|seq| *seq < second && !retained.contains(seq));
-    let obsolete: Vec<WalSeq> = obsolete.collect();
-    let floor = append_truncation(namespace, &protected, &retained, &obsolete, min_released);
+    let mut retained_seqs: BTreeSet<WalSeq> = retained_seqs.into_iter().collect();
+    retained_seqs.extend([newest, second]);
+    let obsolete_seqs = manifests.iter().map(|(seq, _)| *seq);
+    let obsolete_seqs = obsolete_seqs.filter(|seq| *seq < second && !retained_seqs.contains(seq));
+    let obsolete_seqs: Vec<WalSeq> = obsolete_seqs.collect();
+    let floor = append_truncation(namespace, &protected_states, &retained_seqs, &obsolete_seqs, min_released);
     let floor = floor.await?;
-    delete_manifests(namespace, obsolete.into_iter()).await?;
+    delete_manifests(namespace, obsolete_seqs.into_iter()).await?;
     match floor_past_grace(namespace, floor).await? {
         0 => Ok(()),
         safe_floor => delete_blocks_below(&namespace.shared, namespace.id(), safe_floor)
@@ -109,22 +109,22 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
 /// Appends a truncation if blocks or enough manifests can be released. Returns the first retained block.
 async fn append_truncation(
     namespace: &Arc<Namespace>,
-    protected: &[State],
-    retained: &BTreeSet<WalSeq>,
-    obsolete: &[WalSeq],
+    protected_states: &[State],
+    retained_seqs: &BTreeSet<WalSeq>,
+    obsolete_seqs: &[WalSeq],
     min_released: usize,
 ) -> Result<u64> {
     let mut guard = namespace.lock_log().await;
-    let log = guard.live().await?;
+    let log = guard.get_live().await?;
     let (state, keep_blocks) = (Arc::clone(&log.state), namespace.shared.options.keep_blocks);
-    let floor = truncate::floor_below(protected, &state, keep_blocks);
+    let floor = truncate::floor_below(protected_states, &state, keep_blocks);
     let floor = floor.filter(|floor| *floor >= state.floor);
-    let n_released = obsolete.iter().filter(|seq| state.retains(**seq)).count();
+    let n_released = obsolete_seqs.iter().filter(|seq| state.retains(**seq)).count();
     if floor.is_none() && n_released < min_released {
         return Ok(state.floor);
     }
-    let retained = retained.iter().copied().collect();
-    let entry = Entry::Truncate { floor, retained };
+    let retained_seqs = retained_seqs.iter().copied().collect();
+    let entry = Entry::Truncate { floor, retained: retained_seqs };
     match append_plain(namespace, &mut guard, entry).await? {
         // The next flush tries again.
         AppendAttempt::Again => Ok(state.floor),
@@ -147,12 +147,12 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
         return Ok(0);
     };
     let prefix = path::floor_prefix(namespace.id());
-    let listed = bucket.list(&prefix, None, None).await?;
-    let mark = |listed: ListEntry| match path::parse_floor(namespace.id(), &listed.key) {
-        Ok((mark, since)) => Some((mark, now.0.saturating_sub(since.0), listed.key)),
+    let listing = bucket.list(&prefix, None, None).await?;
+    let mark = |object: ListEntry| match path::parse_floor(namespace.id(), &object.key) {
+        Ok((mark, since)) => Some((mark, now.0.saturating_sub(since.0), object.key)),
         Err(error) => skip_unrecognized(namespace, &error),
     };
-    let markers: Vec<(u64, i64, String)> = listed.into_iter().filter_map(mark).collect();
+    let markers: Vec<(u64, i64, String)> = listing.into_iter().filter_map(mark).collect();
     let (newest, grace_ms) = (markers.last(), log_grace_ms(&namespace.shared));
     if newest.is_none_or(|(newest, age_ms, _)| {
         *newest < floor && *age_ms >= grace_ms / FLOOR_MARKERS_MAX
@@ -210,15 +210,15 @@ pub(crate) async fn delete_blocks_below(
         if let GetOutcome::Found(_) = bucket.get_range(&head, 0..1).await? {
             return Ok(n_deleted);
         }
-        let deleting = failpoint::reach(FailPoint::T2);
-        if deleting.before().await.is_some() {
+        let delete_failpoint = failpoint::reach(FailPoint::T2);
+        if delete_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint t2"));
         }
         for key in keys.iter().filter(|key| **key != head) {
             bucket.delete(key).await?;
         }
         n_deleted += keys.len() as u64;
-        if deleting.after().await.is_some() {
+        if delete_failpoint.after().await.is_some() {
             return Err(Error::outcome_unknown("failpoint t2"));
         }
     }

@@ -22,7 +22,7 @@ pub(crate) async fn seal_tail(
     view: &Arc<View>,
 ) -> Result<Option<SealedSegment>> {
     let shared = clusters_to_share(namespace, view, view.tail.live_rows).await;
-    let schema = namespace.shared.options.stored(&view.schema);
+    let schema = namespace.shared.options.stored_schema(&view.schema);
     let view = Arc::clone(view);
     let work = move || {
         let rows = view.tail.visible()?;
@@ -39,19 +39,19 @@ pub(crate) async fn seal_tail(
 pub(crate) async fn upload_segment(
     namespace: &Namespace,
     claim: WalSeq,
-    n: u32,
+    segment_number: u32,
     sealed: SealedSegment,
     point: FailPoint,
 ) -> Result<Segment> {
-    let segment = describe_segment(namespace.id(), SegmentId { claim, n }, &sealed);
+    let segment = describe_segment(namespace.id(), SegmentId { claim, n: segment_number }, &sealed);
     let documents_upload = put_new(namespace, &segment.parquet.path, sealed.parquet);
     let index_upload = async {
-        let uploading = failpoint::reach(point);
-        if uploading.before().await.is_some() {
+        let upload_failpoint = failpoint::reach(point);
+        if upload_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint of an upload"));
         }
         put_new(namespace, &segment.index.path, sealed.index).await?;
-        match uploading.after().await {
+        match upload_failpoint.after().await {
             Some(_) => Err(Error::outcome_unknown("failpoint of an upload")),
             None => Ok(()),
         }
@@ -128,8 +128,8 @@ pub(super) async fn store_bitmap(
 
 /// Uploads an object that only this claim may write.
 pub(super) async fn put_new(namespace: &Namespace, key: &str, bytes: Bytes) -> Result<()> {
-    let uploaded = create_once(&*namespace.shared.bucket, key, bytes).await?;
-    match uploaded {
+    let create_outcome = create_once(&*namespace.shared.bucket, key, bytes).await?;
+    match create_outcome {
         Ownership::Ours => Ok(()),
         Ownership::Other(_) => Err(Error::corrupted(format!(
             "object `{key}` already exists: expected its claim to be the only writer"

@@ -50,20 +50,20 @@ pub async fn load_newest(
     id: NamespaceId,
     options: LoadOptions,
 ) -> Result<LoadOutcome<Option<(State, Origin)>>> {
-    let LoadOutcome { states, damaged } = newest(bucket, id, 1, options.below).await?;
-    let mut newest = states.into_iter().next();
+    let LoadOutcome { states, damaged } = newest_state(bucket, id, 1, options.below).await?;
+    let mut newest_state = states.into_iter().next();
     let mut origin = Origin::Manifest;
     if !damaged.is_empty()
         && options.head
         && let Some(copy) = load_head(bucket, id).await?
-        && newest.as_ref().is_none_or(|state| state.seq < copy.seq)
-        && options.below.is_none_or(|below| copy.seq < below)
+        && newest_state.as_ref().is_none_or(|state| state.seq < copy.seq)
+        && options.below.is_none_or(|below_seq| copy.seq < below_seq)
     {
         tracing::warn!(namespace = %id, seq = %copy.seq, "manifest is damaged, using its head copy");
-        (newest, origin) = (Some(copy), Origin::Head);
+        (newest_state, origin) = (Some(copy), Origin::Head);
     }
     Ok(LoadOutcome {
-        states: newest.map(|state| (state, origin)),
+        states: newest_state.map(|state| (state, origin)),
         damaged,
     })
 }
@@ -77,14 +77,14 @@ async fn newest(
     bucket: &dyn Bucket,
     id: NamespaceId,
     count: usize,
-    below: Option<WalSeq>,
+    below_seq: Option<WalSeq>,
 ) -> Result<LoadOutcome<Vec<State>>> {
     let mut outcome: LoadOutcome<Vec<State>> = LoadOutcome::default();
     for ListEntry { key, .. } in bucket.list(&path::manifest_prefix(id), None, None).await? {
         if outcome.states.len() == count {
             break;
         }
-        match load_by_key(bucket, id, &key, below).await {
+        match load_by_key(bucket, id, &key, below_seq).await {
             Ok(state) => outcome.states.extend(state),
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::error!(object_key = %key, error = %error, "manifest is damaged");
@@ -96,20 +96,20 @@ async fn newest(
     Ok(outcome)
 }
 
-/// Returns `None` if the manifest was deleted after being listed, or is excluded by `below`.
+/// Returns `None` if the manifest was deleted after being listed, or is excluded by `below_seq`.
 async fn load_by_key(
     bucket: &dyn Bucket,
     id: NamespaceId,
     key: &str,
-    below: Option<WalSeq>,
+    below_seq: Option<WalSeq>,
 ) -> Result<Option<State>> {
     let seq = path::parse_manifest(id, key)?;
-    if below.is_some_and(|below| seq >= below) {
+    if below_seq.is_some_and(|below_seq| seq >= below_seq) {
         return Ok(None);
     }
     let decode = |bytes: bytes::Bytes| codec::decode(key, Some(seq), &bytes);
-    let read = read_verified(key, || bucket.get(key), decode);
-    Ok(read.await?.found())
+    let read_result = read_verified(key, || bucket.get(key), decode);
+    Ok(read_result.await?.found())
 }
 
 /// Loads the `head` copy of the newest manifest, if it exists and is intact.

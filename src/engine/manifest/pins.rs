@@ -68,9 +68,9 @@ pub async fn exclude<T: Send>(
     source: NamespaceId,
     candidates: &mut BTreeMap<String, T>,
 ) -> Result<BTreeSet<String>> {
-    let mut pinned = BTreeSet::new();
+    let mut pinned_keys = BTreeSet::new();
     if candidates.is_empty() {
-        return Ok(pinned);
+        return Ok(pinned_keys);
     }
     let listing = bucket.list(&path::pin_prefix(source), None, None).await?;
     let branches: Vec<NamespaceId> = listing
@@ -83,11 +83,11 @@ pub async fn exclude<T: Send>(
     while !candidates.is_empty()
         && let Some(objects) = pins.next().await
     {
-        pinned.extend(
+        pinned_keys.extend(
             objects?
                 .into_iter()
                 .filter(|key| candidates.remove(key).is_some()),
         );
     }
-    Ok(pinned)
+    Ok(pinned_keys)
 }

@@ -40,15 +40,15 @@ pub async fn write(
 pub async fn create(bucket: &dyn Bucket, id: NamespaceId, state: &State) -> Result<WriteStatus> {
     let bytes = Bytes::from(codec::encode(state));
     let key = path::manifest(id, state.seq);
-    let creating = failpoint::reach(FailPoint::C1);
-    if creating.before().await.is_some() {
+    let create_failpoint = failpoint::reach(FailPoint::C1);
+    if create_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint c1"));
     }
-    let resolved = create_once(bucket, &key, bytes).await?;
-    if creating.after().await.is_some() {
+    let create_outcome = create_once(bucket, &key, bytes).await?;
+    if create_failpoint.after().await.is_some() {
         return Err(Error::outcome_unknown("failpoint c1"));
     }
-    if let Ownership::Other(_) = resolved {
+    if let Ownership::Other(_) = create_outcome {
         tracing::error!(object_key = %key, "stored manifest diverges from the local state");
         return Ok(WriteStatus::Diverged);
     }
@@ -63,12 +63,12 @@ pub async fn put_copies(
     state: &State,
 ) -> Result<()> {
     let bytes = Bytes::from(codec::encode(state));
-    let putting = failpoint::reach(FailPoint::C2);
-    if putting.before().await.is_some() {
+    let put_failpoint = failpoint::reach(FailPoint::C2);
+    if put_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint c2"));
     }
     bucket.put(&path::head(id), bytes).await?;
-    if putting.after().await.is_some() {
+    if put_failpoint.after().await.is_some() {
         return Err(Error::unavailable("failpoint c2"));
     }
     let hint = Hint {

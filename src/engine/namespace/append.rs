@@ -41,50 +41,50 @@ impl LogGuard<'_> {
         mut body: Body,
     ) -> Result<(AppendAttempt, DueAfterCommit)> {
         let namespace = self.namespace;
-        let mut due = DueAfterCommit::default();
+        let mut due_work = DueAfterCommit::default();
         if namespace.is_stopped() {
             // The state after an unreadable slot is unknown, so send nothing.
             self.catch_up().await?;
-            return Ok((AppendAttempt::Again, due));
+            return Ok((AppendAttempt::Again, due_work));
         }
         let mut log = self.take().await?;
-        let (from, anchor) = (log.state.seq.next(), log.state.anchor());
-        let appended = namespace
+        let (from_seq, anchor) = (log.state.seq.next(), log.state.anchor());
+        let append_status = namespace
             .wal
             .append(&log.state, &mut body, &mut log.proof)
             .await;
         namespace
             .shared
             .writable
-            .record_outcome(&appended, body.len());
-        let attempt = match appended {
+            .record_outcome(&append_status, body.len());
+        let attempt = match append_status {
             Ok(AppendStatus::Committed(header)) => {
                 if body.len() >= EVICT_BYTES_MIN {
                     self.evict_hint(header.slot);
                 }
                 let mut state = (*log.state).clone();
-                let applied = state.apply(&header, &entry)?;
-                let committed = Slot {
+                let apply_outcome = state.apply(&header, &entry)?;
+                let committed_slot = Slot {
                     header,
                     entry,
                     effects,
                 };
-                if let Err(error) = self.apply(log, state, committed, applied, &mut due).await {
+                if let Err(error) = self.apply(log, state, committed_slot, apply_outcome, &mut due_work).await {
                     // The commit is durable and visible to strong reads. Only the in-memory state is stale, and it is reloaded on
                     // next use.
                     let (namespace, error) = (&namespace.name, error.chain());
                     tracing::error!(%namespace, seq = %header.seq, error, "failed to apply commit in memory");
                 }
-                AppendAttempt::Committed(header.seq, applied)
+                AppendAttempt::Committed(header.seq, apply_outcome)
             }
             Ok(AppendStatus::Lost) => {
                 namespace.shared.metrics.wal.lost_slots_total.inc();
                 self.keep(log);
-                self.resolve_lost_slot(batch, from, anchor).boxed().await?
+                self.resolve_lost_slot(batch, from_seq, anchor).boxed().await?
             }
             Ok(AppendStatus::Reopen) => {
                 namespace.shared.metrics.wal.anchor_failures_total.inc();
-                self.reopen_and_find_batch(batch, from).await?
+                self.reopen_and_find_batch(batch, from_seq).await?
             }
             Err(error) if error.kind() == ErrorKind::OutcomeUnknown => {
                 if batch.is_some() {
@@ -97,7 +97,7 @@ impl LogGuard<'_> {
                 return Err(error);
             }
         };
-        Ok((attempt, due))
+        Ok((attempt, due_work))
     }
 
     /// Catches up after a lost slot. The loss proves the batch absent only if the log was not truncated: a void slot in a
@@ -105,11 +105,11 @@ impl LogGuard<'_> {
     async fn resolve_lost_slot(
         &mut self,
         batch: Option<Id16>,
-        from: WalSeq,
+        from_seq: WalSeq,
         anchor: Anchor,
     ) -> Result<AppendAttempt> {
         match self.catch_up().await {
-            Ok(caught_up) if caught_up.reopened => self.reopen_and_find_batch(batch, from).await,
+            Ok(caught_up) if caught_up.reopened => self.reopen_and_find_batch(batch, from_seq).await,
             Ok(_) => Ok(AppendAttempt::Again),
             // The slot is another writer's, and corrupt. The anchor holds, so the batch is not in the log.
             Err(error)
@@ -145,8 +145,8 @@ impl LogGuard<'_> {
         due: &mut DueAfterCommit,
     ) -> Result<()> {
         let shared = &self.namespace.shared;
-        let applying = failpoint::reach(FailPoint::W5);
-        if applying.before().await.is_some() {
+        let apply_failpoint = failpoint::reach(FailPoint::W5);
+        if apply_failpoint.before().await.is_some() {
             return Err(Error::internal("failpoint w5"));
         }
         let slot = committed.header.slot;
@@ -172,7 +172,7 @@ impl LogGuard<'_> {
             flush: has_rows,
             manifest: slot.idx == 0 && slot.block > 0,
         };
-        if applying.after().await.is_some() {
+        if apply_failpoint.after().await.is_some() {
             return Err(Error::internal("failpoint w5"));
         }
         self.keep(log);
@@ -183,21 +183,21 @@ impl LogGuard<'_> {
     async fn reopen_and_find_batch(
         &mut self,
         batch: Option<Id16>,
-        from: WalSeq,
+        from_seq: WalSeq,
     ) -> Result<AppendAttempt> {
-        let unknown = |error: Error| {
+        let unknown_outcome = |error: Error| {
             Error::outcome_unknown("the log was truncated during a commit and cannot be reopened")
                 .with_source(error)
         };
-        let reopening = failpoint::reach_forced(FailPoint::W4);
-        if reopening.before().await.is_some() {
-            return Err(unknown(Error::unavailable("failpoint w4")));
+        let reopen_failpoint = failpoint::reach_forced(FailPoint::W4);
+        if reopen_failpoint.before().await.is_some() {
+            return Err(unknown_outcome(Error::unavailable("failpoint w4")));
         }
-        let log = self.namespace.reopen_log().await.map_err(unknown)?;
+        let log = self.namespace.reopen_log().await.map_err(unknown_outcome)?;
         // An error injected here only simulates the false alarm: the lookup must still find the batch.
-        let _ = reopening.after().await;
+        let _ = reopen_failpoint.after().await;
         let batch_status = batch.map_or(BatchStatus::Forgotten, |batch| {
-            log.state.find_batch(batch, from)
+            log.state.find_batch(batch, from_seq)
         });
         if log.state.life == Lifecycle::Reaped {
             // The log had already been removed, so the slot just sent may be an orphan.

@@ -38,7 +38,7 @@ struct DeleteCache {
     flushed: WalSeq,
     /// The seq up to which each segment is resolved. A merge adds segments without a flush, and all entries since `flushed`
     /// must still be looked up in those.
-    resolved: BTreeMap<SegmentId, WalSeq>,
+    resolved_seqs: BTreeMap<SegmentId, WalSeq>,
     pending: BTreeMap<SegmentId, Vec<PendingDelete>>,
     committed: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
 }
@@ -106,8 +106,8 @@ impl Namespace {
         view: &View,
         up_to: WalSeq,
     ) -> Result<Vec<SegmentDeletes>> {
-        let changed = |cache: &DeleteCache| {
-            let changed = view.state.segments.iter().filter_map(|segment| {
+        let find_changed = |cache: &DeleteCache| {
+            let changed_segments = view.state.segments.iter().filter_map(|segment| {
                 let pending = cache.pending.get(&segment.id)?;
                 if !pending.iter().any(|(_, seq)| *seq <= up_to) {
                     return None;
@@ -120,9 +120,9 @@ impl Namespace {
                     rows,
                 })
             });
-            Ok(changed.collect())
+            Ok(changed_segments.collect())
         };
-        self.with_deletes(view, changed).await
+        self.with_deletes(view, find_changed).await
     }
 
     /// Resolves deletions up to the view's seq and passes them to `inspect`.
@@ -159,24 +159,24 @@ impl Namespace {
     ) -> Result<()> {
         let segments = view.state.segments.iter();
         for segment in segments.filter(|segment| !skipped.contains(&segment.id)) {
-            let loaded = self.load_committed(cache, segment).await;
-            loaded.map_err(|error| with_segment_context(error, segment))?;
+            let load_result = self.load_committed(cache, segment).await;
+            load_result.map_err(|error| with_segment_context(error, segment))?;
         }
         cache.retain_segments(&view.state.segments);
         // Group segments by resolved seq. There is nearly always one group.
-        let mut behind: BTreeMap<WalSeq, Vec<&SegmentReader>> = BTreeMap::new();
+        let mut readers_by_seq: BTreeMap<WalSeq, Vec<&SegmentReader>> = BTreeMap::new();
         for reader in view.segments.iter() {
             let id = reader.segment().id;
-            let resolved = cache.resolved.get(&id).copied().unwrap_or(cache.flushed);
-            if resolved < view.seq && !skipped.contains(&id) {
-                behind.entry(resolved).or_default().push(reader);
+            let resolved_seq = cache.resolved_seqs.get(&id).copied().unwrap_or(cache.flushed);
+            if resolved_seq < view.seq && !skipped.contains(&id) {
+                readers_by_seq.entry(resolved_seq).or_default().push(reader);
             }
         }
-        for (resolved, segments) in behind {
-            let touched = view.tail.touched.between(resolved, view.seq);
+        for (resolved_seq, segments) in readers_by_seq {
+            let touched_ids = view.tail.touched.between(resolved_seq, view.seq);
             // The first entry that touched an id deleted its row.
             let mut first_touch: BTreeMap<DocId, WalSeq> = BTreeMap::new();
-            for (seq, ids) in &touched {
+            for (seq, ids) in &touched_ids {
                 for id in rows::ids_of(ids) {
                     first_touch.entry(id).or_insert(*seq);
                 }
@@ -188,7 +188,7 @@ impl Namespace {
             }
             cache.record(first_touch, &segments).await?;
             let ids = segments.iter().map(|reader| reader.segment().id);
-            cache.resolved.extend(ids.map(|id| (id, view.seq)));
+            cache.resolved_seqs.extend(ids.map(|id| (id, view.seq)));
         }
         Ok(())
     }
@@ -200,10 +200,10 @@ impl Namespace {
         {
             return Ok(());
         }
-        let deleted = self.read_deletions(segment).await?;
+        let deleted_rows = self.read_deletions(segment).await?;
         cache
             .committed
-            .insert(segment.id, (generation, Arc::new(deleted)));
+            .insert(segment.id, (generation, Arc::new(deleted_rows)));
         Ok(())
     }
 
@@ -233,7 +233,7 @@ impl DeleteCache {
     fn rebased(&self, flushed: WalSeq) -> Self {
         Self {
             flushed,
-            resolved: BTreeMap::new(),
+            resolved_seqs: BTreeMap::new(),
             pending: BTreeMap::new(),
             committed: self.committed.clone(),
         }
@@ -243,7 +243,7 @@ impl DeleteCache {
         let is_live = |id: &SegmentId| live.iter().any(|segment| segment.id == *id);
         self.committed.retain(|id, _| is_live(id));
         self.pending.retain(|id, _| is_live(id));
-        self.resolved.retain(|id, _| is_live(id));
+        self.resolved_seqs.retain(|id, _| is_live(id));
     }
 
     /// Looks up ids in segments and records their rows as deleted.
@@ -288,15 +288,15 @@ impl DeleteCache {
 
     /// The rows of a segment that a view at `seq` does not see.
     fn deleted_rows(&self, segment: &Segment, seq: WalSeq) -> RoaringBitmap {
-        let committed = self.committed.get(&segment.id);
-        let mut deleted = committed.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
+        let committed_deletes = self.committed.get(&segment.id);
+        let mut deleted_rows = committed_deletes.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
         let pending = self.pending.get(&segment.id).into_iter().flatten();
-        deleted.extend(
+        deleted_rows.extend(
             pending
                 .filter(|(_, deleted_at)| *deleted_at <= seq)
                 .map(|(row, _)| *row),
         );
-        deleted
+        deleted_rows
     }
 }
 

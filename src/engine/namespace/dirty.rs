@@ -15,7 +15,7 @@ use crate::lsm::state::Lifecycle;
 use crate::types::{NamespaceId, NamespaceName, WalSeq, limits};
 
 /// Timestamp sentinel for "no unflushed rows".
-const NEVER: u64 = u64::MAX;
+const NO_UNFLUSHED_ROWS: u64 = u64::MAX;
 
 /// A namespace in which this node committed unflushed rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,13 +32,13 @@ pub struct DirtyNote {
 #[derive(Debug, Default)]
 pub(crate) struct DirtyNotes {
     notes: Mutex<BTreeMap<NamespaceId, DirtyNote>>,
-    added: Notify,
+    note_added: Notify,
 }
 
 impl DirtyNotes {
     /// Resolves when a note is added. Cancel safe.
-    pub(crate) async fn added(&self) {
-        self.added.notified().await;
+    pub(crate) async fn note_added(&self) {
+        self.note_added.notified().await;
     }
 
     pub(crate) fn take(&self) -> BTreeMap<NamespaceId, DirtyNote> {
@@ -50,7 +50,7 @@ impl DirtyNotes {
         // Namespaces over the limit are left to the sweep.
         if notes.len() < limits::DIRTY_NOTES_MAX || notes.contains_key(&id) {
             notes.insert(id, note);
-            self.added.notify_one();
+            self.note_added.notify_one();
         }
     }
 }
@@ -58,21 +58,21 @@ impl DirtyNotes {
 /// Dirty tracking for one namespace handle.
 #[derive(Debug)]
 pub(crate) struct DirtyTracker {
-    /// Time this node first saw unflushed rows, or `NEVER`.
+    /// Time this node first saw unflushed rows, or `NO_UNFLUSHED_ROWS`.
     since_ms: AtomicU64,
     /// The flushed seq preceding those rows, plus one, or 0 if there are none. Older views cannot supply it, since views
     /// share the tail's touched ids.
-    after: AtomicU64,
+    first_unflushed_seq: AtomicU64,
     /// The flushed seq of the last note, plus one.
-    noted: AtomicU64,
+    noted_seq: AtomicU64,
 }
 
 impl Default for DirtyTracker {
     fn default() -> Self {
         Self {
-            since_ms: AtomicU64::new(NEVER),
-            after: AtomicU64::new(0),
-            noted: AtomicU64::new(0),
+            since_ms: AtomicU64::new(NO_UNFLUSHED_ROWS),
+            first_unflushed_seq: AtomicU64::new(0),
+            noted_seq: AtomicU64::new(0),
         }
     }
 }
@@ -85,12 +85,12 @@ pub(crate) fn unflushed_after(view: &View) -> Option<WalSeq> {
 impl Namespace {
     /// Tracks the age of unflushed rows as views are published.
     pub(super) fn track_dirty_age(&self, view: &View) {
-        let after = unflushed_after(view).map_or(0, |flushed| flushed.0.saturating_add(1));
-        if self.dirty.after.swap(after, Ordering::AcqRel) == after {
+        let first_unflushed = unflushed_after(view).map_or(0, |flushed| flushed.0.saturating_add(1));
+        if self.dirty.first_unflushed_seq.swap(first_unflushed, Ordering::AcqRel) == first_unflushed {
             return;
         }
-        let since_ms = match after {
-            0 => NEVER,
+        let since_ms = match first_unflushed {
+            0 => NO_UNFLUSHED_ROWS,
             _ => self.shared.clock.monotonic_ms(),
         };
         self.dirty.since_ms.store(since_ms, Ordering::Release);
@@ -98,7 +98,7 @@ impl Namespace {
 
     pub(crate) fn waits_since_ms(&self) -> Option<u64> {
         let since_ms = self.dirty.since_ms.load(Ordering::Acquire);
-        (since_ms != NEVER).then_some(since_ms)
+        (since_ms != NO_UNFLUSHED_ROWS).then_some(since_ms)
     }
 
     /// Records, once per flush, that this node committed unflushed rows. Makes no store requests.
@@ -110,8 +110,8 @@ impl Namespace {
 
     /// Like `note_dirty`, for a commit with an unknown outcome.
     pub(super) fn note_maybe_dirty(&self, flushed: WalSeq) {
-        let noted = flushed.0.saturating_add(1);
-        if self.dirty.noted.swap(noted, Ordering::AcqRel) == noted {
+        let next_seq = flushed.0.saturating_add(1);
+        if self.dirty.noted_seq.swap(next_seq, Ordering::AcqRel) == next_seq {
             return;
         }
         let now = self.shared.clock.monotonic_ms();

@@ -13,30 +13,30 @@ use crate::store::create_once;
 use crate::types::{NamespaceId, Timestamp};
 
 /// Marker timestamps up to this value denote a purge, which has no grace period.
-const PURGED_MAX: Timestamp = Timestamp(1_000_000_000);
+const PURGE_MARKER_TIME_MAX: Timestamp = Timestamp(1_000_000_000);
 
 /// Returns the timestamp for a purge marker. It encodes the last undelete, so that earlier markers do not apply.
-pub(crate) fn purged(state: &State) -> Timestamp {
-    Timestamp(i64::try_from(state.restored_by()).unwrap_or(i64::MAX)).min(PURGED_MAX)
+pub(crate) fn purge_marker_time(state: &State) -> Timestamp {
+    Timestamp(i64::try_from(state.restored_by()).unwrap_or(i64::MAX)).min(PURGE_MARKER_TIME_MAX)
 }
 
 /// Whether a marker timestamp denotes a purge.
 pub(crate) fn is_purge(since: Timestamp) -> bool {
-    since <= PURGED_MAX
+    since <= PURGE_MARKER_TIME_MAX
 }
 
 impl NodeState {
-    /// Marks an incarnation for the reaper: dropped now, or at `since`.
+    /// Marks an incarnation for the reaper: dropped now, or at `marker_time`.
     pub(crate) async fn mark_dropped(
         &self,
         id: NamespaceId,
-        since: Option<Timestamp>,
+        marker_time: Option<Timestamp>,
     ) -> Result<()> {
-        let since = match since {
-            Some(since) => since,
+        let marker_time = match marker_time {
+            Some(marker_time) => marker_time,
             None => self.store_time_or_own().await?,
         };
-        create_once(&*self.bucket, &path::dropped(since, id), Bytes::new()).await?;
+        create_once(&*self.bucket, &path::dropped(marker_time, id), Bytes::new()).await?;
         Ok(())
     }
 }
@@ -45,7 +45,7 @@ impl Namespace {
     /// Marks a namespace whose `state` is already reaped for the reaper again.
     pub(super) fn reap_again(&self, state: &State) {
         let (shared, name) = (Arc::clone(&self.shared), self.name.clone());
-        let (id, since) = (self.id(), purged(state));
+        let (id, since) = (self.id(), purge_marker_time(state));
         self.shared.tasks.spawn(async move {
             if let Err(error) = shared.mark_dropped(id, Some(since)).await {
                 let error = error.chain();

@@ -107,8 +107,8 @@ impl Namespace {
     pub(crate) async fn next_poll(self: &Arc<Self>, delay_ms: u64) -> Result<Arc<View>> {
         let round = {
             let mut poll = self.probe.poll.lock();
-            let last = poll.as_ref().and_then(WeakShared::upgrade);
-            last.filter(|last| last.peek().is_none())
+            let last_poll = poll.as_ref().and_then(WeakShared::upgrade);
+            last_poll.filter(|last_poll| last_poll.peek().is_none())
                 .unwrap_or_else(|| {
                     let namespace = Arc::clone(self);
                     let probe = async move {
@@ -126,10 +126,10 @@ impl Namespace {
     /// Returns the probe that has not begun yet, creating it if needed.
     fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
         let mut probes = self.probe.latest.lock();
-        let last = probes.iter().find(|last| last.thread == thread);
-        let running = last.and_then(|last| last.round.upgrade());
-        if let (Some(round), Some(last)) = (&running, last)
-            && !last.has_begun.load(Ordering::SeqCst)
+        let last_round = probes.iter().find(|last_round| last_round.thread == thread);
+        let running_round = last_round.and_then(|last_round| last_round.round.upgrade());
+        if let (Some(round), Some(last_round)) = (&running_round, last_round)
+            && !last_round.has_begun.load(Ordering::SeqCst)
         {
             return round.clone();
         }
@@ -137,16 +137,16 @@ impl Namespace {
         let counter = RequestCounter::current().unwrap_or_default();
         let (namespace, begins) = (Arc::clone(self), Arc::clone(&has_begun));
         let probe = async move {
-            if let Some(running) = running {
+            if let Some(running_round) = running_round {
                 // Probes run one at a time. The previous result is too old for these waiters.
-                let _ = running.await;
+                let _ = running_round.await;
             }
             begins.store(true, Ordering::SeqCst);
             namespace.probe_once().await.map_err(Arc::new)
         };
         let round = async move { counter.scope(probe).await }.boxed().shared();
         // A probe holds a reference to its flag until it ends.
-        probes.retain(|last| last.thread != thread && Arc::strong_count(&last.has_begun) > 1);
+        probes.retain(|last_round| last_round.thread != thread && Arc::strong_count(&last_round.has_begun) > 1);
         probes.extend(round.downgrade().map(|round| LatestRound {
             thread,
             has_begun,

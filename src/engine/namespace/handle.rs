@@ -66,7 +66,7 @@ impl Namespace {
     ) -> Arc<Self> {
         let now = shared.clock.monotonic_ms();
         let namespace = Arc::new(Self {
-            view: ArcSwap::from_pointee(View::of(&log, None, &shared)),
+            view: ArcSwap::from_pointee(View::from_log(&log, None, &shared)),
             log: AsyncMutex::new(Some(log)),
             queue: CommitQueue::default(),
             probe: ProbeRounds::default(),
@@ -131,12 +131,12 @@ impl Namespace {
 
     /// Publishes a view of the log's current state.
     pub(crate) fn publish(&self, log: &Log) -> Arc<View> {
-        let before = self.view();
-        let view = Arc::new(View::of(log, Some(&before), &self.shared));
-        let old = self.view.swap(Arc::clone(&view));
-        self.update_tail_gauges(old.tail.live_rows, old.tail.memory_bytes, &view);
+        let previous_view = self.view();
+        let view = Arc::new(View::from_log(log, Some(&previous_view), &self.shared));
+        let replaced_view = self.view.swap(Arc::clone(&view));
+        self.update_tail_gauges(replaced_view.tail.live_rows, replaced_view.tail.memory_bytes, &view);
         self.track_dirty_age(&view);
-        if before.state.segments != view.state.segments {
+        if previous_view.state.segments != view.state.segments {
             self.update_debt(&view);
         }
         view

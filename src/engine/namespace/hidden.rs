@@ -30,18 +30,18 @@ impl Namespace {
     pub(crate) async fn visibility(&self, view: &View, cutoffs: Cutoffs) -> Result<Visibility> {
         let live = self.live_rows(view).await?;
         if cutoffs.is_empty() {
-            return Ok(Visibility::of(live));
+            return Ok(Visibility::all_live(live));
         }
         // The lock lets concurrent queries share one computation.
-        let mut cached = view.visibility.lock().await;
-        if let Some(previous) = cached
+        let mut cached_visibility = view.visibility.lock().await;
+        if let Some(previous) = cached_visibility
             .as_ref()
             .filter(|previous| previous.period.holds_for(cutoffs))
         {
             return Ok(previous.clone());
         }
         let visibility = Box::pin(self.hide(view, live, cutoffs)).await?;
-        Ok(cached.insert(visibility).clone())
+        Ok(cached_visibility.insert(visibility).clone())
     }
 
     /// Like [`Self::visibility`], among the given `live` rows and without caching.
@@ -51,23 +51,23 @@ impl Namespace {
         live: Arc<[Arc<RowMask>]>,
         cutoffs: Cutoffs,
     ) -> Result<Visibility> {
-        let mut visibility = Visibility::of(live);
+        let mut visibility = Visibility::all_live(live);
         visibility.period.cutoffs = cutoffs;
-        let mut due = Vec::new();
+        let mut due_segments = Vec::new();
         for (number, reader) in view.segments.iter().enumerate() {
             for cutoff in cutoffs.iter() {
                 match reader.segment().stats.earliest(cutoff.attr) {
                     Some(time) if time > cutoff.until => visibility.limit_validity(time),
                     Some(_) if visibility.segments[number].count() > 0 => {
-                        due.push((number, cutoff))
+                        due_segments.push((number, cutoff))
                     }
                     _ => {}
                 }
             }
         }
         let compute = &self.shared.compute;
-        for due in due.chunks(SEGMENT_CONCURRENCY) {
-            let loads = due.iter().map(|&(number, cutoff)| async move {
+        for segments in due_segments.chunks(SEGMENT_CONCURRENCY) {
+            let loads = segments.iter().map(|&(number, cutoff)| async move {
                 let schedule = self.schedule(&view.segments[number], cutoff).await?;
                 Ok::<_, Error>((number, cutoff, schedule))
             });
@@ -100,19 +100,19 @@ impl Namespace {
         cutoff: Cutoff,
     ) -> Result<Vec<DocId>> {
         let schedule = self.schedule(reader, cutoff).await?;
-        let deleted = self.read_deletions(segment).await?;
-        let due = schedule.due(cutoff.until);
+        let deleted_rows = self.read_deletions(segment).await?;
+        let due_rows = schedule.due(cutoff.until);
         if let Some(ids) = schedule.ids() {
-            let live = due.zip(ids).filter(|(row, _)| !deleted.contains(*row));
+            let live = due_rows.zip(ids).filter(|(row, _)| !deleted_rows.contains(*row));
             return Ok(live.map(|(_, id)| id.clone()).collect());
         }
-        let mut due: Vec<u32> = due.filter(|row| !deleted.contains(*row)).collect();
-        due.sort_unstable();
+        let mut due_rows: Vec<u32> = due_rows.filter(|row| !deleted_rows.contains(*row)).collect();
+        due_rows.sort_unstable();
         let ids =
             |read: SegmentBatch| Ok(Vec::from_iter(rows::ids_of(rows::id_column(&read.batch))));
-        let uncached = Purpose::Scan(ScanShare::new(0));
+        let uncached_scan = Purpose::Scan(ScanShare::new(0));
         reader
-            .columns(&[], true, Some(due.into()), &uncached, ids)
+            .columns(&[], true, Some(due_rows.into()), &uncached_scan, ids)
             .await?
             .try_concat()
             .await

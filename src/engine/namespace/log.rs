@@ -43,10 +43,10 @@ impl Log {
         let schema = &self.state.schema;
         // Rows before a restore are discarded unread: they may not fit its schema.
         let reset = self.state.reset_seq();
-        let effective = adopted.iter().filter(|(slot, applied)| {
+        let effective_slots = adopted.iter().filter(|(slot, applied)| {
             *applied == ApplyOutcome::Effective && slot.header.seq >= reset
         });
-        for (slot, _) in effective {
+        for (slot, _) in effective_slots {
             match &slot.entry {
                 Entry::Write(_) => self.tail.apply(
                     slot.header.seq,
@@ -89,7 +89,7 @@ impl LogGuard<'_> {
     }
 
     /// Like `get`. Errors: also `NotFound` if the namespace was dropped.
-    pub(crate) async fn live(&mut self) -> Result<&Log> {
+    pub(crate) async fn get_live(&mut self) -> Result<&Log> {
         let namespace = self.namespace;
         let log = self.get().await?;
         if log.state.life == Lifecycle::Live {
@@ -118,19 +118,19 @@ impl LogGuard<'_> {
         let began_ms = namespace.shared.clock.monotonic_ms();
         let mut log = self.take().await?;
         // `log` stays unchanged until everything has been read.
-        let advancing = namespace
+        let advance_result = namespace
             .wal
             .advance((*log.state).clone(), log.proof)
             .boxed();
-        let advanced = match advancing.await {
-            Ok(advanced) => advanced,
+        let advance_outcome = match advance_result.await {
+            Ok(advance_outcome) => advance_outcome,
             Err(error) => {
                 self.keep(log);
                 namespace.record_corrupt_slot(&error);
                 return Err(error);
             }
         };
-        match advanced {
+        match advance_outcome {
             AdvanceOutcome::Current {
                 state,
                 adopted,
@@ -224,8 +224,8 @@ impl Namespace {
 
     /// Reopens the log.
     pub(super) async fn reopen_log(&self) -> Result<Log> {
-        let opened = open_log(&self.shared, &self.wal, None).boxed().await;
-        let log = opened.inspect_err(|error| self.record_corrupt_slot(error))?;
+        let open_result = open_log(&self.shared, &self.wal, None).boxed().await;
+        let log = open_result.inspect_err(|error| self.record_corrupt_slot(error))?;
         self.resume(&log.state)?;
         Ok(log)
     }

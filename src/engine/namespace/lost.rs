@@ -36,8 +36,8 @@ impl Namespace {
     /// state references is lost. Errors: as `refresh`. Cancel safe.
     pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
         self.shared.memory_indexes.record_damage(&error);
-        let newest = self.refresh().await?;
-        Ok(classify_missing(error, &newest))
+        let newest_view = self.refresh().await?;
+        Ok(classify_missing(error, &newest_view))
     }
 
     /// Explains the failure of a read from position `seq` on: an object that is missing and no longer live was not retained.
@@ -65,11 +65,11 @@ pub(crate) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObjec
         return MissingObject::Replaced(Arc::clone(newest));
     };
     let mut segments = newest.state.segments.iter();
-    let refers = |segment: &&Arc<Segment>| segment.objects().any(|file| file.path == object);
-    let Some(segment) = segments.find(refers) else {
+    let has_object = |segment: &&Arc<Segment>| segment.objects().any(|file| file.path == object);
+    let Some(segment) = segments.find(has_object) else {
         return MissingObject::Replaced(Arc::clone(newest));
     };
-    let lost = Error::corrupted(format!(
+    let lost_error = Error::corrupted(format!(
         "object `{object}` is missing: the state at {} refers to it",
         newest.seq
     ))
@@ -77,7 +77,7 @@ pub(crate) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObjec
     .with_fact(Fact::Expected("the object".into()))
     .with_fact(Fact::Found("none".into()))
     .with_source(error);
-    MissingObject::Lost(with_segment_context(lost, segment))
+    MissingObject::Lost(with_segment_context(lost_error, segment))
 }
 
 /// Attaches the segment id to a corruption or missing-object error. Other errors pass through.
@@ -101,11 +101,11 @@ pub(crate) fn segment_in(error: &Error, view: &View) -> Option<SegmentId> {
 /// Describes the data missing from a response that skips the segments in `skipped`.
 pub(crate) fn degraded(view: &View, skipped: &BTreeSet<SegmentId>) -> Option<Degradation> {
     let segments = view.state.segments.iter();
-    let lost: Vec<&Arc<Segment>> = segments
+    let lost_segments: Vec<&Arc<Segment>> = segments
         .filter(|segment| skipped.contains(&segment.id))
         .collect();
-    (!lost.is_empty()).then(|| Degradation {
-        segments: lost.iter().map(|segment| segment.id.to_string()).collect(),
-        rows_missing: lost.iter().map(|segment| segment.live_rows()).sum(),
+    (!lost_segments.is_empty()).then(|| Degradation {
+        segments: lost_segments.iter().map(|segment| segment.id.to_string()).collect(),
+        rows_missing: lost_segments.iter().map(|segment| segment.live_rows()).sum(),
     })
 }

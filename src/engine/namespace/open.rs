@@ -20,7 +20,7 @@ const SLOTS_IN_FLIGHT: usize = 16;
 /// Attempts to open a log that is concurrently truncated or does not match the base state.
 const TRIES_MAX: u32 = 8;
 /// Sentinel for replaying to the end of the log.
-const NEWEST: WalSeq = WalSeq(u64::MAX);
+const END_OF_LOG: WalSeq = WalSeq(u64::MAX);
 
 /// Opens a log at its newest state. `hinted` is the state from the advisory hint, trusted only as far as the anchor proves it.
 ///
@@ -36,17 +36,17 @@ pub(crate) async fn open_log(
     let (mut damage, mut mismatched_seq): (Option<Error>, Option<WalSeq>) = (None, None);
     for _ in 0..TRIES_MAX {
         if let Some(state) = hinted.take() {
-            if let OpenOutcome::Opened(log) = open_from(wal, state, NEWEST).await? {
+            if let OpenOutcome::Opened(log) = open_from(wal, state, END_OF_LOG).await? {
                 return Ok(log);
             }
             continue;
         }
-        let loaded = manifest::load_newest(wal.bucket(), wal.id(), options).await?;
-        for error in loaded.damaged {
+        let loaded_manifest = manifest::load_newest(wal.bucket(), wal.id(), options).await?;
+        for error in loaded_manifest.damaged {
             shared.report_damage(&error);
             damage.get_or_insert(error);
         }
-        let (state, origin) = match (loaded.states, damage.take()) {
+        let (state, origin) = match (loaded_manifest.states, damage.take()) {
             (Some((state, origin)), earlier_damage) => {
                 damage = earlier_damage;
                 (state, Some(origin))
@@ -55,7 +55,7 @@ pub(crate) async fn open_log(
             (None, None) => (State::initial(Rotation::default()), None),
         };
         let seq = state.seq;
-        let slot = match open_from(wal, state, NEWEST).await? {
+        let slot = match open_from(wal, state, END_OF_LOG).await? {
             OpenOutcome::Opened(log) => return Ok(log),
             OpenOutcome::Mismatch(slot) => slot,
         };
@@ -99,12 +99,12 @@ pub(crate) async fn open_log_at(
         below: Some(seq.next()),
         head: true,
     };
-    let loaded = manifest::load_newest(wal.bucket(), wal.id(), options).await?;
-    for error in &loaded.damaged {
+    let loaded_manifest = manifest::load_newest(wal.bucket(), wal.id(), options).await?;
+    for error in &loaded_manifest.damaged {
         shared.report_damage(error);
     }
-    let from_start = loaded.states.is_none();
-    let base = match loaded.states {
+    let from_start = loaded_manifest.states.is_none();
+    let base = match loaded_manifest.states {
         Some((state, _)) => state,
         None => State::initial(Rotation::default()),
     };
@@ -139,16 +139,16 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome>
     if log.state.life == Lifecycle::Reaped {
         return Ok(OpenOutcome::Opened(log));
     }
-    let next = log.state.next_slot();
-    let advanced = wal.advance_until((*log.state).clone(), until);
-    let (advanced, holds) = try_join(advanced, tail_anchor.holds(wal)).await?;
-    let (state, adopted, proof) = match advanced {
+    let next_slot = log.state.next_slot();
+    let advance_outcome = wal.advance_until((*log.state).clone(), until);
+    let (advance_outcome, holds) = try_join(advance_outcome, tail_anchor.holds(wal)).await?;
+    let (state, adopted, proof) = match advance_outcome {
         AdvanceOutcome::Current {
             state,
             adopted,
             proof,
         } if holds => (state, adopted, proof),
-        _ => return Ok(OpenOutcome::Mismatch(anchor_slot(tail_anchor.oldest, next))),
+        _ => return Ok(OpenOutcome::Mismatch(anchor_slot(tail_anchor.oldest, next_slot))),
     };
     if state.seq == WalSeq(0) {
         let slot = path::slot(wal.id(), state.next_slot());
@@ -235,7 +235,7 @@ async fn read_tail_slots(wal: &Wal, base: &State) -> Result<TailSlots> {
     let seqs = base.flushed_seq.0 + 1..=base.seq.0;
     // State invariants guarantee a slot for each seq.
     let slots = seqs.map(|seq| base.slot_of(WalSeq(seq)).ok_or(base.next_slot()));
-    let read: Vec<std::result::Result<Slot, SlotName>> = stream::iter(slots)
+    let slot_reads: Vec<std::result::Result<Slot, SlotName>> = stream::iter(slots)
         .map(|slot| async move {
             Ok::<_, Error>(match slot {
                 Ok(slot) => wal.read_slot(slot).await?.ok_or(slot),
@@ -245,7 +245,7 @@ async fn read_tail_slots(wal: &Wal, base: &State) -> Result<TailSlots> {
         .buffered(SLOTS_IN_FLIGHT)
         .try_collect()
         .await?;
-    let slots_or_gap: std::result::Result<Vec<Slot>, SlotName> = read.into_iter().collect();
+    let slots_or_gap: std::result::Result<Vec<Slot>, SlotName> = slot_reads.into_iter().collect();
     Ok(match slots_or_gap {
         Err(slot) => TailSlots::MissingSlot(slot),
         Ok(slots) => TailSlots::All(

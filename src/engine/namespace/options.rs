@@ -117,7 +117,7 @@ impl EngineOptions {
     }
 
     /// The schema stored in segments. Includes log positions unless older versions must read them.
-    pub(crate) fn stored(&self, schema: &NamespaceSchema) -> NamespaceSchema {
+    pub(crate) fn stored_schema(&self, schema: &NamespaceSchema) -> NamespaceSchema {
         if self.writes_links() {
             schema.with_seq()
         } else {

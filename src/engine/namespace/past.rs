@@ -74,42 +74,42 @@ impl PastViews {
             used_at_ms: now_ms,
         });
         let mut bytes = 0_u64;
-        let fits = |cached: &&CachedView| {
+        let fits_budget = |cached: &&CachedView| {
             bytes = bytes.saturating_add(cached.view.tail.memory_bytes);
             bytes <= self.bytes_max
         };
-        let fitting = views.iter().rev().take(VIEWS_MAX).take_while(fits).count();
-        let n_evicted = views.len() - fitting;
+        let n_fitting = views.iter().rev().take(VIEWS_MAX).take_while(fits_budget).count();
+        let n_evicted = views.len() - n_fitting;
         views.drain(..n_evicted);
     }
 }
 
 impl Namespace {
-    /// Returns the view at a point, given a sufficiently fresh `newest`. Errors: as `view_as_of`; `NotFound` for a snapshot.
+    /// Returns the view at a point, given a sufficiently fresh `newest_view`. Errors: as `view_as_of`; `NotFound` for a snapshot.
     pub(crate) async fn view_of(
         self: &Arc<Self>,
         point: &Point,
-        newest: Arc<View>,
+        newest_view: Arc<View>,
     ) -> Result<Arc<View>> {
-        if newest.state.life != Lifecycle::Live {
-            return Ok(newest);
+        if newest_view.state.life != Lifecycle::Live {
+            return Ok(newest_view);
         }
-        let as_of = self.position_of(point, &newest).await?;
-        self.view_as_of(as_of, newest).await
+        let as_of = self.position_of(point, &newest_view).await?;
+        self.view_as_of(as_of, newest_view).await
     }
 
     /// Like `view_of`, but position 0 is the empty namespace, so that all documents count as changed since then.
     pub(crate) async fn view_since(
         self: &Arc<Self>,
         point: &Point,
-        newest: Arc<View>,
+        newest_view: Arc<View>,
     ) -> Result<Arc<View>> {
-        match self.position_of(point, &newest).await? {
+        match self.position_of(point, &newest_view).await? {
             AsOf { seq: WalSeq(0), .. } => {
-                let empty = Log::flushed(Arc::new(State::initial(Rotation::default())));
-                Ok(Arc::new(View::of(&empty, None, &self.shared)))
+                let empty_log = Log::flushed(Arc::new(State::initial(Rotation::default())));
+                Ok(Arc::new(View::from_log(&empty_log, None, &self.shared)))
             }
-            as_of => self.view_as_of(as_of, newest).await,
+            as_of => self.view_as_of(as_of, newest_view).await,
         }
     }
 
@@ -117,12 +117,12 @@ impl Namespace {
     pub(crate) async fn position_of(
         self: &Arc<Self>,
         point: &Point,
-        newest: &View,
+        newest_view: &View,
     ) -> Result<AsOf> {
         let seq = match point {
             Point::Seq(as_of) => return Ok(*as_of),
-            Point::Snapshot(name) => snapshot_in(&newest.state, &self.name, name)?.seq,
-            Point::Time(time) => self.seq_at(*time, &newest.state).await?,
+            Point::Snapshot(name) => snapshot_in(&newest_view.state, &self.name, name)?.seq,
+            Point::Time(time) => self.seq_at(*time, &newest_view.state).await?,
         };
         Ok(AsOf {
             seq,
@@ -130,26 +130,26 @@ impl Namespace {
         })
     }
 
-    async fn seq_at(self: &Arc<Self>, time: Timestamp, newest: &State) -> Result<WalSeq> {
-        if time >= newest.written_at {
-            return Ok(newest.seq);
+    async fn seq_at(self: &Arc<Self>, time: Timestamp, newest_state: &State) -> Result<WalSeq> {
+        if time >= newest_state.written_at {
+            return Ok(newest_state.seq);
         }
         let last_slot = self
             .wal
-            .last_slot(newest, |header| header.written_at <= time)
+            .last_slot(newest_state, |header| header.written_at <= time)
             .await?;
-        let current = self.current_view().await?;
+        let current_view = self.current_view().await?;
         match last_slot {
-            _ if current.state.floor != newest.floor => Err(Error::unavailable(
+            _ if current_view.state.floor != newest_state.floor => Err(Error::unavailable(
                 "the log was truncated while it was searched",
             )
             .with_retry_after_ms(100)),
             Some(header) => Ok(header.seq),
-            None if newest.floor == 0 => Ok(WalSeq(0)),
+            None if newest_state.floor == 0 => Ok(WalSeq(0)),
             None => Err(self
                 .with_oldest(
-                    not_retained_at(&self.name, time.to_rfc3339(), current.seq),
-                    &current.state,
+                    not_retained_at(&self.name, time.to_rfc3339(), current_view.seq),
+                    &current_view.state,
                 )
                 .await),
         }
@@ -189,10 +189,10 @@ impl Namespace {
                 ..state
             });
         }
-        let newest = self.current_view().await?;
-        if newest.state.life != Lifecycle::Live || !newest.state.has_snapshot_of(snapshot.manifest)
+        let newest_view = self.current_view().await?;
+        if newest_view.state.life != Lifecycle::Live || !newest_view.state.has_snapshot_of(snapshot.manifest)
         {
-            return Err(not_retained(&self.name, snapshot.seq, newest.seq));
+            return Err(not_retained(&self.name, snapshot.seq, newest_view.seq));
         }
         let key = path::manifest(self.id(), snapshot.manifest);
         Err(Error::corrupted(format!(
@@ -201,39 +201,39 @@ impl Namespace {
         .with_fact(Fact::Object(key)))
     }
 
-    /// Returns the view of a historical state, given a sufficiently fresh `newest`. A cached view costs no store request.
+    /// Returns the view of a historical state, given a sufficiently fresh `newest_view`. A cached view costs no store request.
     ///
     /// Errors: `Gone` with code `state_not_retained` if the log no longer reaches back to the state, or it belongs to a dropped
     /// incarnation; `InvalidRequest` with code `as_of_not_reached` if it lies in the future. Cancel safe.
     pub(crate) async fn view_as_of(
         self: &Arc<Self>,
         as_of: AsOf,
-        newest: Arc<View>,
+        newest_view: Arc<View>,
     ) -> Result<Arc<View>> {
         let seq = as_of.seq;
-        let newest = if newest.seq < seq {
+        let newest_view = if newest_view.seq < seq {
             self.current_view().await?
         } else {
-            newest
+            newest_view
         };
         // The newest state reports a drop: the name may already refer to another incarnation.
-        if newest.state.life != Lifecycle::Live {
-            return Ok(newest);
+        if newest_view.state.life != Lifecycle::Live {
+            return Ok(newest_view);
         }
         if seq == WalSeq(0) {
-            return Err(not_created(&self.name, &newest.state));
+            return Err(not_created(&self.name, &newest_view.state));
         }
         if as_of.namespace.is_some_and(|other| other != self.id()) {
-            return Err(not_retained(&self.name, seq, newest.seq));
+            return Err(not_retained(&self.name, seq, newest_view.seq));
         }
-        if newest.seq == seq {
-            return Ok(newest);
+        if newest_view.seq == seq {
+            return Ok(newest_view);
         }
-        if newest.seq < seq {
-            return Err(not_reached(seq, newest.seq));
+        if newest_view.seq < seq {
+            return Err(not_reached(seq, newest_view.seq));
         }
         let now = self.shared.clock.monotonic_ms();
-        let snapshot = newest
+        let snapshot = newest_view
             .state
             .snapshots
             .values()
@@ -249,14 +249,14 @@ impl Namespace {
             return Ok(view);
         }
         if let Some(snapshot) = snapshot.copied() {
-            return self.snapshot_view(snapshot, newest).await;
+            return self.snapshot_view(snapshot, newest_view).await;
         }
         match open_log_at(&self.shared, &self.wal, seq).await? {
             Some(past) if !past.from_start || self.current_view().await?.state.floor == 0 => {
-                Ok(self.past_view(&past.log, &newest))
+                Ok(self.past_view(&past.log, &newest_view))
             }
             _ => Err(self
-                .with_oldest(not_retained(&self.name, seq, newest.seq), &newest.state)
+                .with_oldest(not_retained(&self.name, seq, newest_view.seq), &newest_view.state)
                 .await),
         }
     }
@@ -265,25 +265,25 @@ impl Namespace {
     async fn snapshot_view(
         self: &Arc<Self>,
         snapshot: Snapshot,
-        newest: Arc<View>,
+        newest_view: Arc<View>,
     ) -> Result<Arc<View>> {
         let mut state = self.snapshot_state(snapshot).await?;
         if !self.shared.memory_indexes.has_suspect(&state) {
-            return Ok(self.past_view(&Log::flushed(Arc::new(state)), &newest));
+            return Ok(self.past_view(&Log::flushed(Arc::new(state)), &newest_view));
         }
         // If the request times out, the next one finds the result.
         let namespace = Arc::clone(self);
         let rebuild = async move {
             namespace.shared.replace_damaged_indexes(&mut state).await?;
-            Ok(namespace.past_view(&Log::flushed(Arc::new(state)), &newest))
+            Ok(namespace.past_view(&Log::flushed(Arc::new(state)), &newest_view))
         };
         self.shared.run_detached(rebuild.boxed()).await
     }
 
     /// Builds and caches the view of a historical log.
-    fn past_view(&self, log: &Log, newest: &View) -> Arc<View> {
+    fn past_view(&self, log: &Log, newest_view: &View) -> Arc<View> {
         self.shared.metrics.query.past_states_total.inc();
-        let view = Arc::new(View::of(log, Some(newest), &self.shared));
+        let view = Arc::new(View::from_log(log, Some(newest_view), &self.shared));
         self.cache_past_view(&view);
         view
     }
@@ -308,36 +308,36 @@ pub(crate) fn snapshot_in(
 }
 
 /// The error for a state that is no longer retained.
-pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest: WalSeq) -> Error {
-    not_retained_at(name, seq, newest).with_fact(Fact::Seq(seq))
+pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest_seq: WalSeq) -> Error {
+    not_retained_at(name, seq, newest_seq).with_fact(Fact::Seq(seq))
 }
 
-fn not_retained_at(name: &NamespaceName, at: impl std::fmt::Display, newest: WalSeq) -> Error {
+fn not_retained_at(name: &NamespaceName, at: impl std::fmt::Display, newest_seq: WalSeq) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::StateNotRetained,
-        format!("the state of namespace `{name}` at {at} is no longer retained: restart from the newest state, at {newest}"),
+        format!("the state of namespace `{name}` at {at} is no longer retained: restart from the newest state, at {newest_seq}"),
     )
-    .with_fact(Fact::NewestSeq(newest))
+    .with_fact(Fact::NewestSeq(newest_seq))
 }
 
 /// The error for position 0, which precedes the namespace.
-fn not_created(name: &NamespaceName, newest: &State) -> Error {
-    let created_at = newest.created_at.to_rfc3339();
+fn not_created(name: &NamespaceName, newest_state: &State) -> Error {
+    let created_at = newest_state.created_at.to_rfc3339();
     Error::new(
         ErrorKind::Gone,
         Code::StateNotRetained,
         format!("namespace `{name}` did not exist at that point: it was created at {created_at}"),
     )
-    .with_fact(Fact::NewestSeq(newest.seq))
+    .with_fact(Fact::NewestSeq(newest_state.seq))
     .with_fact(Fact::Seq(WalSeq(0)))
 }
 
-fn not_reached(seq: WalSeq, newest: WalSeq) -> Error {
+fn not_reached(seq: WalSeq, newest_seq: WalSeq) -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
         Code::AsOfNotReached,
-        format!("`as_of.seq` lies in the future: expected at most {newest}, found {seq}"),
+        format!("`as_of.seq` lies in the future: expected at most {newest_seq}, found {seq}"),
     )
-    .with_fact(Fact::NewestSeq(newest))
+    .with_fact(Fact::NewestSeq(newest_seq))
 }

@@ -17,9 +17,9 @@ use crate::types::NamespaceId;
 use crate::types::system::Cutoffs;
 
 /// Divisor of the capacity that limits one entry, so that a few exports do not evict everything else.
-const ENTRY_DIVISOR: u64 = 32;
+const ENTRY_SIZE_DIVISOR: u64 = 32;
 /// Memory of an entry's key, its place in the table, and the allocation of its view, which it keeps alive.
-const ENTRY_BYTES: u64 = 256 + (size_of::<Entry>() + size_of::<View>()) as u64;
+const ENTRY_OVERHEAD_BYTES: u64 = 256 + (size_of::<Entry>() + size_of::<View>()) as u64;
 
 /// The responses of a node's recent queries, in bounded memory.
 #[derive(Debug)]
@@ -72,9 +72,9 @@ impl ResultCache {
 
     /// The key of a request; `None` if it is not to be cached.
     pub(crate) fn key(&self, namespace: NamespaceId, request: &QueryRequest) -> Option<ResultKey> {
-        let max_bytes = self.entries.capacity_bytes() / ENTRY_DIVISOR;
+        let max_bytes = self.entries.capacity_bytes() / ENTRY_SIZE_DIVISOR;
         let fingerprint = (max_bytes > 0).then(|| request.fingerprint())??;
-        let request_bytes = ENTRY_BYTES + fingerprint.bytes;
+        let request_bytes = ENTRY_OVERHEAD_BYTES + fingerprint.bytes;
         (request_bytes <= max_bytes).then(|| ResultKey {
             text: format!("{namespace}/{:x}", fingerprint.hash),
             request_bytes,
@@ -113,18 +113,18 @@ impl ResultCache {
         response: &QueryResponse,
     ) {
         let total_bytes = key.request_bytes + response.memory_bytes();
-        let fits = total_bytes <= self.entries.capacity_bytes() / ENTRY_DIVISOR;
+        let is_small_enough = total_bytes <= self.entries.capacity_bytes() / ENTRY_SIZE_DIVISOR;
         let entry = Entry {
             request: request.normalized(),
             view: Arc::downgrade(view),
             segments: hash_segments(view),
             period,
-            response: fits.then(|| response.clone()),
+            response: is_small_enough.then(|| response.clone()),
         };
         self.entries.insert(
             &key.text.into(),
             Arc::new(entry),
-            if fits { total_bytes } else { key.request_bytes },
+            if is_small_enough { total_bytes } else { key.request_bytes },
         );
         self.metrics
             .result_bytes

@@ -15,7 +15,7 @@ const HALF_LIFE_MS: f64 = 300_000.0;
 #[derive(Debug, Default)]
 pub(crate) struct Activity(Mutex<(Requests, u64)>);
 
-fn decayed((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
+fn decay_requests((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
     let half_lives = now_ms.saturating_sub(last_ms) as f64 / HALF_LIFE_MS;
     Requests {
         recent: requests.recent / half_lives.exp2(),
@@ -32,7 +32,7 @@ impl Namespace {
         is_error: bool,
     ) {
         let (mut activity, now_ms) = (self.activity.0.lock(), self.shared.clock.monotonic_ms());
-        let mut requests = decayed(*activity, now_ms);
+        let mut requests = decay_requests(*activity, now_ms);
         requests.recent += 1.0;
         let tally = kind(&mut requests);
         tally.count += 1;
@@ -71,7 +71,7 @@ impl Namespace {
                 .shared
                 .options
                 .per_namespace_metrics
-                .then(|| decayed(*self.activity.0.lock(), now_ms)),
+                .then(|| decay_requests(*self.activity.0.lock(), now_ms)),
         })
     }
 }

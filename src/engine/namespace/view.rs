@@ -44,7 +44,7 @@ pub(crate) struct View {
 
 impl View {
     /// Builds the view of a log, reusing the segment readers of `before` and their caches.
-    pub(crate) fn of(log: &Log, before: Option<&Self>, shared: &NodeState) -> Self {
+    pub(crate) fn from_log(log: &Log, before: Option<&Self>, shared: &NodeState) -> Self {
         let state = &log.state;
         let old_readers: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
         // Both lists are sorted by id.
@@ -98,8 +98,8 @@ impl View {
 
     /// The entries that changed documents and are not flushed yet, ascending.
     pub(crate) fn unflushed(&self) -> Vec<WalSeq> {
-        let touched = self.tail.touched.between(self.state.flushed_seq, self.seq);
-        touched.iter().map(|(seq, _)| *seq).collect()
+        let touched_ids = self.tail.touched.between(self.state.flushed_seq, self.seq);
+        touched_ids.iter().map(|(seq, _)| *seq).collect()
     }
 
     /// Whether a segment lacks an index that the schema requires.
@@ -116,7 +116,7 @@ impl View {
 
     /// Returns the merge due under the node's policy and the namespace's settings.
     pub(crate) fn due_compaction(&self, compaction: &Compaction) -> Option<CompactionScope> {
-        let after = *self.compact_after_reads.get_or_init(|| {
+        let reads_threshold = *self.compact_after_reads.get_or_init(|| {
             let Compaction {
                 enabled, policy, ..
             } = compaction.of(&self.state.settings().merging);
@@ -129,9 +129,9 @@ impl View {
                 lsm::pick::break_even_reads(&self.state, &policy).unwrap_or(u64::MAX)
             }
         });
-        match after {
+        match reads_threshold {
             0 => Some(CompactionScope::Due),
-            _ => (self.reads.load(Ordering::Relaxed) >= after).then_some(CompactionScope::Small),
+            _ => (self.reads.load(Ordering::Relaxed) >= reads_threshold).then_some(CompactionScope::Small),
         }
     }
 
@@ -141,7 +141,7 @@ impl View {
 
     /// Renews the proof after a probe of this view.
     pub(crate) fn renew(&self, proof: Proof) {
-        let mut current = self.proof.lock();
-        *current = current.newer(proof);
+        let mut current_proof = self.proof.lock();
+        *current_proof = current_proof.newer(proof);
     }
 }

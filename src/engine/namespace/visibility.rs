@@ -46,7 +46,7 @@ pub(crate) struct Visibility {
 
 impl Visibility {
     /// Shows all live rows.
-    pub(crate) fn of(live: Arc<[Arc<RowMask>]>) -> Self {
+    pub(crate) fn all_live(live: Arc<[Arc<RowMask>]>) -> Self {
         Self {
             period: Period {
                 cutoffs: Cutoffs::default(),
@@ -67,7 +67,7 @@ impl Visibility {
     /// Hides the due rows of a segment. A mask that loses no row keeps its identity, which other caches are keyed by.
     pub(super) fn hide_in_segment(&mut self, number: usize, cutoff: Cutoff, schedule: &Schedule) {
         let mask = &mut Arc::make_mut(&mut self.segments)[number];
-        let before = mask.count();
+        let n_before = mask.count();
         if schedule
             .due(cutoff.until)
             .any(|row| mask.contains(row as usize))
@@ -77,7 +77,7 @@ impl Visibility {
                 .due(cutoff.until)
                 .for_each(|row| mask.set(row as usize, false));
         }
-        let n_hidden = before - mask.count();
+        let n_hidden = n_before - mask.count();
         self.count(cutoff, n_hidden as u64);
         self.limit_validity(schedule.next_after(cutoff.until).unwrap_or(Timestamp::MAX));
     }

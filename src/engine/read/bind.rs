@@ -140,8 +140,8 @@ pub(super) fn check_unindexed_scan(subqueries: &[PreparedSubquery<'_>], view: &V
         return Ok(());
     }
     let check = |bound: &BoundSubquery| {
-        let needed = bound.indexed_attributes();
-        indexing::check_unindexed_scan(&view.state, &view.schema, &needed.attrs, &needed.texts)
+        let needed_attributes = bound.indexed_attributes();
+        indexing::check_unindexed_scan(&view.state, &view.schema, &needed_attributes.attrs, &needed_attributes.texts)
     };
     subqueries.iter().try_for_each(|subquery| {
         check(&subquery.bound)?;
@@ -195,11 +195,11 @@ pub(super) fn bind_all<'a>(
             "`cursor` needs a single query: not allowed in `queries`",
         ));
     }
-    let bound = request.asks.iter().enumerate().map(|(at, subquery)| {
+    let bound = request.asks.iter().enumerate().map(|(index, subquery)| {
         let bound = PreparedSubquery::bind(subquery, schema, &[]);
         bound.map_err(|error| match request.asks.len() {
             1 => error,
-            _ => error.within(&format!("queries[{at}]")),
+            _ => error.within(&format!("queries[{index}]")),
         })
     });
     bound.collect()

@@ -157,7 +157,7 @@ async fn count_facets(
 async fn run_explained(
     namespace: &Namespace,
     source: &Source,
-    at: usize,
+    subquery_index: usize,
     subquery: &PreparedSubquery<'_>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
     let explaining_source = source
@@ -173,7 +173,7 @@ async fn run_explained(
     if let Some(source) = explaining_source {
         Box::pin(explain::rows::complete(
             &source,
-            at,
+            subquery_index,
             &subquery.plain,
             &mut output.result,
         ))

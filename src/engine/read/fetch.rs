@@ -99,8 +99,8 @@ pub(super) async fn with_ids(
         }
         rows_by_segment.retain(|_, rows| !rows.is_empty());
     }
-    let fetched = from_segments(source, rows_by_segment, attrs, true).await?;
-    Ok(FetchedRows { ids, ..fetched })
+    let fetched_rows = from_segments(source, rows_by_segment, attrs, true).await?;
+    Ok(FetchedRows { ids, ..fetched_rows })
 }
 
 /// Reads rows, keyed by segment number, with one column read per segment.
@@ -121,23 +121,23 @@ pub(super) async fn from_segments(
             Ok::<_, Error>((number, batches))
         }
     });
-    let read: Vec<(usize, Vec<SegmentBatch>)> = stream::iter(reads)
+    let segment_batches: Vec<(usize, Vec<SegmentBatch>)> = stream::iter(reads)
         .buffered(SEGMENT_CONCURRENCY)
         .try_collect()
         .await?;
-    let mut fetched = FetchedRows::default();
-    for (number, batches) in read {
+    let mut fetched_rows = FetchedRows::default();
+    for (number, batches) in segment_batches {
         for SegmentBatch { rows, batch } in batches {
             for at in 0..rows.len() {
                 if let Some(row) = rows.number(at) {
-                    let position = (fetched.batches.len(), at);
-                    fetched.rows.insert((number, row), position);
+                    let position = (fetched_rows.batches.len(), at);
+                    fetched_rows.rows.insert((number, row), position);
                 }
             }
-            fetched.batches.push(batch);
+            fetched_rows.batches.push(batch);
         }
     }
-    Ok(fetched)
+    Ok(fetched_rows)
 }
 
 async fn read_rows(
@@ -146,14 +146,14 @@ async fn read_rows(
     attrs: &[AttrId],
     with_id: bool,
 ) -> Result<Vec<SegmentBatch>> {
-    let read = async {
+    let read_result = async {
         let batches = reader
             .columns(attrs, with_id, Some(rows.into()), &Purpose::Rows, Ok)
             .await?;
         batches.try_collect().await
     };
-    let read: Result<_> = read.await;
-    read.map_err(|error| with_segment_context(error, reader.segment()))
+    let read_result: Result<_> = read_result.await;
+    read_result.map_err(|error| with_segment_context(error, reader.segment()))
 }
 
 /// Builds the result rows.
@@ -162,8 +162,8 @@ pub(super) async fn rows(
     query: &Arc<BoundQuery>,
     winners: Winners,
 ) -> Result<Vec<Row>> {
-    let (winners, fetched) = match winners {
-        Winners::Fetched(winners, fetched) => (page(query, winners), fetched),
+    let (winners, fetched_rows) = match winners {
+        Winners::Fetched(winners, fetched_rows) => (page(query, winners), fetched_rows),
         Winners::Ranked(winners) => {
             let winners = page(query, winners);
             let columns = result_columns(query);
@@ -176,19 +176,19 @@ pub(super) async fn rows(
                     rows.entry(segment).or_default().push(row);
                 }
             }
-            let fetched = if attrs.is_empty() && !with_id {
+            let fetched_rows = if attrs.is_empty() && !with_id {
                 FetchedRows::default()
             } else {
                 let _work = Box::pin(reserve_memory(source, &rows)).await?;
                 from_segments(source, rows, &attrs, with_id).await?
             };
-            (winners, fetched)
+            (winners, fetched_rows)
         }
     };
     let (source, query) = (source.clone(), Arc::clone(query));
     let compute = Arc::clone(&source.compute);
-    let bytes = input_bytes(&source, &query, &winners, &fetched)?;
-    let work = move || build_rows(&source, &query, &winners, &fetched);
+    let bytes = input_bytes(&source, &query, &winners, &fetched_rows)?;
+    let work = move || build_rows(&source, &query, &winners, &fetched_rows);
     compute.run_sized(bytes, work).await?
 }
 
@@ -215,7 +215,7 @@ fn input_bytes(
     source: &Source,
     query: &BoundQuery,
     winners: &[Winner],
-    fetched: &FetchedRows,
+    fetched_rows: &FetchedRows,
 ) -> Result<u64> {
     if query.is_bare() && source.work.is_none() {
         return Ok(size_of_val(winners) as u64);
@@ -230,8 +230,8 @@ fn input_bytes(
             Ok(rows::row_bytes(source.tail.chunks[chunk].rows(), row))
         }
         RowAddress::Segment { segment, row } => {
-            let (batch, at) = fetched.batch_position(segment, row)?;
-            Ok(rows::row_bytes(&fetched.batches[batch], at))
+            let (batch, at) = fetched_rows.batch_position(segment, row)?;
+            Ok(rows::row_bytes(&fetched_rows.batches[batch], at))
         }
     });
     weights.sum()
@@ -258,7 +258,7 @@ fn build_rows(
     source: &Source,
     query: &BoundQuery,
     winners: &[Winner],
-    fetched: &FetchedRows,
+    fetched_rows: &FetchedRows,
 ) -> Result<Vec<Row>> {
     let mut rows = Vec::with_capacity(winners.len());
     // Per source batch: the index of each winner and its offset in the batch.
@@ -275,12 +275,12 @@ fn build_rows(
                 included_attributes(query, source.tail.chunks[chunk].rows(), row)
             }
             RowAddress::Segment { segment, row } => {
-                let (number, row) = fetched.batch_position(segment, row)?;
+                let (number, row) = fetched_rows.batch_position(segment, row)?;
                 positions
                     .entry((false, number))
                     .or_default()
                     .push((at, row as u32));
-                included_attributes(query, &fetched.batches[number], row)
+                included_attributes(query, &fetched_rows.batches[number], row)
             }
         };
         rows.push(Row {
@@ -299,13 +299,13 @@ fn build_rows(
         return Ok(rows);
     }
     for ((in_tail, number), positions) in positions {
-        let chosen: Vec<u32> = positions.iter().map(|(_, row)| *row).collect();
+        let chosen_rows: Vec<u32> = positions.iter().map(|(_, row)| *row).collect();
         let batch = if in_tail {
             rows::align(source.tail.chunks[number].rows(), &source.schema)?
         } else {
-            fetched.batches[number].clone()
+            fetched_rows.batches[number].clone()
         };
-        let mut batch = rows::take_rows(&batch, &chosen)?;
+        let mut batch = rows::take_rows(&batch, &chosen_rows)?;
         if let Some(texts) = &source.texts {
             let addresses = positions.iter().map(|(at, _)| winners[*at].address);
             batch = texts.with_scores(&addresses.collect::<Vec<_>>(), &batch)?;
@@ -389,12 +389,12 @@ pub(super) async fn documents(
             documents_in_segment(reader.clone(), Arc::clone(live), ids, attrs)
         })
         .collect();
-    let read: Vec<Vec<SegmentBatch>> = stream::iter(reads)
+    let segment_batches: Vec<Vec<SegmentBatch>> = stream::iter(reads)
         .buffered(SEGMENT_CONCURRENCY)
         .try_collect()
         .await?;
     let mut documents = HashMap::new();
-    for SegmentBatch { batch, .. } in read.into_iter().flatten() {
+    for SegmentBatch { batch, .. } in segment_batches.into_iter().flatten() {
         for row in 0..batch.num_rows() {
             let id = rows::id_at(rows::id_column(&batch), row);
             documents.insert(id, batch.slice(row, 1));

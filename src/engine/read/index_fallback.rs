@@ -54,14 +54,14 @@ impl UnreadableIndexes {
     }
 
     /// Takes the recorded errors, one per segment.
-    fn take(&self) -> Vec<Error> {
+    fn take_errors(&self) -> Vec<Error> {
         let failures = std::mem::take(&mut *self.0.lock());
         failures.errors.into_values().collect()
     }
 
     /// Reports the recorded indexes as due for repair. Returns whether there were any.
     pub(super) fn report_for_repair(&self, namespace: &Arc<Namespace>, report: ReportDue) -> bool {
-        let errors = self.take();
+        let errors = self.take_errors();
         for error in &errors {
             namespace.shared.report_damage(error);
             report(namespace, DueOnRead::Repair(error));
@@ -126,8 +126,8 @@ mod tests {
         }
         let error = unreadable.or_fall_back(&small, damaged(&small.index.path));
         assert_eq!(error.expect_err("one too many").message(), "damaged");
-        assert_eq!(unreadable.take().len(), 1);
-        assert_eq!(unreadable.take().len(), 0);
+        assert_eq!(unreadable.take_errors().len(), 1);
+        assert_eq!(unreadable.take_errors().len(), 0);
         let gone = crate::segment::missing(&small.index.path);
         let done = unreadable.or_fall_back::<u8>(&small, Err(gone));
         assert_eq!(done.expect("another read"), None);
@@ -146,6 +146,6 @@ mod tests {
         for other in others {
             unreadable.or_fall_back(&one, other).expect_err("an error");
         }
-        assert_eq!(unreadable.take().len(), 0);
+        assert_eq!(unreadable.take_errors().len(), 0);
     }
 }

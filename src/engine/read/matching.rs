@@ -54,23 +54,23 @@ pub(crate) async fn matching_ids(
 ) -> Result<(Vec<DocId>, bool)> {
     let visibility = namespace.visibility(view, cutoffs).await?;
     let source = Source::new(view, visibility, &namespace.shared);
-    let mut smallest = SmallestIds {
+    let mut smallest_ids = SmallestIds {
         ids: Vec::new(),
         max_ids,
         has_more: false,
     };
-    smallest.extend(in_tail(&source, filter).await?);
+    smallest_ids.extend(in_tail(&source, filter).await?);
     let (parts, _) = prune_segments(&source, Some(filter));
     let reads = parts
         .into_iter()
         .map(|(part, verdict)| in_segment(part, filter, verdict));
     let mut segments = stream::iter(reads).buffered(SEGMENT_CONCURRENCY);
     while let Some(ids) = segments.try_next().await? {
-        smallest.extend(ids);
+        smallest_ids.extend(ids);
     }
-    smallest.sort_and_truncate();
+    smallest_ids.sort_and_truncate();
     source.unreadable.report_for_repair(namespace, report);
-    Ok((smallest.ids, smallest.has_more))
+    Ok((smallest_ids.ids, smallest_ids.has_more))
 }
 
 async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
@@ -95,14 +95,14 @@ async fn in_segment(part: Part, filter: &BoundFilter, verdict: Verdict) -> Resul
 }
 
 async fn in_part(mut part: Part, filter: &BoundFilter, verdict: Verdict) -> Result<Vec<DocId>> {
-    let rest = match verdict {
+    let residual_filter = match verdict {
         Verdict::Always => None,
         Verdict::Maybe | Verdict::Never => narrow(&mut part, filter, &[]).await?,
     };
-    let attrs = filter_columns(rest.as_ref()).attrs();
+    let attrs = filter_columns(residual_filter.as_ref()).attrs();
     let live = Arc::clone(&part.live);
     let collect_ids = move |SegmentBatch { rows, batch }: SegmentBatch| {
-        let mask = matching_in_batch(&rows, &batch, &live, rest.as_ref());
+        let mask = matching_in_batch(&rows, &batch, &live, residual_filter.as_ref());
         let column = rows::id_column(&batch);
         Ok(mask
             .iter()

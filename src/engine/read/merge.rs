@@ -35,14 +35,14 @@ pub(super) fn merge_ordered(
     let by_score = matches!(order.by, OrderBy::Score(_));
     let score = |key: &SortKey| key.score().filter(|_| by_score).map(Dist::Score);
     let has_next_page = query.paged && rows.len() == query.wanted();
-    let last = rows.iter().rev().nth(1).filter(|_| has_next_page);
-    let next = last.map(|last| last.key.bytes().into());
+    let last_row = rows.iter().rev().nth(1).filter(|_| has_next_page);
+    let next_key = last_row.map(|last_row| last_row.key.bytes().into());
     let winners = rows.into_iter().map(|ordered| Winner {
         address: ordered.address,
         id: ordered.id,
         dist: score(&ordered.key),
     });
-    (winners.collect(), next)
+    (winners.collect(), next_key)
 }
 
 /// Merges by distance, fetching ids only for segment rows that can still win. Within a segment, ties are broken by row order,
@@ -74,8 +74,8 @@ pub(super) async fn merge_nearest_with_ids(
     } else {
         Vec::new()
     };
-    let resident = attrs.is_empty().then(|| resident_ids(source, &candidates));
-    let (ids, fetched) = match resident.flatten() {
+    let ids_in_memory = attrs.is_empty().then(|| resident_ids(source, &candidates));
+    let (ids, fetched) = match ids_in_memory.flatten() {
         Some(ids) => (ids, FetchedRows::default()),
         None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
     };
@@ -120,11 +120,11 @@ async fn fetch_ids(
     for (_, segment, row) in candidates {
         rows.entry(*segment).or_default().push(*row);
     }
-    let fetched = fetch::with_ids(source, rows, attrs).await?;
+    let fetched_rows = fetch::with_ids(source, rows, attrs).await?;
     let ids = candidates
         .iter()
-        .map(|(_, segment, row)| fetched.id(*segment, *row));
-    Ok((ids.collect::<Result<_>>()?, fetched))
+        .map(|(_, segment, row)| fetched_rows.id(*segment, *row));
+    Ok((ids.collect::<Result<_>>()?, fetched_rows))
 }
 
 /// The distance of the `k`-th nearest row; `None` if there are fewer rows.
@@ -133,10 +133,10 @@ fn kth_distance(
     tail: &[(f64, (DocId, RowAddress))],
     candidates: &[(f64, usize, u32)],
 ) -> Option<f64> {
-    let last = k.checked_sub(1)?;
+    let kth_index = k.checked_sub(1)?;
     let tail = tail.iter().map(|(dist, _)| *dist);
     let mut distances: Vec<f64> = tail
         .chain(candidates.iter().map(|(dist, ..)| *dist))
         .collect();
-    (last < distances.len()).then(|| *distances.select_nth_unstable_by(last, f64::total_cmp).1)
+    (kth_index < distances.len()).then(|| *distances.select_nth_unstable_by(kth_index, f64::total_cmp).1)
 }

@@ -35,10 +35,10 @@ pub(super) async fn run(
     )
     .await?;
     stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
-    let (ranked, next) = match (tail, segments) {
+    let (ranked_rows, next) = match (tail, segments) {
         (tail::TailTop::Nearest(tail), segments) => {
-            let ranked = merge_nearest_with_ids(source, query, tail, segments).await?;
-            (ranked, None)
+            let ranked_rows = merge_nearest_with_ids(source, query, tail, segments).await?;
+            (ranked_rows, None)
         }
         (tail::TailTop::Ordered { best, order, .. }, segments) => {
             let (winners, next) = merge_ordered(query, &order, best, segments);
@@ -46,7 +46,7 @@ pub(super) async fn run(
         }
     };
     Ok(SubqueryOutput {
-        result: fetch::rows(source, query, ranked).await?,
+        result: fetch::rows(source, query, ranked_rows).await?,
         next,
         stats,
     })
@@ -60,19 +60,19 @@ async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Resul
             vector,
             exact,
         } => {
-            let nearest = NearestQuery {
+            let nearest_query = NearestQuery {
                 attribute: *attribute,
                 metric: *metric,
                 vector,
                 count: query.wanted(),
                 exact: *exact,
             };
-            vector::segments::scan(parts, query, nearest).await
+            vector::segments::scan(parts, query, nearest_query).await
         }
         BoundRank::Order(order) => {
-            let scanned = stream::iter(parts)
+            let segment_scans = stream::iter(parts)
                 .map(|(part, verdict)| segment::scan(part, verdict, query, order));
-            scanned.buffered(SEGMENT_CONCURRENCY).try_collect().await
+            segment_scans.buffered(SEGMENT_CONCURRENCY).try_collect().await
         }
     }
 }

@@ -73,7 +73,7 @@ pub(super) async fn run_view(
     }
     let SubqueryOutput {
         result: (found, reports),
-        next,
+        next: next_page,
         stats,
     } = if request.explain {
         let plan = Box::pin(explain::plan::describe(
@@ -91,7 +91,7 @@ pub(super) async fn run_view(
     } else {
         execute::run(namespace, &source, request, subqueries).await?
     };
-    let next = next.map(|place| {
+    let next_page = next_page.map(|place| {
         namespace.cache_past_view(view);
         Cursor {
             namespace: namespace.id(),
@@ -125,7 +125,7 @@ pub(super) async fn run_view(
         reports,
         coverage,
         degraded,
-        next,
+        next: next_page,
         nesting: source.schema.nesting.clone(),
         metric: view.schema.metric,
         next_since: None,

@@ -27,8 +27,8 @@ pub(crate) async fn rebuild_index(
     index: &str,
 ) -> Result<bool> {
     let (namespace, index) = (catalog.require(name).await?, index.to_owned());
-    let rebuilt = async move { maintain::rebuild_if_corrupt(&namespace, &index).await };
-    catalog.shared.run_detached(rebuilt).await
+    let rebuild = async move { maintain::rebuild_if_corrupt(&namespace, &index).await };
+    catalog.shared.run_detached(rebuild).await
 }
 
 /// Writes the newest state's manifest and its advisory copies.
@@ -39,8 +39,8 @@ pub(crate) async fn write_manifest(catalog: &Catalog, name: &NamespaceName) -> R
         return Err(not_found(name));
     }
     let bucket = &*catalog.shared.bucket;
-    let written = manifest::write(bucket, namespace.id(), &namespace.name, &view.state).await?;
-    match written {
+    let write_status = manifest::write(bucket, namespace.id(), &namespace.name, &view.state).await?;
+    match write_status {
         WriteStatus::Done => Ok(()),
         WriteStatus::Diverged => Err(Error::corrupted(format!(
             "the manifest of namespace `{name}` at {} already exists with different contents",

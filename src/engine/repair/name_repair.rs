@@ -18,21 +18,21 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
         )));
     };
     for _ in 0..TRIES_MAX {
-        let before = recorded_id(catalog, &name, k - 1).await?;
-        let after = recorded_id(catalog, &name, k + 1).await?;
-        let namespace = match (k.is_multiple_of(2), before, after) {
+        let previous_id = recorded_id(catalog, &name, k - 1).await?;
+        let next_id = recorded_id(catalog, &name, k + 1).await?;
+        let namespace = match (k.is_multiple_of(2), previous_id, next_id) {
             (true, Some(id), _) | (false, _, Some(id)) => Some(id),
             (true, None, _) => None,
             (false, _, None) => find_live_incarnation(catalog, &name, search).await?,
         };
         // Deleted meanwhile: retry with the new drop record.
-        if namespace.is_none() && recorded_id(catalog, &name, k + 1).await? != after {
+        if namespace.is_none() && recorded_id(catalog, &name, k + 1).await? != next_id {
             continue;
         }
         let Some(namespace) = namespace else { break };
         let record = match k.is_multiple_of(2) {
             true => NameRecord::Dropped { namespace },
-            false if before == Some(namespace) => NameRecord::Restored { namespace },
+            false if previous_id == Some(namespace) => NameRecord::Restored { namespace },
             false => NameRecord::Created { namespace },
         };
         name::overwrite_record(&*catalog.shared.bucket, key, &record).await?;
@@ -56,8 +56,8 @@ async fn recorded_id(
     }
     let key = path::name_record(name, k);
     let bytes = catalog.shared.bucket.get(&key).await?.into_bytes();
-    let read = bytes.and_then(|bytes| record::decode::<NameRecord>(&key, &bytes).ok());
-    Ok(read.map(|record| match record {
+    let name_record = bytes.and_then(|bytes| record::decode::<NameRecord>(&key, &bytes).ok());
+    Ok(name_record.map(|record| match record {
         NameRecord::Created { namespace }
         | NameRecord::Dropped { namespace }
         | NameRecord::Restored { namespace } => namespace,
@@ -71,7 +71,7 @@ async fn find_live_incarnation(
     search: bool,
 ) -> Result<Option<NamespaceId>> {
     let bucket = &*catalog.shared.bucket;
-    let (_, hint) = name::look(bucket, name).await?;
+    let (_, hint) = name::find_newest_record(bucket, name).await?;
     if let Some(hint) = hint
         && is_live_under(catalog, name, hint.namespace).await?
     {
@@ -80,17 +80,17 @@ async fn find_live_incarnation(
     if !search {
         return Ok(None);
     }
-    let mut after: Option<String> = None;
+    let mut start_after: Option<String> = None;
     loop {
-        let listed = bucket.list(path::NAMESPACES, after.as_deref(), Some(1));
-        let Some(first) = listed.await?.pop() else {
+        let listing = bucket.list(path::NAMESPACES, start_after.as_deref(), Some(1));
+        let Some(first) = listing.await?.pop() else {
             return Ok(None);
         };
         let id = path::namespace_of(&first.key);
         if is_live_under(catalog, name, id).await? {
             return Ok(Some(id));
         }
-        after = Some(path::end_of(id));
+        start_after = Some(path::end_of(id));
     }
 }
 

@@ -30,13 +30,13 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
     let NameBinding::Live { id, record, .. } = name::resolve(bucket, name).await? else {
         return Err(not_found(name));
     };
-    let mut lost = Vec::new();
+    let mut lost_slots = Vec::new();
     loop {
-        let opened = catalog.open_incarnation(name, id, record).await;
-        let (slot, error) = match opened {
+        let open_result = catalog.open_incarnation(name, id, record).await;
+        let (slot, error) = match open_result {
             Ok(namespace) => match find_hole(catalog, &namespace).await? {
                 Some(slot) => (slot, missing_slot_error(id, slot)),
-                None => return Ok(lost),
+                None => return Ok(lost_slots),
             },
             Err(error) => match damaged_slot(id, &error) {
                 Some(slot) => (slot, error),
@@ -44,12 +44,12 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
             },
         };
         let key = path::slot(id, slot);
-        if lost.contains(&key) || lost.len() == SLOTS_MAX {
+        if lost_slots.contains(&key) || lost_slots.len() == SLOTS_MAX {
             return Err(error);
         }
         replace_slot(catalog, id, slot).await?;
         tracing::warn!(namespace = %name, object_key = %key, "discarded damaged slot and its documents");
-        lost.push(key);
+        lost_slots.push(key);
         // An open handle still reflects the old log.
         if let Some(open) = catalog.get(name) {
             catalog.forget(&open);
@@ -76,35 +76,35 @@ async fn find_hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<Sl
 async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Result<()> {
     let bucket = &*catalog.shared.bucket;
     let key = path::slot(id, slot);
-    let damaged = bucket.get(&key).await?.into_bytes();
-    let loaded = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
-    let newest = loaded.states.map(|(state, _)| state);
-    let first_needed = newest.as_ref().and_then(|newest| newest.blocks.first());
-    if damaged.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
+    let damaged_bytes = bucket.get(&key).await?.into_bytes();
+    let loaded_manifest = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
+    let newest_state = loaded_manifest.states.map(|(state, _)| state);
+    let first_needed = newest_state.as_ref().and_then(|newest_state| newest_state.blocks.first());
+    if damaged_bytes.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
         // A replacement slot would be mistaken for the head of a block.
         return Err(Error::unavailable(format!(
             "object `{key}` was truncated meanwhile: try again"
         )));
     }
-    let header = replacement_header(catalog, id, slot, damaged.as_ref(), newest.as_ref());
+    let header = replacement_header(catalog, id, slot, damaged_bytes.as_ref(), newest_state.as_ref());
     let header = header.await?;
-    let original = damaged.as_ref();
-    let original = original.and_then(|bytes| codec::decode_entry(&key, bytes));
-    let entry = match (header.seq, original) {
+    let slot_bytes = damaged_bytes.as_ref();
+    let original_entry = slot_bytes.and_then(|bytes| codec::decode_entry(&key, bytes));
+    let entry = match (header.seq, original_entry) {
         // This slot is already a replacement.
         (_, Some(lost @ Entry::Lost { .. })) => lost,
         (WalSeq(1), _) => Entry::Init {
-            created_at_ms: newest
+            created_at_ms: newest_state
                 .as_ref()
-                .map_or(header.written_at, |newest| newest.created_at)
+                .map_or(header.written_at, |newest_state| newest_state.created_at)
                 .0,
-            rotation: newest
-                .map(|newest| newest.rotation)
+            rotation: newest_state
+                .map(|newest_state| newest_state.rotation)
                 .filter(|rotation| *rotation != Rotation::default()),
         },
-        (seq, original) => Entry::Lost {
+        (seq, original_entry) => Entry::Lost {
             bytes: header.body_bytes,
-            schema: match original {
+            schema: match original_entry {
                 Some(Entry::Write(write)) => write.schema,
                 _ => replacement_schema(catalog, id, seq).await?,
             },
@@ -112,7 +112,7 @@ async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Res
     };
     let mut body = Body::encode(&entry, &Effects::default())?;
     let bytes = body.seal(&header);
-    match damaged {
+    match damaged_bytes {
         Some(_) => bucket.put(&key, bytes).await?,
         // If another server wins the race, keep its slot.
         None => drop(create_once(bucket, &key, bytes).await?),
@@ -167,14 +167,14 @@ async fn seq_after_neighbour(catalog: &Catalog, id: NamespaceId, slot: SlotName)
     let bucket = &*catalog.shared.bucket;
     let key = path::slot(id, slot);
     let listing = bucket.list(&path::wal_prefix(id), None, None).await?;
-    let before = listing.iter().rfind(|object| object.key < key);
-    let Some(before) = before else {
+    let previous_object = listing.iter().rfind(|object| object.key < key);
+    let Some(previous_object) = previous_object else {
         return Ok(WalSeq(1));
     };
     let header = 0..codec::HEADER_BYTES as u64;
-    let bytes = bucket.get_range(&before.key, header).await?;
+    let bytes = bucket.get_range(&previous_object.key, header).await?;
     let bytes = bytes.into_bytes().unwrap_or_default();
-    Ok(codec::decode_header(&before.key, &bytes)?.seq.next())
+    Ok(codec::decode_header(&previous_object.key, &bytes)?.seq.next())
 }
 
 /// Infers a missing slot's body size: enough to fill its block if the block rotated by size, otherwise 0.
@@ -187,9 +187,9 @@ async fn infer_body_bytes(
     let log = path::wal_prefix(id);
     let (mut slots, mut bytes, mut has_later_block) = (1, 0, false);
     for object in catalog.shared.bucket.list(&log, None, None).await? {
-        let other = path::parse_slot(id, &object.key)?;
-        has_later_block |= other.block > slot.block;
-        if other.block == slot.block {
+        let other_slot = path::parse_slot(id, &object.key)?;
+        has_later_block |= other_slot.block > slot.block;
+        if other_slot.block == slot.block {
             slots += 1;
             bytes += object.size_bytes.saturating_sub(codec::HEADER_BYTES as u64);
         }
@@ -210,8 +210,8 @@ async fn replacement_schema(
     seq: WalSeq,
 ) -> Result<Option<Arc<NamespaceSchema>>> {
     let wal = catalog.shared.wal(id);
-    let before = WalSeq(seq.0.saturating_sub(1));
-    let past = open_log_at(&catalog.shared, &wal, before).await?;
+    let previous_seq = WalSeq(seq.0.saturating_sub(1));
+    let past = open_log_at(&catalog.shared, &wal, previous_seq).await?;
     Ok(past.map(|past| {
         let mut schema = NamespaceSchema::clone(&past.log.state.schema);
         schema.next_attr_id = schema.next_attr_id.saturating_add(RESERVED_ATTRIBUTE_IDS);

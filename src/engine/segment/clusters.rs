@@ -122,9 +122,9 @@ impl SegmentReader {
         // Cache regardless of size: the next query will reuse some of it.
         let piece_bytes = self.index_pieces(&files, &pieces, Admission::Keep).await?;
         let slice = |codes: &Range<u64>| {
-            let at = pieces.partition_point(|piece| piece.end <= codes.start);
-            let offset = |at_byte: u64| (at_byte - pieces[at].start) as usize;
-            piece_bytes[at].slice(offset(codes.start)..offset(codes.end))
+            let piece_index = pieces.partition_point(|piece| piece.end <= codes.start);
+            let offset = |at_byte: u64| (at_byte - pieces[piece_index].start) as usize;
+            piece_bytes[piece_index].slice(offset(codes.start)..offset(codes.end))
         };
         Ok(ranges.iter().map(slice).collect())
     }

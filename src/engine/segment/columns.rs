@@ -51,14 +51,14 @@ impl BatchRows {
         self.len() == 0
     }
 
-    /// The segment row number of batch row `at`.
-    pub fn number(&self, at: usize) -> Option<u32> {
+    /// The segment row number of batch row `index`.
+    pub fn number(&self, index: usize) -> Option<u32> {
         match self {
             Self::Run(run) => {
-                let number = run.start.checked_add(u32::try_from(at).ok()?)?;
-                (number < run.end).then_some(number)
+                let row_number = run.start.checked_add(u32::try_from(index).ok()?)?;
+                (row_number < run.end).then_some(row_number)
             }
-            Self::List(list, part) => list.get(part.clone())?.get(at).copied(),
+            Self::List(list, part) => list.get(part.clone())?.get(index).copied(),
         }
     }
 
@@ -68,16 +68,16 @@ impl BatchRows {
         match self {
             Self::Run(run) => {
                 // Bounded by the run's length, a u32.
-                let middle = run.start + count as u32;
-                let front = run.start..middle;
-                run.start = middle;
-                Self::Run(front)
+                let split_at = run.start + count as u32;
+                let front_range = run.start..split_at;
+                run.start = split_at;
+                Self::Run(front_range)
             }
             Self::List(list, part) => {
-                let middle = part.start + count;
-                let front = part.start..middle;
-                part.start = middle;
-                Self::List(Arc::clone(list), front)
+                let split_at = part.start + count;
+                let front_range = part.start..split_at;
+                part.start = split_at;
+                Self::List(Arc::clone(list), front_range)
             }
         }
     }
@@ -104,8 +104,8 @@ impl SegmentReader {
     /// Streams the ids of all rows without caching them. Errors and cancel safety: as `columns`.
     pub async fn id_columns(&self) -> Result<BoxStream<'static, Result<ArrayRef>>> {
         let ids = |read: SegmentBatch| rows::detached(rows::id_column(&read.batch));
-        let uncached = Purpose::Scan(ScanShare::new(0));
-        self.columns(&[], true, None, &uncached, ids).await
+        let uncached_scan = Purpose::Scan(ScanShare::new(0));
+        self.columns(&[], true, None, &uncached_scan, ids).await
     }
 
     /// Reads attributes of the sorted `rows`, or of all rows, and calls `map_batch` per batch on the compute pool. Results are in

@@ -72,17 +72,17 @@ fn id_test(leaf: &BoundFilter) -> Option<IdTest> {
             operand,
         } => {
             let id = operand_id(operand)?;
-            let before = |or_equal, negated, id| IdTest::Before {
+            let before_test = |or_equal, negated, id| IdTest::Before {
                 id,
                 or_equal,
                 negated,
             };
             Some(match comparison {
                 Comparison::Eq => IdTest::Among(vec![id]),
-                Comparison::Lt => before(false, false, id),
-                Comparison::Lte => before(true, false, id),
-                Comparison::Gt => before(true, true, id),
-                Comparison::Gte => before(false, true, id),
+                Comparison::Lt => before_test(false, false, id),
+                Comparison::Lte => before_test(true, false, id),
+                Comparison::Gt => before_test(true, true, id),
+                Comparison::Gte => before_test(false, true, id),
             })
         }
         BoundFilter::In {

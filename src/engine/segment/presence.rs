@@ -8,7 +8,7 @@ use crate::format::segment::{Footer, Region};
 use crate::types::AttrId;
 
 /// Rows, clusters or blocks that are sampled from a region.
-const SAMPLES: u64 = 16;
+const SAMPLES_PER_REGION: u64 = 16;
 
 /// A segment whose footer is in memory.
 pub struct CachedSegment<'a> {
@@ -54,7 +54,7 @@ impl CachedSegment<'_> {
     pub fn share_in_pieces(&self, region: Region) -> f64 {
         let (reader, footer) = (self.reader, self.footer());
         let sample =
-            |n_items: u64| (0..SAMPLES).map(move |at| (2 * at + 1) * n_items / (2 * SAMPLES));
+            |n_items: u64| (0..SAMPLES_PER_REGION).map(move |at| (2 * at + 1) * n_items / (2 * SAMPLES_PER_REGION));
         let rows = || {
             sample(footer.rows().into())
                 .map(|row| row as u32)

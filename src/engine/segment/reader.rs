@@ -387,8 +387,8 @@ impl SegmentReader {
         let admission = purpose.admission(range.end - range.start);
         let ranges = std::slice::from_ref(&range);
         let bytes = self.0.cache.read(&files.index, ranges, admission).await?;
-        let only = bytes.into_iter().next();
-        only.ok_or_else(|| Error::internal("a single-range read returned no data"))
+        let only_range = bytes.into_iter().next();
+        only_range.ok_or_else(|| Error::internal("a single-range read returned no data"))
     }
 
     /// The bytes needed for these index file ranges that are not in memory.
@@ -442,14 +442,14 @@ impl SegmentReader {
         let (path, location) = (&segment.index.path, segment.footer);
         let cache = &self.0.cache;
         let hash = cache.name_of(segment.index.hash);
-        let cached = if from_disk {
+        let cached_source = if from_disk {
             cache.source(hash, location.offset).await
         } else {
             None
         };
         let (mut lead_bytes, mut is_cached) = (Bytes::new(), true);
-        let bytes = match cached {
-            Some(cached) => cached,
+        let bytes = match cached_source {
+            Some(cached_source) => cached_source,
             None => {
                 let lead = match self.0.bucket.kind() {
                     StoreKind::Http => location.lead.min(location.offset),
@@ -457,11 +457,11 @@ impl SegmentReader {
                     StoreKind::Local | StoreKind::Memory => 0,
                 };
                 let end = location.offset.saturating_add(location.bytes);
-                let fetched = self.0.bucket.get_range(path, location.offset - lead..end);
-                let mut bytes = fetched.await?.into_bytes().ok_or_else(|| missing(path))?;
-                let rest = bytes.split_off(bytes.len().min(lead as usize));
+                let fetched_bytes = self.0.bucket.get_range(path, location.offset - lead..end);
+                let mut bytes = fetched_bytes.await?.into_bytes().ok_or_else(|| missing(path))?;
+                let footer_bytes = bytes.split_off(bytes.len().min(lead as usize));
                 (lead_bytes, is_cached) = (bytes, false);
-                rest
+                footer_bytes
             }
         };
         let (key, object) = (path.clone(), bytes.clone());
@@ -470,12 +470,12 @@ impl SegmentReader {
         if !is_cached {
             cache.keep_source(hash, location.offset, &bytes);
         }
-        let expected = (segment.rows, segment.parquet.bytes);
-        let actual = (u64::from(footer.rows()), footer.parquet_sums().bytes());
-        if expected != actual {
+        let expected_size = (segment.rows, segment.parquet.bytes);
+        let actual_size = (u64::from(footer.rows()), footer.parquet_sums().bytes());
+        if expected_size != actual_size {
             return Err(Error::corrupted(format!(
                 "object `{path}` does not match its segment: expected {} rows and {} bytes of documents, found {} and {}",
-                expected.0, expected.1, actual.0, actual.1
+                expected_size.0, expected_size.1, actual_size.0, actual_size.1
             )));
         }
         let parquet = CachedFile {

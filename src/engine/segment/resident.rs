@@ -42,7 +42,7 @@ pub struct Codes<'a> {
 /// The codes of one segment's vector attribute, once fully loaded.
 #[derive(Debug, Default)]
 pub struct ResidentCodes {
-    whole: Option<[Section; 2]>,
+    whole_sections: Option<[Section; 2]>,
     /// Bytes of codes that searches have scanned, fetched or resident.
     scanned_bytes: AtomicU64,
     is_loading: AtomicBool,
@@ -67,12 +67,12 @@ impl Section {
 impl ResidentCodes {
     /// Whether all codes are in memory.
     pub fn is_whole(&self) -> bool {
-        self.whole.is_some()
+        self.whole_sections.is_some()
     }
 
     /// The codes of a cluster; `None` if they must be fetched.
     pub fn of(&self, clusters: &VectorClusters, cluster: usize) -> Option<Codes<'_>> {
-        let [scan, rows] = self.whole.as_ref()?;
+        let [scan, rows] = self.whole_sections.as_ref()?;
         Some(Codes {
             scan: scan.slice(&clusters.scan_codes(cluster)),
             rows: rows.slice(&clusters.row_codes(cluster)),
@@ -86,8 +86,8 @@ impl ResidentCodes {
 
     /// Whether the codes are resident and hot enough to be worth joining.
     pub fn is_worth_joining(&self) -> bool {
-        let whole = self.whole.iter().flatten();
-        let n_bytes: u64 = whole.map(|section| section.bytes.len() as u64).sum();
+        let whole_sections = self.whole_sections.iter().flatten();
+        let n_bytes: u64 = whole_sections.map(|section| section.bytes.len() as u64).sum();
         self.is_whole() && self.scanned_bytes.load(Ordering::Relaxed) >= JOIN_SCAN_FACTOR * n_bytes
     }
 
@@ -145,9 +145,9 @@ impl SegmentReader {
         if self.resident_ids().is_some() {
             return Ok(());
         }
-        let mut read = self.id_columns().await?;
+        let mut id_columns = self.id_columns().await?;
         let (mut parts, mut n_bytes) = (Vec::<ArrayRef>::new(), 0);
-        while let Some(part) = read.try_next().await? {
+        while let Some(part) = id_columns.try_next().await? {
             n_bytes += part.get_array_memory_size() as u64;
             if n_bytes > cache.codes_room_bytes() / IDS_MEMORY_DIVISOR {
                 return Ok(());
@@ -188,7 +188,7 @@ impl SegmentReader {
         if n_bytes > cache.codes_room_bytes() {
             return Ok(());
         }
-        let read = async {
+        let read_codes = async {
             let files = self.open_cached().await?;
             let [scan, rows] = clusters.codes();
             Ok([
@@ -196,12 +196,12 @@ impl SegmentReader {
                 self.read_section(&files, rows).await?,
             ])
         };
-        let (whole, n_bytes, outcome) = match read.await {
+        let (whole_sections, n_bytes, outcome) = match read_codes.await {
             Ok(sections) => (Some(sections), n_bytes, Ok(())),
             Err(error) => (None, PLACEHOLDER_BYTES, Err(error)),
         };
         let codes = ResidentCodes {
-            whole,
+            whole_sections,
             ..ResidentCodes::default()
         };
         cache.keep_codes(&key, Arc::new(codes), n_bytes);
@@ -220,8 +220,8 @@ impl SegmentReader {
         for start in range.clone().step_by(PART_BYTES as usize) {
             let part = start..range.end.min(start + PART_BYTES);
             let part = std::slice::from_ref(&part);
-            let read = self.index_ranges(files, part, Admission::Bypass).await?;
-            read.iter().for_each(|part| bytes.extend_from_slice(part));
+            let range_bytes = self.index_ranges(files, part, Admission::Bypass).await?;
+            range_bytes.iter().for_each(|part| bytes.extend_from_slice(part));
         }
         Ok(Section {
             start: range.start,

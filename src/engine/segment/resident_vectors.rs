@@ -30,22 +30,22 @@ impl ResidentVectors {
 
     /// Prefetches the vector of a row.
     pub fn prefetch(&self, row: u32) {
-        prefetch(self.stored(row).unwrap_or_default());
+        prefetch(self.stored_bytes(row).unwrap_or_default());
     }
 
     /// The vector of a row, decoded into `scratch` where it is not stored as `f32`; `None` beyond the last row.
     pub fn get<'a>(&'a self, row: u32, scratch: &'a mut Vec<f32>) -> Option<&'a [f32]> {
-        let stored = self.stored(row)?;
+        let stored_bytes = self.stored_bytes(row)?;
         let is_native = cfg!(target_endian = "little") && self.element == VectorElement::F32;
-        if is_native && let Ok(vector) = bytemuck::try_cast_slice(stored) {
+        if is_native && let Ok(vector) = bytemuck::try_cast_slice(stored_bytes) {
             return Some(vector);
         }
         scratch.clear();
-        decode(self.element, stored, scratch);
+        decode(self.element, stored_bytes, scratch);
         Some(scratch)
     }
 
-    fn stored(&self, row: u32) -> Option<&[u8]> {
+    fn stored_bytes(&self, row: u32) -> Option<&[u8]> {
         let start = row as usize * self.row_bytes;
         self.bytes.get(start..start + self.row_bytes)
     }

@@ -33,8 +33,8 @@ impl SegmentReader {
                     location.offset..location.offset.saturating_add(location.bytes),
                 )
             };
-            let read = read_verified(path, get, |bytes| Schedule::decode(path, &location, &bytes));
-            read.await?.found().ok_or_else(|| missing(path))
+            let read_result = read_verified(path, get, |bytes| Schedule::decode(path, &location, &bytes));
+            read_result.await?.found().ok_or_else(|| missing(path))
         };
         self.cached_schedule(path, attr, load).await.map(Some)
     }
@@ -48,9 +48,9 @@ impl SegmentReader {
                 .collect())
         };
         let load = async {
-            let uncached = Purpose::Scan(ScanShare::new(0));
+            let uncached_scan = Purpose::Scan(ScanShare::new(0));
             let batches = self
-                .columns(&[attr], false, None, &uncached, read_times)
+                .columns(&[attr], false, None, &uncached_scan, read_times)
                 .await?;
             let rows: Vec<(Timestamp, u32)> = batches.try_concat().await?;
             self.run(move || Schedule::of_column(rows)).await

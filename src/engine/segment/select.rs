@@ -92,15 +92,15 @@ impl SegmentReader {
         {
             return Ok(Arc::clone(&entry.selected));
         }
-        let selected = Arc::new(Box::pin(self.select_uncached(filter, purpose)).await?);
+        let selection = Arc::new(Box::pin(self.select_uncached(filter, purpose)).await?);
         let entry = CachedFilter {
             filter: filter.clone(),
-            selected: Arc::clone(&selected),
+            selected: Arc::clone(&selection),
         };
         // Charge for two filters (whole and residual) and two bitmaps (all matches and live matches).
-        let n_bytes = (selected.rows.len() / 4 + key.len()) as u64 + 2 * filter.weight();
+        let n_bytes = (selection.rows.len() / 4 + key.len()) as u64 + 2 * filter.weight();
         cache.keep_selected(&key, Arc::new(entry), n_bytes);
-        Ok(selected)
+        Ok(selection)
     }
 
     /// Whether the result of [`Self::select`] is cached.
@@ -124,21 +124,21 @@ impl SegmentReader {
     ) -> Result<FilterResult> {
         let footer = self.footer().await?;
         let n_rows = footer.rows() as usize;
-        let mut evaluated = self
+        let mut leaf_results = self
             .evaluate_id_leaves(&footer, ids::leaves(filter))
             .await?;
-        evaluated.extend(self.evaluate_token_leaves(&footer, filter).await?);
+        leaf_results.extend(self.evaluate_token_leaves(&footer, filter).await?);
         let n_bytes = filter.weight();
         let (filter, segment) = (filter.clone(), Arc::clone(self.segment()));
         let begin = move || {
             let lookup = |attr| footer.indexed(attr);
             let sources = Sources {
                 lookup: &lookup,
-                is_known: &|leaf| evaluated.iter().any(|(evaluated, _)| evaluated == leaf),
+                is_known: &|leaf| leaf_results.iter().any(|(known_leaf, _)| known_leaf == leaf),
             };
             let (by_index, rest) = index::split(&filter, sources);
             let selection = by_index
-                .map(|filter| Selection::new(&filter, n_rows, &segment.stats, &lookup, &evaluated));
+                .map(|filter| Selection::new(&filter, n_rows, &segment.stats, &lookup, &leaf_results));
             (selection, rest)
         };
         let (selection, rest) = self.compute().run_sized(n_bytes, begin).await?;

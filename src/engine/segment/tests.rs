@@ -206,7 +206,7 @@ async fn concurrent_and_repeated_footer_reads_cost_one_request() {
 }
 
 #[tokio::test]
-async fn footer_pushed_out_by_others_is_read_again() {
+async fn evicted_footer_is_read_again() {
     let setup = Setup::new().await;
     let schema = setup.schema.clone();
     let rows = std::slice::from_ref(&setup.rows);

@@ -56,11 +56,11 @@ fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
             }
             BoundFilter::Not(child) => collect(segment, child, into),
             BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
-                let each = BoundFilter::Tokens {
+                let each_token_filter = BoundFilter::Tokens {
                     attr: *attr,
                     test: Arc::new(test.each()),
                 };
-                collect(segment, &each, into);
+                collect(segment, &each_token_filter, into);
             }
             leaf if is_indexed_token_leaf(segment, leaf) && !into.contains(leaf) => {
                 into.push(leaf.clone())
@@ -97,9 +97,9 @@ impl SegmentReader {
         };
         let mut ranges = index.blocks(tokens, prefix);
         ranges.push(index.lengths());
-        let mut read = self.index_pieces(&files, &ranges, Admission::Keep).await?;
-        let lengths = read.pop().unwrap_or_default();
-        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
+        let mut index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let lengths = index_pieces.pop().unwrap_or_default();
+        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         // A few tokens are looked up inline, but a prefix may expand to thousands.
         let weight = |parts: &[(Range<u64>, Bytes)]| match prefix {
             None => 0,
@@ -114,8 +114,8 @@ impl SegmentReader {
         let terms = self.run_sized(n_bytes, find).await?;
         let terms = terms.map_err(|error| self.with_index_context(error))?;
         let ranges = terms.lists();
-        let read = self.index_pieces(&files, &ranges, Admission::Keep).await?;
-        let lists: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
+        let index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let lists: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         let n_bytes = weight(&lists);
         let index = Arc::clone(index);
         let open = move || Postings::open(&index, terms, &lists, lengths);
@@ -142,8 +142,8 @@ impl SegmentReader {
             return Ok(Vec::new());
         };
         let ranges = index.blocks(&[], Some(&prefix));
-        let read = self.index_pieces(&files, &ranges, Admission::Keep).await?;
-        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(read).collect();
+        let index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
+        let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         let terms = self
             .run(move || index.terms(&prefix, &blocks, keep))
             .await?;
@@ -201,7 +201,7 @@ impl SegmentReader {
                 };
                 let postings = self.postings(query).await?;
                 let requires_all = test.requires_all();
-                let matching = move || {
+                let match_rows = move || {
                     if postings.has_text() {
                         postings.matching(requires_all)
                     } else {
@@ -209,7 +209,7 @@ impl SegmentReader {
                     }
                 };
                 let rows = self
-                    .run(matching)
+                    .run(match_rows)
                     .await?
                     .map_err(|error| self.with_index_context(error))?;
                 Ok((leaf, rows))

@@ -105,7 +105,7 @@ struct VectorRanges {
 impl VectorRanges {
     fn locate(footer: &Footer, attr: AttrId, rows: &[u32]) -> Self {
         let pages = footer.vector_pages(attr);
-        let mut located = Self {
+        let mut vector_ranges = Self {
             element: pages.map_or(VectorElement::F32, VectorPages::element),
             rows: Vec::with_capacity(rows.len()),
             ranges: Vec::with_capacity(rows.len()),
@@ -116,12 +116,12 @@ impl VectorRanges {
             .flat_map(|pages| rows.iter().map(move |row| (pages, *row)))
         {
             if let Some((value, range)) = pages.value_of(row).zip(pages.range_of(row)) {
-                located.rows.push(row);
-                located.ranges.push(range);
-                located.checksums.push(pages.check_range(value..value + 1));
+                vector_ranges.rows.push(row);
+                vector_ranges.ranges.push(range);
+                vector_ranges.checksums.push(pages.check_range(value..value + 1));
             }
         }
-        located
+        vector_ranges
     }
 
     fn into_vectors(self, vectors: Vec<Bytes>) -> RowVectors {
@@ -137,9 +137,9 @@ impl SegmentReader {
     /// Errors: as `vectors`, naming the index file if their checksums are unreadable. Cancel safe.
     pub async fn row_vectors(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let files = self.open_cached().await?;
-        let located = VectorRanges::locate(&files.footer, attr, rows);
+        let vector_ranges = VectorRanges::locate(&files.footer, attr, rows);
         let sums = |absent: Vec<usize>| {
-            let checksums = absent.into_iter().map(|at| located.checksums[at].clone());
+            let checksums = absent.into_iter().map(|at| vector_ranges.checksums[at].clone());
             let (reader, files, checksums) = (self, &files, checksums.collect::<Vec<_>>());
             async move {
                 let sums = reader.index_ranges(files, &checksums, Admission::Keep);
@@ -149,17 +149,17 @@ impl SegmentReader {
             }
         };
         let vectors = self
-            .parquet_checksummed(&files, &located.ranges, sums)
+            .parquet_checksummed(&files, &vector_ranges.ranges, sums)
             .await?;
-        Ok(located.into_vectors(vectors))
+        Ok(vector_ranges.into_vectors(vectors))
     }
 
     /// Like `row_vectors`, but reads the enclosing blocks, whose checksums are in the footer.
     pub async fn row_vectors_by_blocks(&self, attr: AttrId, rows: &[u32]) -> Result<RowVectors> {
         let files = self.open_cached().await?;
-        let located = VectorRanges::locate(&files.footer, attr, rows);
-        let vectors = self.parquet_pieces(&files, &located.ranges).await?;
-        Ok(located.into_vectors(vectors))
+        let vector_ranges = VectorRanges::locate(&files.footer, attr, rows);
+        let vectors = self.parquet_pieces(&files, &vector_ranges.ranges).await?;
+        Ok(vector_ranges.into_vectors(vectors))
     }
 
     /// Reads the vector pages that contain a row of `mask` and calls `map_window` per window on the compute pool. Results are in row

@@ -49,8 +49,8 @@ impl SegmentReader {
         let parts = starts.map(|start| async move {
             let part = start..end.min(start + PART_BYTES);
             let ranges = std::slice::from_ref(&part);
-            let read = self.cache().read_blocks(file, ranges, Admission::Keep);
-            drop(read.await?);
+            let read_result = self.cache().read_blocks(file, ranges, Admission::Keep);
+            drop(read_result.await?);
             on_loaded(part.end - part.start);
             Ok(())
         });

@@ -229,7 +229,7 @@ async fn run_that_falls_back_to_the_log_keeps_values_of_every_type() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_row_is_refused_at_once_and_a_new_attribute_keeps_the_order() {
+async fn load_refuses_a_bad_row_at_once_and_keeps_write_order_across_a_schema_change() {
     let engine = loader(memory(), 1);
     let mut load = BulkLoad::new(&engine, &name());
     let one = |row| upsert_json(&json!([row]), None);

@@ -313,7 +313,7 @@ async fn delete_undelete_and_reap_survive_store_faults() {
 }
 
 #[tokio::test]
-async fn grace_counts_from_the_last_deletion() {
+async fn undelete_grace_period_counts_from_the_last_deletion() {
     let dated = Arc::new(DatedBucket::new(
         memory(),
         StoreKind::Http,

@@ -299,12 +299,12 @@ async fn log_of_flushed_blocks_is_truncated_and_a_lagging_engine_opens_again() {
 }
 
 #[tokio::test]
-async fn log_of_a_busy_namespace_is_truncated_an_hour_behind_over_http() {
+async fn log_on_a_remote_store_is_truncated_after_a_one_hour_grace_period() {
     truncates_behind("s3://bucket", 1).await;
 }
 
 #[tokio::test]
-async fn log_on_azure_is_truncated_thirty_hours_behind() {
+async fn log_on_azure_is_truncated_after_a_thirty_hour_grace_period() {
     truncates_behind("az://container", 30).await;
 }
 

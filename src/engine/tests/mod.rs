@@ -497,7 +497,7 @@ async fn refused_first_write_creates_nothing() {
 }
 
 #[tokio::test]
-async fn listing_gives_live_names_in_pages() {
+async fn namespace_listing_returns_live_names_in_pages() {
     let engine = engine_on(memory(), 1);
     for n in 0..7 {
         let name = NamespaceName::parse(&format!("n{n}")).expect("a legal name");

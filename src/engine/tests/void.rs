@@ -65,7 +65,7 @@ async fn broken_hash_chain_behind_a_truncation_reopens_the_log() {
 }
 
 #[tokio::test]
-async fn tail_of_another_schema_behind_a_truncation_counts_as_missing() {
+async fn truncated_tail_slots_with_another_schema_count_as_missing() {
     let fork = Fork::new().await;
     let mut state = fork.states[1].clone();
     // The tail begins after the head.

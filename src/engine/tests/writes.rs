@@ -438,7 +438,7 @@ async fn parts_of_one_request_apply_filters_first_and_deletes_before_patches() {
 }
 
 #[tokio::test]
-async fn create_namespace_says_whether_a_first_write_makes_one() {
+async fn create_namespace_flag_decides_whether_a_first_write_creates_it() {
     let id = |batch: WriteBatch| WriteBatch {
         schema: Some(crate::types::document::SchemaSpec {
             id_kind: Some(crate::types::IdKind::String),

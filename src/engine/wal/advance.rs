@@ -61,8 +61,8 @@ impl Wal {
                     },
                     ReadSlot::Missing { store_date } => {
                         missing_date = store_date;
-                        let fresh = self.is_fresh(proof, store_date);
-                        advance.step(AdvanceEvent::Missing { fresh })
+                        let is_fresh = self.is_fresh(proof, store_date);
+                        advance.step(AdvanceEvent::Missing { fresh: is_fresh })
                     }
                 },
                 AdvanceStep::CheckAnchor(anchor) => {

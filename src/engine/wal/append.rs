@@ -40,7 +40,7 @@ impl Wal {
             body_bytes: body.len() as u64,
             link: self.link_after(state),
         };
-        let mut creates = 0_u32;
+        let mut n_creates = 0_u32;
         let (mut attempts, mut retry_after_ms) = (Attempts::default(), None);
         let mut last_failure: Option<String> = None;
         // The store's time in the `Created` response only: a slot found by reading back may be far behind the newest.
@@ -48,16 +48,16 @@ impl Wal {
         loop {
             let event = match step {
                 AppendStep::Create { slot, nonce } => {
-                    if creates > 0
+                    if n_creates > 0
                         && !self
                             .bucket
                             .back_off(&mut attempts, retry_after_ms.take())
                             .await
                     {
-                        return Err(self.unknown(&facts, last_failure));
+                        return Err(self.unknown_outcome_error(&facts, last_failure));
                     }
                     facts.nonce = nonce;
-                    creates += 1;
+                    n_creates += 1;
                     let key = path::slot(self.id, slot);
                     match self.create_slot(&key, body, &facts).await {
                         Ok(CreateOutcome::Created { store_date }) => {
@@ -74,7 +74,7 @@ impl Wal {
                         }
                         // A rejected first attempt means that nothing was written. A rejected retry says nothing about
                         // earlier attempts.
-                        Err(error @ StoreError::Determinate { .. }) if creates == 1 => {
+                        Err(error @ StoreError::Determinate { .. }) if n_creates == 1 => {
                             return Err(error.into());
                         }
                         Err(error) => {
@@ -101,7 +101,7 @@ impl Wal {
                 }
                 AppendStep::Lost => return Ok(AppendStatus::Lost),
                 AppendStep::Reopen => return Ok(AppendStatus::Reopen),
-                AppendStep::GiveUp => return Err(self.unknown(&facts, last_failure)),
+                AppendStep::GiveUp => return Err(self.unknown_outcome_error(&facts, last_failure)),
             };
             step = append.step(event, self.nonce());
         }
@@ -122,36 +122,36 @@ impl Wal {
         body: &mut codec::Body,
         facts: &SlotHeader,
     ) -> Result<CreateOutcome, StoreError> {
-        let sealing = failpoint::reach(FailPoint::W1);
-        if sealing.before().await.is_some() {
+        let seal_failpoint = failpoint::reach(FailPoint::W1);
+        if seal_failpoint.before().await.is_some() {
             return Err(StoreError::determinate("create", key, "failpoint w1"));
         }
         let bytes = body.seal(facts);
         // Sealing has no response that could be lost.
-        let _ = sealing.after().await;
-        let lost = |_| StoreError::indeterminate("create", key, "failpoint w2");
-        let creating = failpoint::reach(FailPoint::W2);
-        if let Some(injected) = creating.before().await {
-            return Ok(CreateOutcome::Unknown(lost(injected)));
+        let _ = seal_failpoint.after().await;
+        let lost_response = |_| StoreError::indeterminate("create", key, "failpoint w2");
+        let create_failpoint = failpoint::reach(FailPoint::W2);
+        if let Some(injected) = create_failpoint.before().await {
+            return Ok(CreateOutcome::Unknown(lost_response(injected)));
         }
         let outcome = self.bucket.create(key, bytes).await;
-        match creating.after().await {
-            Some(injected) => Ok(CreateOutcome::Unknown(lost(injected))),
+        match create_failpoint.after().await {
+            Some(injected) => Ok(CreateOutcome::Unknown(lost_response(injected))),
             None => outcome,
         }
     }
 
     /// The anchor check of an append.
     async fn prove(&self, anchor: Anchor) -> Result<bool> {
-        let checking = failpoint::reach(FailPoint::W3);
-        if checking.before().await.is_some() {
+        let anchor_failpoint = failpoint::reach(FailPoint::W3);
+        if anchor_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint w3"));
         }
-        let holds = self.anchor_holds(anchor).await?;
-        if checking.after().await.is_some() {
+        let is_anchored = self.anchor_holds(anchor).await?;
+        if anchor_failpoint.after().await.is_some() {
             return Err(Error::unavailable("failpoint w3"));
         }
-        Ok(holds && !failpoint::forces(FailPoint::W4))
+        Ok(is_anchored && !failpoint::forces(FailPoint::W4))
     }
 
     async fn read_nonce(
@@ -161,12 +161,12 @@ impl Wal {
     ) -> AppendEvent {
         let key = path::slot(self.id, slot);
         let header = 0..codec::HEADER_BYTES as u64;
-        let found = match self.bucket.get_range(&key, header).await {
+        let stored_header = match self.bucket.get_range(&key, header).await {
             Ok(GetOutcome::Missing { .. }) => return AppendEvent::SlotMissing,
-            Ok(GetOutcome::Found(found)) => codec::decode_header(&key, &found.bytes),
+            Ok(GetOutcome::Found(object)) => codec::decode_header(&key, &object.bytes),
             Err(error) => Err(error.into()),
         };
-        match found {
+        match stored_header {
             Ok(header) => AppendEvent::SlotFound {
                 nonce: header.nonce,
             },
@@ -181,7 +181,7 @@ impl Wal {
         Nonce(self.entropy.next_u128())
     }
 
-    fn unknown(&self, facts: &SlotHeader, last_failure: Option<String>) -> Error {
+    fn unknown_outcome_error(&self, facts: &SlotHeader, last_failure: Option<String>) -> Error {
         Error::outcome_unknown(format!(
             "commit {} of namespace {} may or may not have happened: {}",
             facts.seq,

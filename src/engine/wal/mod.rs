@@ -108,14 +108,14 @@ impl Wal {
     async fn find_slot(&self, slot: SlotName) -> Result<ReadSlot> {
         let key = path::slot(self.id, slot);
         let decode = |bytes| {
-            let found = codec::decode(&key, &bytes)?;
-            check_location(&key, slot, &found.header)?;
-            Ok(Box::new(found))
+            let decoded_slot = codec::decode(&key, &bytes)?;
+            check_location(&key, slot, &decoded_slot.header)?;
+            Ok(Box::new(decoded_slot))
         };
-        let read = read_verified(&key, || self.bucket.get(&key), decode);
-        Ok(match read.await? {
+        let read_result = read_verified(&key, || self.bucket.get(&key), decode);
+        Ok(match read_result.await? {
             VerifiedRead::Missing { store_date } => ReadSlot::Missing { store_date },
-            VerifiedRead::Found(found) => ReadSlot::Found(found),
+            VerifiedRead::Found(decoded_slot) => ReadSlot::Found(decoded_slot),
         })
     }
 
@@ -132,8 +132,8 @@ impl Wal {
             check_location(&key, slot, &header)?;
             Ok(header)
         };
-        let read = || self.bucket.get_range(&key, 0..codec::HEADER_BYTES as u64);
-        Ok(read_verified(&key, read, decode).await?.found())
+        let get_header = || self.bucket.get_range(&key, 0..codec::HEADER_BYTES as u64);
+        Ok(read_verified(&key, get_header, decode).await?.found())
     }
 
     /// Checks an anchor with a new read.
@@ -147,8 +147,8 @@ impl Wal {
                 .is_some_and(|head| head.nonce == nonce)),
             Anchor::NoManifest => {
                 let prefix = path::manifest_prefix(self.id);
-                let found = self.bucket.list(&prefix, None, Some(1)).await?;
-                Ok(found.is_empty())
+                let listing = self.bucket.list(&prefix, None, Some(1)).await?;
+                Ok(listing.is_empty())
             }
         }
     }

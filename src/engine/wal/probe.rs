@@ -35,8 +35,8 @@ impl Wal {
                         GetOutcome::Found(_) => ProbeEvent::Found,
                         GetOutcome::Missing { store_date } => {
                             missing_date = store_date;
-                            let fresh = self.is_fresh(proof, store_date);
-                            ProbeEvent::Missing { fresh }
+                            let is_fresh = self.is_fresh(proof, store_date);
+                            ProbeEvent::Missing { fresh: is_fresh }
                         }
                     }
                 }

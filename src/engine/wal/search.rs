@@ -37,10 +37,10 @@ impl Wal {
             idx: idx as u32,
             ..head.slot
         };
-        let later = self
+        let later_slot = self
             .bisect(1..state.rotation.slots_max.into(), in_block, &is_early)
             .await?;
-        Ok(later.or(Some(head)))
+        Ok(later_slot.or(Some(head)))
     }
 
     async fn bisect(
@@ -49,16 +49,16 @@ impl Wal {
         slot: impl Fn(u64) -> SlotName + Send,
         is_early: &(impl Fn(&SlotHeader) -> bool + Sync),
     ) -> Result<Option<SlotHeader>> {
-        let mut found = None;
+        let mut last_early = None;
         while !range.is_empty() {
             let middle = range.start.midpoint(range.end);
-            let place = slot(middle);
-            match self.read_header(place).await?.filter(is_early) {
-                Some(header) => (found, range.start) = (Some(header), middle + 1),
+            let middle_slot = slot(middle);
+            match self.read_header(middle_slot).await?.filter(is_early) {
+                Some(header) => (last_early, range.start) = (Some(header), middle + 1),
                 None => range.end = middle,
             }
         }
-        Ok(found)
+        Ok(last_early)
     }
 }
 
@@ -68,7 +68,7 @@ pub struct SlotReader {
     wal: Wal,
     /// The last slot that was fetched.
     last: SlotHeader,
-    fetched: VecDeque<Slot>,
+    fetched_slots: VecDeque<Slot>,
 }
 
 impl SlotReader {
@@ -77,7 +77,7 @@ impl SlotReader {
         Self {
             wal,
             last,
-            fetched: VecDeque::new(),
+            fetched_slots: VecDeque::new(),
         }
     }
 
@@ -95,23 +95,23 @@ impl SlotReader {
                 idx: 0,
             },
         ] {
-            if self.fetched.is_empty() {
+            if self.fetched_slots.is_empty() {
                 self.fetch(first, until).await?;
             }
         }
-        Ok(self.fetched.pop_front())
+        Ok(self.fetched_slots.pop_front())
     }
 
     async fn fetch(&mut self, first: SlotName, until: WalSeq) -> Result<()> {
-        let fitting = (READ_AHEAD_BYTES / self.last.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
-        let count = fitting.min(until.0.saturating_sub(self.last.seq.0)) as u32;
+        let n_fitting = (READ_AHEAD_BYTES / self.last.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
+        let count = n_fitting.min(until.0.saturating_sub(self.last.seq.0)) as u32;
         let reads =
             (first.idx..first.idx + count).map(|idx| self.wal.read_slot(SlotName { idx, ..first }));
         for slot in future::try_join_all(reads).await? {
             match slot.filter(|slot| slot.header.seq == self.last.seq.next()) {
                 Some(slot) => {
                     self.last = slot.header;
-                    self.fetched.push_back(slot);
+                    self.fetched_slots.push_back(slot);
                 }
                 None => break,
             }

@@ -8,7 +8,7 @@ use crate::lsm::entry::Author;
 use crate::types::{NamespaceSchema, WalSeq};
 
 /// The first word of the author that marks an undo.
-const UNDO: &str = "$undo";
+const UNDO_AUTHOR_PREFIX: &str = "$undo";
 
 /// The writes that an undo takes back.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Selection {
         let key = self.key.iter().map(|key| format!(" {key}"));
         let key: String = key.collect();
         Author {
-            key: format!("{UNDO} {} {}{key}", self.since.0, self.until.0).into(),
+            key: format!("{UNDO_AUTHOR_PREFIX} {} {}{key}", self.since.0, self.until.0).into(),
             rows: 0,
             deletes: 0,
         }
@@ -41,7 +41,7 @@ impl Selection {
     /// Parses a mark; `None` for any other author.
     pub(crate) fn from_mark(author: &Author) -> Option<Self> {
         let mut words = author.key.splitn(4, ' ');
-        if author.rows > 0 || author.deletes > 0 || words.next() != Some(UNDO) {
+        if author.rows > 0 || author.deletes > 0 || words.next() != Some(UNDO_AUTHOR_PREFIX) {
             return None;
         }
         Some(Self {
@@ -80,8 +80,8 @@ impl Authors {
 
     /// Attributes the new batches, up to `count`, to the latest request.
     pub(super) fn attribute_batches(&mut self, count: usize) {
-        let newest = self.authors.len().saturating_sub(1);
-        self.by_batch.resize(count, newest);
+        let newest_author = self.authors.len().saturating_sub(1);
+        self.by_batch.resize(count, newest_author);
     }
 
     /// The author of a request, by its number in the group.

@@ -41,18 +41,18 @@ pub(super) async fn write_with_casts(
         attributes: Vec::new(),
         allow_partial: false,
     };
-    let casting = WriteBatch {
+    let cast_batch = WriteBatch {
         casts_lists: true,
         is_derived: true,
         patch_by_filter: Some(every_document),
         ..WriteBatch::clone(batch)
     };
     let request = WriteRequest {
-        batch: Arc::new(casting),
+        batch: Arc::new(cast_batch),
         key: request.key,
     };
-    let written = submit(namespace, request).await;
-    written.map_err(|error| match error.code() {
+    let write_result = submit(namespace, request).await;
+    write_result.map_err(|error| match error.code() {
         Code::ByFilterTooMuch => too_many(namespace, &name, kind),
         _ => error,
     })

@@ -24,9 +24,9 @@ pub(super) async fn commit_group(
     guard: &mut LogGuard<'_>,
     requests: &Arc<[WriteRequest]>,
 ) -> Result<Outcomes> {
-    let mut caught_up = false;
+    let mut is_caught_up = false;
     for _ in 0..limits::LOST_SLOTS_MAX {
-        let log = guard.live().await?;
+        let log = guard.get_live().await?;
         let batch = Id16(namespace.shared.entropy.next_u128());
         let inputs = match gather(namespace, log, requests).await {
             Ok(inputs) => inputs,
@@ -34,19 +34,19 @@ pub(super) async fn commit_group(
                 if !is_missing(&error) {
                     return Err(error);
                 }
-                let newest = guard.catch_up().await?.view;
-                match classify_missing(error, &newest) {
+                let newest_view = guard.catch_up().await?.view;
+                match classify_missing(error, &newest_view) {
                     MissingObject::Lost(damage) => return Err(damage),
                     MissingObject::Replaced(_) => continue,
                 }
             }
         };
         let request_bytes: usize = requests.iter().map(|request| request.batch.bytes).sum();
-        let matched = inputs
-            .matched
+        let matched_bytes = inputs
+            .filter_matches
             .as_ref()
-            .map_or(0, |matched| size_of_val(&matched.deletes[..]));
-        let is_small = request_bytes.saturating_add(inputs.bytes + matched) < POOL_BYTES_MIN;
+            .map_or(0, |matches| size_of_val(&matches.deletes[..]));
+        let is_small = request_bytes.saturating_add(inputs.bytes + matched_bytes) < POOL_BYTES_MIN;
         let requests = Arc::clone(requests);
         let work =
             move |log: &Log| group::evaluate(&log.state, &log.tail, inputs, &requests, batch);
@@ -66,9 +66,9 @@ pub(super) async fn commit_group(
                 Disposition::Refused(_) | Disposition::Unchanged(_) | Disposition::Repeats(_)
             )
         };
-        if !caught_up && dispositions.iter().any(may_be_stale) {
+        if !is_caught_up && dispositions.iter().any(may_be_stale) {
             guard.catch_up().await?;
-            caught_up = true;
+            is_caught_up = true;
             continue;
         }
         let Some(commit) = commit else {

@@ -28,17 +28,17 @@ pub(crate) fn check_first_write(
     let bound = if batch.operations.is_none() {
         bind(&empty, batch, now)?
     } else {
-        let net = fold(&empty, batch, now, |_| Ok(None))?;
-        match net.schema() {
-            Some(schema) => bind(schema, &net.batch, now)?,
-            None => return Ok(Some(net.outcome)),
+        let net_write = fold(&empty, batch, now, |_| Ok(None))?;
+        match net_write.schema() {
+            Some(schema) => bind(schema, &net_write.batch, now)?,
+            None => return Ok(Some(net_write.outcome)),
         }
     };
     let footprint = Footprint {
         rows: bound.ids.len() as u64,
         bytes: rows::logical_bytes(&bound.rows),
     };
-    let quotas = shared.quotas.of(name);
+    let quotas = shared.quotas.for_name(name);
     quotas.check_dimensions(&bound.schema)?;
     quotas.check_growth(Footprint::default(), footprint)?;
     check_level(&bound.schema, shared.options.format_level).map(|()| None)

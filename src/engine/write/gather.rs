@@ -31,7 +31,7 @@ pub(super) struct GroupInputs {
     /// Ids whose documents exceeded the memory budget.
     pub(super) over_budget: BTreeSet<DocId>,
     /// The filter matches of the first request, the only one that can have filters.
-    pub(super) matched: Option<FilterMatches>,
+    pub(super) filter_matches: Option<FilterMatches>,
     /// The first request, if it has already been bound to the state's schema.
     pub(super) bound: Option<BoundWrite>,
     /// Logical bytes of the documents.
@@ -51,9 +51,9 @@ pub(super) struct FilterMatches {
     pub(super) deletes: Vec<DocId>,
     pub(super) patches: Vec<DocId>,
     /// Whether more documents match than one write may change.
-    pub(super) remaining: bool,
+    pub(super) has_remaining_rows: bool,
     /// The reason the request is rejected, if any.
-    pub(super) refused: Option<Error>,
+    pub(super) refusal_error: Option<Error>,
 }
 
 /// The outcome of looking up an id.
@@ -69,7 +69,7 @@ pub(super) enum DocumentLookup {
 
 impl GroupInputs {
     /// Looks up an id that is not in the tail among the documents read from segments.
-    pub(super) fn stored(&self, id: &DocId) -> DocumentLookup {
+    pub(super) fn find_stored(&self, id: &DocId) -> DocumentLookup {
         match self.documents.get(id) {
             Some(document) => DocumentLookup::Document(document.clone()),
             None if self.over_budget.contains(id) => DocumentLookup::OverBudget,
@@ -101,29 +101,29 @@ pub(super) async fn gather(
     if let Some(first) = requests.first().filter(|first| first.batch.is_by_filter()) {
         add_matched(namespace, &mut inputs, log, &view, &first.batch).await?;
     }
-    let named = || Ok(Vec::from_iter(ids_not_in_tail(log, requests, named_ids)?));
-    inputs.allowance = Allowance::read(namespace, log, named).await?;
-    if let Some(matched) = inputs
-        .matched
+    let list_named_ids = || Ok(Vec::from_iter(ids_not_in_tail(log, requests, named_ids)?));
+    inputs.allowance = Allowance::read(namespace, log, list_named_ids).await?;
+    if let Some(filter_matches) = inputs
+        .filter_matches
         .as_ref()
         .filter(|_| inputs.allowance.quotas.limits_size())
     {
         inputs
             .allowance
-            .stored
-            .extend(matched.deletes.iter().chain(&matched.patches).cloned());
+            .stored_ids
+            .extend(filter_matches.deletes.iter().chain(&filter_matches.patches).cloned());
     }
     if log.state.segments.is_empty() {
         return Ok(inputs);
     }
-    let mut to_patch = ids_not_in_tail(log, requests, patched_ids)?;
+    let mut ids_to_patch = ids_not_in_tail(log, requests, patched_ids)?;
     // Documents matched by filters have already been read.
-    to_patch.retain(|id| !inputs.documents.contains_key(id));
-    let mut to_test = ids_not_in_tail(log, requests, condition_ids)?;
-    to_test.retain(|id| !to_patch.contains(id) && !inputs.documents.contains_key(id));
+    ids_to_patch.retain(|id| !inputs.documents.contains_key(id));
+    let mut ids_to_test = ids_not_in_tail(log, requests, condition_ids)?;
+    ids_to_test.retain(|id| !ids_to_patch.contains(id) && !inputs.documents.contains_key(id));
     let all_attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
     let condition_attrs = condition_attributes(&view, requests);
-    for (ids, attrs) in [(to_patch, &all_attrs), (to_test, &condition_attrs)] {
+    for (ids, attrs) in [(ids_to_patch, &all_attrs), (ids_to_test, &condition_attrs)] {
         let ids: Vec<DocId> = ids.into_iter().collect();
         add_documents(namespace, &mut inputs, &view, &ids, attrs).await?;
     }
@@ -142,17 +142,17 @@ async fn add_matched(
     let Ok(bound) = bind::bind(&log.state.schema, batch, inputs.now) else {
         return Ok(());
     };
-    if let Err(refused) = check_unindexed_scan(view, &bound) {
-        inputs.matched = Some(FilterMatches {
-            refused: Some(refused),
+    if let Err(refusal_error) = check_unindexed_scan(view, &bound) {
+        inputs.filter_matches = Some(FilterMatches {
+            refusal_error: Some(refusal_error),
             ..FilterMatches::default()
         });
         inputs.bound = Some(bound);
         return Ok(());
     }
     let cutoffs = Cutoffs::at(&view.schema, inputs.now);
-    let (matched, documents) = match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
-    inputs.matched = Some(matched);
+    let (filter_matches, documents) = match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
+    inputs.filter_matches = Some(filter_matches);
     #[expect(clippy::disallowed_methods, reason = "a sum is the same in any order")]
     let bytes: u64 = documents
         .values()
@@ -172,12 +172,12 @@ async fn match_filters(
     bound: &BoundWrite,
     cutoffs: Cutoffs,
 ) -> Result<(FilterMatches, Documents)> {
-    let mut matched = FilterMatches::default();
+    let mut filter_matches = FilterMatches::default();
     let mut documents = Documents::default();
     let limits = namespace.shared.options.write_limits;
     let mut budget = limits.stored_bytes;
     if let Some(cutoff) = batch.purge.and_then(|purge| purge.cutoff(&view.schema)) {
-        (matched.deletes, matched.remaining) = purge::due_ids(namespace, log, view, cutoff).await?;
+        (filter_matches.deletes, filter_matches.has_remaining_rows) = purge::due_ids(namespace, log, view, cutoff).await?;
     }
     if let (Some(filter), Some(delete)) = (&bound.delete_filter, &batch.delete_by_filter) {
         let max_rows = limits.delete_by_filter_rows;
@@ -195,19 +195,19 @@ async fn match_filters(
             maintain::on_read,
         )
         .await?;
-        let fit = ids
+        let fitting_ids = ids
             .iter()
             .take_while(|id| try_spend(&mut budget, id_bytes(id)));
-        let n_fit = fit.count();
-        let exceeded = ExceededLimit::detect(has_more, n_fit < ids.len());
+        let n_fit = fitting_ids.count();
+        let exceeded_limit = ExceededLimit::detect(has_more, n_fit < ids.len());
         ids.truncate(n_fit);
-        if let Some(exceeded) = exceeded
+        if let Some(exceeded_limit) = exceeded_limit
             && !delete.allow_partial
         {
-            matched.refused = Some(exceeded.refusal("delete_by_filter", max_rows, limits));
-            return Ok((matched, Documents::default()));
+            filter_matches.refusal_error = Some(exceeded_limit.refusal("delete_by_filter", max_rows, limits));
+            return Ok((filter_matches, Documents::default()));
         }
-        (matched.deletes, matched.remaining) = (ids, exceeded.is_some());
+        (filter_matches.deletes, filter_matches.has_remaining_rows) = (ids, exceeded_limit.is_some());
     }
     if let (Some((filter, patch)), Some(patch_request)) =
         (&bound.patch_filter, &batch.patch_by_filter)
@@ -219,7 +219,7 @@ async fn match_filters(
             cutoffs
         };
         // Over-fetch: the ids just deleted no longer count and may be the smallest.
-        let fetch_limit = max_rows.saturating_add(matched.deletes.len());
+        let fetch_limit = max_rows.saturating_add(filter_matches.deletes.len());
         let (mut ids, mut has_more) = read::matching_ids(
             namespace,
             view,
@@ -229,24 +229,24 @@ async fn match_filters(
             maintain::on_read,
         )
         .await?;
-        ids.retain(|id| matched.deletes.binary_search(id).is_err());
+        ids.retain(|id| filter_matches.deletes.binary_search(id).is_err());
         has_more |= ids.len() > max_rows;
         ids.truncate(max_rows);
-        let fitting = read_within_budget(namespace, log, view, &ids, &patch.rows, budget).await?;
-        let n_fit = fitting.0;
-        documents = fitting.1;
-        let exceeded = ExceededLimit::detect(has_more, n_fit < ids.len());
+        let fitting_documents = read_within_budget(namespace, log, view, &ids, &patch.rows, budget).await?;
+        let n_fit = fitting_documents.0;
+        documents = fitting_documents.1;
+        let exceeded_limit = ExceededLimit::detect(has_more, n_fit < ids.len());
         ids.truncate(n_fit);
-        if let Some(exceeded) = exceeded
+        if let Some(exceeded_limit) = exceeded_limit
             && !patch_request.allow_partial
         {
-            matched.refused = Some(exceeded.refusal("patch_by_filter", max_rows, limits));
-            return Ok((matched, Documents::default()));
+            filter_matches.refusal_error = Some(exceeded_limit.refusal("patch_by_filter", max_rows, limits));
+            return Ok((filter_matches, Documents::default()));
         }
-        matched.patches = ids;
-        matched.remaining |= exceeded.is_some();
+        filter_matches.patches = ids;
+        filter_matches.has_remaining_rows |= exceeded_limit.is_some();
     }
-    Ok((matched, documents))
+    Ok((filter_matches, documents))
 }
 
 /// Returns how many of these documents fit in `budget` bytes once patched, and those of them that are stored in segments.
@@ -261,32 +261,32 @@ async fn read_within_budget(
     let patch_bytes = rows::logical_bytes(patch);
     let attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
     let mut n_fit = 0;
-    let mut fitting = Documents::default();
+    let mut fitting_documents = Documents::default();
     for ids in ids.chunks(read::ids_at_once(view)) {
-        let mut unknown = Vec::new();
+        let mut ids_to_read = Vec::new();
         let mut bytes: HashMap<&DocId, u64> = HashMap::new();
         for id in ids {
             match log.tail.get(id)? {
                 TailLookup::Document(document) => {
                     bytes.insert(id, rows::row_bytes(&document, 0));
                 }
-                TailLookup::Unknown => unknown.push(id.clone()),
+                TailLookup::Unknown => ids_to_read.push(id.clone()),
                 TailLookup::Deleted => {}
             }
         }
-        let mut stored = read::stored_documents(namespace, view, &unknown, &attrs).await?;
+        let mut stored_documents = read::stored_documents(namespace, view, &ids_to_read, &attrs).await?;
         for id in ids {
-            let document = stored.remove_entry(id);
+            let document = stored_documents.remove_entry(id);
             let stored_bytes = document.as_ref().map(|(_, one)| rows::row_bytes(one, 0));
             let bytes = bytes.get(id).copied().or(stored_bytes).unwrap_or(0);
             if !try_spend(&mut budget, bytes.saturating_add(patch_bytes)) {
-                return Ok((n_fit, fitting));
+                return Ok((n_fit, fitting_documents));
             }
-            fitting.extend(document);
+            fitting_documents.extend(document);
             n_fit += 1;
         }
     }
-    Ok((n_fit, fitting))
+    Ok((n_fit, fitting_documents))
 }
 
 /// Reads documents until the memory budget is exhausted.
@@ -317,8 +317,8 @@ async fn add_documents(
 /// `Unavailable` with code `index_building`.
 fn check_unindexed_scan(view: &View, bound: &BoundWrite) -> Result<()> {
     let mut columns = Columns::default();
-    let patched = bound.patch_filter.iter().map(|(filter, _)| filter);
-    for filter in bound.delete_filter.iter().chain(patched) {
+    let patch_filters = bound.patch_filter.iter().map(|(filter, _)| filter);
+    for filter in bound.delete_filter.iter().chain(patch_filters) {
         filter.columns(&mut columns);
     }
     indexing::permit(&view.state, &bound.schema, &columns.attrs, &columns.texts)
@@ -363,9 +363,9 @@ fn named_ids(batch: &WriteBatch) -> Vec<&RawValue> {
 
 /// Subtracts `bytes` from `budget`; `false` if they do not fit.
 fn try_spend(budget: &mut u64, bytes: u64) -> bool {
-    let rest = budget.checked_sub(bytes);
-    *budget = rest.unwrap_or(0);
-    rest.is_some()
+    let remaining_bytes = budget.checked_sub(bytes);
+    *budget = remaining_bytes.unwrap_or(0);
+    remaining_bytes.is_some()
 }
 
 fn id_bytes(id: &DocId) -> u64 {

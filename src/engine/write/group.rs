@@ -90,7 +90,7 @@ pub(super) struct Draft<'a> {
     bound: Option<BoundWrite>,
     schema: Arc<NamespaceSchema>,
     batches: Vec<RecordBatch>,
-    newest: RowMap<DocId, NewestVersion>,
+    newest_versions: RowMap<DocId, NewestVersion>,
     keyed: Vec<(usize, KeyedRequest)>,
     n_requests: usize,
     /// Whether the group began with a cast, which commits alone.
@@ -120,7 +120,7 @@ impl<'a> Draft<'a> {
             bound,
             schema: Arc::clone(&state.schema),
             batches: Vec::new(),
-            newest: RowMap::default(),
+            newest_versions: RowMap::default(),
             keyed: Vec::new(),
             n_requests: 0,
             is_cast: false,
@@ -150,17 +150,17 @@ impl<'a> Draft<'a> {
         if self.state.settings().read_only {
             return Disposition::Refused(read_only());
         }
-        let evaluated = match request.batch.operations {
+        let evaluation = match request.batch.operations {
             Some(_) => self.add_operations(position, &request.batch),
             None => self.add_batch(position, &request.batch),
         };
-        match &evaluated {
+        match &evaluation {
             Ok(Disposition::Applies(outcome)) => self.record_receipt(position, request, outcome),
             Ok(Disposition::Deferred) => self.deferred_keys.push(request.batch.author.clone()),
             _ => {}
         }
-        self.is_purge = request.batch.purge.is_some() && !self.newest.is_empty();
-        evaluated.unwrap_or_else(Disposition::Refused)
+        self.is_purge = request.batch.purge.is_some() && !self.newest_versions.is_empty();
+        evaluation.unwrap_or_else(Disposition::Refused)
     }
 
     fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
@@ -182,18 +182,18 @@ impl<'a> Draft<'a> {
 
     fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
         let now = self.inputs.now;
-        let net = operations::fold(&self.schema, batch, now, |id| self.current(id))?;
-        let Some(schema) = net.schema() else {
-            return Ok(self.unchanged(net.outcome));
+        let net_write = operations::fold(&self.schema, batch, now, |id| self.current(id))?;
+        let Some(schema) = net_write.schema() else {
+            return Ok(self.unchanged(net_write.outcome));
         };
-        let mut bound = bind::bind(schema, &net.batch, now)?;
+        let mut bound = bind::bind(schema, &net_write.batch, now)?;
         bound.schema_changed = bound.schema != *self.schema;
-        let Some(applied) = self.apply_bound(position, &net.batch, bound)? else {
+        let Some(applied) = self.apply_bound(position, &net_write.batch, bound)? else {
             return Ok(Disposition::Deferred);
         };
         Ok(Disposition::Applies(WriteOutcome {
             bytes_written: applied.bytes_written,
-            ..net.outcome
+            ..net_write.outcome
         }))
     }
 
@@ -210,13 +210,13 @@ impl<'a> Draft<'a> {
             return Ok(None);
         };
         let (key_hash, body) = (Id16(key.key), Id16(key.body));
-        let in_group = self.keyed.iter().find(|(_, keyed)| keyed.key == key_hash);
-        if let Some((position, keyed)) = in_group {
+        let group_receipt = self.keyed.iter().find(|(_, keyed)| keyed.key == key_hash);
+        if let Some((position, keyed)) = group_receipt {
             check_body(keyed, body)?;
             return Ok(Some(Disposition::RepeatsInGroup(*position)));
         }
-        let in_log = self.state.keyed.iter().rev();
-        let Some((seq, keyed)) = in_log.into_iter().find(|(_, keyed)| keyed.key == key_hash) else {
+        let log_receipts = self.state.keyed.iter().rev();
+        let Some((seq, keyed)) = log_receipts.into_iter().find(|(_, keyed)| keyed.key == key_hash) else {
             return Ok(None);
         };
         self.state.check_receipt(*seq, keyed)?;
@@ -234,7 +234,7 @@ impl<'a> Draft<'a> {
 
     fn record_receipt(&mut self, position: usize, request: &WriteRequest, outcome: &WriteOutcome) {
         if let Some(key) = request.key {
-            let keyed = KeyedRequest {
+            let receipt = KeyedRequest {
                 key: Id16(key.key),
                 body: Id16(key.body),
                 rows_upserted: outcome.rows_upserted,
@@ -243,7 +243,7 @@ impl<'a> Draft<'a> {
                 rows_remaining: outcome.rows_remaining,
                 bytes_written: outcome.bytes_written,
             };
-            self.keyed.push((position, keyed));
+            self.keyed.push((position, receipt));
         }
     }
 
@@ -257,14 +257,14 @@ impl<'a> Draft<'a> {
         if bound.schema_changed {
             check_level(&bound.schema, self.inputs.format_level)?;
         }
-        let matched = self.inputs.matched.as_ref().filter(|_| position == 0);
-        let changes = Stage::new(self, &bound, batch).run(position, matched)?;
+        let filter_matches = self.inputs.filter_matches.as_ref().filter(|_| position == 0);
+        let changes = Stage::new(self, &bound, batch).run(position, filter_matches)?;
         if self.overwrites_another_key(&changes) {
             return Ok(None);
         }
         let footprint = self.check_quotas(batch, &bound, &changes)?;
         let Changes {
-            newest,
+            newest_versions,
             batches,
             outcome,
         } = changes;
@@ -278,7 +278,7 @@ impl<'a> Draft<'a> {
         }
         (self.n_rows, self.footprint) = (n_rows, footprint);
         self.is_cast = !bound.casts.is_empty();
-        self.newest.extend(newest);
+        self.newest_versions.extend(newest_versions);
         self.batches.extend(batches);
         self.authors.attribute_batches(self.batches.len());
         if bound.schema_changed {
@@ -294,9 +294,9 @@ impl<'a> Draft<'a> {
         reason = "the answer is the same in any order"
     )]
     fn overwrites_another_key(&self, changes: &Changes) -> bool {
-        let mut earlier = changes.newest.keys().filter_map(|id| self.newest.get(id));
+        let mut earlier_versions = changes.newest_versions.keys().filter_map(|id| self.newest_versions.get(id));
         self.authors.has_several_keys()
-            && earlier.any(|version| !self.authors.is_of_latest_key(*version))
+            && earlier_versions.any(|version| !self.authors.is_of_latest_key(*version))
     }
 
     /// Returns the size of the namespace after a request. Errors: `QuotaExceeded`.
@@ -315,10 +315,10 @@ impl<'a> Draft<'a> {
             allowance.quotas.check_dimensions(&bound.schema)?;
         }
         // Soft deletes and expiry rewrite rows, but are ways to make room.
-        let mut patched = batch.patches.iter().flat_map(|patch| &patch.attributes);
+        let mut patched_attributes = batch.patches.iter().flat_map(|patch| &patch.attributes);
         let adds_data = !batch.upserts.is_empty()
             || batch.patch_by_filter.is_some()
-            || patched.any(|(name, _)| !name.starts_with('$'));
+            || patched_attributes.any(|(name, _)| !name.starts_with('$'));
         let mut growth = Growth::from_bytes(if adds_data {
             changes.outcome.bytes_written
         } else {
@@ -326,12 +326,12 @@ impl<'a> Draft<'a> {
         });
         if allowance.quotas.limits_size() {
             let is_row = |version: &NewestVersion| matches!(version, NewestVersion::Row { .. });
-            for (id, version) in &changes.newest {
-                let before = match self.newest.get(id) {
+            for (id, version) in &changes.newest_versions {
+                let did_exist = match self.newest_versions.get(id) {
                     Some(earlier) => is_row(earlier),
                     None => allowance.exists(self.tail, id)?,
                 };
-                growth.count(before, is_row(version));
+                growth.count(did_exist, is_row(version));
             }
         }
         allowance.admit(self.footprint, growth, &bound.schema)
@@ -339,12 +339,12 @@ impl<'a> Draft<'a> {
 
     /// The current document of an id: from this group if it changed the id, otherwise from the state.
     pub(super) fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
-        match self.newest.get(id) {
+        match self.newest_versions.get(id) {
             Some(NewestVersion::Row { batch, row }) => {
                 rows::take_rows(&self.batches[*batch], &[*row]).map(Some)
             }
             Some(NewestVersion::Deleted { .. }) => Ok(None),
-            None => match (self.tail.get(id)?, self.inputs.stored(id)) {
+            None => match (self.tail.get(id)?, self.inputs.find_stored(id)) {
                 (TailLookup::Document(document), _)
                 | (TailLookup::Unknown, DocumentLookup::Document(document)) => Ok(Some(document)),
                 (TailLookup::Unknown, DocumentLookup::OverBudget) => Err(self.too_large()),
@@ -424,36 +424,36 @@ impl<'a> Draft<'a> {
         reason = "what comes out is sorted: rows by place, deletes by author and id"
     )]
     fn effects(&mut self) -> Result<Effects> {
-        let mut chosen: Vec<Vec<u32>> = vec![Vec::new(); self.batches.len()];
-        let mut deleted = Vec::new();
-        for (id, newest) in &self.newest {
-            match newest {
-                NewestVersion::Row { batch, row } => chosen[*batch].push(*row),
+        let mut rows_by_batch: Vec<Vec<u32>> = vec![Vec::new(); self.batches.len()];
+        let mut deleted_ids = Vec::new();
+        for (id, version) in &self.newest_versions {
+            match version {
+                NewestVersion::Row { batch, row } => rows_by_batch[*batch].push(*row),
                 NewestVersion::Deleted { by } => {
-                    deleted.push((self.authors.request_author(*by), id.clone()))
+                    deleted_ids.push((self.authors.request_author(*by), id.clone()))
                 }
             }
         }
         let mut parts = Vec::new();
-        for (at, (batch, mut chosen)) in self.batches.iter().zip(chosen).enumerate() {
-            self.authors.count_rows(at, chosen.len());
-            chosen.sort_unstable();
-            if chosen.len() == batch.num_rows() && !chosen.is_empty() {
+        for (at, (batch, mut batch_rows)) in self.batches.iter().zip(rows_by_batch).enumerate() {
+            self.authors.count_rows(at, batch_rows.len());
+            batch_rows.sort_unstable();
+            if batch_rows.len() == batch.num_rows() && !batch_rows.is_empty() {
                 parts.push(batch.clone());
-            } else if !chosen.is_empty() {
-                parts.push(rows::take_rows(batch, &chosen)?);
+            } else if !batch_rows.is_empty() {
+                parts.push(rows::take_rows(batch, &batch_rows)?);
             }
         }
         let upserts = (!parts.is_empty())
             .then(|| rows::concat(&parts, &self.schema))
             .transpose()?;
-        deleted.sort_unstable();
-        deleted
+        deleted_ids.sort_unstable();
+        deleted_ids
             .iter()
             .for_each(|(by, _)| self.authors.count_delete(*by));
-        let deleted: Vec<DocId> = deleted.into_iter().map(|(_, id)| id).collect();
-        let deletes = match (deleted.is_empty(), self.schema.id_kind) {
-            (false, Some(kind)) => Some(rows::id_array(kind, &deleted)?),
+        let deleted_ids: Vec<DocId> = deleted_ids.into_iter().map(|(_, id)| id).collect();
+        let deletes = match (deleted_ids.is_empty(), self.schema.id_kind) {
+            (false, Some(kind)) => Some(rows::id_array(kind, &deleted_ids)?),
             _ => None,
         };
         Ok(Effects { upserts, deletes })
@@ -487,7 +487,7 @@ pub(super) type Outcomes = Vec<Option<Result<WriteOutcome>>>;
 
 /// Fills in the seq and resolves replays within the group.
 pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes {
-    let applied: Vec<Option<WriteOutcome>> = dispositions
+    let applied_outcomes: Vec<Option<WriteOutcome>> = dispositions
         .iter()
         .map(|disposition| match disposition {
             Disposition::Applies(outcome) => Some(WriteOutcome {
@@ -501,7 +501,7 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
             | Disposition::Deferred => None,
         })
         .collect();
-    let first_applied = applied.iter().position(Option::is_some);
+    let first_applied = applied_outcomes.iter().position(Option::is_some);
     dispositions
         .into_iter()
         .enumerate()
@@ -514,8 +514,8 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
                 Some(Ok(WriteOutcome { seq, ..outcome }))
             }
             Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Some(Ok(outcome)),
-            Disposition::Applies(_) => Some(applied_outcome(&applied, position)),
-            Disposition::RepeatsInGroup(first) => Some(applied_outcome(&applied, first)),
+            Disposition::Applies(_) => Some(applied_outcome(&applied_outcomes, position)),
+            Disposition::RepeatsInGroup(first) => Some(applied_outcome(&applied_outcomes, first)),
             Disposition::Deferred => None,
         })
         .collect()

@@ -84,15 +84,15 @@ pub(crate) fn fold(
     let (cutoffs, mut outcome) = (Cutoffs::at(current, now), WriteOutcome::default());
     for (index, operation) in operations.iter().enumerate() {
         let is_upsert = operation.kind == OperationKind::Upsert;
-        let applied = match raw::lenient_id(folder.validator.schema.id_kind, &operation.document.id)
+        let apply_result = match raw::lenient_id(folder.validator.schema.id_kind, &operation.document.id)
         {
             Ok(id) => {
-                let before = match folder.changes.get(&id) {
+                let old_presence = match folder.changes.get(&id) {
                     Some((presence, _)) => *presence,
                     None if is_upsert => Presence::Missing,
                     None => stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs)),
                 };
-                folder.apply(id, operation, before)
+                folder.apply(id, operation, old_presence)
             }
             Err(error) if is_upsert => Err(invalid(error)),
             Err(_) => Err(OperationFailure::NotFound),
@@ -102,7 +102,7 @@ pub(crate) fn fold(
             OperationKind::Delete => &mut outcome.rows_deleted,
             _ => &mut outcome.rows_patched,
         };
-        match applied {
+        match apply_result {
             Ok(()) => *count.get_or_insert(0) += 1,
             Err(failure) => outcome.failures.push((index, failure)),
         }
@@ -115,9 +115,9 @@ impl Folder<'_> {
         &mut self,
         id: DocId,
         operation: &DocumentOperation,
-        before: Presence,
+        old_presence: Presence,
     ) -> Result<(), OperationFailure> {
-        let (after, change) = match (operation.kind, before) {
+        let (new_presence, change) = match (operation.kind, old_presence) {
             (OperationKind::Upsert, _) | (OperationKind::Patch, Presence::Visible) => {
                 let is_patch = operation.kind == OperationKind::Patch;
                 let attributes = operation.document.attributes.clone();
@@ -125,13 +125,13 @@ impl Folder<'_> {
                     .validator
                     .validate(&id, attributes, is_patch)
                     .map_err(invalid)?;
-                let after = if has_expired(&attributes, self.now) {
+                let new_presence = if has_expired(&attributes, self.now) {
                     Presence::Missing
                 } else {
                     Presence::Visible
                 };
                 (
-                    after,
+                    new_presence,
                     if is_patch {
                         Change::Patch(attributes)
                     } else {
@@ -167,9 +167,9 @@ impl Folder<'_> {
             ) => {
                 earlier.retain(|(name, _)| later.iter().all(|(other, _)| other != name));
                 earlier.extend(later);
-                *presence = after;
+                *presence = new_presence;
             }
-            (_, change) => drop(self.changes.insert(id, (after, change))),
+            (_, change) => drop(self.changes.insert(id, (new_presence, change))),
         }
         Ok(())
     }

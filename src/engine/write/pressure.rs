@@ -28,18 +28,18 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
     if tail_bytes < slow_bytes || max_bytes <= slow_bytes {
         return Pressure::None;
     }
-    let over = tail_bytes - slow_bytes;
+    let excess_bytes = tail_bytes - slow_bytes;
     let ms =
-        (u128::from(DELAY_MS_MAX) * u128::from(over) / u128::from(max_bytes - slow_bytes)) as u64;
+        (u128::from(DELAY_MS_MAX) * u128::from(excess_bytes) / u128::from(max_bytes - slow_bytes)) as u64;
     Pressure::Delay { ms }
 }
 
 /// The write delay for `n_small` small segments. Never rejects: merges may be blocked by a corrupt segment, which no flush
 /// repairs.
 fn backlog_delay_ms(n_small: usize, max_segments: usize) -> u64 {
-    let slow = max_segments.max(1).saturating_mul(2);
-    let over = n_small.saturating_sub(slow).min(slow) as u64;
-    DELAY_MS_MAX * over / slow as u64
+    let slow_segments = max_segments.max(1).saturating_mul(2);
+    let excess_segments = n_small.saturating_sub(slow_segments).min(slow_segments) as u64;
+    DELAY_MS_MAX * excess_segments / slow_segments as u64
 }
 
 /// The write delay due to the merge backlog, milliseconds.

@@ -17,7 +17,7 @@ pub(super) struct Allowance {
     /// The size; 0 unless a quota limits it.
     pub(super) footprint: Footprint,
     /// The ids that the commit may touch and that segments hold.
-    pub(super) stored: BTreeSet<DocId>,
+    pub(super) stored_ids: BTreeSet<DocId>,
 }
 
 /// The effect of a write on a namespace's size.
@@ -36,7 +36,7 @@ impl Allowance {
         log: &Log,
         ids: impl FnOnce() -> Result<Vec<DocId>> + Send,
     ) -> Result<Self> {
-        let quotas = namespace.shared.quotas.of(&namespace.name);
+        let quotas = namespace.shared.quotas.for_name(&namespace.name);
         let mut allowance = Self {
             quotas,
             ..Self::default()
@@ -51,7 +51,7 @@ impl Allowance {
                 let documents =
                     Box::pin(read::stored_documents(namespace, &view, ids, &[])).await?;
                 allowance
-                    .stored
+                    .stored_ids
                     .extend(ids.iter().filter(|id| documents.contains_key(*id)).cloned());
             }
         }
@@ -63,7 +63,7 @@ impl Allowance {
         Ok(match tail.get(id)? {
             TailLookup::Document(_) => true,
             TailLookup::Deleted => false,
-            TailLookup::Unknown => self.stored.contains(id),
+            TailLookup::Unknown => self.stored_ids.contains(id),
         })
     }
 
@@ -77,11 +77,11 @@ impl Allowance {
         if growth.bytes > 0 {
             self.quotas.check_dimensions(schema)?;
         }
-        let after = Footprint {
+        let new_footprint = Footprint {
             rows: (before.rows + growth.added_rows).saturating_sub(growth.removed_rows),
             bytes: before.bytes + growth.bytes,
         };
-        self.quotas.check_growth(before, after).map(|()| after)
+        self.quotas.check_growth(before, new_footprint).map(|()| new_footprint)
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn replace(
     let bytes_written = effects.upserts.as_ref().map_or(0, rows::logical_bytes);
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
-        let log = guard.live().await?;
+        let log = guard.get_live().await?;
         maintain::check_writable(namespace, &log.state)?;
         if !is_current(log, base_view, &ids) {
             return Ok(None);
@@ -104,20 +104,20 @@ pub(crate) async fn replace(
 
 /// Whether the tail proves that no entry since `base_view` has changed the schema, the configuration or one of `ids`.
 fn is_current(log: &Log, base_view: &View, ids: &[DocId]) -> bool {
-    let flushed = log.state.flushed_seq;
+    let flushed_seq = log.state.flushed_seq;
     // A bulk load that was claimed at `read` is flushed up to it, and adds rows.
-    let is_in_tail = flushed < base_view.seq || flushed == base_view.state.flushed_seq;
-    let touched = log
+    let is_in_tail = flushed_seq < base_view.seq || flushed_seq == base_view.state.flushed_seq;
+    let touched_ids = log
         .tail
         .view(log.state.seq)
         .touched
         .between(base_view.seq, log.state.seq);
-    let mut touched = touched.iter().flat_map(|(_, ids)| rows::ids_of(ids));
+    let mut touched_ids = touched_ids.iter().flat_map(|(_, ids)| rows::ids_of(ids));
     is_in_tail
         && log.state.schema == base_view.schema
         // A merge that replaces another stops it with a key of the configuration.
         && log.state.config == base_view.state.config
-        && !touched.any(|id| ids.binary_search(&id).is_ok())
+        && !touched_ids.any(|id| ids.binary_search(&id).is_ok())
 }
 
 fn encode(

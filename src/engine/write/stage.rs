@@ -27,7 +27,7 @@ pub(super) enum NewestVersion {
 /// The changes of one request.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    pub(super) newest: RowMap<DocId, NewestVersion>,
+    pub(super) newest_versions: RowMap<DocId, NewestVersion>,
     /// Rows to append to the group's.
     pub(super) batches: Vec<RecordBatch>,
     pub(super) outcome: WriteOutcome,
@@ -67,13 +67,13 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Computes the changes. `matched` holds the request's filter matches.
+    /// Computes the changes. `filter_matches` holds the request's filter matches.
     ///
     /// Filters first, deletes before patches; then operations on ids, which are distinct.
     pub(super) fn run(
         mut self,
         position: usize,
-        matched: Option<&FilterMatches>,
+        filter_matches: Option<&FilterMatches>,
     ) -> Result<Changes> {
         self.position = position;
         let (request, bound) = (self.request, self.bound);
@@ -81,46 +81,46 @@ impl<'a> Stage<'a> {
         outcome.rows_upserted = request.is_upserting().then_some(0);
         outcome.rows_patched = request.is_patching().then_some(0);
         outcome.rows_deleted = request.is_deleting().then_some(0);
-        self.apply_filters(matched)?;
+        self.apply_filters(filter_matches)?;
         let patches = bound.patches.ids.iter().zip(0..).zip(&request.patches);
         let patches = patches.map(|((id, row), new)| (id.clone(), row, Some(new)));
         let condition = bound.patch_condition.as_ref();
-        let patched = self.apply_patches(patches, &bound.patches, condition)?;
-        let upserted = self.applying_upserts()?;
-        let deleted = self.applying_deletes()?;
+        let patched_rows = self.apply_patches(patches, &bound.patches, condition)?;
+        let upserted_rows = self.applying_upserts()?;
+        let deleted_ids = self.applying_deletes()?;
         // Recorded last, so that no operation on ids sees another's change.
-        self.record_patched(patched);
-        self.record_upserted(upserted);
-        self.record_deleted(deleted);
+        self.record_patched(patched_rows);
+        self.record_upserted(upserted_rows);
+        self.record_deleted(deleted_ids);
         Ok(self.changes)
     }
 
-    fn apply_filters(&mut self, matched: Option<&FilterMatches>) -> Result<()> {
+    fn apply_filters(&mut self, filter_matches: Option<&FilterMatches>) -> Result<()> {
         if !self.request.is_by_filter() {
             return Ok(());
         }
-        let matched = matched.ok_or_else(|| Error::internal("write filters were not evaluated"))?;
-        if let Some(error) = &matched.refused {
+        let filter_matches = filter_matches.ok_or_else(|| Error::internal("write filters were not evaluated"))?;
+        if let Some(error) = &filter_matches.refusal_error {
             return Err(error.duplicate());
         }
-        self.changes.outcome.rows_remaining = matched.remaining;
-        self.record_deleted(matched.deletes.clone());
+        self.changes.outcome.rows_remaining = filter_matches.has_remaining_rows;
+        self.record_deleted(filter_matches.deletes.clone());
         let Some((_, patch)) = &self.bound.patch_filter else {
             return Ok(());
         };
-        let patches = matched.patches.iter().map(|id| (id.clone(), 0, None));
-        let patched = self.apply_patches(patches, patch, None)?;
-        self.record_patched(patched);
+        let patches = filter_matches.patches.iter().map(|id| (id.clone(), 0, None));
+        let patched_rows = self.apply_patches(patches, patch, None)?;
+        self.record_patched(patched_rows);
         Ok(())
     }
 
     /// The document of an id as this request sees it.
     fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
-        let document = match self.changes.newest.get(id) {
+        let document = match self.changes.newest_versions.get(id) {
             Some(NewestVersion::Deleted { .. }) => None,
             Some(NewestVersion::Row { batch, row }) => {
-                let at = batch.checked_sub(self.draft.n_batches());
-                let batch = at.and_then(|at| self.changes.batches.get(at));
+                let own_batch_index = batch.checked_sub(self.draft.n_batches());
+                let batch = own_batch_index.and_then(|own_batch_index| self.changes.batches.get(own_batch_index));
                 let batch = batch
                     .ok_or_else(|| Error::internal("a staged row refers to a missing batch"))?;
                 Some(rows::take_rows(batch, &[*row])?)
@@ -152,18 +152,18 @@ impl<'a> Stage<'a> {
         let Some(condition) = &self.bound.upsert_condition else {
             return Ok(all_rows.collect());
         };
-        let mut applying = Vec::new();
+        let mut applying_rows = Vec::new();
         for (row, id) in all_rows.zip(&self.bound.ids) {
-            let new = self.request.upserts.get(row as usize);
+            let new_document = self.request.upserts.get(row as usize);
             let applies = match self.current(id)? {
                 None => true,
-                Some(current) => condition.holds(&current, new, &self.bound.schema)?,
+                Some(current) => condition.holds(&current, new_document, &self.bound.schema)?,
             };
             if applies {
-                applying.push(row);
+                applying_rows.push(row);
             }
         }
-        Ok(applying)
+        Ok(applying_rows)
     }
 
     /// The ids of deletes that apply: all without a condition, present or not.
@@ -171,15 +171,15 @@ impl<'a> Stage<'a> {
         let Some(condition) = &self.bound.delete_condition else {
             return Ok(self.bound.deletes.clone());
         };
-        let mut applying = Vec::new();
+        let mut applying_ids = Vec::new();
         for id in &self.bound.deletes {
             if let Some(current) = self.current(id)?
                 && self.holds(Some(condition), &current, None)?
             {
-                applying.push(id.clone());
+                applying_ids.push(id.clone());
             }
         }
-        Ok(applying)
+        Ok(applying_ids)
     }
 
     /// Patches the existing documents whose condition holds. Returns whole rows, so that log replay needs no earlier versions.
@@ -189,29 +189,29 @@ impl<'a> Stage<'a> {
         patches: &BoundPatches,
         condition: Option<&BoundCondition>,
     ) -> Result<Option<(Vec<DocId>, RecordBatch)>> {
-        let (mut ids, mut currents, mut patch_rows) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut ids, mut current_rows, mut patch_rows) = (Vec::new(), Vec::new(), Vec::new());
         for (id, row, new) in candidates {
             if let Some(current) = self.current(&id)?
                 && self.holds(condition, &current, new)?
             {
                 ids.push(id);
-                currents.push(current);
+                current_rows.push(current);
                 patch_rows.push(row);
             }
         }
         if ids.is_empty() {
             return Ok(None);
         }
-        let currents = match self.bound.casts.as_slice() {
-            [] => rows::concat(&currents, &self.bound.schema)?,
+        let current_rows = match self.bound.casts.as_slice() {
+            [] => rows::concat(&current_rows, &self.bound.schema)?,
             casts => {
-                let currents = rows::concat(&currents, self.draft.schema())?;
-                rows::cast(&currents, casts, &self.bound.schema)?
+                let current_rows = rows::concat(&current_rows, self.draft.schema())?;
+                rows::cast(&current_rows, casts, &self.bound.schema)?
             }
         };
-        let patched = rows::overlay(&currents, &patches.rows, &patches.given, &patch_rows)?;
+        let patched_rows = rows::overlay(&current_rows, &patches.rows, &patches.given, &patch_rows)?;
         for (row, id) in ids.iter().enumerate() {
-            let bytes = rows::row_bytes(&patched, row);
+            let bytes = rows::row_bytes(&patched_rows, row);
             if bytes > limits::DOCUMENT_BYTES_MAX as u64 {
                 return Err(Error::invalid(format!(
                     "document `{id}`: a document has at most {} bytes, found {bytes} after its patch",
@@ -219,7 +219,7 @@ impl<'a> Stage<'a> {
                 )));
             }
         }
-        Ok(Some((ids, patched)))
+        Ok(Some((ids, patched_rows)))
     }
 
     fn record_patched(&mut self, patched: Option<(Vec<DocId>, RecordBatch)>) {
@@ -228,7 +228,7 @@ impl<'a> Stage<'a> {
         };
         let batch = self.push(patched.clone());
         let Changes {
-            newest, outcome, ..
+            newest_versions, outcome, ..
         } = &mut self.changes;
         outcome.rows_patched = Some(outcome.rows_patched.unwrap_or(0) + ids.len() as u64);
         outcome.bytes_written += rows::logical_bytes(&patched);
@@ -236,41 +236,41 @@ impl<'a> Stage<'a> {
             if self.request.return_affected_ids {
                 outcome.patched_ids.push(id.clone());
             }
-            newest.insert(id, NewestVersion::Row { batch, row });
+            newest_versions.insert(id, NewestVersion::Row { batch, row });
         }
     }
 
-    fn record_upserted(&mut self, applying: Vec<u32>) {
+    fn record_upserted(&mut self, applying_rows: Vec<u32>) {
         let batch = self.push(self.bound.rows.clone());
         let Changes {
-            newest, outcome, ..
+            newest_versions, outcome, ..
         } = &mut self.changes;
-        outcome.rows_upserted = self.request.is_upserting().then_some(applying.len() as u64);
-        newest.reserve(applying.len());
-        for row in applying {
+        outcome.rows_upserted = self.request.is_upserting().then_some(applying_rows.len() as u64);
+        newest_versions.reserve(applying_rows.len());
+        for row in applying_rows {
             let id = self.bound.ids[row as usize].clone();
             outcome.bytes_written += rows::row_bytes(&self.bound.rows, row as usize);
             if self.request.return_affected_ids {
                 outcome.upserted_ids.push(id.clone());
             }
-            newest.insert(id, NewestVersion::Row { batch, row });
+            newest_versions.insert(id, NewestVersion::Row { batch, row });
         }
     }
 
     fn record_deleted(&mut self, ids: Vec<DocId>) {
-        let by = self.position;
+        let request_position = self.position;
         let Changes {
-            newest, outcome, ..
+            newest_versions, outcome, ..
         } = &mut self.changes;
         if let Some(rows_deleted) = &mut outcome.rows_deleted {
             *rows_deleted += ids.len() as u64;
         }
-        newest.reserve(ids.len());
+        newest_versions.reserve(ids.len());
         for id in ids {
             if self.request.return_affected_ids {
                 outcome.deleted_ids.push(id.clone());
             }
-            newest.insert(id, NewestVersion::Deleted { by });
+            newest_versions.insert(id, NewestVersion::Deleted { by: request_position });
         }
     }
 

@@ -63,7 +63,7 @@ fn patch_over_the_read_budget_is_too_large_if_first_in_its_group_else_retryable(
 }
 
 #[test]
-fn request_that_writes_nothing_reports_a_position_with_the_writes_that_it_saw() {
+fn no_op_request_reports_a_seq_that_includes_the_writes_it_saw() {
     let at = |seq| WriteOutcome {
         seq: WalSeq(seq),
         ..WriteOutcome::default()

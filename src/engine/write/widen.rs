@@ -9,7 +9,7 @@ use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, Writ
 use crate::types::{NamespaceSchema, Timestamp};
 
 /// The schema change that admits the fractions of a document of `write`; empty if the document is invalid even then.
-pub(crate) fn needed(
+pub(crate) fn required_change(
     schema: &NamespaceSchema,
     write: &WriteBatch,
     document: &Document,
@@ -28,23 +28,23 @@ pub(crate) fn needed(
     if spec.attributes.is_empty() {
         return spec;
     }
-    let wider = applied(schema, &spec);
-    let validated = Validator::new(&wider, write, now).and_then(|mut validator| {
+    let wider_schema = apply_change(schema, &spec);
+    let validation = Validator::new(&wider_schema, write, now).and_then(|mut validator| {
         let id = raw::lenient_id(schema.id_kind, &document.id)?;
         validator.validate(&id, document.attributes.clone(), is_patch)
     });
-    validated.map_or_else(|_| SchemaSpec::default(), |_| spec)
+    validation.map_or_else(|_| SchemaSpec::default(), |_| spec)
 }
 
-/// The types after a change from [`needed`]. Good for validating only: the real change also renumbers the attributes.
-pub(crate) fn applied(schema: &NamespaceSchema, spec: &SchemaSpec) -> NamespaceSchema {
-    let mut wider = schema.clone();
-    for (name, attribute) in &mut wider.attributes {
+/// The types after a change from [`required_change`]. Good for validating only: the real change also renumbers the attributes.
+pub(crate) fn apply_change(schema: &NamespaceSchema, spec: &SchemaSpec) -> NamespaceSchema {
+    let mut wider_schema = schema.clone();
+    for (name, attribute) in &mut wider_schema.attributes {
         if let Some(declared) = spec.attributes.get(name) {
             attribute.kind = declared.kind;
         }
     }
-    wider
+    wider_schema
 }
 
 /// The paths at which a document has a number with a fraction.

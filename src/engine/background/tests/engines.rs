@@ -291,7 +291,7 @@ async fn write_after_a_flush_by_another_node_gets_a_new_hint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_writes_make_a_hint_every_half_interval_at_most() {
+async fn writes_create_at_most_one_dirty_hint_per_half_interval() {
     let store = Store::new();
     let writer = node(&store, 1);
     for n in 0..100_i64 {
@@ -347,7 +347,7 @@ async fn node_with_the_finder_disabled_only_writes_hints() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_hint_is_made_again_by_the_sweep() {
+async fn sweep_recreates_a_lost_dirty_hint() {
     let store = Store::new();
     let writer = node(&store, 1);
     writer.write(1).await;

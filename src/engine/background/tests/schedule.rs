@@ -60,7 +60,7 @@ fn rows_held_in_memory_are_due_without_a_hint() {
 }
 
 #[test]
-fn namespace_has_one_attempt_at_a_time_which_settles_all_earlier_hints() {
+fn namespace_has_one_flush_in_flight_which_settles_all_earlier_hints() {
     let mut schedule = schedule();
     learn(&mut schedule, "a", &[1], 0, 1);
     learn(&mut schedule, "b", &[1, 2], 0, 1);
@@ -130,17 +130,17 @@ fn listed(keys: &[&str]) -> Vec<ListEntry> {
     keys.iter().map(listed).collect()
 }
 
-fn unread(schedule: &Schedule, keys: &[&str]) -> Vec<String> {
+fn hints_to_read(schedule: &Schedule, keys: &[&str]) -> Vec<String> {
     let listed = listed(keys);
-    let unread = schedule.unread(&listed);
-    unread.into_iter().map(|one| one.key.clone()).collect()
+    let hints_to_read = schedule.hints_to_read(&listed);
+    hints_to_read.into_iter().map(|one| one.key.clone()).collect()
 }
 
 #[test]
 fn valid_and_unknown_hints_are_read_once_and_corrupt_ones_twice() {
     let mut schedule = schedule();
     let keys = ["a", "b", "c"];
-    assert_eq!(unread(&schedule, &keys), keys);
+    assert_eq!(hints_to_read(&schedule, &keys), keys);
     learn(&mut schedule, "a", &[1], 0, 1);
     schedule.ignore("b");
     assert!(
@@ -148,7 +148,7 @@ fn valid_and_unknown_hints_are_read_once_and_corrupt_ones_twice() {
         "perhaps the read was cut short"
     );
     assert!(schedule.deletable_hints().is_empty());
-    assert_eq!(unread(&schedule, &keys), ["c"]);
+    assert_eq!(hints_to_read(&schedule, &keys), ["c"]);
     assert!(schedule.record_failed_decode("c"));
     assert_eq!(schedule.deletable_hints(), ["c"]);
 }
@@ -172,5 +172,5 @@ fn number_of_hints_read_in_a_round_is_bounded() {
     let schedule = schedule();
     let keys: Vec<String> = (0..500).map(|n| format!("{n:03}")).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-    assert_eq!(unread(&schedule, &keys).len(), limits::HINTS_READ_MAX);
+    assert_eq!(hints_to_read(&schedule, &keys).len(), limits::HINTS_READ_MAX);
 }

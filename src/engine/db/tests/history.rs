@@ -94,7 +94,7 @@ async fn backup_is_restored_by_another_database() -> Result<()> {
 }
 
 #[tokio::test]
-async fn undo_takes_back_a_period_and_keeps_later_writes() -> Result<()> {
+async fn undo_reverts_writes_in_a_range_and_keeps_later_writes() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     let start = books.describe().await?.seq;
     let mistake = books.write(Write::new().delete([1])).await?.seq;

@@ -154,7 +154,7 @@ async fn query_results_survive_flush_compaction_and_reopening() -> Result<()> {
 }
 
 #[tokio::test]
-async fn dropping_frees_the_engine_and_loses_nothing() -> Result<()> {
+async fn dropping_the_database_handle_frees_the_engine_and_loses_nothing() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let url = dir.path().to_str().expect("UTF-8");
     let db = open(url).await?;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
-    Capture, ContentId, Restarts, Source, Transfer, content_id, for_each_file, lost, read_file,
+    Capture, ContentId, Restarts, Source, Transfer, content_id, for_each_file, lost_file_error, read_file,
 };
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::backup::{Backup, BackupKeys, BackupManifest};
@@ -83,8 +83,8 @@ impl Repository {
             .iter()
             .filter_map(|object| Some(object.key.strip_prefix(&prefix)?.to_owned()))
             .collect();
-        let read = |name: String| async move { (self.record(&name).await, name) };
-        let mut records = stream::iter(names).map(read).buffered(REQUEST_CONCURRENCY);
+        let read_record = |name: String| async move { (self.record(&name).await, name) };
+        let mut records = stream::iter(names).map(read_record).buffered(REQUEST_CONCURRENCY);
         let mut list = BackupList::default();
         while let Some((record, name)) = records.next().await {
             match record {
@@ -139,7 +139,7 @@ impl Repository {
         let checkpoint = self
             .manifest(&key)
             .await?
-            .ok_or_else(|| lost(&key))?
+            .ok_or_else(|| lost_file_error(&key))?
             .checkpoint;
         // A manifest from elsewhere must not lead to objects outside its own folder.
         let files = self.keys.files();
@@ -178,7 +178,7 @@ impl Repository {
 
     async fn verify_file(&self, file: &ObjectRef) -> Result<()> {
         match read_file(&*self.bucket, file).await {
-            Err(error) if is_missing(&error) => Err(lost(&file.path)),
+            Err(error) if is_missing(&error) => Err(lost_file_error(&file.path)),
             read => read.map(drop),
         }
     }
@@ -198,14 +198,14 @@ impl Repository {
             return Err(self.exists_error(name));
         }
         let mut manifests = Vec::new();
-        let written = self
+        let write_result = self
             .write_files(namespace, name, is_full, quota, &mut manifests)
             .await;
-        let committed = match written {
+        let commit_result = match write_result {
             Ok(report) => match self.commit(name, &report.backup).await {
                 // The record may still arrive, so its manifest has to stay.
                 Err(error) if error.kind() == ErrorKind::OutcomeUnknown => return Err(error),
-                committed => committed.map(|()| report),
+                commit_result => commit_result.map(|()| report),
             },
             Err(error) if error.kind() == ErrorKind::OutcomeUnknown => Err(Error::unavailable(
                 format!("backup `{name}` was not created"),
@@ -214,14 +214,14 @@ impl Repository {
             Err(error) => Err(error),
         };
         manifests.retain(|id| {
-            !committed
+            !commit_result
                 .as_ref()
                 .is_ok_and(|report| report.backup.manifest == *id)
         });
         if let Err(error) = self.discard(&manifests).await {
             tracing::warn!(namespace = %self.namespace, error = %error.chain(), "unused backup files are left to the next backup");
         }
-        committed
+        commit_result
     }
 
     /// Writes a manifest and its files, again for each newer checkpoint that a collected file forces. Notes each in `manifests`.
@@ -275,7 +275,7 @@ impl Repository {
             if let Some(base) = base.take()
                 && !self.object_exists(&self.keys.manifest(base)).await?
             {
-                transfer.present.clear();
+                transfer.present_keys.clear();
                 continue;
             }
             if let Some(quota) = quota {
@@ -283,7 +283,7 @@ impl Repository {
                     .await?;
             }
             transfer
-                .present
+                .present_keys
                 .retain(|content, _| contents.contains(content));
             match transfer
                 .run(&self.shared, &capture, &*self.bucket, true)
@@ -293,7 +293,7 @@ impl Repository {
                     return Ok(BackupReport {
                         name: name.to_owned(),
                         backup,
-                        copied_files: transfer.copied.len() as u64,
+                        copied_files: transfer.copied_files.len() as u64,
                         copied_bytes: transfer.copied_bytes(),
                     });
                 }
@@ -313,7 +313,7 @@ impl Repository {
         };
         let files = capture.checkpoint.objects();
         transfer
-            .present
+            .present_keys
             .extend(files.map(|file| (content_id(file), file.path.clone())));
         Ok((transfer, Some(backup.manifest)))
     }
@@ -322,18 +322,18 @@ impl Repository {
     async fn verify_shared(&self, transfer: &mut Transfer, checkpoint: &Checkpoint) -> Result<()> {
         let copy_of = |file: &ObjectRef| {
             Some(ObjectRef {
-                path: transfer.present.get(&content_id(file))?.clone(),
+                path: transfer.present_keys.get(&content_id(file))?.clone(),
                 ..file.clone()
             })
         };
         let copies: Vec<ObjectRef> = checkpoint.objects().filter_map(copy_of).collect();
-        let damaged = Mutex::new(Vec::new());
+        let damaged_files = Mutex::new(Vec::new());
         for_each_file(&self.shared, &copies, &mut Vec::new(), |file| {
-            self.record_if_damaged(file, &damaged)
+            self.record_if_damaged(file, &damaged_files)
         })
         .await?;
-        for content in damaged.into_inner() {
-            transfer.present.remove(&content);
+        for content in damaged_files.into_inner() {
+            transfer.present_keys.remove(&content);
         }
         Ok(())
     }
@@ -390,14 +390,14 @@ impl Repository {
             Err(error) if error.kind() == ErrorKind::Corrupted => None,
             Err(error) => return Err(error),
         };
-        let unknown = |error| {
+        let unknown_outcome = |error| {
             Error::outcome_unknown(format!("backup `{name}` may or may not be deleted"))
                 .with_source(error)
         };
         self.bucket
             .delete(&self.keys.record(name))
             .await
-            .map_err(unknown)?;
+            .map_err(unknown_outcome)?;
         if let Err(error) = self.discard(manifest.as_slice()).await {
             tracing::warn!(namespace = %self.namespace, error = %error.chain(), "files of a deleted backup are left to the next backup");
         }

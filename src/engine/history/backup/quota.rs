@@ -16,9 +16,9 @@ use crate::namespace::HistoryBudget;
 /// The limit on the backups of a name.
 #[derive(Debug, Clone)]
 pub(crate) struct BackupQuota {
-    pub(crate) room: HistoryBudget,
+    pub(crate) history_room: HistoryBudget,
     /// The manifests of the backups that do not count.
-    pub(crate) exempt: Vec<Id16>,
+    pub(crate) exempt_manifests: Vec<Id16>,
 }
 
 impl Repository {
@@ -30,15 +30,15 @@ impl Repository {
         checkpoint: &Checkpoint,
     ) -> Result<()> {
         let listing = self.bucket.list(&self.keys.manifests(), None, None).await?;
-        let mut counted: BTreeSet<String> = listing.into_iter().map(|object| object.key).collect();
-        for id in quota.exempt.iter().chain(own_manifests) {
-            counted.remove(&self.keys.manifest(*id));
+        let mut counted_keys: BTreeSet<String> = listing.into_iter().map(|object| object.key).collect();
+        for id in quota.exempt_manifests.iter().chain(own_manifests) {
+            counted_keys.remove(&self.keys.manifest(*id));
         }
-        let read = |key: String| async move { self.manifest(&key).await };
-        let mut manifests = stream::iter(counted)
-            .map(read)
+        let read_manifest = |key: String| async move { self.manifest(&key).await };
+        let mut manifests = stream::iter(counted_keys)
+            .map(read_manifest)
             .buffered(REQUEST_CONCURRENCY);
-        let mut budget = quota.room.clone();
+        let mut budget = quota.history_room.clone();
         while let Some(manifest) = manifests.next().await {
             match manifest {
                 Ok(Some(manifest)) => budget.add(&manifest.checkpoint.segments),

@@ -14,7 +14,7 @@ use crate::maintain::delete_objects;
 use crate::store::{GetOutcome, ListEntry};
 
 /// Age at which a manifest without a record is abandoned, milliseconds on the store's clock.
-const ABANDONED_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
+const ABANDONED_AGE_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 
 impl Repository {
     /// Runs one pass. It ends early if a backup is created or deleted meanwhile, which runs a pass of its own.
@@ -24,9 +24,9 @@ impl Repository {
         let manifests = self
             .delete_abandoned(self.bucket.list(&self.keys.manifests(), None, None).await?)
             .await?;
-        let read = |key: String| async move { self.manifest(&key).await };
+        let read_manifest = |key: String| async move { self.manifest(&key).await };
         let mut contents = stream::iter(manifests.clone())
-            .map(read)
+            .map(read_manifest)
             .buffered(REQUEST_CONCURRENCY);
         while let Some(manifest) = contents.try_next().await? {
             let Some(manifest) = manifest else {
@@ -76,7 +76,7 @@ impl Repository {
         let mut remaining_keys = Vec::new();
         for manifest in listing {
             if referenced.contains(&manifest.key)
-                || now.0.saturating_sub(manifest.last_modified.0) < ABANDONED_MS
+                || now.0.saturating_sub(manifest.last_modified.0) < ABANDONED_AGE_MS
             {
                 remaining_keys.push(manifest.key)
             } else {

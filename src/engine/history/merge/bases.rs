@@ -60,7 +60,7 @@ impl Bases {
         if is_current {
             Ok(())
         } else {
-            Err(replaced(branch))
+            Err(superseded_error(branch))
         }
     }
 
@@ -121,9 +121,9 @@ impl Bases {
         maintain::change_snapshots(branch, |state| {
             self.confirm(branch, state)?;
             let heads = state.snapshots.keys().filter(|name| is_merge_head(name));
-            let removed = heads.map(|name| (name.clone(), None));
+            let head_removals = heads.map(|name| (name.clone(), None));
             Ok(Some(
-                removed
+                head_removals
                     .chain([(MERGE_BASE.to_owned(), Some(head))])
                     .collect(),
             ))
@@ -187,7 +187,7 @@ pub(super) async fn fence(source: &Arc<Namespace>, (name, _): &Head) -> Result<(
 }
 
 /// The error of a merge that may no longer write.
-pub(super) fn replaced(branch: &Namespace) -> Error {
+pub(super) fn superseded_error(branch: &Namespace) -> Error {
     let message = format!(
         "another merge of branch `{}` has replaced this one: try again",
         branch.name
@@ -212,7 +212,7 @@ fn lineage_key(base: &Snapshot) -> String {
 
 fn check_parent(source: &Namespace, branch: &Namespace, state: &State) -> Result<()> {
     let (from, into) = (&branch.name, &source.name);
-    let actual = match &state.parent {
+    let actual_origin = match &state.parent {
         Some(parent) if parent.namespace == source.id() => return Ok(()),
         Some(parent) if parent.name == into.as_str() => {
             "a branch of a deleted namespace of that name".to_owned()
@@ -221,6 +221,6 @@ fn check_parent(source: &Namespace, branch: &Namespace, state: &State) -> Result
         None => "a namespace that is no branch".to_owned(),
     };
     Err(Error::invalid(format!(
-        "cannot merge `{from}`: expected a branch of `{into}`, found {actual}"
+        "cannot merge `{from}`: expected a branch of `{into}`, found {actual_origin}"
     )))
 }

@@ -25,7 +25,7 @@ impl Changes {
     pub(super) async fn new(branch: &Namespace, views: &[Arc<View>]) -> Result<Self> {
         let (mut states, mut diffs) = (Vec::new(), Vec::new());
         for view in views {
-            states.push(Documents::all(branch, Arc::clone(view)).await?);
+            states.push(Documents::including_hidden(branch, Arc::clone(view)).await?);
         }
         let mut is_direct = states.len() == 2;
         if let Some((head, earlier)) = states.split_last() {
@@ -33,8 +33,8 @@ impl Changes {
                 // A value under a name that was dropped and used again is new, even if it equals the old one.
                 let schema = without_reused_names(&state.view.schema, &head.view.schema);
                 is_direct &= schema == *state.view.schema;
-                let old = state.clone().with_schema(&schema);
-                let diff = Diff::new(old, head.clone(), None).await?;
+                let old_state = state.clone().with_schema(&schema);
+                let diff = Diff::new(old_state, head.clone(), None).await?;
                 diffs.push((diff, VecDeque::new()));
             }
         }
@@ -74,8 +74,8 @@ impl Changes {
                 ids.extend(differences.into_iter().map(|difference| difference.id));
             }
         }
-        let ends = self.diffs.iter().filter_map(|(_, ids)| ids.back());
-        let (end, mut union) = (ends.min().cloned(), BTreeSet::new());
+        let last_ids = self.diffs.iter().filter_map(|(_, ids)| ids.back());
+        let (end, mut union) = (last_ids.min().cloned(), BTreeSet::new());
         for (_, ids) in &mut self.diffs {
             let count = ids.partition_point(|id| Some(id) <= end.as_ref());
             union.extend(ids.drain(..count));

@@ -69,10 +69,10 @@ impl Planner<'_> {
             };
             theirs.as_ref().map_or(Ok(()), check)?;
             // A hidden version arrives if it fits, so that it can be restored. It refuses no merge and adds no attribute.
-            let fits = |fields: &Fields| {
+            let fits_schema = |fields: &Fields| {
                 fields.keys().all(|name| schema.get(name).is_some()) && check(fields).is_ok()
             };
-            let theirs = theirs.or_else(|| self.hidden_version(change, ours.as_ref()).filter(fits));
+            let theirs = theirs.or_else(|| self.hidden_version(change, ours.as_ref()).filter(fits_schema));
             documents.push((change.id.clone(), theirs));
         }
         Ok(Plan {
@@ -98,8 +98,8 @@ impl Planner<'_> {
         versions[0].take_if(|base| is_hidden(base, self.now));
         let theirs = versions.pop().flatten();
         // A version that an unfinished merge may have written is no change of the source.
-        let received = versions.iter().find(|version| version.as_ref() == ours);
-        let shared = received.or(versions.first()).and_then(Option::as_ref);
+        let received_version = versions.iter().find(|version| version.as_ref() == ours);
+        let shared = received_version.or(versions.first()).and_then(Option::as_ref);
         (three_way::resolve(shared, ours, theirs.as_ref()), theirs)
     }
 
@@ -130,13 +130,13 @@ impl Planner<'_> {
         }
         // An attribute that the source has lost is new again if a value arrives, as in a write.
         let names = documents.flat_map(Fields::keys);
-        let missing: BTreeSet<_> = names.filter(|name| self.ours.get(name).is_none()).collect();
-        for name in missing {
+        let missing_names: BTreeSet<_> = names.filter(|name| self.ours.get(name).is_none()).collect();
+        for name in missing_names {
             shared.attributes.remove(&**name);
         }
-        let merged = three_way::merge_schemas(&shared, self.ours, self.theirs())?;
-        bind::check_paths(&merged).map_err(|error| error.within("cannot merge"))?;
-        Ok(merged)
+        let merged_schema = three_way::merge_schemas(&shared, self.ours, self.theirs())?;
+        bind::check_paths(&merged_schema).map_err(|error| error.within("cannot merge"))?;
+        Ok(merged_schema)
     }
 
     fn theirs(&self) -> &NamespaceSchema {

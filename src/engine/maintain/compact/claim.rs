@@ -26,31 +26,31 @@ pub(super) async fn claim_compaction(
     namespace: &Arc<Namespace>,
     scope: CompactionScope,
 ) -> Result<CompactionClaim> {
-    let skipped = unreadable_segments(namespace);
+    let skipped_segments = unreadable_segments(namespace);
     let pick = |state: &State| {
         let policy = namespace.compaction_policy(state);
         match scope {
-            CompactionScope::Due => pick::pick(state, &policy, &skipped),
-            CompactionScope::Small => pick::pick_small(state, &policy, &skipped),
-            CompactionScope::All => pick::pick_all(state, &policy, &skipped),
+            CompactionScope::Due => pick::pick(state, &policy, &skipped_segments),
+            CompactionScope::Small => pick::pick_small(state, &policy, &skipped_segments),
+            CompactionScope::All => pick::pick_all(state, &policy, &skipped_segments),
         }
     };
     let mut guard = namespace.lock_log().await;
-    let mut caught_up = false;
+    let mut is_caught_up = false;
     for _ in 0..limits::LOST_SLOTS_MAX {
-        let log = guard.live().await?;
+        let log = guard.get_live().await?;
         let state = Arc::clone(&log.state);
-        let expired = expired_compaction_claims(namespace, &log.state);
-        if let Some(claim) = expired.first().copied() {
+        let expired_claims = expired_compaction_claims(namespace, &log.state);
+        if let Some(claim) = expired_claims.first().copied() {
             record_revocation(namespace, ClaimKind::Compact, &state);
             append_plain(namespace, &mut guard, Entry::Abort { claim }).await?;
             continue;
         }
         let Some(job) = pick(&state) else {
-            if !state.merging.is_empty() && !caught_up {
+            if !state.merging.is_empty() && !is_caught_up {
                 // Catch up to see the other worker's commit.
                 guard.catch_up().await?;
-                caught_up = true;
+                is_caught_up = true;
                 continue;
             }
             return Ok(if state.merging.is_empty() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
-use super::discarded;
+use super::discarded_error;
 use super::merge::{Input, Output};
 use crate::error::Result;
 use crate::lsm::{Deletions, Entry, MergeInput, Segment, State};
@@ -33,23 +33,23 @@ pub(super) async fn commit_compaction(
     let (mut has_new_deletions, mut attempt, mut last_reason) =
         (false, 0, "no commit was attempted");
     let input_ids = namespace.view().state.merging.get(&claim).cloned();
-    let input_ids = input_ids.ok_or_else(|| discarded(namespace, "its claim was revoked"))?;
+    let input_ids = input_ids.ok_or_else(|| discarded_error(namespace, "its claim was revoked"))?;
     for _ in 0..TRIES_MAX {
         let state = Arc::clone(&namespace.view().state);
         for (id, input_deletions) in input_ids.iter().zip(&mut input_deletions) {
             let live = state.segment(*id);
-            let live = live.ok_or_else(|| discarded(namespace, "an input is gone"))?;
+            let live = live.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
             if live.deletions.generation != input_deletions.0 {
-                let deleted = namespace.read_deletions(live).await;
-                let deleted = deleted.map_err(|error| with_segment_context(error, live))?;
-                *input_deletions = (live.deletions.generation, deleted);
+                let deleted_rows = namespace.read_deletions(live).await;
+                let deleted_rows = deleted_rows.map_err(|error| with_segment_context(error, live))?;
+                *input_deletions = (live.deletions.generation, deleted_rows);
                 has_new_deletions = true;
             }
         }
-        let deleted: Vec<RoaringBitmap> = if has_new_deletions {
+        let deleted_rows: Vec<RoaringBitmap> = if has_new_deletions {
             input_deletions
                 .iter()
-                .map(|(_, deleted)| deleted.clone())
+                .map(|(_, deleted_rows)| deleted_rows.clone())
                 .collect()
         } else {
             Vec::new()
@@ -61,13 +61,13 @@ pub(super) async fn commit_compaction(
                 segment: *id,
                 generation: input_deletions.0,
             });
-        let mut committed = Vec::with_capacity(outputs.len());
+        let mut output_segments = Vec::with_capacity(outputs.len());
         for output in outputs {
-            let newly_deleted = output.part.gone(&deleted);
+            let newly_deleted = output.part.gone(&deleted_rows);
             if newly_deleted.len() < output.segment.rows {
                 let deletions =
                     output_deletions(namespace, claim, &mut attempt, newly_deleted).await?;
-                committed.push(Segment {
+                output_segments.push(Segment {
                     deletions,
                     ..output.segment.clone()
                 });
@@ -76,17 +76,17 @@ pub(super) async fn commit_compaction(
         let entry = Entry::Compact {
             claim,
             inputs: inputs.collect(),
-            outputs: committed,
+            outputs: output_segments,
         };
         match commit_claimed(namespace, claim, entry).await? {
             Ok(state) => return Ok(state),
             Err(reason) => last_reason = reason,
         }
         if !namespace.view().state.claims.contains_key(&claim) {
-            return Err(discarded(namespace, "its claim was revoked"));
+            return Err(discarded_error(namespace, "its claim was revoked"));
         }
     }
-    Err(discarded(namespace, last_reason))
+    Err(discarded_error(namespace, last_reason))
 }
 
 async fn output_deletions(

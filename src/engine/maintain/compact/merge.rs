@@ -10,7 +10,7 @@ use futures::stream::TryStreamExt;
 use roaring::RoaringBitmap;
 
 use super::commit::commit_compaction;
-use super::discarded;
+use super::discarded_error;
 use crate::error::{Error, Result};
 use crate::format::segment::{self as codec, MergePart, MergeSource, SealedSegment};
 use crate::lsm::{Job, Segment, State};
@@ -51,25 +51,25 @@ pub(super) async fn run_claimed_compaction(
     let mut inputs = Vec::with_capacity(job.inputs.len());
     for id in &job.inputs {
         let segment = view.state.segment(*id);
-        let segment = segment.ok_or_else(|| discarded(namespace, "an input is gone"))?;
+        let segment = segment.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
         inputs.push(open_input(namespace, segment).await?);
     }
     let mut outputs: Vec<Output> = Vec::new();
     let began_ms = namespace.shared.clock.monotonic_ms();
     let read: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
     let mut moved_bytes = 0;
-    let planned = plan_outputs(namespace, &inputs).await?;
-    let read_bytes_per_part = read / (planned.len() as u64).max(1);
-    for part in planned {
+    let planned_outputs = plan_outputs(namespace, &inputs).await?;
+    let read_bytes_per_part = read / (planned_outputs.len() as u64).max(1);
+    for part in planned_outputs {
         ensure_active(namespace, claim)?;
-        let sealed = merge_part(namespace, &inputs, &part, view).await?;
+        let sealed_segment = merge_part(namespace, &inputs, &part, view).await?;
         let n = outputs.len() as u32;
-        let segment = upload_segment(namespace, claim, n, sealed, FailPoint::K2).await?;
+        let segment = upload_segment(namespace, claim, n, sealed_segment, FailPoint::K2).await?;
         moved_bytes += read_bytes_per_part + segment.parquet.bytes + segment.index.bytes;
         throttle(namespace, began_ms, moved_bytes).await?;
         outputs.push(Output { segment, part });
     }
-    let removed: u64 = inputs.iter().map(|input| input.deleted.len()).sum();
+    let removed_rows: u64 = inputs.iter().map(|input| input.deleted.len()).sum();
     let metrics = &namespace.shared.metrics.compaction;
     let read = inputs.iter().filter(|input| input.segment.live_rows() > 0);
     metrics
@@ -84,7 +84,7 @@ pub(super) async fn run_claimed_compaction(
     put_manifest(namespace, &state).await;
     clean_log(namespace).await;
     consider_collection(namespace);
-    Ok(removed)
+    Ok(removed_rows)
 }
 
 /// Sleeps until `moved_bytes` bytes since `began_ms` are within the rate limit. Errors: `Unavailable` once the node drains.
@@ -96,16 +96,16 @@ async fn throttle(namespace: &Namespace, began_ms: u64, moved_bytes: u64) -> Res
         biased;
         () = sleep_ms(wait_ms), if wait_ms > 0 => Ok(()),
         () = namespace.shared.shutdown.triggered(), if wait_ms > 0 => {
-            Err(discarded(namespace, "the server is shutting down"))
+            Err(discarded_error(namespace, "the server is shutting down"))
         }
         else => Ok(()),
     }
 }
 
 async fn open_input(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Input> {
-    let deleted = namespace.read_deletions(segment).await;
+    let deleted_rows = namespace.read_deletions(segment).await;
     Ok(Input {
-        deleted: deleted.map_err(|error| with_segment_context(error, segment))?,
+        deleted: deleted_rows.map_err(|error| with_segment_context(error, segment))?,
         reader: namespace.shared.reader(segment).in_background(),
         segment: Arc::clone(segment),
     })
@@ -114,13 +114,13 @@ async fn open_input(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Inp
 /// Fails on shutdown or a revoked claim, since a merge may take minutes.
 fn ensure_active(namespace: &Namespace, claim: WalSeq) -> Result<()> {
     if namespace.shared.shutdown.is_triggered() {
-        return Err(discarded(namespace, "the server is shutting down"));
+        return Err(discarded_error(namespace, "the server is shutting down"));
     }
     let state: &State = &namespace.view().state;
     if state.claims.contains_key(&claim) {
         Ok(())
     } else {
-        Err(discarded(namespace, "its claim was revoked"))
+        Err(discarded_error(namespace, "its claim was revoked"))
     }
 }
 
@@ -145,13 +145,13 @@ async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<Mer
         });
     }
     let parts = policy.parts(rows, bytes);
-    let planned = shared
+    let merge_plan = shared
         .compute
         .run_background(move || codec::plan_merge(&sources, parts))
         .await??;
-    let planned_rows: u64 = planned.iter().map(MergePart::rows).sum();
+    let planned_rows: u64 = merge_plan.iter().map(MergePart::rows).sum();
     if planned_rows == rows {
-        Ok(planned)
+        Ok(merge_plan)
     } else {
         Err(Error::internal(format!(
             "a merge of namespace `{}`: expected {rows} live rows, found {planned_rows}",
@@ -167,7 +167,7 @@ async fn merge_part(
     part: &MergePart,
     view: &View,
 ) -> Result<SealedSegment> {
-    let schema = namespace.shared.options.stored(&view.schema);
+    let schema = namespace.shared.options.stored_schema(&view.schema);
     let attributes = schema.attributes.values();
     let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     let mut batches = Vec::new();
@@ -175,19 +175,19 @@ async fn merge_part(
         if input_rows.is_empty() {
             continue;
         }
-        let read = read_batches(&input.reader, &attrs, input_rows.into()).await;
-        batches.extend(read.map_err(|error| with_segment_context(error, &input.segment))?);
+        let input_batches = read_batches(&input.reader, &attrs, input_rows.into()).await;
+        batches.extend(input_batches.map_err(|error| with_segment_context(error, &input.segment))?);
     }
     let rows = part.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
     let seal = move || codec::seal_with_clusters(&batches, &schema, &shared);
-    let sealed = namespace.shared.compute.run_background(seal).await??;
-    if sealed.rows == rows {
-        Ok(sealed)
+    let sealed_segment = namespace.shared.compute.run_background(seal).await??;
+    if sealed_segment.rows == rows {
+        Ok(sealed_segment)
     } else {
         Err(Error::internal(format!(
             "a merge of namespace `{}`: expected {rows} rows in an output, found {}",
-            namespace.name, sealed.rows
+            namespace.name, sealed_segment.rows
         )))
     }
 }
@@ -218,10 +218,10 @@ async fn read_batches(
     rows: Arc<[u32]>,
 ) -> Result<Vec<RecordBatch>> {
     let purpose = uncached_scan();
-    let read = reader.columns(attrs, true, Some(rows), &purpose, |decoded| {
+    let batch_stream = reader.columns(attrs, true, Some(rows), &purpose, |decoded| {
         Ok(decoded.batch)
     });
-    read.await?.try_collect().await
+    batch_stream.await?.try_collect().await
 }
 
 #[cfg(test)]

@@ -195,7 +195,7 @@ pub(crate) async fn compact(
         // Flush first, so that rows deleted or replaced in the tail are removed too.
         flush(namespace).await?;
     }
-    let before = namespace.current_view().await?.state.segments.len() as u64;
+    let segments_before = namespace.current_view().await?.state.segments.len() as u64;
     let (mut reason, mut removed_rows) = (None, 0);
     for _ in 0..MANUAL_COMPACTIONS_MAX {
         let outcome = {
@@ -226,13 +226,13 @@ pub(crate) async fn compact(
         }
     }
     let now = namespace.shared.clock.monotonic_ms();
-    let earlier = namespace.compactor.take_automatic(now);
+    let recent_merges = namespace.compactor.take_automatic(now);
     Ok(CompactionReport {
-        earlier: earlier.filter(|_| reason.is_none()),
+        earlier: recent_merges.filter(|_| reason.is_none()),
         reason,
         purged_rows: 0,
         removed_rows,
-        segments_before: before,
+        segments_before,
         segments_after: namespace.view().state.segments.len() as u64,
         duration_ms: now.saturating_sub(began_ms),
     })
@@ -264,8 +264,8 @@ async fn compact_next(
         .metrics
         .compaction
         .count(job.reason.name(), outcome.is_ok());
-    let removed = match outcome {
-        Ok(removed) => removed,
+    let removed_rows = match outcome {
+        Ok(removed_rows) => removed_rows,
         Err(error) => {
             span.fail(error.code().name());
             exclude_unreadable(namespace, &error, &view);
@@ -279,10 +279,10 @@ async fn compact_next(
     metrics.merges_total.inc();
     metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
     let (namespace, inputs) = (&namespace.name, job.inputs.len());
-    tracing::debug!(%namespace, inputs, reason = job.reason.name(), removed, "segments merged");
+    tracing::debug!(%namespace, inputs, reason = job.reason.name(), removed = removed_rows, "segments merged");
     Ok(CompactionOutcome::Done {
         reason: job.reason,
-        removed,
+        removed: removed_rows,
     })
 }
 
@@ -291,24 +291,24 @@ fn exclude_unreadable(namespace: &Namespace, error: &Error, view: &View) {
     let shared = &namespace.shared;
     let is_unreadable = error.kind() == ErrorKind::Corrupted || is_missing(error);
     if let Some(segment) = segment_in(error, view).filter(|_| is_unreadable) {
-        let until = shared
+        let until_ms = shared
             .clock
             .monotonic_ms()
             .saturating_add(UNREADABLE_EXCLUSION_MS);
-        namespace.compactor.damaged.lock().insert(segment, until);
+        namespace.compactor.damaged_segments.lock().insert(segment, until_ms);
     }
 }
 
 /// Segments currently excluded as unreadable.
 fn unreadable_segments(namespace: &Namespace) -> BTreeSet<SegmentId> {
     let now = namespace.shared.clock.monotonic_ms();
-    let mut damaged = namespace.compactor.damaged.lock();
-    damaged.retain(|_, until| *until > now);
-    damaged.keys().copied().collect()
+    let mut damaged_segments = namespace.compactor.damaged_segments.lock();
+    damaged_segments.retain(|_, until| *until > now);
+    damaged_segments.keys().copied().collect()
 }
 
 /// The error for a discarded merge.
-fn discarded(namespace: &Namespace, reason: &str) -> Error {
+fn discarded_error(namespace: &Namespace, reason: &str) -> Error {
     Error::unavailable(format!(
         "merge of namespace `{}` was discarded: {reason}",
         namespace.name

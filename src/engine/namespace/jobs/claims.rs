@@ -11,7 +11,7 @@ pub(crate) const CLAIM_TIMEOUT_MS_MAX: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(crate) struct Claims {
     /// Time each active claim was first seen, in monotonic milliseconds. `None` for claims this node abandoned.
-    pub(crate) first_seen: BTreeMap<WalSeq, Option<u64>>,
+    pub(crate) first_seen_by_claim: BTreeMap<WalSeq, Option<u64>>,
     /// Progress at the last revocation.
     progress: u64,
     /// Consecutive revocations without progress.

@@ -13,7 +13,7 @@ use crate::namespace::handle::Namespace;
 use crate::namespace::view::View;
 
 /// Time for which a merge counts as recent, in milliseconds.
-const RECENT_MS: u64 = 60 * 1_000;
+const RECENT_MERGE_AGE_MS: u64 = 60 * 1_000;
 
 /// This node's compaction state for a namespace.
 #[derive(Debug, Default)]
@@ -21,11 +21,11 @@ pub(crate) struct Compactor {
     pub(crate) job: BackgroundJob,
     pub(crate) claims: Mutex<Claims>,
     /// Unreadable segments, and the time until which merges exclude them.
-    pub(crate) damaged: Mutex<BTreeMap<SegmentId, u64>>,
+    pub(crate) damaged_segments: Mutex<BTreeMap<SegmentId, u64>>,
     /// The last reported merge debt, in bytes.
     debt: AtomicU64,
     /// Automatic merges since the last manual compaction.
-    automatic: Mutex<Option<RecentMerges>>,
+    automatic_merges: Mutex<Option<RecentMerges>>,
     /// Number of `CompactionPause` guards.
     pub(crate) pauses: AtomicU64,
 }
@@ -53,32 +53,32 @@ pub(crate) enum CompactionScope {
 impl Compactor {
     /// Makes a previously unreadable segment eligible for merges again.
     pub(crate) fn forget_damaged(&self, segment: SegmentId) {
-        self.damaged.lock().remove(&segment);
+        self.damaged_segments.lock().remove(&segment);
     }
 
     /// Records an automatic merge at monotonic time `now_ms`.
     pub(crate) fn record_automatic(&self, removed: u64, now_ms: u64) {
-        let mut automatic = self.automatic.lock();
-        let before = automatic.as_ref().map_or(0, |earlier| earlier.removed_rows);
-        *automatic = Some(RecentMerges {
-            removed_rows: before.saturating_add(removed),
+        let mut automatic_merges = self.automatic_merges.lock();
+        let earlier_rows = automatic_merges.as_ref().map_or(0, |earlier| earlier.removed_rows);
+        *automatic_merges = Some(RecentMerges {
+            removed_rows: earlier_rows.saturating_add(removed),
             ago_ms: now_ms,
         });
     }
 
     /// Clears the recorded automatic merges, and returns them if the last was recent.
     pub(crate) fn take_automatic(&self, now_ms: u64) -> Option<RecentMerges> {
-        let mut earlier = self.automatic.lock().take()?;
-        earlier.ago_ms = now_ms.saturating_sub(earlier.ago_ms);
-        (earlier.ago_ms <= RECENT_MS).then_some(earlier)
+        let mut recent_merges = self.automatic_merges.lock().take()?;
+        recent_merges.ago_ms = now_ms.saturating_sub(recent_merges.ago_ms);
+        (recent_merges.ago_ms <= RECENT_MERGE_AGE_MS).then_some(recent_merges)
     }
 }
 
 impl Namespace {
     /// The merge that this node should start automatically.
     pub(crate) fn due_compaction(&self, view: &View) -> Option<CompactionScope> {
-        let due = view.due_compaction(&self.shared.options.compaction);
-        due.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
+        let due_compaction = view.due_compaction(&self.shared.options.compaction);
+        due_compaction.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
     }
 
     /// Recomputes the merge debt of a view and updates the gauge.
@@ -98,8 +98,8 @@ impl Namespace {
 
     /// Sets this namespace's share of the merge debt gauge.
     pub(crate) fn set_debt(&self, debt: u64) {
-        let before = self.compactor.debt.swap(debt, Ordering::AcqRel);
+        let previous_debt = self.compactor.debt.swap(debt, Ordering::AcqRel);
         let gauge = &self.shared.metrics.compaction.debt_bytes;
-        gauge.add(debt as i64 - before as i64);
+        gauge.add(debt as i64 - previous_debt as i64);
     }
 }

@@ -16,7 +16,7 @@ struct SuspectFiles {
     /// The suspect index file of each segment.
     pending: BTreeMap<SegmentId, String>,
     /// Files verified as intact, with the expiry of that result in monotonic milliseconds.
-    verified: BTreeMap<SegmentId, (String, u64)>,
+    verified_files: BTreeMap<SegmentId, (String, u64)>,
 }
 
 impl Suspects {
@@ -28,12 +28,12 @@ impl Suspects {
     /// Adds a suspect unless it was recently verified. Returns whether the file is suspect.
     pub(crate) fn add(&self, segment: &Segment, now_ms: u64) -> bool {
         let mut files = self.0.lock();
-        files.verified.retain(|_, (_, until_ms)| *until_ms > now_ms);
+        files.verified_files.retain(|_, (_, until_ms)| *until_ms > now_ms);
         let path = &segment.index.path;
         if files
-            .verified
+            .verified_files
             .get(&segment.id)
-            .is_some_and(|(verified, _)| verified == path)
+            .is_some_and(|(verified_path, _)| verified_path == path)
         {
             return false;
         }
@@ -62,7 +62,7 @@ impl Suspects {
     pub(crate) fn mark_intact_until(&self, segment: &Segment, until_ms: u64) {
         let mut files = self.0.lock();
         files.pending.remove(&segment.id);
-        let verified = (segment.index.path.clone(), until_ms);
-        files.verified.insert(segment.id, verified);
+        let verified_file = (segment.index.path.clone(), until_ms);
+        files.verified_files.insert(segment.id, verified_file);
     }
 }

@@ -66,31 +66,31 @@ impl Ledger {
 
     /// Opens the account of a namespace. It stays in the ledger while a handle holds it.
     pub(crate) fn open(&self, id: NamespaceId, name: &NamespaceName) -> Arc<Account> {
-        let new = || {
+        let new_account = || {
             Arc::new(Account {
                 name: name.clone(),
                 usage: Mutex::default(),
             })
         };
         if self.is_enabled.load(Ordering::Relaxed) {
-            Arc::clone(self.accounts.write().entry(id).or_insert_with(new))
+            Arc::clone(self.accounts.write().entry(id).or_insert_with(new_account))
         } else {
-            new()
+            new_account()
         }
     }
 
     /// Takes the counters that are not 0, and forgets closed namespaces.
     pub(crate) fn take(&self) -> BTreeMap<NamespaceName, Usage> {
-        let mut taken = BTreeMap::<NamespaceName, Usage>::new();
+        let mut usage_by_name = BTreeMap::<NamespaceName, Usage>::new();
         self.accounts.write().retain(|_, account| {
             let is_open = Arc::strong_count(account) > 1;
             let usage = std::mem::take(&mut *account.usage.lock());
             if usage != Usage::default() {
-                taken.entry(account.name.clone()).or_default().add(&usage);
+                usage_by_name.entry(account.name.clone()).or_default().add(&usage);
             }
             is_open
         });
-        taken
+        usage_by_name
     }
 
     /// Adds a store request to the namespace that owns `key`. A query pays for its own, even in the files of a branch's source.

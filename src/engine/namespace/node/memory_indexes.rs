@@ -21,7 +21,7 @@ use crate::store::{Bucket, GetOutcome, Layer, ObjectData, StoreError};
 use crate::types::{NamespaceSchema, ObjectRef};
 
 /// The end of the key of a file in memory. No stored key has it.
-const SUFFIX: &str = ".memory";
+const MEMORY_KEY_SUFFIX: &str = ".memory";
 /// Failed files that are remembered. A forgotten one costs another failed attempt.
 const SUSPECTS_MAX: usize = 1_024;
 /// Repeats of one request, each for at least one more failed file.
@@ -102,7 +102,7 @@ impl MemoryIndexes {
 
     /// Reads a range of a file in memory; `None` for any other key.
     fn read(&self, key: &str, range: &Range<u64>) -> Option<GetOutcome> {
-        if !key.ends_with(SUFFIX) {
+        if !key.ends_with(MEMORY_KEY_SUFFIX) {
             return None;
         }
         let index = self.find(|index| index.file.path == key)?;
@@ -177,9 +177,9 @@ impl NodeState {
         schema: &Arc<NamespaceSchema>,
     ) -> Result<Option<Arc<MemoryIndex>>> {
         let (indexes, original) = (&self.memory_indexes, &segment.index.path);
-        let existing = indexes.find(|index| index.original == *original && index.schema == *schema);
-        if existing.is_some() {
-            return Ok(existing);
+        let existing_index = indexes.find(|index| index.original == *original && index.schema == *schema);
+        if existing_index.is_some() {
+            return Ok(existing_index);
         }
         if let Some(bytes) = self.bucket.get(original).await?.into_bytes() {
             let file = segment.index.clone();
@@ -194,16 +194,16 @@ impl NodeState {
         let documents = documents.ok_or_else(|| missing(key))?;
         let (segment, schema) = (Arc::clone(segment), Arc::clone(schema));
         let build = move || {
-            let built = codec::reindex(&segment, &documents, &schema, &SharedClusters::new())?;
+            let new_index = codec::reindex(&segment, &documents, &schema, &SharedClusters::new())?;
             let original = segment.index.path.clone();
-            let mut file = codec::object_ref(String::new(), &built.index);
+            let mut file = codec::object_ref(String::new(), &new_index.index);
             // Caches rely on a key never having two contents.
-            file.path = format!("{original}.{:032x}{SUFFIX}", file.hash);
+            file.path = format!("{original}.{:032x}{MEMORY_KEY_SUFFIX}", file.hash);
             Ok::<_, Error>(MemoryIndex {
                 original,
                 schema,
                 file,
-                built,
+                built: new_index,
             })
         };
         let index = self.compute.run_background(build).await??;

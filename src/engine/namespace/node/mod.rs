@@ -53,7 +53,7 @@ pub(crate) use self::recall_floor::RecallFloor;
 pub use self::warm::WarmProgress;
 
 /// Divisor of the tail memory budget that sets the additional budget for historical states.
-const PAST_SHARE: u64 = 8;
+const PAST_VIEWS_BUDGET_DIVISOR: u64 = 8;
 
 /// Maximum segments prefetched for a query, which may not need them all.
 const SEGMENTS_AHEAD_MAX: usize = 64;
@@ -117,7 +117,7 @@ pub(crate) struct NodeState {
     /// Measured recall by segment.
     pub(crate) recall_floor: Arc<RecallFloor>,
     /// Cache warm-up passes.
-    pub(crate) warming: Passes,
+    pub(crate) warmup_passes: Passes,
     /// Blocks of segments.
     pub(crate) cache: Arc<BlockCache>,
     /// Responses to recent queries.
@@ -163,11 +163,11 @@ impl NodeState {
             ledger,
             memory_indexes,
             index_builds: Semaphore::new(1),
-            past: PastViews::new(options.node_tail_bytes / PAST_SHARE),
+            past: PastViews::new(options.node_tail_bytes / PAST_VIEWS_BUDGET_DIVISOR),
             compactions: Semaphore::new(1),
             collections: Semaphore::new(1),
             recall_sample: Arc::default(),
-            warming: Passes::default(),
+            warmup_passes: Passes::default(),
             recall_floor: Arc::default(),
             options,
         }
@@ -213,30 +213,30 @@ impl NodeState {
         file: &ObjectRef,
         decode: impl Fn(&[u8]) -> Result<T> + Send + Sync,
     ) -> Result<T> {
-        let proved = |bytes: Bytes| {
+        let verify_and_decode = |bytes: Bytes| {
             if bytes.len() as u64 == file.bytes {
                 return decode(&bytes);
             }
             Err(corrupt(&file.path, "length", file.bytes, bytes.len()))
         };
-        if let Some(kept) = self.cache.source(file.hash, 0).await
-            && let Ok(decoded) = proved(kept)
+        if let Some(cached_bytes) = self.cache.source(file.hash, 0).await
+            && let Ok(decoded) = verify_and_decode(cached_bytes)
         {
             return Ok(decoded);
         }
-        let kept = |bytes: Bytes| {
-            let decoded = proved(bytes.clone())?;
+        let decode_keeping_bytes = |bytes: Bytes| {
+            let decoded = verify_and_decode(bytes.clone())?;
             self.cache.keep_source(file.hash, 0, &bytes);
             Ok(decoded)
         };
-        let read = read_verified(&file.path, || self.bucket.get(&file.path), kept);
-        read.await?.found().ok_or_else(|| missing(&file.path))
+        let read_result = read_verified(&file.path, || self.bucket.get(&file.path), decode_keeping_bytes);
+        read_result.await?.found().ok_or_else(|| missing(&file.path))
     }
 
     /// The store's time, or this node's if the store has no clock, in which case they share a machine.
     pub(crate) async fn store_time_or_own(&self) -> Result<Timestamp> {
-        let told = self.store_time().await?;
-        Ok(told.unwrap_or_else(|| self.clock.now()))
+        let store_time = self.store_time().await?;
+        Ok(store_time.unwrap_or_else(|| self.clock.now()))
     }
 
     /// The store's own clock.
@@ -260,9 +260,9 @@ impl NodeState {
             // The caller may have been cancelled.
             let _ = sender.send(work.await);
         });
-        let done = receiver
+        let completion = receiver
             .await
             .unwrap_or_else(|_| Err(Error::outcome_unknown("the task ended without a result")));
-        self.inspect_damage(done)
+        self.inspect_damage(completion)
     }
 }

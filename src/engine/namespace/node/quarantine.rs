@@ -18,13 +18,13 @@ use crate::store::CreateOutcome;
 use crate::types::NamespaceName;
 
 /// Maximum corrupt objects tracked per server. Further ones are not marked.
-const TRACKED_MAX: usize = 1_024;
+const TRACKED_OBJECTS_MAX: usize = 1_024;
 /// Delay before an object is marked again. Its marker may have been removed after a restore.
 const MARK_INTERVAL_MS: u64 = 10 * 60 * 1_000;
 /// Retry delay after a failed marker write.
 const RETRY_MS: u64 = 10 * 1_000;
 /// Maximum characters per text field of a marker.
-const TEXT_MAX: usize = 1_024;
+const MARKER_TEXT_CHARS_MAX: usize = 1_024;
 
 /// The objects that this server found corrupt.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Quarantine {
     /// Returns `Some(is_new)` if the object should be marked.
     fn try_mark(&self, object: &str, now_ms: u64) -> Option<bool> {
         let mut deadlines = self.next_mark_ms.lock();
-        let is_full = deadlines.len() >= TRACKED_MAX;
+        let is_full = deadlines.len() >= TRACKED_OBJECTS_MAX;
         match deadlines.entry(object.to_owned()) {
             Entry::Occupied(entry) if *entry.get() > now_ms => None,
             Entry::Occupied(mut entry) => {
@@ -81,7 +81,7 @@ impl UnreadableNamespaces {
         };
         let mut namespaces = self.0.lock();
         match object {
-            Some(object) if namespaces.len() < TRACKED_MAX => {
+            Some(object) if namespaces.len() < TRACKED_OBJECTS_MAX => {
                 namespaces.insert(name.clone(), object.to_owned());
             }
             Some(_) => {}
@@ -135,7 +135,7 @@ impl NodeState {
             error = %error.chain(),
             "quarantining damaged object"
         );
-        let text = |text: &str| text.chars().take(TEXT_MAX).collect::<String>();
+        let text = |text: &str| text.chars().take(MARKER_TEXT_CHARS_MAX).collect::<String>();
         let marker = Marker {
             object: object.to_owned(),
             kind: path::kind_of(object),
@@ -191,12 +191,12 @@ mod tests {
     }
 
     #[test]
-    fn objects_beyond_the_bound_are_not_remembered() {
+    fn quarantine_tracks_a_bounded_number_of_objects() {
         let quarantine = Quarantine::default();
-        for n in 0..TRACKED_MAX + 10 {
+        for n in 0..TRACKED_OBJECTS_MAX + 10 {
             let begun = quarantine.try_mark(&n.to_string(), 0);
-            assert_eq!(begun, (n < TRACKED_MAX).then_some(true), "{n}");
+            assert_eq!(begun, (n < TRACKED_OBJECTS_MAX).then_some(true), "{n}");
         }
-        assert_eq!(quarantine.objects(), TRACKED_MAX as u64);
+        assert_eq!(quarantine.objects(), TRACKED_OBJECTS_MAX as u64);
     }
 }

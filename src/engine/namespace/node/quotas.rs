@@ -29,7 +29,7 @@ impl NodeQuotas {
         *self.0.write() = Some(source);
     }
 
-    pub(crate) fn of(&self, name: &NamespaceName) -> Quotas {
+    pub(crate) fn for_name(&self, name: &NamespaceName) -> Quotas {
         self.0
             .read()
             .as_ref()
@@ -39,7 +39,7 @@ impl NodeQuotas {
 
     /// Checks that a checkpoint may become the contents of a name. Errors: `QuotaExceeded`.
     pub(crate) fn check(&self, name: &NamespaceName, checkpoint: &Checkpoint) -> Result<()> {
-        let quotas = self.of(name);
+        let quotas = self.for_name(name);
         quotas.check_dimensions(&checkpoint.schema)?;
         quotas.check_growth(Footprint::default(), checkpoint_footprint(checkpoint))
     }
@@ -51,7 +51,7 @@ impl NodeQuotas {
         (schema, before): (&NamespaceSchema, Footprint),
         checkpoint: &Checkpoint,
     ) -> Result<()> {
-        let mut quotas = self.of(name);
+        let mut quotas = self.for_name(name);
         for attribute in schema.attributes.values() {
             if let AttributeType::Vector { dims, .. } = attribute.kind {
                 quotas.max_dimension = quotas.max_dimension.map(|max| max.max(dims.into()));
@@ -65,7 +65,7 @@ impl NodeQuotas {
     pub(crate) fn history_budget(&self, name: &NamespaceName) -> Option<HistoryBudget> {
         Some(HistoryBudget {
             bytes_max: self
-                .of(name)
+                .for_name(name)
                 .max_storage_bytes?
                 .saturating_mul(HISTORY_QUOTA_FACTOR),
             files: BTreeMap::new(),
@@ -103,13 +103,13 @@ impl HistoryBudget {
 
     /// Checks one more of the `holders`. The first always fits, and so do shared files. Errors: `QuotaExceeded`.
     pub(crate) fn admit(mut self, holders: &str, checkpoint: &Checkpoint) -> Result<()> {
-        let before: u64 = self.files.values().sum();
+        let bytes_before: u64 = self.files.values().sum();
         self.add(&checkpoint.segments);
-        let after: u64 = self.files.values().sum();
+        let bytes_after: u64 = self.files.values().sum();
         let usage = if self.n_holders > limits::SNAPSHOTS_MAX {
             format!("{} / {} {holders}", self.n_holders, limits::SNAPSHOTS_MAX)
-        } else if before > 0 && after > self.bytes_max.max(before) {
-            format!("{after} / {} bytes in {holders}", self.bytes_max)
+        } else if bytes_before > 0 && bytes_after > self.bytes_max.max(bytes_before) {
+            format!("{bytes_after} / {} bytes in {holders}", self.bytes_max)
         } else {
             return Ok(());
         };

@@ -36,7 +36,7 @@ struct Tally {
 
 impl RecallFloor {
     /// The miss rate to target in a segment so that the actual rate is `miss_rate`.
-    pub(crate) fn aim(&self, index_key: IndexKey, miss_rate: f64) -> f64 {
+    pub(crate) fn target_miss_rate(&self, index_key: IndexKey, miss_rate: f64) -> f64 {
         if !self.is_widened.load(Ordering::Relaxed) {
             return miss_rate;
         }
@@ -85,18 +85,18 @@ mod tests {
         }
         assert_eq!(floor.count(good, 10, 10), None);
         assert_eq!(floor.count(bad, 9, 10), Some(0.9));
-        assert_eq!((floor.aim(good, 0.02), floor.aim(bad, 0.02)), (0.02, 0.01));
+        assert_eq!((floor.target_miss_rate(good, 0.02), floor.target_miss_rate(bad, 0.02)), (0.02, 0.01));
         // The next sample meets the floor, so the target is unchanged.
         assert_eq!(floor.count(bad, 199, 200), None);
-        assert_eq!(floor.aim(bad, 0.02), 0.01);
+        assert_eq!(floor.target_miss_rate(bad, 0.02), 0.01);
         for _ in 0..10 {
             floor.count(bad, 0, 200);
         }
-        assert_eq!(floor.aim(bad, 0.02), 0.02 / 32.0);
+        assert_eq!(floor.target_miss_rate(bad, 0.02), 0.02 / 32.0);
     }
 
     #[test]
-    fn segments_beyond_the_bound_are_forgotten() {
+    fn recall_tallies_are_kept_for_a_bounded_number_of_segments() {
         let floor = RecallFloor::default();
         for hash in 0..2 * SEGMENTS_MAX as u128 {
             // Samples too small to evaluate are tracked too.

@@ -61,19 +61,19 @@ impl Default for Passes {
 
 impl Pass {
     fn progress(&self, now_ms: u64) -> WarmProgress {
-        let ready = self.bytes_ready.load(Ordering::Relaxed);
-        let done = self.done.load(Ordering::Acquire);
+        let bytes_ready = self.bytes_ready.load(Ordering::Relaxed);
+        let is_done = self.done.load(Ordering::Acquire);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
-        let remaining_bytes = u128::from(self.bytes_total.saturating_sub(ready));
-        let remaining = (remaining_bytes * u128::from(spent_ms)).checked_div(u128::from(ready));
+        let remaining_bytes = u128::from(self.bytes_total.saturating_sub(bytes_ready));
+        let estimated_ms = (remaining_bytes * u128::from(spent_ms)).checked_div(u128::from(bytes_ready));
         WarmProgress {
             bytes_total: self.bytes_total,
-            bytes_ready: ready,
-            done,
-            remaining_ms: if done {
+            bytes_ready,
+            done: is_done,
+            remaining_ms: if is_done {
                 Some(0)
             } else {
-                remaining.and_then(|ms| u64::try_from(ms).ok())
+                estimated_ms.and_then(|ms| u64::try_from(ms).ok())
             },
         }
     }
@@ -129,7 +129,7 @@ impl NodeState {
         let now_ms = self.clock.monotonic_ms();
         let capacity_bytes = self.cache.room_bytes();
         let (pass, is_new) = self
-            .warming
+            .warmup_passes
             .find_or_begin(name, &view, capacity_bytes, now_ms);
         if is_new {
             let (shared, pass, name) = (Arc::clone(self), Arc::clone(&pass), name.clone());
@@ -152,16 +152,16 @@ impl NodeState {
             self.cache.evict(&segment.index);
             self.cache.evict(&segment.parquet);
         }
-        self.warming.by_name.lock().remove(name);
+        self.warmup_passes.by_name.lock().remove(name);
     }
 
     /// Reads the files of a view: all indexes, then documents, as far as there is room.
     async fn load_files(&self, view: &View, pass: &Pass) -> Result<()> {
-        let _permit = self.warming.acquire().await;
+        let _permit = self.warmup_passes.acquire().await;
         for file in [SegmentFile::Index, SegmentFile::Documents] {
             for segment in view.segments.iter() {
-                let ready = pass.bytes_ready.load(Ordering::Relaxed);
-                let capacity_bytes = pass.bytes_total.saturating_sub(ready);
+                let bytes_ready = pass.bytes_ready.load(Ordering::Relaxed);
+                let capacity_bytes = pass.bytes_total.saturating_sub(bytes_ready);
                 if capacity_bytes == 0 || self.shutdown.is_triggered() {
                     return Ok(());
                 }

@@ -26,7 +26,7 @@ struct Fault {
     error: String,
     bytes: usize,
     /// Distinguishes this failure from a later one with the same message.
-    number: u64,
+    fault_number: u64,
 }
 
 impl WriteHealth {
@@ -41,11 +41,11 @@ impl WriteHealth {
                     ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
                 ) =>
             {
-                let number = fault.as_ref().map_or(0, |fault| fault.number + 1);
+                let fault_number = fault.as_ref().map_or(0, |fault| fault.fault_number + 1);
                 *fault = Some(Fault {
                     error: error.message().to_owned(),
                     bytes,
-                    number,
+                    fault_number,
                 });
             }
             Err(_) => {}
@@ -67,15 +67,15 @@ impl WriteHealth {
         let key = path::probe(shared.entropy.next_u128());
         match probe(&*shared.bucket, &key, fault.bytes.min(PROBE_BYTES_MAX)).await {
             Ok(()) => {
-                let mut newest = self.fault.lock();
+                let mut newest_fault = self.fault.lock();
                 // A write that failed during the probe takes precedence.
-                if newest
+                if newest_fault
                     .as_ref()
-                    .is_some_and(|newest| newest.number == fault.number)
+                    .is_some_and(|newest_fault| newest_fault.fault_number == fault.fault_number)
                 {
-                    *newest = None;
+                    *newest_fault = None;
                 }
-                newest.as_ref().map(|newest| newest.error.clone())
+                newest_fault.as_ref().map(|newest_fault| newest_fault.error.clone())
             }
             Err(error) => Some(error.to_string()),
         }

@@ -16,7 +16,7 @@ use crate::types::AttrId;
 /// Reads and checksums all documents of a view, hidden ones included. Errors: from the readers. Cancel safe.
 pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<RowSum> {
     let live = namespace.live_rows(view).await?;
-    let source = Source::new(view, Visibility::of(live), &namespace.shared);
+    let source = Source::new(view, Visibility::all_live(live), &namespace.shared);
     let attributes = view.schema.attributes.values();
     let mut attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     attrs.sort_unstable();
@@ -59,10 +59,10 @@ async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
         Ok(sum)
     };
     let rows = rows_if_sparse(&part.live);
-    let read = part
+    let batch_sums = part
         .reader
         .columns(attrs, true, rows, &part.scan, sum_batch);
-    let mut sums = read.await?;
+    let mut sums = batch_sums.await?;
     let mut total = RowSum::default();
     while let Some(sum) = sums.try_next().await? {
         total.add(sum);

@@ -105,7 +105,7 @@ async fn aggregate_part(
         None => None,
         Some(filter) => {
             let choice = choose(&part, filter, FilterUse::Totals(plan), part.plan).await?;
-            narrow(&mut part, filter, choice.ahead()).await?
+            narrow(&mut part, filter, choice.prefetch_ranges()).await?
         }
     };
     // Counting live rows needs no scan.
@@ -142,8 +142,8 @@ async fn aggregate_from_index(part: &Part, plan: &Arc<BoundTotals>) -> Result<Op
     let rows = Arc::clone(&part.live);
     match IndexedTotals::new(plan, rows, &|attr| footer.indexed(attr)) {
         Some(totals) => {
-            let read = part.reader.run_rounds(totals, &part.scan).await;
-            Ok(part.or_fall_back(read)?.flatten())
+            let index_totals = part.reader.run_rounds(totals, &part.scan).await;
+            Ok(part.or_fall_back(index_totals)?.flatten())
         }
         None => Ok(None),
     }

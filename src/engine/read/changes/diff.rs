@@ -47,34 +47,34 @@ pub(crate) struct Diff {
 /// Versions from one view, ascending by id.
 #[derive(Debug, Default)]
 struct Run {
-    fetched: VecDeque<Version>,
+    fetched_versions: VecDeque<Version>,
     /// A segment and its rows that are still to be fetched.
-    rest: Option<(SegmentReader, RowMask)>,
+    unfetched_rows: Option<(SegmentReader, RowMask)>,
 }
 
 impl Diff {
-    /// Begins to compare the documents with ids above `after`. Errors: from the readers. Cancel safe.
-    pub(crate) async fn new(old: Documents, new: Documents, after: Option<DocId>) -> Result<Self> {
-        Self::begin(old, new, after, false).await
+    /// Begins to compare the documents with ids above `after_id`. Errors: from the readers. Cancel safe.
+    pub(crate) async fn new(old: Documents, new: Documents, after_id: Option<DocId>) -> Result<Self> {
+        Self::begin(old, new, after_id, false).await
     }
 
     /// Like `new`, but also visits the documents that nobody wrote, for states whose schemas read them differently.
     pub(in crate::read) async fn including_unwritten(
         old: Documents,
         new: Documents,
-        after: Option<DocId>,
+        after_id: Option<DocId>,
     ) -> Result<Self> {
-        Self::begin(old, new, after, true).await
+        Self::begin(old, new, after_id, true).await
     }
 
     async fn begin(
         old: Documents,
         new: Documents,
-        after: Option<DocId>,
+        after_id: Option<DocId>,
         includes_unwritten: bool,
     ) -> Result<Self> {
         let is_in_tail = !includes_unwritten && differ_only_by_writes(&old, &new);
-        let (earlier, later, start) = (old.clone(), new.clone(), after.clone());
+        let (earlier, later, start) = (old.clone(), new.clone(), after_id.clone());
         let tails = new
             .compute
             .run(move || tail_runs(&earlier, &later, start.as_ref(), is_in_tail));
@@ -83,7 +83,7 @@ impl Diff {
             for (side, other) in [(&old, &new), (&new, &old)] {
                 let other = (!includes_unwritten).then_some(other);
                 for number in 0..side.view.segments.len() {
-                    runs.push(Run::from_segment(side, other, number, after.as_ref()).await?);
+                    runs.push(Run::from_segment(side, other, number, after_id.as_ref()).await?);
                 }
             }
         }
@@ -145,11 +145,11 @@ impl Diff {
         for runs in self.runs.chunks_mut(SEGMENT_CONCURRENCY) {
             future::try_join_all(runs.iter_mut().map(Run::fetch)).await?;
         }
-        self.runs.retain(|run| !run.fetched.is_empty());
+        self.runs.retain(|run| !run.fetched_versions.is_empty());
         let Some(end) = self
             .runs
             .iter()
-            .filter_map(|run| run.fetched.back())
+            .filter_map(|run| run.fetched_versions.back())
             .map(|(id, _)| id)
             .min()
             .cloned()
@@ -158,8 +158,8 @@ impl Diff {
         };
         let mut versions: Vec<Version> = Vec::new();
         for run in &mut self.runs {
-            let count = run.fetched.partition_point(|(id, _)| *id <= end);
-            versions.extend(run.fetched.drain(..count));
+            let count = run.fetched_versions.partition_point(|(id, _)| *id <= end);
+            versions.extend(run.fetched_versions.drain(..count));
         }
         versions.sort();
         // Restored rows bring the positions of another history, which later writes may repeat.
@@ -188,28 +188,28 @@ fn differ_only_by_writes(old: &Documents, new: &Documents) -> bool {
 fn tail_runs(
     old: &Documents,
     new: &Documents,
-    after: Option<&DocId>,
+    after_id: Option<&DocId>,
     is_in_tail: bool,
 ) -> Vec<Run> {
     let run = |mut versions: Vec<Version>| {
-        versions.retain(|(id, _)| Some(id) > after);
+        versions.retain(|(id, _)| Some(id) > after_id);
         versions.sort_unstable();
         Run {
-            fetched: versions.into(),
-            rest: None,
+            fetched_versions: versions.into(),
+            unfetched_rows: None,
         }
     };
     if is_in_tail {
-        let touched = new.view.tail.touched.between(old.view.seq, new.view.seq);
-        return vec![run(touched
+        let touched_ids = new.view.tail.touched.between(old.view.seq, new.view.seq);
+        return vec![run(touched_ids
             .iter()
             .flat_map(|(_, ids)| rows::ids_of(ids))
             .map(|id| (id, None))
             .collect())];
     }
     let versions = |side: &Documents| {
-        let visible = visible_in_tail(&side.view.tail, side.cutoffs);
-        visible
+        let visible_rows = visible_in_tail(&side.view.tail, side.cutoffs);
+        visible_rows
             .map(|(chunk, row)| {
                 (
                     rows::id_at(rows::id_column(chunk.rows()), row),
@@ -226,10 +226,10 @@ impl Run {
     async fn from_segment(
         side: &Documents,
         other: Option<&Documents>,
-        number: usize,
-        after: Option<&DocId>,
+        segment_number: usize,
+        after_id: Option<&DocId>,
     ) -> Result<Self> {
-        let reader = &side.view.segments[number];
+        let reader = &side.view.segments[segment_number];
         let is_same = |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
         let shared = other.and_then(|other| {
             other
@@ -238,30 +238,30 @@ impl Run {
         });
         let mut rows = match shared {
             Some(live) => RowMask::clone(live),
-            None => RowMask::none(side.live[number].len()),
+            None => RowMask::none(side.live[segment_number].len()),
         };
         rows.not();
-        rows.and(&side.live[number]);
-        if let Some(after) = after.filter(|_| rows.count() > 0) {
+        rows.and(&side.live[segment_number]);
+        if let Some(after_id) = after_id.filter(|_| rows.count() > 0) {
             let n_skipped = reader
-                .rows_through(after)
+                .rows_through(after_id)
                 .await
                 .map_err(|error| with_segment_context(error, reader.segment()))?;
-            let mut later = RowMask::first(n_skipped, rows.len());
-            later.not();
-            rows.and(&later);
+            let mut later_rows = RowMask::first(n_skipped, rows.len());
+            later_rows.not();
+            rows.and(&later_rows);
         }
         Ok(Self {
-            fetched: VecDeque::new(),
-            rest: Some((reader.clone(), rows)),
+            fetched_versions: VecDeque::new(),
+            unfetched_rows: Some((reader.clone(), rows)),
         })
     }
 
     async fn fetch(&mut self) -> Result<()> {
-        let Some((reader, rest)) = self.rest.as_mut().filter(|_| self.fetched.is_empty()) else {
+        let Some((reader, unfetched_rows)) = self.unfetched_rows.as_mut().filter(|_| self.fetched_versions.is_empty()) else {
             return Ok(());
         };
-        let rows: Arc<[u32]> = rest
+        let rows: Arc<[u32]> = unfetched_rows
             .iter()
             .take(FETCH_ROWS_MAX)
             .map(|row| row as u32)
@@ -269,7 +269,7 @@ impl Run {
         if rows.is_empty() {
             return Ok(());
         }
-        rows.iter().for_each(|row| rest.set(*row as usize, false));
+        rows.iter().for_each(|row| unfetched_rows.set(*row as usize, false));
         let versions = |SegmentBatch { batch, .. }| {
             let seq = |row| match rows::value_at(&batch, AttrId::SEQ, row) {
                 Value::Uint(seq) => Some(seq),
@@ -282,14 +282,14 @@ impl Run {
                 .collect::<Vec<_>>())
         };
         let scan = Purpose::Scan(ScanShare::new(reader.cache().scan_bytes()));
-        let read = async {
+        let read_versions = async {
             reader
                 .columns(&[AttrId::SEQ], true, Some(rows), &scan, versions)
                 .await?
                 .try_concat()
                 .await
         };
-        self.fetched = read
+        self.fetched_versions = read_versions
             .await
             .map_err(|error| with_segment_context(error, reader.segment()))?
             .into();

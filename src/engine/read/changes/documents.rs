@@ -30,7 +30,7 @@ pub(crate) struct Documents {
 
 impl Documents {
     /// All documents of a view, hidden ones included. Errors: from the readers. Cancel safe.
-    pub(crate) async fn all(namespace: &Namespace, view: Arc<View>) -> Result<Self> {
+    pub(crate) async fn including_hidden(namespace: &Namespace, view: Arc<View>) -> Result<Self> {
         Self::visible(namespace, view, Cutoffs::default()).await
     }
 
@@ -82,15 +82,15 @@ impl Documents {
             .await?;
         let (attrs, batch_size) = (self.reader.attrs(), ids_at_once(&self.view));
         for (ids, documents) in ids.chunks(batch_size).zip(documents.chunks_mut(batch_size)) {
-            let of_kind: Vec<DocId> = ids
+            let ids_of_kind: Vec<DocId> = ids
                 .iter()
                 .filter(|id| Some(id.kind()) == self.view.schema.id_kind)
                 .cloned()
                 .collect();
-            let stored =
-                fetch::documents(&self.view.segments, &self.live, &of_kind, &attrs).await?;
+            let stored_documents =
+                fetch::documents(&self.view.segments, &self.live, &ids_of_kind, &attrs).await?;
             for (id, document) in ids.iter().zip(documents) {
-                if let Some(row) = stored.get(id) {
+                if let Some(row) = stored_documents.get(id) {
                     *document = Some(self.reader.read(row, 0));
                 }
             }
@@ -113,12 +113,12 @@ pub(crate) async fn documents_in(
         Vec::new(),
     );
     for (chunk, first) in ids.chunks(BATCH_IDS_MAX).zip((0..).step_by(BATCH_IDS_MAX)) {
-        let stored = fetch::documents(&segments, &all_rows, chunk, &attrs).await?;
+        let stored_documents = fetch::documents(&segments, &all_rows, chunk, &attrs).await?;
         documents.extend(
             chunk
                 .iter()
                 .zip(first..)
-                .filter_map(|(id, at)| Some((at, reader.read(stored.get(id)?, 0)))),
+                .filter_map(|(id, at)| Some((at, reader.read(stored_documents.get(id)?, 0)))),
         );
     }
     Ok(documents)
@@ -130,15 +130,15 @@ pub(in crate::read) fn visible_in_tail(
     cutoffs: Cutoffs,
 ) -> impl Iterator<Item = (&Chunk, usize)> {
     tail.chunks.iter().flat_map(move |chunk| {
-        let mut visible = RowMask::from_fn(chunk.len(), |row| chunk.is_visible(row, tail.seq));
+        let mut visible_rows = RowMask::from_fn(chunk.len(), |row| chunk.is_visible(row, tail.seq));
         for row in cutoffs
             .iter()
             .flat_map(|cutoff| rows::due(chunk.rows(), cutoff))
         {
-            visible.set(row, false);
+            visible_rows.set(row, false);
         }
         (0..chunk.len())
-            .filter(move |row| visible.contains(*row))
+            .filter(move |row| visible_rows.contains(*row))
             .map(move |row| (&**chunk, row))
     })
 }
@@ -151,6 +151,6 @@ pub(crate) fn document_bytes(view: &View) -> u64 {
 
 /// The number of documents to read at a time: fewer if they are large.
 pub(crate) fn ids_at_once(view: &View) -> usize {
-    let fit = BATCH_BYTES_MAX / document_bytes(view).max(1);
-    usize::try_from(fit).map_or(BATCH_IDS_MAX, |fit| fit.clamp(1, BATCH_IDS_MAX))
+    let n_fitting = BATCH_BYTES_MAX / document_bytes(view).max(1);
+    usize::try_from(n_fitting).map_or(BATCH_IDS_MAX, |n_fitting| n_fitting.clamp(1, BATCH_IDS_MAX))
 }

@@ -15,15 +15,15 @@ pub(in crate::read) struct Evolution {
     old: Arc<NamespaceSchema>,
     new: Arc<NamespaceSchema>,
     /// Attributes that responses now place in other objects or lists.
-    moved: BTreeSet<String>,
+    moved_attributes: BTreeSet<String>,
 }
 
 impl Evolution {
     pub(in crate::read) fn new(old: Arc<NamespaceSchema>, new: Arc<NamespaceSchema>) -> Self {
         let shared = old.attributes.keys().filter(|name| new.get(name).is_some());
-        let moved = shared.filter(|name| !containers(&old, name).eq(containers(&new, name)));
+        let moved_names = shared.filter(|name| !containers(&old, name).eq(containers(&new, name)));
         Self {
-            moved: moved.cloned().collect(),
+            moved_attributes: moved_names.cloned().collect(),
             old,
             new,
         }
@@ -35,7 +35,7 @@ impl Evolution {
             schema.get(name).is_some_and(|own| own.id == attribute.id)
         };
         let (mut old, mut new) = (self.old.attributes.iter(), self.new.attributes.iter());
-        !self.moved.is_empty()
+        !self.moved_attributes.is_empty()
             || old.any(|(name, one)| !is_in(&self.new, name, one))
             || new
                 .any(|(name, one)| one.id.0 < self.old.next_attr_id && !is_in(&self.old, name, one))
@@ -45,14 +45,14 @@ impl Evolution {
     pub(in crate::read) fn is_same(&self, old: &Fields, new: &Fields) -> bool {
         let old_fields = old.iter().filter(|(name, _)| self.old.get(name).is_some());
         let new_fields = new.iter().filter(|(name, _)| self.new.get(name).is_some());
-        old_fields.eq(new_fields) && !new.keys().any(|name| self.moved.contains(&**name))
+        old_fields.eq(new_fields) && !new.keys().any(|name| self.moved_attributes.contains(&**name))
     }
 }
 
 /// The container, if any, at each level of an attribute's path.
 fn containers(schema: &NamespaceSchema, name: &str) -> impl Iterator<Item = Option<Container>> {
-    let ends = name.match_indices('.').map(|(at, _)| at);
-    ends.chain([name.len()])
+    let dot_offsets = name.match_indices('.').map(|(offset, _)| offset);
+    dot_offsets.chain([name.len()])
         .map(move |end| schema.nesting.get(name.get(..end)?))
 }
 

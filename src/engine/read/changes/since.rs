@@ -53,7 +53,7 @@ pub(in crate::read) async fn run(
     new: &Arc<View>,
 ) -> Result<QueryResponse> {
     check_request(request, old, new)?;
-    let plain = match request.feed() {
+    let plain_request = match request.feed() {
         Some(query) => restrict_to_ids(request, query, &[]),
         None => QueryRequest {
             since: None,
@@ -62,8 +62,8 @@ pub(in crate::read) async fn run(
         },
     };
     let visible_schema = |view: &View| policy::visible_schema(request, &view.schema);
-    bind_all(&plain, &visible_schema(new))?;
-    let query_view = earlier_view(&namespace.name, &only_ids(plain.clone()), old, new)?;
+    bind_all(&plain_request, &visible_schema(new))?;
+    let query_view = earlier_view(&namespace.name, &only_ids(plain_request.clone()), old, new)?;
     // The next request takes what had expired by the writer's clock for reported, even if this node's is behind.
     let now = namespace.shared.clock.now().max(new.state.written_at);
     let side = |view: &Arc<View>, time| {
@@ -80,8 +80,8 @@ pub(in crate::read) async fn run(
         now,
     };
     let mut response = match request.feed() {
-        Some(query) => comparison.feed(query, &plain).await?,
-        None => comparison.compare_ranked(plain).await?,
+        Some(query) => comparison.feed(query, &plain_request).await?,
+        None => comparison.compare_ranked(plain_request).await?,
     };
     let resume = AsOf {
         seq: new.seq,
@@ -96,8 +96,8 @@ pub(in crate::read) async fn run(
 
 /// The earliest time at which a state may have been read.
 fn earliest_read(namespace: &Namespace, view: &View) -> Timestamp {
-    let newest = namespace.view();
-    let mut snapshots = newest.state.snapshots.values();
+    let newest_view = namespace.view();
+    let mut snapshots = newest_view.state.snapshots.values();
     // A snapshot that was taken beside writes has the time of a later entry. Repeating an expiry is better than missing one.
     if snapshots.any(|snapshot| snapshot.seq == view.seq && snapshot.manifest != view.seq) {
         return Timestamp(0);
@@ -116,8 +116,8 @@ pub(in crate::read) fn reword_retention_error(name: &NamespaceName, error: Error
     if !is_behind {
         return error;
     }
-    let reworded = start_over_error(name, "a state to compare is no longer retained");
-    facts.iter().cloned().fold(reworded, Error::with_fact)
+    let reworded_error = start_over_error(name, "a state to compare is no longer retained");
+    facts.iter().cloned().fold(reworded_error, Error::with_fact)
 }
 
 fn start_over_error(name: &NamespaceName, why: &str) -> Error {
@@ -154,11 +154,11 @@ fn earlier_view(
     }
     let schema = Arc::new(complete_schema(&old.schema, &new.schema));
     bind(&schema).map_err(|error| {
-        let why = format!(
+        let reason = format!(
             "the query does not fit the schema at `since` ({})",
             error.message()
         );
-        start_over_error(name, &why)
+        start_over_error(name, &reason)
     })?;
     Ok(Some(Arc::new(old.with_schema(schema))))
 }
@@ -259,16 +259,16 @@ impl Comparison<'_> {
                 [&first, &between, &last].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
             let old_ids: BTreeSet<&DocId> = first.iter().collect();
             let mut listed_ids: BTreeSet<DocId> = rows.iter().map(|row| row.id.clone()).collect();
-            let mut retained = last.to_vec();
-            retained.retain(|id| old_ids.contains(id) && listed_ids.contains(id));
-            retained.sort_unstable();
-            let unchanged = self.unchanged(&retained).await?;
-            rows.retain(|row| !unchanged.contains(&row.id));
+            let mut retained_ids = last.to_vec();
+            retained_ids.retain(|id| old_ids.contains(id) && listed_ids.contains(id));
+            retained_ids.sort_unstable();
+            let unchanged_ids = self.unchanged(&retained_ids).await?;
+            rows.retain(|row| !unchanged_ids.contains(&row.id));
             rows.iter_mut()
                 .for_each(|row| mark_change(row, old_ids.contains(&row.id)));
-            let earlier = first.iter().chain(between).chain(last).cloned();
+            let earlier_ids = first.iter().chain(between).chain(last).cloned();
             rows.extend(
-                earlier
+                earlier_ids
                     .filter(|id| listed_ids.insert(id.clone()))
                     .map(left_row),
             );
@@ -277,18 +277,18 @@ impl Comparison<'_> {
     }
 
     async fn unchanged(&self, ids: &[DocId]) -> Result<BTreeSet<DocId>> {
-        let mut unchanged = BTreeSet::new();
+        let mut unchanged_ids = BTreeSet::new();
         for ids in ids.chunks(ids_at_once(&self.new.view)) {
             let (old, new) = (self.old.get(ids).await?, self.new.get(ids).await?);
             for ((id, old), new) in ids.iter().zip(old).zip(new) {
                 if let Some((old, new)) = old.zip(new)
                     && self.evolution.is_same(&old, &new)
                 {
-                    unchanged.insert(id.clone());
+                    unchanged_ids.insert(id.clone());
                 }
             }
         }
-        Ok(unchanged)
+        Ok(unchanged_ids)
     }
 
     /// Whether a document that nobody wrote passes the filters at both states or at neither.
@@ -324,8 +324,8 @@ impl Comparison<'_> {
             new_ids.extend(new.map(|_| id));
         }
         if is_filtered && !old_ids.is_empty() {
-            let earlier = only_ids(restrict_to_ids(request, query, &old_ids));
-            old_ids = self.old_ids(self.old.cutoffs, &earlier).await?.concat();
+            let earlier_request = only_ids(restrict_to_ids(request, query, &old_ids));
+            old_ids = self.old_ids(self.old.cutoffs, &earlier_request).await?.concat();
         }
         let mut old_ids: BTreeSet<DocId> = old_ids.into_iter().collect();
         let mut rows = Vec::new();
@@ -348,7 +348,7 @@ impl Comparison<'_> {
 
     /// Returns a page of all changes that pass the filter before or after, in id order. `empty` is the query among no ids.
     async fn feed(&self, query: &Query, empty: &QueryRequest) -> Result<QueryResponse> {
-        let after = match &query.paging {
+        let after_id = match &query.paging {
             Paging::After(place) => Some(id_of_place(place)?),
             Paging::Off | Paging::First => None,
         };
@@ -360,12 +360,12 @@ impl Comparison<'_> {
         let (mut diff, batch_size) =
             if has_earlier && (!selects_alike || self.evolution.alters_documents()) {
                 (
-                    Diff::including_unwritten(old, new, after).await?,
+                    Diff::including_unwritten(old, new, after_id).await?,
                     usize::MAX,
                 )
             } else {
                 (
-                    Diff::new(old, new, after).await?,
+                    Diff::new(old, new, after_id).await?,
                     query.limit.saturating_add(1),
                 )
             };
@@ -433,8 +433,8 @@ fn only_ids(mut request: QueryRequest) -> QueryRequest {
             search.facets = None;
         }
         if let Some(query) = row_query(subquery) {
-            let needed = |per: &LimitPer| Include::Only(per.attributes.clone());
-            query.include = query.per.as_ref().map_or(Include::Nothing, needed);
+            let group_attributes = |per: &LimitPer| Include::Only(per.attributes.clone());
+            query.include = query.per.as_ref().map_or(Include::Nothing, group_attributes);
             query.compute.clear();
         }
     }
@@ -443,15 +443,15 @@ fn only_ids(mut request: QueryRequest) -> QueryRequest {
 
 /// Raises the limits of a request by `n_rows`, as far as allowed.
 fn raise_limits(mut request: QueryRequest, n_rows: usize) -> QueryRequest {
-    let raised = |limit: usize, offset| (limit + n_rows).min(limits::QUERY_LIMIT_MAX - offset);
+    let raise_limit = |limit: usize, offset| (limit + n_rows).min(limits::QUERY_LIMIT_MAX - offset);
     for query in request.asks.iter_mut().filter_map(row_query) {
-        query.limit = raised(query.limit, query.offset);
+        query.limit = raise_limit(query.limit, query.offset);
         if let Some(per) = &mut query.per {
-            per.limit = raised(per.limit, query.offset);
+            per.limit = raise_limit(per.limit, query.offset);
         }
     }
     if let Some(fuse) = &mut request.fuse {
-        fuse.limit = raised(fuse.limit, fuse.offset);
+        fuse.limit = raise_limit(fuse.limit, fuse.offset);
     }
     request
 }

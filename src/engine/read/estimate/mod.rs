@@ -88,7 +88,7 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
         shared
             .results
             .repetition(namespace.id(), request, &view, namespace.cutoffs(&view));
-    let cached = match repetition {
+    let cached_cost = match repetition {
         Repetition::New => replay(false).cost,
         Repetition::SameSegments | Repetition::SameResult => StoreCost::default(),
     };
@@ -99,12 +99,12 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
         } => namespace.staleness_ms() / 1_000 < max_staleness_seconds,
         Consistency::Session { min_seq } => min_seq <= view.seq,
     };
-    let cached = if is_fresh {
-        cached
+    let cached_cost = if is_fresh {
+        cached_cost
     } else {
-        with_freshness_check(cached, is_remote)
+        with_freshness_check(cached_cost, is_remote)
     };
-    let computed = if repetition == Repetition::SameResult {
+    let computed_values = if repetition == Repetition::SameResult {
         0
     } else {
         cold.work.distances() + cold.scanned_rows
@@ -122,12 +122,12 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
         });
     Ok(Estimate {
         cold: with_opening(cold.cost, &view),
-        cached,
+        cached: cached_cost,
         work: cold.work,
         duration_ms: REQUEST_MS
-            + wave_ms * cached.waves as f64
-            + ROW_MS * computed as f64
-            + BYTE_MS * cached.bytes as f64,
+            + wave_ms * cached_cost.waves as f64
+            + ROW_MS * computed_values as f64
+            + BYTE_MS * cached_cost.bytes as f64,
         rows: live_rows(&view),
         limit: limits.max().unwrap_or(0),
         is_filtered: subqueries
@@ -214,7 +214,7 @@ impl Replay {
                 replay.add(view, subquery, &mut models, scale);
             }
         }
-        let scaled = |count: fn(&Trace<'_>) -> u64| {
+        let scaled_sum = |count: fn(&Trace<'_>) -> u64| {
             (scale * models.iter().map(|model| count(&model.trace)).sum::<u64>() as f64) as u64
         };
         let stages: BTreeSet<Stage> = models
@@ -223,8 +223,8 @@ impl Replay {
             .copied()
             .collect();
         replay.cost = StoreCost {
-            requests: scaled(|trace| trace.requests),
-            bytes: scaled(|trace| trace.bytes),
+            requests: scaled_sum(|trace| trace.requests),
+            bytes: scaled_sum(|trace| trace.bytes),
             waves: stages.len() as u64,
         };
         replay
@@ -237,24 +237,24 @@ impl Replay {
         models: &mut [SegmentModel<'_>],
         scale: f64,
     ) {
-        let matching: Vec<f64> = models
+        let matching_rows: Vec<f64> = models
             .iter()
             .map(|model| model.matching(subquery.filter()))
             .collect();
-        let in_segments = scale * matching.iter().sum::<f64>();
+        let segment_matches = scale * matching_rows.iter().sum::<f64>();
         let selectivity = match (subquery.filter(), live_rows(view) - view.tail.live_rows) {
             (None, _) => 1.0,
             (Some(_), 0) => model::TAIL_SELECTIVITY,
-            (Some(_), rows) => (in_segments / rows as f64).min(1.0),
+            (Some(_), rows) => (segment_matches / rows as f64).min(1.0),
         };
-        let in_tail = selectivity * view.tail.live_rows as f64;
-        let total_matching = (in_segments + in_tail).max(1.0);
-        for (model, matching) in models.iter_mut().zip(matching) {
-            self.work.add(model.run(subquery, matching, total_matching));
+        let tail_matches = selectivity * view.tail.live_rows as f64;
+        let total_matching = (segment_matches + tail_matches).max(1.0);
+        for (model, matching_rows) in models.iter_mut().zip(matching_rows) {
+            self.work.add(model.run(subquery, matching_rows, total_matching));
         }
         match subquery {
             BoundSubquery::Rows(query) if matches!(query.rank, BoundRank::Vector { .. }) => {
-                self.work.add(SearchWork::exact(in_tail as usize));
+                self.work.add(SearchWork::exact(tail_matches as usize));
                 if matches!(query.rank, BoundRank::Vector { exact: false, .. })
                     && query.filter.is_some()
                 {
@@ -266,7 +266,7 @@ impl Replay {
             }
             // Posting lists and sorted indexes skip most rows.
             BoundSubquery::Rows(_) => {
-                self.scanned_rows += view.tail.live_rows + in_segments as u64 / 16
+                self.scanned_rows += view.tail.live_rows + segment_matches as u64 / 16
             }
             _ => self.scanned_rows += total_matching as u64,
         }

@@ -30,9 +30,9 @@ const PROBE_FACTOR: f64 = 2.0;
 /// Candidates that are reranked for each wanted row.
 const RERANK_FACTOR: f64 = 1.6;
 /// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
-const COMMON_LETTERS: usize = 3;
-const COMMON_SHARE: f64 = 0.3;
-const RARE_SHARE: f64 = 0.01;
+const COMMON_WORD_LETTERS: usize = 3;
+const COMMON_WORD_SHARE: f64 = 0.3;
+const RARE_WORD_SHARE: f64 = 0.01;
 
 /// A query's progress in one segment.
 pub(super) struct SegmentModel<'a> {
@@ -239,10 +239,10 @@ impl<'a> SegmentModel<'a> {
         blocks.extend(trace.region_reads(Region::Lengths(attr)));
         let list_bytes = |token: &str| {
             self.rows
-                * if token.chars().count() <= COMMON_LETTERS {
-                    COMMON_SHARE
+                * if token.chars().count() <= COMMON_WORD_LETTERS {
+                    COMMON_WORD_SHARE
                 } else {
-                    RARE_SHARE
+                    RARE_WORD_SHARE
                 }
         };
         let reads = match trace
@@ -337,7 +337,7 @@ impl<'a> SegmentModel<'a> {
                 let lists = self.scattered(
                     Region::Index(attr),
                     query.len() as f64,
-                    self.rows * RARE_SHARE,
+                    self.rows * RARE_WORD_SHARE,
                 );
                 self.trace.read(Stage::Lists, Unit::Blocks, lists);
                 k
@@ -395,7 +395,7 @@ impl<'a> SegmentModel<'a> {
             let centroids = self.trace.region_reads(Region::Centroids(attr));
             self.trace.read(Stage::Directory, Unit::Pieces, centroids);
         }
-        let compared = match strategy {
+        let compared_rows = match strategy {
             None | Some(Strategy::ExactScan) => matching,
             Some(strategy) => {
                 let (probed, scored) = match strategy {
@@ -422,8 +422,8 @@ impl<'a> SegmentModel<'a> {
                 (RERANK_FACTOR * k * matching / total_matching).min(matching)
             }
         };
-        work.vectors = compared.ceil() as u64;
-        if !is_sparse(work.vectors as usize, self.rows as usize) || compared > DRAWS_MAX {
+        work.vectors = compared_rows.ceil() as u64;
+        if !is_sparse(work.vectors as usize, self.rows as usize) || compared_rows > DRAWS_MAX {
             for (_, chunk) in self.trace.region_reads(column) {
                 for start in chunk.clone().step_by(VECTOR_WINDOW_BYTES as usize) {
                     let window = start..chunk.end.min(start + VECTOR_WINDOW_BYTES);
@@ -435,13 +435,13 @@ impl<'a> SegmentModel<'a> {
         }
         let vectors = self.scattered(
             column,
-            compared,
+            compared_rows,
             self.trace.layout.bytes(column) as f64 / self.rows,
         );
         let requests = self.trace.requests;
         self.trace.read(Stage::Candidates, Unit::Bytes, vectors);
         if self.trace.requests > requests {
-            let checksums = self.scattered(Region::Checksums(attr), compared, 4.0);
+            let checksums = self.scattered(Region::Checksums(attr), compared_rows, 4.0);
             self.trace.read(Stage::Candidates, Unit::Blocks, checksums);
         }
         work

@@ -126,12 +126,12 @@ impl<'a> Trace<'a> {
     /// The range of `n_bytes` at `position`, from 0 to 1, in a region.
     pub(super) fn read_at(&self, region: Region, position: f64, n_bytes: f64) -> Option<Read> {
         let ranges = self.layout.ranges(region);
-        let scaled = position * ranges.len() as f64;
-        let range = ranges.get(scaled as usize)?;
+        let scaled_position = position * ranges.len() as f64;
+        let range = ranges.get(scaled_position as usize)?;
         let n_bytes = (n_bytes.ceil() as u64).clamp(1, (range.end - range.start).max(1));
         // Pieces tile their region.
         let n_pieces = ((range.end - range.start) / n_bytes).max(1);
-        let start = range.start + n_bytes * (scaled.fract() * n_pieces as f64) as u64;
+        let start = range.start + n_bytes * (scaled_position.fract() * n_pieces as f64) as u64;
         Some((region, start..start + n_bytes))
     }
 
@@ -143,21 +143,21 @@ impl<'a> Trace<'a> {
                 && (unit == Unit::Blocks || self.pieces.insert((*region, range.start)))
         });
         reads.sort_unstable_by_key(|(_, range)| range.start);
-        let cached = self.metadata.as_ref().filter(|_| !self.is_cold);
-        let mut absent: Vec<Range<u64>> = Vec::new();
+        let cached_segment = self.metadata.as_ref().filter(|_| !self.is_cold);
+        let mut absent_ranges: Vec<Range<u64>> = Vec::new();
         for same_region in reads
             .chunk_by(|a, b| a.0 == b.0)
             .filter(|_| !self.is_on_disk)
         {
             let region = same_region[0].0;
             let is_documents = matches!(region, Region::Column(_));
-            let in_pieces = cached
+            let in_pieces = cached_segment
                 .filter(|_| unit != Unit::Blocks)
-                .map_or(0.0, |cached| cached.share_in_pieces(region));
+                .map_or(0.0, |cached_segment| cached_segment.share_in_pieces(region));
             for (_, range) in same_region {
-                let holds =
-                    |range: &Range<u64>| cached.is_some_and(|cached| cached.holds(region, range));
-                if unit != Unit::Blocks && (holds(range) || draw(b"piece", range.start) < in_pieces)
+                let is_cached =
+                    |range: &Range<u64>| cached_segment.is_some_and(|cached_segment| cached_segment.holds(region, range));
+                if unit != Unit::Blocks && (is_cached(range) || draw(b"piece", range.start) < in_pieces)
                 {
                     continue;
                 }
@@ -177,9 +177,9 @@ impl<'a> Trace<'a> {
                     // The last byte tells a block from a piece that starts with it.
                     if is_new
                         && !block_range.is_empty()
-                        && !holds(&(block_range.end - 1..block_range.end))
+                        && !is_cached(&(block_range.end - 1..block_range.end))
                     {
-                        absent.push(if unit == Unit::Bytes {
+                        absent_ranges.push(if unit == Unit::Bytes {
                             block_range.start.max(range.start)..block_range.end.min(range.end)
                         } else {
                             block_range
@@ -188,14 +188,14 @@ impl<'a> Trace<'a> {
                 }
             }
         }
-        absent.sort_unstable_by_key(|range| range.start);
-        absent.dedup_by_key(|range| range.start);
-        for request in coalesce(&absent, RequestLimits::CACHE) {
+        absent_ranges.sort_unstable_by_key(|range| range.start);
+        absent_ranges.dedup_by_key(|range| range.start);
+        for request in coalesce(&absent_ranges, RequestLimits::CACHE) {
             self.count(
                 stage,
-                absent[request.end - 1]
+                absent_ranges[request.end - 1]
                     .end
-                    .saturating_sub(absent[request.start].start),
+                    .saturating_sub(absent_ranges[request.start].start),
             );
         }
     }

@@ -76,28 +76,28 @@ pub(in crate::read) async fn describe(
         );
         for (part, verdict) in parts.iter().take(SEGMENTS_LISTED_MAX) {
             let segment = part.reader.segment();
-            let how = async {
-                let filtered = describe_filter(part, *verdict, bound).await?;
-                let compared = describe_vector_search(part, bound).await?;
-                Ok(format!("{filtered}{compared}"))
+            let description = async {
+                let filter_text = describe_filter(part, *verdict, bound).await?;
+                let search_text = describe_vector_search(part, bound).await?;
+                Ok(format!("{filter_text}{search_text}"))
             };
-            let how = how
+            let description = description
                 .await
                 .map_err(|error| with_segment_context(error, segment))?;
             write_line(
                 &mut text,
                 1,
                 format_args!(
-                    "segment {}: {} of {} rows live, {how}",
+                    "segment {}: {} of {} rows live, {description}",
                     segment.id,
                     part.live.count(),
                     segment.rows
                 ),
             );
         }
-        let more = parts.len().saturating_sub(SEGMENTS_LISTED_MAX);
-        if more > 0 {
-            write_line(&mut text, 1, format_args!("{more} more segments"));
+        let n_unlisted = parts.len().saturating_sub(SEGMENTS_LISTED_MAX);
+        if n_unlisted > 0 {
+            write_line(&mut text, 1, format_args!("{n_unlisted} more segments"));
         }
         write_line(
             &mut text,
@@ -214,12 +214,12 @@ fn describe_ranking(source: &Source, query: &BoundQuery) -> String {
             format!("nearest by `{name}` ({kind}, {metric}), {how}")
         }
         BoundRank::Order(order) => {
-            let per = if order.per.is_some() {
+            let group_limit_note = if order.per.is_some() {
                 ", limited per group"
             } else {
                 ""
             };
-            format!("{}{per}", describe_order(order))
+            format!("{}{group_limit_note}", describe_order(order))
         }
     }
 }

@@ -21,7 +21,7 @@ const CONDITIONS_MAX: usize = 32;
 /// Errors: as for a query. Cancel safe.
 pub(in crate::read) async fn complete(
     source: &Source,
-    at: usize,
+    subquery_index: usize,
     subquery: &Subquery,
     result: &mut SubqueryResult,
 ) -> Result<()> {
@@ -35,7 +35,7 @@ pub(in crate::read) async fn complete(
         .filter(|_| !source.is_restricted)
         .map(|work| *work.lock())
         .unwrap_or_default();
-    let matching = match &query.filter {
+    let n_matching = match &query.filter {
         None => source.live_rows(),
         Some(filter) => {
             let count = BoundTotals::bind(&Aggregate::count(Some(filter.clone())), &source.schema)?;
@@ -48,11 +48,11 @@ pub(in crate::read) async fn complete(
         .flat_map(conditions)
         .take(CONDITIONS_MAX)
         .collect();
-    let uncertain = conditions.iter().filter(|(_, is_implied)| !is_implied);
-    let tested = test_rows(
+    let uncertain_conditions = conditions.iter().filter(|(_, is_implied)| !is_implied);
+    let test_results = test_rows(
         source,
         rows,
-        uncertain
+        uncertain_conditions
             .map(|(condition, _)| (*condition).clone())
             .collect(),
     )
@@ -65,23 +65,23 @@ pub(in crate::read) async fn complete(
             .iter()
             .map(|(condition, _)| describe(condition))
             .collect(),
-        filtered_out: source.live_rows().saturating_sub(matching),
+        filtered_out: source.live_rows().saturating_sub(n_matching),
         candidates: if is_vector && !source.is_restricted {
-            work.distances().min(matching)
+            work.distances().min(n_matching)
         } else {
-            matching
+            n_matching
         },
         work,
     });
     for row in rows {
-        let mut results = tested.get(&row.id).into_iter().flatten();
-        let satisfies: Vec<bool> = conditions
+        let mut results = test_results.get(&row.id).into_iter().flatten();
+        let is_satisfied: Vec<bool> = conditions
             .iter()
             .map(|(_, is_implied)| *is_implied || results.next() == Some(&true))
             .collect();
         for explained in &mut row.explained {
-            (explained.query, explained.profile) = (at, Arc::clone(&profile));
-            explained.satisfies.clone_from(&satisfies);
+            (explained.query, explained.profile) = (subquery_index, Arc::clone(&profile));
+            explained.satisfies.clone_from(&is_satisfied);
         }
     }
     Ok(())
@@ -116,10 +116,10 @@ async fn test_rows(
         .map(|(name, filter)| (name, Compute::Score(ScoreExpr::Filter(filter))))
         .collect();
     let bound = Arc::new(query::bind(&Query { compute, ..by_id }, &source.schema)?);
-    let holds =
+    let is_satisfied =
         |(_, value): &(Arc<str>, ComputedValue)| *value == ComputedValue::Dist(Dist::Score(1.0));
-    let tested = search::run(source, &bound).await?.result.into_iter();
-    Ok(tested
-        .map(|row| (row.id, row.computed.iter().map(holds).collect()))
+    let tested_rows = search::run(source, &bound).await?.result.into_iter();
+    Ok(tested_rows
+        .map(|row| (row.id, row.computed.iter().map(is_satisfied).collect()))
         .collect())
 }

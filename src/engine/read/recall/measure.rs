@@ -164,7 +164,7 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
         .into_iter()
         .peekable();
     let mut vectors = Vec::new();
-    let mut before = 0;
+    let mut n_before = 0;
     let mut add = |value: Value| {
         if let Value::Vector(vector) = value {
             vectors.push(vector.to_vec());
@@ -172,29 +172,29 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
     };
     for chunk in source.tail.chunks.iter() {
         for row in live_in_chunk(chunk, source).iter() {
-            if ordinals.next_if_eq(&before).is_some() {
+            if ordinals.next_if_eq(&n_before).is_some() {
                 add(rows::value_at(chunk.rows(), attr, row));
             }
-            before += 1;
+            n_before += 1;
         }
     }
-    let mut in_segments: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
+    let mut rows_by_segment: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
     for (number, live) in source.live.iter().enumerate() {
-        let end = before + live.count() as u64;
+        let end = n_before + live.count() as u64;
         if ordinals.peek().is_some_and(|next| *next < end) {
-            for (row, at) in live.iter().zip(before..) {
+            for (row, at) in live.iter().zip(n_before..) {
                 if ordinals.next_if_eq(&at).is_some() {
                     // A segment's row count fits in a u32.
-                    in_segments.entry(number).or_default().push(row as u32);
+                    rows_by_segment.entry(number).or_default().push(row as u32);
                 }
             }
         }
-        before = end;
+        n_before = end;
     }
-    let fetched = from_segments(source, in_segments.clone(), &[attr], false).await?;
-    for (number, rows) in in_segments {
+    let fetched_rows = from_segments(source, rows_by_segment.clone(), &[attr], false).await?;
+    for (number, rows) in rows_by_segment {
         for row in rows {
-            add(fetched.value(number, row, attr)?);
+            add(fetched_rows.value(number, row, attr)?);
         }
     }
     Ok(vectors)
@@ -203,14 +203,14 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
 /// Distinct numbers below `end`, ascending: `n` of them, or all (Floyd's sampling).
 fn sample_distinct(end: u64, n: usize, seed: u64) -> BTreeSet<u64> {
     let entropy = SeededEntropy::new(seed);
-    let mut chosen = BTreeSet::new();
+    let mut chosen_ordinals = BTreeSet::new();
     for last in end.saturating_sub(n as u64)..end {
-        let number = entropy.next_u128() as u64 % (last + 1);
-        if !chosen.insert(number) {
-            chosen.insert(last);
+        let ordinal = entropy.next_u128() as u64 % (last + 1);
+        if !chosen_ordinals.insert(ordinal) {
+            chosen_ordinals.insert(last);
         }
     }
-    chosen
+    chosen_ordinals
 }
 
 #[cfg(test)]

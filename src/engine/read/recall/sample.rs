@@ -51,9 +51,9 @@ pub(in crate::read) fn sample_recall(
         if let Some(truth) = truth {
             let ratio = recall_ratio(&returned, &truth.result);
             shared.metrics.query.recall_ratio.observe(ratio);
-            let counted = tally_segments(&source, attribute, (&returned, &truth.result));
+            let tally_result = tally_segments(&source, attribute, (&returned, &truth.result));
             // The next query that needs the data will surface a read error.
-            let _ = counted.await;
+            let _ = tally_result.await;
         }
     });
 }
@@ -62,18 +62,18 @@ pub(in crate::read) fn sample_recall(
 async fn tally_segments(
     source: &Source,
     attr: AttrId,
-    (returned, nearest): (&[Row], &[Row]),
+    (returned_rows, nearest_rows): (&[Row], &[Row]),
 ) -> Result<()> {
-    let returned: BTreeSet<&DocId> = returned.iter().map(|row| &row.id).collect();
-    let nearest: Vec<DocId> = nearest.iter().map(|row| row.id.clone()).collect();
+    let returned_ids: BTreeSet<&DocId> = returned_rows.iter().map(|row| &row.id).collect();
+    let nearest_ids: Vec<DocId> = nearest_rows.iter().map(|row| row.id.clone()).collect();
     for part in source.parts() {
-        let rows = part.reader.find(&nearest).await?;
-        let rows = nearest.iter().zip(rows);
-        let in_segment =
+        let rows = part.reader.find(&nearest_ids).await?;
+        let rows = nearest_ids.iter().zip(rows);
+        let live_hits =
             rows.filter(|(_, row)| row.is_some_and(|row| part.live.contains(row as usize)));
         let (mut n_found, mut n_nearest) = (0, 0);
-        for (id, _) in in_segment {
-            n_found += u64::from(returned.contains(id));
+        for (id, _) in live_hits {
+            n_found += u64::from(returned_ids.contains(id));
             n_nearest += 1;
         }
         let segment = part.reader.segment();

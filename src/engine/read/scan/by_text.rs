@@ -52,12 +52,12 @@ pub(in crate::read) async fn top_in_segment(
     let texts = part.texts.clone();
     let texts = texts.ok_or_else(not_looked_up)?;
     let is_text_only = order.is_by_text_alone();
-    let (number, score, by) = (part.number, score.clone(), Arc::clone(order));
+    let (segment_number, score, by) = (part.number, score.clone(), Arc::clone(order));
     let find = move || {
         if is_text_only {
-            top_candidates(&texts, number, &live, (&score, &by), k)
+            top_candidates(&texts, segment_number, &live, (&score, &by), k)
         } else {
-            candidates(&texts, PartId::Segment(number), &live, &score)
+            candidates(&texts, PartId::Segment(segment_number), &live, &score)
         }
     };
     let n_bytes = part.live.len() as u64 / 8;
@@ -71,11 +71,11 @@ pub(in crate::read) async fn top_in_segment(
             .or_fall_back(part.reader.ids_of(&rows).await)?
             .flatten()
     {
-        let best = Candidates {
+        let top_rows = Candidates {
             rows,
             score_columns,
         };
-        return rank_candidates(PartId::Segment(number), best, &ids, &order, k);
+        return rank_candidates(PartId::Segment(segment_number), top_rows, &ids, &order, k);
     }
     let mut columns = Columns::default();
     order.columns(&mut columns);
@@ -93,7 +93,7 @@ pub(in crate::read) async fn top_in_segment(
         let batch = rows::with_numbers(&batch, score_columns.collect())?;
         let all_rows = RowMask::all(batch.num_rows());
         Ok(top_of_batch(
-            PartId::Segment(number),
+            PartId::Segment(segment_number),
             &SegmentBatch { rows, batch },
             &all_rows,
             &order,
@@ -104,8 +104,8 @@ pub(in crate::read) async fn top_in_segment(
     let batches = part
         .reader
         .columns(&attrs, true, Some(rows), &part.scan, rank_batch);
-    let best: Vec<Vec<SortedRow>> = batches.await?.try_collect().await?;
-    Ok(best.into_iter().flatten().collect())
+    let top_rows: Vec<Vec<SortedRow>> = batches.await?.try_collect().await?;
+    Ok(top_rows.into_iter().flatten().collect())
 }
 
 fn not_looked_up() -> Error {
@@ -121,10 +121,10 @@ pub(in crate::read) fn top_in_tail(
 ) -> Result<Vec<SortedRow>> {
     let (k, mut best) = (query.wanted(), Vec::new());
     let cut = |best: &mut Vec<SortedRow>| cut(best, k, order.per.as_ref(), SortedRow::group_key);
-    for number in part {
-        let chunk = &source.tail.chunks[number];
+    for chunk_number in part {
+        let chunk = &source.tail.chunks[chunk_number];
         let live = matching_in_chunk(chunk, source, query.filter.as_ref())?;
-        best.extend(top_in_chunk(source, (number, chunk), &live, order, k)?);
+        best.extend(top_in_chunk(source, (chunk_number, chunk), &live, order, k)?);
         // Bounds memory by `k`, however many rows match.
         if best.len() > 2 * k.max(limits::CHUNK_ROWS_MAX) {
             cut(&mut best);
@@ -137,14 +137,14 @@ pub(in crate::read) fn top_in_tail(
 /// Returns the top `k` rows of a chunk, ranked by text score alone.
 fn top_in_chunk(
     source: &Source,
-    (number, chunk): (usize, &Chunk),
+    (chunk_number, chunk): (usize, &Chunk),
     live: &RowMask,
     order: &Arc<BoundOrder>,
     k: usize,
 ) -> Result<Vec<SortedRow>> {
-    let looked_up = source.texts.as_deref().zip(order.by_text());
-    let (texts, score) = looked_up.ok_or_else(not_looked_up)?;
-    let part = PartId::Tail(number);
+    let text_ranking = source.texts.as_deref().zip(order.by_text());
+    let (texts, score) = text_ranking.ok_or_else(not_looked_up)?;
+    let part = PartId::Tail(chunk_number);
     let matches = match texts.only_clause(score) {
         Some(clause) => top_with_ties(clause, part, live, k)?,
         None => candidates(texts, part, live, score)?,
@@ -189,9 +189,9 @@ fn rank_candidates(
     let kind = ids.first().map_or(IdKind::Uint, DocId::kind);
     let batch = rows::with_numbers(&rows::of_ids(kind, ids)?, score_columns)?;
     let rows = BatchRows::all(&rows);
-    let all = RowMask::all(batch.num_rows());
-    let read = SegmentBatch { rows, batch };
-    Ok(top_of_batch(part, &read, &all, order, k))
+    let all_rows = RowMask::all(batch.num_rows());
+    let segment_batch = SegmentBatch { rows, batch };
+    Ok(top_of_batch(part, &segment_batch, &all_rows, order, k))
 }
 
 /// Returns the rows that a score expression can match, with their text scores.
@@ -201,7 +201,7 @@ fn candidates(
     live: &RowMask,
     score: &BoundScore,
 ) -> Result<Candidates> {
-    let mut scored: Vec<(AttrId, Vec<ScoredRow>)> = Vec::new();
+    let mut matches_by_column: Vec<(AttrId, Vec<ScoredRow>)> = Vec::new();
     let mut matches = RowMask::none(live.len());
     for clause in texts.clauses(&score.texts()) {
         let postings = clause.postings(part)?;
@@ -209,7 +209,7 @@ fn candidates(
         clause_matches
             .iter()
             .for_each(|one| matches.set(one.row as usize, true));
-        scored.push((clause.column, clause_matches));
+        matches_by_column.push((clause.column, clause_matches));
     }
     let matches = if score.is_found_by_text() {
         &matches
@@ -218,11 +218,11 @@ fn candidates(
     };
     // A segment's row count fits in a u32.
     let rows: Vec<u32> = matches.iter().map(|row| row as u32).collect();
-    let score_columns = scored.into_iter().map(|(column, scored)| {
-        let mut scored = scored.into_iter().peekable();
+    let score_columns = matches_by_column.into_iter().map(|(column, scored_rows)| {
+        let mut scored_rows = scored_rows.into_iter().peekable();
         let score = |row: &u32| {
-            let scored = scored.next_if(|scored| scored.row == *row);
-            scored.map_or(0.0, |scored| scored.score)
+            let scored_row = scored_rows.next_if(|scored_row| scored_row.row == *row);
+            scored_row.map_or(0.0, |scored_row| scored_row.score)
         };
         (column, rows.iter().map(score).collect())
     });
@@ -235,20 +235,20 @@ fn candidates(
 /// Returns the top `k` rows of a segment, ranked by text score alone.
 fn top_candidates(
     texts: &Texts,
-    number: usize,
+    segment_number: usize,
     live: &RowMask,
     (score, order): (&BoundScore, &Arc<BoundOrder>),
     k: usize,
 ) -> Result<Candidates> {
-    let part = PartId::Segment(number);
+    let part = PartId::Segment(segment_number);
     if let Some(clause) = texts.only_clause(score) {
         let postings = clause.postings(part)?;
-        let mut best = postings.best(&clause.scorer, live, k, clause.floor())?;
-        if let Some(last) = best.last().filter(|_| best.len() == k) {
+        let mut best_rows = postings.best(&clause.scorer, live, k, clause.floor())?;
+        if let Some(last) = best_rows.last().filter(|_| best_rows.len() == k) {
             clause.raise_floor(last.score);
         }
-        best.sort_unstable_by_key(|scored| scored.row);
-        return Ok(Candidates::from_clause(clause, &best));
+        best_rows.sort_unstable_by_key(|scored| scored.row);
+        return Ok(Candidates::from_clause(clause, &best_rows));
     }
     let Candidates {
         rows,
@@ -259,14 +259,14 @@ fn top_candidates(
     let batch = rows::with_numbers(&rows::of_ids(IdKind::Uint, &ids)?, score_columns.clone())?;
     let mut top = OrderTop::new(Arc::clone(order), k);
     top.offer_rows(0, &batch, &RowMask::all(rows.len()));
-    let mut chosen: Vec<usize> = top.into_sorted().iter().map(|ranked| ranked.row).collect();
-    chosen.sort_unstable();
-    let of_chosen = |scores: &Vec<f64>| chosen.iter().map(|at| scores[*at]).collect();
+    let mut chosen_indexes: Vec<usize> = top.into_sorted().iter().map(|ranked| ranked.row).collect();
+    chosen_indexes.sort_unstable();
+    let select_scores = |scores: &Vec<f64>| chosen_indexes.iter().map(|index| scores[*index]).collect();
     Ok(Candidates {
-        rows: chosen.iter().map(|at| rows[*at]).collect(),
+        rows: chosen_indexes.iter().map(|index| rows[*index]).collect(),
         score_columns: score_columns
             .iter()
-            .map(|(column, scores)| (*column, of_chosen(scores)))
+            .map(|(column, scores)| (*column, select_scores(scores)))
             .collect(),
     })
 }

@@ -16,22 +16,22 @@ use crate::segment::{BatchRows, SegmentBatch};
 /// Rows are read individually if fewer than one in this many is needed.
 const SPARSE_DIVISOR: usize = 8;
 
-/// Narrows the rows by index while prefetching `ahead`, and returns the residual filter: the whole filter if the indexes are
+/// Narrows the rows by index while prefetching `prefetch_ranges`, and returns the residual filter: the whole filter if the indexes are
 /// unreadable. Errors: from the reader. Cancel safe.
 pub(in crate::read) async fn narrow(
     part: &mut Part,
     filter: &BoundFilter,
-    ahead: &[Range<u64>],
+    prefetch_ranges: &[Range<u64>],
 ) -> Result<Option<BoundFilter>> {
     let (reader, scan) = (&part.reader, &part.scan);
     let fetch = async {
-        match ahead {
+        match prefetch_ranges {
             [] => Ok(()),
-            ahead => Box::pin(reader.fetch_ahead(ahead, scan)).await,
+            prefetch_ranges => Box::pin(reader.fetch_ahead(prefetch_ranges, scan)).await,
         }
     };
-    let read = future::try_join(reader.select(filter, scan), fetch).await;
-    let Some((selected, ())) = part.or_fall_back(read)? else {
+    let select_and_prefetch = future::try_join(reader.select(filter, scan), fetch).await;
+    let Some((selected, ())) = part.or_fall_back(select_and_prefetch)? else {
         return Ok(Some(filter.clone()));
     };
     part.live = selected.among(&part.live);

@@ -30,14 +30,14 @@ pub(in crate::read) struct Choice {
     pub(in crate::read) plan: Plan,
     pub(in crate::read) costs: CostInputs,
     /// Ranges of the index file that the ranking reads.
-    ahead: Vec<Range<u64>>,
+    prefetch_ranges: Vec<Range<u64>>,
 }
 
 impl Choice {
     /// Ranges to prefetch while the filter is evaluated.
-    pub(in crate::read) fn ahead(&self) -> &[Range<u64>] {
+    pub(in crate::read) fn prefetch_ranges(&self) -> &[Range<u64>] {
         match self.plan {
-            Plan::Together => &self.ahead,
+            Plan::Together => &self.prefetch_ranges,
             Plan::FilterFirst | Plan::ScanFirst => &[],
         }
     }
@@ -58,7 +58,7 @@ pub(in crate::read) async fn choose(
         },
         FilterUse::Totals(totals) => aggregate_columns(&footer, totals),
     };
-    let ahead: Vec<Range<u64>> = columns.iter().flatten().filter_map(column_range).collect();
+    let prefetch_ranges: Vec<Range<u64>> = columns.iter().flatten().filter_map(column_range).collect();
     let n_bytes = filter.weight();
     let (reader, filter, rows) = (
         part.reader.clone(),
@@ -66,7 +66,7 @@ pub(in crate::read) async fn choose(
         part.live.count() as u64,
     );
     let estimate = move || estimate_costs(&footer, reader.segment(), &filter, rows);
-    let estimated = part.compute.run_sized(n_bytes, estimate).await?;
+    let cost_estimate = part.compute.run_sized(n_bytes, estimate).await?;
     let costs = CostInputs {
         wanted: match consumer {
             // The top rows belong to earlier pages and are all skipped.
@@ -74,17 +74,17 @@ pub(in crate::read) async fn choose(
             FilterUse::Rows(query) => Some(query.wanted() as u64),
             FilterUse::Totals(_) => None,
         },
-        absent_bytes: part.reader.absent_bytes(&ahead).await?,
+        absent_bytes: part.reader.absent_bytes(&prefetch_ranges).await?,
         rank_bytes: columns.map(|columns| {
             let bytes = columns.iter().filter_map(|index| index.column());
             bytes.map(Column::bytes).sum()
         }),
-        ..estimated
+        ..cost_estimate
     };
     Ok(Choice {
         plan: costs.choose(requested),
         costs,
-        ahead,
+        prefetch_ranges,
     })
 }
 
@@ -102,7 +102,7 @@ fn estimate_costs(
         is_known: &|leaf| is_id_leaf(leaf) || is_indexed_token_leaf(segment, leaf),
     };
     let (by_index, rest) = index::split(filter, sources);
-    let indexed = by_index
+    let index_estimate = by_index
         .as_ref()
         .map(|by_index| index::estimate(by_index, stats, &lookup));
     let column_bytes = |filter: Option<&BoundFilter>| match filter_columns(filter) {
@@ -113,8 +113,8 @@ fn estimate_costs(
         rows,
         wanted: None,
         share: index::estimate(filter, stats, &lookup).share,
-        share_by_index: indexed.map_or(1.0, |indexed| indexed.share),
-        filter_bytes: indexed.map_or(0, |indexed| indexed.bytes),
+        share_by_index: index_estimate.map_or(1.0, |index_estimate| index_estimate.share),
+        filter_bytes: index_estimate.map_or(0, |index_estimate| index_estimate.bytes),
         rest_bytes: column_bytes(rest.as_ref()),
         filtered_bytes: column_bytes(Some(filter)),
         rank_bytes: None,
@@ -148,6 +148,6 @@ fn aggregate_columns(footer: &Footer, totals: &BoundTotals) -> Option<Vec<Arc<At
 
 fn column_range(index: &Arc<AttributeIndex>) -> Option<Range<u64>> {
     let column = index.column()?;
-    let last = column.n_groups().checked_sub(1)?;
-    Some(column.range(0).start..column.range(last).end)
+    let last_group = column.n_groups().checked_sub(1)?;
+    Some(column.range(0).start..column.range(last_group).end)
 }

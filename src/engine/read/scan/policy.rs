@@ -59,11 +59,11 @@ async fn in_tail(source: &Source, filter: BoundFilter) -> Result<TailRows> {
     if source.tail.chunks.is_empty() {
         return Ok(TailRows::default());
     }
-    let scanned = source.clone();
+    let scanned_source = source.clone();
     let scan = move || {
         let mut rows = TailRows::default();
-        for chunk in scanned.tail.chunks.iter() {
-            rows.insert(chunk, matching_in_chunk(chunk, &scanned, Some(&filter))?);
+        for chunk in scanned_source.tail.chunks.iter() {
+            rows.insert(chunk, matching_in_chunk(chunk, &scanned_source, Some(&filter))?);
         }
         Ok::<_, Error>(rows)
     };

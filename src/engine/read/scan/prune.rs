@@ -24,10 +24,10 @@ pub(in crate::read) fn prune_segments(
         })
         .collect();
     source::divide_cache_budget(source.scan_bytes, parts.iter_mut().map(|(part, _)| part));
-    let in_segments: u64 = parts.iter().map(|(part, _)| part.live.count() as u64).sum();
-    let in_tail: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
+    let n_segment_rows: u64 = parts.iter().map(|(part, _)| part.live.count() as u64).sum();
+    let n_tail_rows: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
     let stats = ScanStats {
-        scanned_rows: in_segments + in_tail as u64,
+        scanned_rows: n_segment_rows + n_tail_rows as u64,
         segments_searched: parts.len() as u64,
         segments_pruned: n_segments - parts.len() as u64,
         is_approximate: false,

@@ -35,11 +35,11 @@ pub(in crate::read) async fn scan(
     order: &Arc<BoundOrder>,
 ) -> Result<SegmentTop> {
     let segment = Arc::clone(part.reader.segment());
-    let scanned = part
+    let scan_result = part
         .span()
         .scope(scan_part(part, verdict, query, order))
         .await;
-    scanned.map_err(|error| with_segment_context(error, &segment))
+    scan_result.map_err(|error| with_segment_context(error, &segment))
 }
 
 async fn scan_part(
@@ -54,20 +54,20 @@ async fn scan_part(
         Some(filter) => {
             let choice = choose(&part, filter, FilterUse::Rows(query), part.plan).await?;
             if choice.plan == Plan::ScanFirst
-                && let Some(best) =
+                && let Some(best_rows) =
                     scan_first(&part, filter, order, &choice, query.wanted()).await?
             {
-                return Ok(SegmentTop::Ordered(best));
+                return Ok(SegmentTop::Ordered(best_rows));
             }
-            narrow(&mut part, filter, choice.ahead()).await?
+            narrow(&mut part, filter, choice.prefetch_ranges()).await?
         }
     };
     let (filter, k) = (filter.as_ref(), query.wanted());
-    let best = match order.by_text() {
+    let best_rows = match order.by_text() {
         Some(score) => by_text::top_in_segment(&part, filter, order, score, k).await?,
         None => top_rows(&part, filter, order, k).await?,
     };
-    Ok(SegmentTop::Ordered(best))
+    Ok(SegmentTop::Ordered(best_rows))
 }
 
 /// Returns the top `k` live rows that match the filter.
@@ -77,16 +77,16 @@ async fn top_rows(
     order: &Arc<BoundOrder>,
     k: usize,
 ) -> Result<Vec<SortedRow>> {
-    let first = match filter {
+    let leading_rows = match filter {
         None => first_rows(part, order, k).await?,
         Some(_) => None,
     };
     // Only the result rows are read, however large the segment.
-    let purpose = match first {
+    let purpose = match leading_rows {
         Some(_) => &Purpose::Rows,
         None => &part.scan,
     };
-    let rows = first.or_else(|| rows_if_sparse(&part.live));
+    let rows = leading_rows.or_else(|| rows_if_sparse(&part.live));
     read_ordered(part, filter, order, k, rows, purpose).await
 }
 
@@ -100,16 +100,16 @@ async fn scan_first(
     k: usize,
 ) -> Result<Option<Vec<SortedRow>>> {
     let n_rows = part.live.count();
-    let expected = k as f64 * HEADROOM / choice.costs.share.max(f64::MIN_POSITIVE);
+    let expected_rows = k as f64 * HEADROOM / choice.costs.share.max(f64::MIN_POSITIVE);
     // The cast saturates: a filter expected to match nothing starts with all rows.
-    let mut count = (expected as usize).clamp(k, n_rows.max(k));
+    let mut count = (expected_rows as usize).clamp(k, n_rows.max(k));
     for _ in 0..SCANS_MAX {
         let Some(rows) = first_rows(part, order, count).await? else {
             return Ok(None);
         };
-        let best = read_ordered(part, Some(filter), order, k, Some(rows), &part.scan).await?;
-        if best.len() == k || count >= n_rows {
-            return Ok(Some(best));
+        let best_rows = read_ordered(part, Some(filter), order, k, Some(rows), &part.scan).await?;
+        if best_rows.len() == k || count >= n_rows {
+            return Ok(Some(best_rows));
         }
         count = count.saturating_mul(SCAN_GROWTH).min(n_rows);
     }
@@ -141,19 +141,19 @@ async fn read_ordered(
             k,
         ))
     };
-    let mut best: Vec<SortedRow> = Vec::new();
+    let mut best_rows: Vec<SortedRow> = Vec::new();
     let (reader, attrs) = (&part.reader, columns.attrs());
     let batches = reader.columns(&attrs, true, rows, purpose, rank_batch);
     let mut batches = batches.await?;
     while let Some(more) = batches.try_next().await? {
-        best.extend(more);
-        cut(&mut best, k, per.as_ref(), SortedRow::group_key);
+        best_rows.extend(more);
+        cut(&mut best_rows, k, per.as_ref(), SortedRow::group_key);
         // The remaining batches have larger ids.
-        if by_id == Some(false) && best.len() == k {
+        if by_id == Some(false) && best_rows.len() == k {
             break;
         }
     }
-    Ok(best)
+    Ok(best_rows)
 }
 
 /// Returns the numbers of the top `k` live rows, ascending, if they can be determined without reading the rows.
@@ -179,8 +179,8 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
     let Some(top) = ColumnTop::new(keys, Arc::clone(&part.live), k) else {
         return Ok(None);
     };
-    let read = part.reader.run_rounds(top, &part.scan).await;
-    let Some(mut rows) = part.or_fall_back(read)? else {
+    let index_result = part.reader.run_rounds(top, &part.scan).await;
+    let Some(mut rows) = part.or_fall_back(index_result)? else {
         return Ok(None);
     };
     rows.sort_unstable();
@@ -195,13 +195,13 @@ async fn first_by_posting_lists(
     k: usize,
 ) -> Result<Option<Arc<[u32]>>> {
     let Some(index) = footer.sparse(attr) else {
-        let absent = matches!(footer.indexed(attr), IndexCoverage::Absent);
-        return Ok(absent.then(|| Arc::from([])));
+        let is_absent = matches!(footer.indexed(attr), IndexCoverage::Absent);
+        return Ok(is_absent.then(|| Arc::from([])));
     };
     let (index, query) = (Arc::clone(index), Arc::clone(query));
     let top = SparseTop::new(index, query, Arc::clone(&part.live), k);
-    let read = part.reader.run_rounds(top, &part.scan).await;
-    let Some(scored) = part.or_fall_back(read)? else {
+    let index_result = part.reader.run_rounds(top, &part.scan).await;
+    let Some(scored) = part.or_fall_back(index_result)? else {
         return Ok(None);
     };
     let mut rows: Vec<u32> = scored.iter().map(|scored| scored.row).collect();
@@ -211,11 +211,11 @@ async fn first_by_posting_lists(
 
 /// The first `k` rows of a mask, or the last.
 fn first_or_last_rows(mask: &RowMask, k: usize, from_end: bool) -> Arc<[u32]> {
-    let skipped = if from_end {
+    let n_skipped = if from_end {
         mask.count().saturating_sub(k)
     } else {
         0
     };
     let rows = mask.iter().filter_map(|row| u32::try_from(row).ok());
-    rows.skip(skipped).take(k).collect()
+    rows.skip(n_skipped).take(k).collect()
 }

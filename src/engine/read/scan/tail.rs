@@ -41,10 +41,10 @@ pub(in crate::read) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> R
         return source.compute.run_sized(bytes, job).await?;
     }
     let mut partials = source.compute.run_many(jobs).await?.into_iter();
-    let first = partials
+    let first_partial = partials
         .next()
         .ok_or_else(|| Error::internal("a scan has no parts"))??;
-    partials.try_fold(first, |merged, partial| {
+    partials.try_fold(first_partial, |merged, partial| {
         partial.map(|partial| merged.merge(partial))
     })
 }
@@ -110,7 +110,7 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
                 }
                 top.offer_rows(chunk, &batch, &mask);
             }
-            let best = top.into_sorted().into_iter().map(|ranked| SortedRow {
+            let best_rows = top.into_sorted().into_iter().map(|ranked| SortedRow {
                 id: rows::id_at(rows::id_column(chunks[ranked.batch].rows()), ranked.row),
                 key: ranked.key,
                 address: RowAddress::Tail {
@@ -120,7 +120,7 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
                 group_key: ranked.alike,
             });
             Ok(TailTop::Ordered {
-                best: best.collect(),
+                best: best_rows.collect(),
                 k: query.wanted(),
                 order: Arc::clone(order),
             })

@@ -56,7 +56,7 @@ pub(in crate::read) fn top_of_batch(
     let mut top = OrderTop::new(Arc::clone(order), k);
     top.offer_rows(0, batch, mask);
     let ids = rows::id_column(batch);
-    let best = top.into_sorted().into_iter().filter_map(|ranked| {
+    let best_rows = top.into_sorted().into_iter().filter_map(|ranked| {
         Some(SortedRow {
             key: ranked.key,
             address: part.address(rows.number(ranked.row)?),
@@ -64,5 +64,5 @@ pub(in crate::read) fn top_of_batch(
             group_key: ranked.alike,
         })
     });
-    best.collect()
+    best_rows.collect()
 }

@@ -61,12 +61,12 @@ impl Texts {
             let postings = clause.postings(part)?;
             let mut mask = RowMask::none(postings.n_rows());
             rows.iter().for_each(|row| mask.set(*row as usize, true));
-            let scored = postings.all(&clause.scorer, &mask)?;
+            let scored_rows = postings.all(&clause.scorer, &mask)?;
             let score = |row: &u32| {
-                let at = scored.binary_search_by_key(row, |scored| scored.row);
-                at.ok()
-                    .and_then(|at| scored.get(at))
-                    .map_or(0.0, |scored| scored.score)
+                let index = scored_rows.binary_search_by_key(row, |scored_row| scored_row.row);
+                index.ok()
+                    .and_then(|index| scored_rows.get(index))
+                    .map_or(0.0, |scored_row| scored_row.score)
             };
             columns.push((clause.column, rows.iter().map(score).collect()));
         }

@@ -54,9 +54,9 @@ pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result
         tail_postings(source.clone(), Arc::clone(&text)),
     )
     .await?;
-    let in_segments = segments.iter().zip(source.live.iter());
-    let to_count = in_segments.map(|(postings, live)| postings.bytes_to_count(live));
-    let n_bytes = to_count.sum();
+    let segment_lists = segments.iter().zip(source.live.iter());
+    let bytes_to_count = segment_lists.map(|(postings, live)| postings.bytes_to_count(live));
+    let n_bytes = bytes_to_count.sum();
     let live = Arc::clone(&source.live);
     let gather = move || {
         for (postings, live) in segments.iter().zip(live.iter()) {
@@ -77,7 +77,7 @@ pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result
 
 /// Whether a visible row matches the clause. Errors: `Corrupted`.
 pub(super) fn has_match(clause: &Clause, source: &Source) -> Result<bool> {
-    let in_tail = source
+    let tail_masks = source
         .tail
         .chunks
         .iter()
@@ -86,7 +86,7 @@ pub(super) fn has_match(clause: &Clause, source: &Source) -> Result<bool> {
         .segments
         .iter()
         .chain(&clause.chunks)
-        .zip(source.live.iter().cloned().chain(in_tail));
+        .zip(source.live.iter().cloned().chain(tail_masks));
     for (postings, live) in parts.filter(|(postings, _)| postings.has_text()) {
         if postings
             .matching(false)?

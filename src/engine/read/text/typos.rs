@@ -33,16 +33,16 @@ pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<
         .into_iter()
         .map(|(attribute, tokens)| async move {
             let counts = frequencies(source, attribute, tokens.iter().cloned().collect()).await?;
-            let present = tokens
+            let present_tokens = tokens
                 .into_iter()
                 .zip(counts)
                 .filter(|(_, count)| *count > 0);
             Ok::<_, Error>((
                 attribute,
-                present.map(|(token, _)| token).collect::<BTreeSet<_>>(),
+                present_tokens.map(|(token, _)| token).collect::<BTreeSet<_>>(),
             ))
         });
-    let present: BTreeMap<&str, _> = stream::iter(lookups.collect::<Vec<_>>())
+    let present_tokens: BTreeMap<&str, _> = stream::iter(lookups.collect::<Vec<_>>())
         .buffered(LOOKUP_CONCURRENCY)
         .try_collect()
         .await?;
@@ -50,7 +50,7 @@ pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<
         !word
             .terms
             .iter()
-            .any(|term| present[&*term.attribute].contains(&term.token))
+            .any(|term| present_tokens[&*term.attribute].contains(&term.token))
     };
     let corrections: Vec<_> = words
         .iter()
@@ -105,23 +105,23 @@ async fn candidates(
 ) -> Result<Vec<(String, Candidate, u64)>> {
     let (attr, FullText { analysis, .. }) = full_text(source, &term.attribute)?;
     let is_similar = word.is_near(term);
-    let in_segments = source
+    let segment_terms = source
         .parts()
         .into_iter()
         .map(|part| similar_in_segment(part, (attr, analysis), term.initial(), is_similar.clone()));
-    let in_segments = stream::iter(in_segments.collect::<Vec<_>>())
+    let segment_terms = stream::iter(segment_terms.collect::<Vec<_>>())
         .buffered(SEGMENT_CONCURRENCY)
         .try_concat();
     let (tail, initial) = (source.tail.clone(), term.initial());
-    let in_tail = source.compute.run_sized(tail.memory_bytes, move || {
+    let tail_terms = source.compute.run_sized(tail.memory_bytes, move || {
         let terms = tail
             .chunks
             .iter()
             .map(|chunk| chunk_text_index(chunk, attr, analysis)?.terms(&initial, &is_similar));
         terms.collect::<Result<Vec<_>>>()
     });
-    let (mut similar, in_tail) = future::try_join(in_segments, in_tail).await?;
-    similar.extend(in_tail?.into_iter().flatten());
+    let (mut similar, tail_terms) = future::try_join(segment_terms, tail_terms).await?;
+    similar.extend(tail_terms?.into_iter().flatten());
     let (own_word, own_term) = (word.clone(), term.clone());
     let candidates = source
         .compute

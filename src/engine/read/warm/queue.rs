@@ -76,7 +76,7 @@ pub(in crate::read) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQu
         let (tasks, namespace) = (&namespace.shared.tasks, Arc::clone(namespace));
         tasks.spawn(async move {
             let shared = &namespace.shared;
-            let _permit = shared.warming.acquire().await;
+            let _permit = shared.warmup_passes.acquire().await;
             let outcome = tokio::select! {
                 biased;
                 () = shared.shutdown.triggered() => Ok(()),

@@ -8,15 +8,15 @@ use crate::format::usage::{self, UsageRecord};
 
 impl Checker<'_> {
     pub(super) async fn check_access(&mut self) -> Result<()> {
-        let mut next = 1;
+        let mut next_number = 1;
         for object in self.bucket.list(access::ENTRIES, None, None).await? {
             let Some(seq) = access::parse_key(access::ENTRIES, &object.key) else {
                 continue;
             };
-            if seq != next {
-                self.report_missing(&access::key(access::ENTRIES, next), &object.key);
+            if seq != next_number {
+                self.report_missing(&access::key(access::ENTRIES, next_number), &object.key);
             }
-            next = seq.saturating_add(1);
+            next_number = seq.saturating_add(1);
             if let Some(Err(error)) = self
                 .read_decoded(&object.key, record::decode::<AccessEntry>)
                 .await?

@@ -14,7 +14,7 @@ impl Checker<'_> {
         for finding in &scan.findings {
             self.report(finding.clone());
         }
-        let why = match &scan.newest {
+        let reason = match &scan.newest {
             // Corruption, already reported, hides the end.
             None => "the end of its log cannot be read",
             Some(newest) if newest.seq == WalSeq(0) => "its log is gone",
@@ -36,7 +36,7 @@ impl Checker<'_> {
         };
         self.report(Finding::Skipped {
             object: path::segment_prefix(id),
-            why: why.to_owned(),
+            why: reason.to_owned(),
         });
         Ok(())
     }
@@ -44,10 +44,10 @@ impl Checker<'_> {
     /// Reports the leftovers of a reaped namespace as orphans.
     async fn report_leftovers(&mut self, id: NamespaceId, tombstone: &str) -> Result<()> {
         let genesis = path::genesis(id);
-        let listed = self.bucket.list(&path::all_of(id), None, None).await?;
-        let pinned = self.read_pins(id).await?;
-        for object in listed {
-            if object.key != genesis && object.key != tombstone && !pinned.contains(&object.key) {
+        let listing = self.bucket.list(&path::all_of(id), None, None).await?;
+        let pinned_keys = self.read_pins(id).await?;
+        for object in listing {
+            if object.key != genesis && object.key != tombstone && !pinned_keys.contains(&object.key) {
                 let (object, bytes) = (object.key, object.size_bytes);
                 self.report(Finding::Orphan { object, bytes });
             }

@@ -28,7 +28,7 @@ pub(super) struct Markers {
     /// Keys of markers by the object they name.
     by_object: BTreeMap<String, String>,
     read: BTreeSet<String>,
-    damaged: BTreeSet<String>,
+    damaged_objects: BTreeSet<String>,
 }
 
 impl Markers {
@@ -42,12 +42,12 @@ impl Markers {
     /// Records that an object is corrupt or missing.
     pub(super) fn record_damage(&mut self, object: &str) {
         if self.by_object.contains_key(object) {
-            self.damaged.insert(object.to_owned());
+            self.damaged_objects.insert(object.to_owned());
         }
     }
 
     fn status(&self, object: &str) -> QuarantineStatus {
-        match (self.damaged.contains(object), self.read.contains(object)) {
+        match (self.damaged_objects.contains(object), self.read.contains(object)) {
             (true, _) => QuarantineStatus::Damaged,
             (false, true) => QuarantineStatus::Whole,
             (false, false) => QuarantineStatus::Unreferenced,
@@ -68,8 +68,8 @@ impl Checker<'_> {
             for object in &listing {
                 if self.markers.by_object.len() >= MARKERS_MAX {
                     let object = prefix;
-                    let why = format!("more than {MARKERS_MAX} quarantine markers");
-                    self.report(Finding::Skipped { object, why });
+                    let reason = format!("more than {MARKERS_MAX} quarantine markers");
+                    self.report(Finding::Skipped { object, why: reason });
                     return Ok(());
                 }
                 self.load_marker(&object.key).await?;

@@ -9,7 +9,7 @@ use crate::types::{NamespaceId, NamespaceName};
 /// A name whose records are being read.
 struct NameScan {
     name: NamespaceName,
-    newest: u64,
+    newest_record: u64,
     live: Option<(NamespaceId, String)>,
     /// Incarnations dropped and not restored, with their drop records.
     dropped: Vec<(NamespaceId, String)>,
@@ -20,7 +20,7 @@ impl Checker<'_> {
     pub(super) async fn check_names(&mut self, only: Option<&NamespaceName>) -> Result<bool> {
         let prefix = only.map_or_else(|| path::NAMES.to_owned(), path::name_prefix);
         let mut start_after: Option<String> = None;
-        let mut current: Option<NameScan> = None;
+        let mut current_name: Option<NameScan> = None;
         let mut has_live_name = false;
         loop {
             let listing = self
@@ -35,19 +35,19 @@ impl Checker<'_> {
                         continue;
                     }
                 };
-                if current
+                if current_name
                     .as_ref()
                     .is_none_or(|name_scan| name_scan.name != name)
                 {
-                    has_live_name |= self.finish_name(current.take()).await?;
-                    current = Some(NameScan {
+                    has_live_name |= self.finish_name(current_name.take()).await?;
+                    current_name = Some(NameScan {
                         name,
-                        newest: 0,
+                        newest_record: 0,
                         live: None,
                         dropped: Vec::new(),
                     });
                 }
-                if let Some(name_scan) = current.as_mut() {
+                if let Some(name_scan) = current_name.as_mut() {
                     self.check_name_object(name_scan, &object.key, key).await?;
                 }
             }
@@ -58,7 +58,7 @@ impl Checker<'_> {
                 _ => break,
             }
         }
-        has_live_name |= self.finish_name(current).await?;
+        has_live_name |= self.finish_name(current_name).await?;
         Ok(has_live_name)
     }
 
@@ -78,10 +78,10 @@ impl Checker<'_> {
             }
             NameKey::Record(k) => k,
         };
-        for gap in name_scan.newest + 1..k {
+        for gap in name_scan.newest_record + 1..k {
             self.report_missing(&path::name_record(&name_scan.name, gap), key);
         }
-        name_scan.newest = k;
+        name_scan.newest_record = k;
         name_scan.live = None;
         match self.read_decoded(key, record::decode::<NameRecord>).await? {
             None => self.report_missing(key, "the listing of names"),
@@ -107,7 +107,7 @@ impl Checker<'_> {
     /// Checks a name's namespaces once all its records are read. Returns whether it has a live record, readable or not.
     async fn finish_name(&mut self, name: Option<NameScan>) -> Result<bool> {
         let Some(name) = name else { return Ok(false) };
-        if name.newest == 0 {
+        if name.newest_record == 0 {
             // A hint comes after the record of a name, and no record is ever deleted.
             let (record, hint) = (
                 path::name_record(&name.name, 1),
@@ -125,6 +125,6 @@ impl Checker<'_> {
             }
             self.check_namespace(*id, &name.name, record).await?;
         }
-        Ok(name.newest % 2 == 1)
+        Ok(name.newest_record % 2 == 1)
     }
 }

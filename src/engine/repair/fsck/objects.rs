@@ -100,12 +100,12 @@ impl Checker<'_> {
                 return Ok(Verdict::Damaged(error));
             }
         }
-        let beyond = file.bytes..file.bytes.saturating_add(1);
-        let GetOutcome::Found(beyond) = self.bucket.get_range(&file.path, beyond).await? else {
+        let range_past_end = file.bytes..file.bytes.saturating_add(1);
+        let GetOutcome::Found(range_past_end) = self.bucket.get_range(&file.path, range_past_end).await? else {
             return Ok(Verdict::Missing);
         };
         self.count(&file.path, n_bytes);
-        Ok(match check.finish(&beyond.bytes) {
+        Ok(match check.finish(&range_past_end.bytes) {
             Ok(()) => Verdict::Intact,
             Err(error) => Verdict::Damaged(error),
         })
@@ -122,10 +122,10 @@ impl Checker<'_> {
             BitmapLocation::Empty => {}
             BitmapLocation::Inline(text) => {
                 let named_by = &bitmap.named_by;
-                let decoded = deletions::from_text(named_by, text).and_then(|bytes| {
+                let decode_result = deletions::from_text(named_by, text).and_then(|bytes| {
                     deletions::decode(named_by, &bytes, bitmap.rows, deletions.rows)
                 });
-                if let Err(error) = decoded {
+                if let Err(error) = decode_result {
                     self.report_damaged(named_by, &error);
                 }
             }
@@ -151,9 +151,9 @@ async fn check_stored_bitmap(
     let Some(bytes) = bucket.get(key).await?.into_bytes() else {
         return Ok(Verdict::Missing);
     };
-    let decoded = deletions::open(key, &bytes)
+    let decode_result = deletions::open(key, &bytes)
         .and_then(|bytes| deletions::decode(key, bytes, bitmap.rows, bitmap.deletions.rows));
-    match decoded {
+    match decode_result {
         Ok(_) => Ok(Verdict::Intact),
         Err(error) if is_object_error(&error) => Ok(Verdict::Damaged(error)),
         Err(error) => Err(error),
@@ -163,7 +163,7 @@ async fn check_stored_bitmap(
 async fn read_footer(bucket: &dyn Bucket, segment: &Segment) -> Result<Footer> {
     let (path, location) = (&segment.index.path, segment.footer);
     let range = location.offset..location.offset.saturating_add(location.bytes);
-    let fetched = bucket.get_range(path, range).await?.into_bytes();
-    let bytes = fetched.ok_or_else(|| crate::segment::missing(path))?;
+    let fetched_bytes = bucket.get_range(path, range).await?.into_bytes();
+    let bytes = fetched_bytes.ok_or_else(|| crate::segment::missing(path))?;
     Footer::open(path, &location, &bytes)
 }

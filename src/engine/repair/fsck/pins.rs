@@ -12,19 +12,19 @@ use crate::types::NamespaceId;
 impl Checker<'_> {
     /// Checks the pins on a namespace, and returns their keys and the objects that they hold.
     pub(super) async fn read_pins(&mut self, id: NamespaceId) -> Result<BTreeSet<String>> {
-        let mut pinned = BTreeSet::new();
+        let mut pinned_keys = BTreeSet::new();
         for object in self.bucket.list(&path::pin_prefix(id), None, None).await? {
             match self
                 .read_decoded(&object.key, record::decode::<Pin>)
                 .await?
             {
-                Some(Ok(pin)) => pinned.extend(pin.objects),
+                Some(Ok(pin)) => pinned_keys.extend(pin.objects),
                 Some(Err(error)) => self.report_damaged(&object.key, &error),
                 None => {}
             }
-            pinned.insert(object.key);
+            pinned_keys.insert(object.key);
         }
-        Ok(pinned)
+        Ok(pinned_keys)
     }
 
     /// Checks that a branch's pin holds every borrowed object that the branch needs.
@@ -45,9 +45,9 @@ impl Checker<'_> {
             decoded => decoded.and_then(Result::ok),
         };
         // A state read after the pin needs no object that was released from it.
-        let fresh = self.stable_scan(id).await?;
-        let mut files = fresh
-            .needed
+        let fresh_scan = self.stable_scan(id).await?;
+        let mut files = fresh_scan
+            .needed_references
             .segments()
             .flat_map(|(segment, _)| segment.objects());
         let is_pinned = |key: &String| {

@@ -56,33 +56,33 @@ pub enum Repair {
 /// Checks, repairs through `catalog`, and checks again if anything changed.
 pub(crate) async fn check_and_repair(
     catalog: &Catalog,
-    only: Option<&NamespaceName>,
+    only_name: Option<&NamespaceName>,
     accept_loss: bool,
     on_finding: &mut (dyn FnMut(&Finding) + Send),
     on_repair: &mut (dyn FnMut(&Repair) + Send),
 ) -> Result<CheckReport> {
     let mut findings = Vec::new();
-    let mut report = run_check(catalog, only, &mut |finding| {
+    let mut report = run_check(catalog, only_name, &mut |finding| {
         on_finding(finding);
         push_if_relevant(&mut findings, finding);
     })
     .await?;
     let mut repairer = Repairer {
         catalog,
-        only,
+        only: only_name,
         names: BTreeMap::new(),
-        rewritten: BTreeSet::new(),
-        unrepaired: BTreeSet::new(),
-        changed: false,
+        rewritten_names: BTreeSet::new(),
+        unrepaired_objects: BTreeSet::new(),
+        has_changes: false,
         accept_loss,
         on_repair,
     };
     for finding in &findings {
         repairer.repair(finding).await?;
     }
-    if repairer.changed {
+    if repairer.has_changes {
         findings.clear();
-        report = run_check(catalog, only, &mut |finding| {
+        report = run_check(catalog, only_name, &mut |finding| {
             push_if_relevant(&mut findings, finding)
         })
         .await?;
@@ -95,13 +95,13 @@ pub(crate) async fn check_and_repair(
 
 async fn run_check(
     catalog: &Catalog,
-    only: Option<&NamespaceName>,
+    only_name: Option<&NamespaceName>,
     on_finding: &mut (dyn FnMut(&Finding) + Send),
 ) -> Result<CheckReport> {
     let shared = &catalog.shared;
     let bucket = Arc::clone(&shared.bucket);
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
-    check(bucket, clock, entropy, only, on_finding).await
+    check(bucket, clock, entropy, only_name, on_finding).await
 }
 
 /// Keeps only findings relevant to repair, since orphans can be numerous.
@@ -119,17 +119,17 @@ struct Repairer<'a> {
     /// Namespace names by birth record key. `None` if the record is unreadable.
     names: BTreeMap<String, Option<NamespaceName>>,
     /// Names whose advisory copies have been written.
-    rewritten: BTreeSet<NamespaceName>,
+    rewritten_names: BTreeSet<NamespaceName>,
     /// Objects already reported as not repaired.
-    unrepaired: BTreeSet<String>,
-    changed: bool,
+    unrepaired_objects: BTreeSet<String>,
+    has_changes: bool,
     accept_loss: bool,
     on_repair: &'a mut (dyn FnMut(&Repair) + Send),
 }
 
 impl Repairer<'_> {
     fn report_unrepaired(&mut self, object: &str, why: &str) {
-        if self.unrepaired.insert(object.to_owned()) {
+        if self.unrepaired_objects.insert(object.to_owned()) {
             let (object, why) = (object.to_owned(), why.to_owned());
             (self.on_repair)(&Repair::Left { object, why });
         }
@@ -182,12 +182,12 @@ impl Repairer<'_> {
         for name in names {
             match rebuild_index(self.catalog, &name, object).await {
                 Ok(true) => {
-                    self.changed = true;
+                    self.has_changes = true;
                     let object = object.to_owned();
                     (self.on_repair)(&Repair::Rebuilt { object });
                 }
                 // A server or the operator repaired it meanwhile. The second check confirms that.
-                Ok(false) => self.changed = true,
+                Ok(false) => self.has_changes = true,
                 // The file has outlived this namespace in a branch.
                 Err(error) if error.code() == Code::NamespaceNotFound => {}
                 Err(error) => self.report_unrepaired(object, &error.chain()),
@@ -198,8 +198,8 @@ impl Repairer<'_> {
 
     /// The checked namespaces that may reference a file: its owner, and the branches that descend from it.
     async fn referring_namespaces(&mut self, object: &str) -> Result<Vec<NamespaceName>> {
-        if let Some(only) = self.only {
-            return Ok(vec![only.clone()]);
+        if let Some(only_name) = self.only {
+            return Ok(vec![only_name.clone()]);
         }
         let (mut pending, mut seen) = (vec![path::namespace_of(object)], BTreeSet::new());
         let mut names = Vec::new();
@@ -224,7 +224,7 @@ impl Repairer<'_> {
         };
         match accept_loss(self.catalog, &name).await {
             Ok(lost) => {
-                self.changed = true;
+                self.has_changes = true;
                 for object in lost {
                     (self.on_repair)(&Repair::Lost { object });
                 }
@@ -237,7 +237,7 @@ impl Repairer<'_> {
     async fn rewrite_record(&mut self, object: &str) -> Result<()> {
         match restore_name_record(self.catalog, object, true).await {
             Ok(()) => {
-                self.changed = true;
+                self.has_changes = true;
                 let object = object.to_owned();
                 (self.on_repair)(&Repair::Rewritten { object });
             }
@@ -258,13 +258,13 @@ impl Repairer<'_> {
             );
             return Ok(());
         };
-        if !self.rewritten.contains(&name) {
+        if !self.rewritten_names.contains(&name) {
             if let Err(error) = write_manifest(self.catalog, &name).await {
                 self.report_unrepaired(object, &error.chain());
                 return Ok(());
             }
-            self.rewritten.insert(name);
-            self.changed = true;
+            self.rewritten_names.insert(name);
+            self.has_changes = true;
         }
         let object = object.to_owned();
         (self.on_repair)(&Repair::Rewritten { object });

@@ -22,7 +22,7 @@ pub(super) struct StateScan {
     pub(super) references: References,
     /// The subset needed by the newest known state and pinned states. Other manifests are historical, and one written late
     /// may reference deleted objects.
-    pub(super) needed: References,
+    pub(super) needed_references: References,
     /// Findings on manifests and slots. The caller reports them, so that a retried attempt reports nothing.
     pub(super) findings: Vec<Finding>,
     /// The readable manifests with their keys, newest first.
@@ -37,7 +37,7 @@ impl StateScan {
     pub(super) fn is_past(&self, object: &str) -> bool {
         let is_needed = |newest: &State| match path::kind_of(object) {
             KeyKind::Index => newest.objects().any(|file| file.path == object),
-            _ => self.needed.contains(object),
+            _ => self.needed_references.contains(object),
         };
         self.references.contains(object)
             && self
@@ -54,7 +54,7 @@ impl StateScan {
             .filter(|(_, state)| newest.is_pinned(state.seq))
         {
             // Any error was already reported.
-            let _ = self.needed.add_state(key, state);
+            let _ = self.needed_references.add_state(key, state);
         }
         for (name, snapshot) in newest.snapshots.iter() {
             let object = path::manifest(id, snapshot.manifest);
@@ -117,15 +117,15 @@ impl Checker<'_> {
         }
         let anchor = base.anchor();
         let base_state = base.clone();
-        let newest = self.replay(id, base, &mut scan).await?;
-        let needed_state = newest.as_ref().unwrap_or(&base_state);
+        let newest_state = self.replay(id, base, &mut scan).await?;
+        let needed_state = newest_state.as_ref().unwrap_or(&base_state);
         // Any error was already reported.
-        let _ = scan.needed.add_state("the newest state", needed_state);
+        let _ = scan.needed_references.add_state("the newest state", needed_state);
         if !scan.add_snapshots(id, needed_state, is_last_attempt) {
             return Ok(None);
         }
         match self.log(id).anchor_holds(anchor).await {
-            Ok(true) => scan.newest = newest,
+            Ok(true) => scan.newest = newest_state,
             Ok(false) if !is_last_attempt => return Ok(None),
             Ok(false) => {
                 let object = match anchor {
@@ -161,7 +161,7 @@ impl Checker<'_> {
             .bucket
             .list(&path::manifest_prefix(id), None, None)
             .await?;
-        let mut newest: Option<State> = None;
+        let mut newest_state: Option<State> = None;
         let mut manifests = Vec::new();
         for object in &listing {
             let key = &object.key;
@@ -183,9 +183,9 @@ impl Checker<'_> {
             manifests.push((key.clone(), state.clone()));
             let is_reaped = state.life == Lifecycle::Reaped;
             // A snapshot ignores its manifest's tail, which may be truncated.
-            let is_snapshot = newest
+            let is_snapshot = newest_state
                 .as_ref()
-                .is_some_and(|newest| newest.has_snapshot_of(state.seq));
+                .is_some_and(|newest_state| newest_state.has_snapshot_of(state.seq));
             if !is_reaped
                 && !is_snapshot
                 && !self
@@ -194,14 +194,14 @@ impl Checker<'_> {
             {
                 return Ok(None);
             }
-            newest.get_or_insert(state);
+            newest_state.get_or_insert(state);
             if is_reaped {
                 break;
             }
         }
         scan.manifests = manifests;
-        Ok(match (newest, scan.findings.is_empty()) {
-            (Some(newest), _) => Some(newest),
+        Ok(match (newest_state, scan.findings.is_empty()) {
+            (Some(newest_state), _) => Some(newest_state),
             (None, true) => Some(State::initial(Rotation::default())),
             (None, false) => None,
         })
@@ -252,7 +252,7 @@ impl Checker<'_> {
             return Ok(None);
         };
         self.count(&key, object.bytes.len());
-        let decoded = codec::decode(&key, &object.bytes).and_then(|slot| {
+        let decode_result = codec::decode(&key, &object.bytes).and_then(|slot| {
             let header = &slot.header;
             if header.slot == slot_name && seq.is_none_or(|seq| seq == header.seq) {
                 Ok(slot)
@@ -265,12 +265,12 @@ impl Checker<'_> {
                 )))
             }
         });
-        let header_seq = decoded.as_ref().map_or(WalSeq(0), |slot| slot.header.seq);
+        let header_seq = decode_result.as_ref().map_or(WalSeq(0), |slot| slot.header.seq);
         scan.slots_read.insert(slot_name, seq.unwrap_or(header_seq));
-        if let Err(error) = &decoded {
+        if let Err(error) = &decode_result {
             scan.report_damaged(&key, error);
         }
-        Ok(Some(decoded))
+        Ok(Some(decode_result))
     }
 
     /// Applies the slots after a state. Returns `None` at a corrupt slot, since later ones cannot be validated.
@@ -289,14 +289,14 @@ impl Checker<'_> {
                 Some(Ok(slot)) => slot,
             };
             let key = path::slot(id, slot_name);
-            let applied = match state.apply(&slot.header, &slot.entry) {
-                Ok(applied) => applied,
+            let apply_outcome = match state.apply(&slot.header, &slot.entry) {
+                Ok(apply_outcome) => apply_outcome,
                 Err(error) => {
                     scan.report_damaged(&key, &error);
                     return Ok(None);
                 }
             };
-            if applied == ApplyOutcome::Effective
+            if apply_outcome == ApplyOutcome::Effective
                 && matches!(
                     slot.entry,
                     Entry::Flush { .. }
@@ -338,17 +338,17 @@ impl Checker<'_> {
         scan: &StateScan,
         later: &str,
     ) -> Result<()> {
-        let Some(newest) = &scan.newest else {
+        let Some(newest_state) = &scan.newest else {
             return Ok(());
         };
-        let next = path::slot(id, newest.next_slot());
+        let next_key = path::slot(id, newest_state.next_slot());
         let header = 0..codec::HEADER_BYTES as u64;
         let wal = self.log(id);
         // Slots are created in order, and a later one existed before this read.
-        if self.bucket.get_range(&next, header).await?.is_missing()
-            && wal.anchor_holds(newest.anchor()).await?
+        if self.bucket.get_range(&next_key, header).await?.is_missing()
+            && wal.anchor_holds(newest_state.anchor()).await?
         {
-            self.report_missing(&next, later);
+            self.report_missing(&next_key, later);
         }
         Ok(())
     }

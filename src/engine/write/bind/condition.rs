@@ -30,8 +30,8 @@ pub(super) fn bind(
     match condition {
         Condition::Fixed(filter) => filter::bind(filter, schema).map(BoundCondition::Fixed),
         Condition::Referring(template) => {
-            let unknown = |name: &&String| *name != "id" && schema.get(name).is_none();
-            if let Some(name) = template.references().iter().find(unknown) {
+            let is_unknown = |name: &&String| *name != "id" && schema.get(name).is_none();
+            if let Some(name) = template.references().iter().find(is_unknown) {
                 return Err(Error::invalid(format!(
                     "`$ref_new`: attribute `{name}` not found"
                 )));
@@ -51,10 +51,10 @@ impl BoundCondition {
         new: Option<&Document>,
         schema: &NamespaceSchema,
     ) -> Result<bool> {
-        let holds = |filter: &BoundFilter| filter::eval(filter, current).contains(0);
+        let is_match = |filter: &BoundFilter| filter::eval(filter, current).contains(0);
         match self {
-            Self::Fixed(filter) => Ok(holds(filter)),
-            Self::Referring(template) => Ok(holds(&filter_for(&**template, new, schema)?)),
+            Self::Fixed(filter) => Ok(is_match(filter)),
+            Self::Referring(template) => Ok(is_match(&filter_for(&**template, new, schema)?)),
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::types::document::RawValue;
 use crate::types::system::TTL_SECONDS;
 
 /// The end of the year 9999, the last time that ISO 8601 text can hold. Unix milliseconds mistaken for seconds lie beyond it.
-const LATEST: Timestamp = Timestamp(253_402_300_799_999);
+const LATEST_EXPIRY: Timestamp = Timestamp(253_402_300_799_999);
 
 /// Returns the stored value of an expiry field: a datetime, or null for never.
 pub(super) fn resolve(name: &str, value: &RawValue, now: Timestamp) -> Result<RawValue> {
@@ -19,7 +19,7 @@ pub(super) fn resolve(name: &str, value: &RawValue, now: Timestamp) -> Result<Ra
         TTL_SECONDS => (
             millis(value)
                 .filter(|ms| *ms > 0)
-                .map(|ms| Timestamp(now.0.saturating_add(ms)).min(LATEST)),
+                .map(|ms| Timestamp(now.0.saturating_add(ms)).min(LATEST_EXPIRY)),
             "seconds above 0",
         ),
         _ => (
@@ -44,7 +44,7 @@ fn point_in_time(value: &RawValue) -> Option<Timestamp> {
         (None, RawValue::String(text)) => raw::datetime(text.trim())?,
         (None, _) => return None,
     };
-    (time.0 > 0 && time <= LATEST).then_some(time)
+    (time.0 > 0 && time <= LATEST_EXPIRY).then_some(time)
 }
 
 /// Converts a number of seconds, which a CSV file sends as text. Saturates.

@@ -9,7 +9,7 @@ use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorEle
 use crate::write::widen::fractions;
 
 /// The only attribute name that is inferred as a vector.
-pub(super) const VECTOR: &str = "vector";
+pub(super) const VECTOR_ATTRIBUTE_NAME: &str = "vector";
 
 /// Attributes inferred as integers or integer lists from the current request. A later float in the request widens them.
 #[derive(Debug, Clone, Default)]
@@ -33,17 +33,17 @@ pub(super) fn infer(
         .map(|(name, _)| name.clone())
         .filter(|name| !integers.0.contains(name.as_str()))
         .collect();
-    let mut resolved: RowSet<&str> = final_names.iter().map(String::as_str).collect();
+    let mut resolved_names: RowSet<&str> = final_names.iter().map(String::as_str).collect();
     for (row, document) in documents.iter().enumerate() {
         for (shared, value) in &document.attributes {
             let name = shared.as_ref();
-            if resolved.contains(name) {
+            if resolved_names.contains(name) {
                 continue;
             }
             if integers.0.contains(name) {
                 if widen(new_schema, name, value) {
                     integers.0.remove(name);
-                    resolved.insert(name);
+                    resolved_names.insert(name);
                 }
                 continue;
             }
@@ -52,10 +52,10 @@ pub(super) fn infer(
             if *value == RawValue::Null {
                 continue;
             }
-            let before = new_schema.get(name).map(|attribute| attribute.kind);
-            let kind = infer_type(name, value, before.is_some())
-                .map_err(|found| mismatch(label, row, document, name, &found))?;
-            match (before, kind) {
+            let previous_kind = new_schema.get(name).map(|attribute| attribute.kind);
+            let kind = infer_type(name, value, previous_kind.is_some())
+                .map_err(|type_mismatch| mismatch(label, row, document, name, &type_mismatch))?;
+            match (previous_kind, kind) {
                 (None, kind) => {
                     new_schema
                         .add(name, kind, true)
@@ -74,7 +74,7 @@ pub(super) fn infer(
                     integers.0.insert(Arc::clone(shared));
                 }
                 _ => {
-                    resolved.insert(name);
+                    resolved_names.insert(name);
                 }
             }
         }
@@ -116,7 +116,7 @@ fn infer_element(value: &RawValue) -> Option<ScalarType> {
 }
 
 fn infer_type(name: &str, value: &RawValue, is_declared: bool) -> Result<AttributeType, Mismatch> {
-    if name == VECTOR && !is_declared {
+    if name == VECTOR_ATTRIBUTE_NAME && !is_declared {
         let mut values = Vec::new();
         raw::vector(value, &mut values)?;
         // `raw::vector` bounds the length far below this type's range.
@@ -135,16 +135,16 @@ fn infer_type(name: &str, value: &RawValue, is_declared: bool) -> Result<Attribu
     infer_element(value)
         .map(AttributeType::Array)
         .ok_or_else(|| {
-            let found = match value {
+            let found_type = match value {
                 RawValue::Array(items) => items.first().map_or("array", RawValue::type_name),
                 other => other.type_name(),
             };
-            let found = match value {
-                RawValue::Array(_) => format!("array of {found}"),
-                _ => found.to_owned(),
+            let found_type = match value {
+                RawValue::Array(_) => format!("array of {found_type}"),
+                _ => found_type.to_owned(),
             };
             let expected = "a string, number, bool or list of one of them, or a declared type";
-            Mismatch::new(expected, found)
+            Mismatch::new(expected, found_type)
         })
 }
 
@@ -164,20 +164,20 @@ pub(super) fn mismatch(
     row: usize,
     document: &Document,
     name: &str,
-    found: &Mismatch,
+    type_mismatch: &Mismatch,
 ) -> Error {
-    let advice = widening_advice(document, name, found).unwrap_or_default();
+    let advice = widening_advice(document, name, type_mismatch).unwrap_or_default();
     let name: String = name.chars().take(200).collect();
     Error::invalid(format!(
         "{}: attribute `{name}`: {}{advice}",
         row_label(label, row, document),
-        found.describe()
+        type_mismatch.describe()
     ))
     .with_fact(Fact::Row(row))
 }
 
 /// Names the schema change that admits a fraction to an integer attribute.
-fn widening_advice(document: &Document, name: &str, found: &Mismatch) -> Option<String> {
+fn widening_advice(document: &Document, name: &str, type_mismatch: &Mismatch) -> Option<String> {
     let (_, value) = document
         .attributes
         .iter()
@@ -187,7 +187,7 @@ fn widening_advice(document: &Document, name: &str, found: &Mismatch) -> Option<
         None => "float",
     };
     let is_fraction =
-        found.expected.starts_with(ScalarType::Int.name()) && fractions(document).contains(name);
+        type_mismatch.expected.starts_with(ScalarType::Int.name()) && fractions(document).contains(name);
     is_fraction.then(|| {
         let schema = serde_json::json!({ name: kind });
         format!(": to store fractions, first send a write with only \"schema\": {schema}")

@@ -82,14 +82,14 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
     let casts = casts(current, &new_schema, write);
     let ids = bind_ids(&mut new_schema, write)?;
     let mut integers = infer::Integers::default();
-    infer::infer(&mut new_schema, UPSERT, &write.upserts, &mut integers)?;
+    infer::infer(&mut new_schema, UPSERT_LABEL, &write.upserts, &mut integers)?;
     let by_filter: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
         id: RawValue::Null,
         attributes: patch.attributes.clone(),
     });
     for (label, patches) in [
-        (PATCH, write.patches.as_slice()),
-        (PATCH_BY_FILTER, by_filter.as_slice()),
+        (PATCH_LABEL, write.patches.as_slice()),
+        (PATCH_BY_FILTER_LABEL, by_filter.as_slice()),
     ] {
         infer::infer(&mut new_schema, label, patches, &mut integers)?;
         if !write.is_derived {
@@ -115,7 +115,7 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
             };
             let documents = std::slice::from_ref(document);
             let placeholder = vec![DocId::Uint(0)];
-            let patch = bind_patches(&new_schema, PATCH_BY_FILTER, documents, placeholder)?;
+            let patch = bind_patches(&new_schema, PATCH_BY_FILTER_LABEL, documents, placeholder)?;
             Some((filter, patch))
         }
         _ => None,
@@ -126,7 +126,7 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
         ids: upserts,
         bytes: crate::rows::logical_bytes(&rows),
         rows,
-        patches: bind_patches(&new_schema, PATCH, &write.patches, ids.patches)?,
+        patches: bind_patches(&new_schema, PATCH_LABEL, &write.patches, ids.patches)?,
         deletes: ids.deletes,
         delete_filter: delete_filter.transpose()?,
         patch_filter,
@@ -140,9 +140,9 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
 }
 
 /// Labels for a request's documents in error messages.
-const UPSERT: &str = "upsert row";
-const PATCH: &str = "patch row";
-const PATCH_BY_FILTER: &str = "`patch_by_filter` patch";
+const UPSERT_LABEL: &str = "upsert row";
+const PATCH_LABEL: &str = "patch row";
+const PATCH_BY_FILTER_LABEL: &str = "`patch_by_filter` patch";
 
 /// Checks for missing or superfluous request fields, independently of the schema.
 fn check_parts(write: &WriteBatch) -> Result<()> {
@@ -245,15 +245,15 @@ struct Ids {
 /// Binds all ids; the first upsert of a namespace decides their kind if nothing declared it.
 fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
     let mut kind = schema.id_kind;
-    let mut seen = RowSet::default();
-    seen.reserve(write.upserts.len() + write.patches.len() + write.deletes.len());
+    let mut seen_ids = RowSet::default();
+    seen_ids.reserve(write.upserts.len() + write.patches.len() + write.deletes.len());
     let mut bind = |label: &str, row: usize, id: &RawValue| -> Result<DocId> {
         let id = raw::doc_id(kind, id).map_err(|error| {
             let message = format!("{label} {row}: {}", error.message());
             Error::invalid(message).with_fact(Fact::Row(row))
         })?;
         kind = Some(id.kind());
-        if !seen.insert(id.clone()) {
+        if !seen_ids.insert(id.clone()) {
             return Err(Error::invalid(format!(
                 "{label} {row}: id `{id}` occurs twice in one request"
             ))
@@ -265,13 +265,13 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
         .upserts
         .iter()
         .enumerate()
-        .map(|(row, document)| bind(UPSERT, row, &document.id))
+        .map(|(row, document)| bind(UPSERT_LABEL, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let patches = write
         .patches
         .iter()
         .enumerate()
-        .map(|(row, document)| bind(PATCH, row, &document.id))
+        .map(|(row, document)| bind(PATCH_LABEL, row, &document.id))
         .collect::<Result<Vec<_>>>()?;
     let deletes = write
         .deletes

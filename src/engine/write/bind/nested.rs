@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::infer::VECTOR;
+use super::infer::VECTOR_ATTRIBUTE_NAME;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::document::{RawAttributes, RawValue};
@@ -24,11 +24,11 @@ pub(super) fn is_flat(schema: &NamespaceSchema, name: &str, value: &RawValue) ->
 /// The container that a value introduces. An attribute that has another type, such as a sparse vector, keeps it.
 fn detect_container(schema: &NamespaceSchema, name: &str, value: &RawValue) -> Option<Container> {
     match value {
-        RawValue::Object(_) if name != VECTOR => {
+        RawValue::Object(_) if name != VECTOR_ATTRIBUTE_NAME => {
             schema.get(name).is_none().then_some(Container::Object)
         }
         RawValue::Array(items)
-            if name != VECTOR && matches!(items.first(), Some(RawValue::Object(_))) =>
+            if name != VECTOR_ATTRIBUTE_NAME && matches!(items.first(), Some(RawValue::Object(_))) =>
         {
             // A copied schema declares the stored type.
             let is_open = schema.get(name).is_none_or(|existing| {
@@ -95,8 +95,8 @@ impl Flattener<'_> {
         match (container, value) {
             (None, value) => self.flat.push((name, value)),
             (Some(_), RawValue::Null) => {
-                let removed = self.replaced_below(&name)?.into_iter().chain([name]);
-                self.flat.extend(removed.map(|name| (name, RawValue::Null)));
+                let removed_names = self.replaced_below(&name)?.into_iter().chain([name]);
+                self.flat.extend(removed_names.map(|name| (name, RawValue::Null)));
             }
             (Some(Container::Object), RawValue::Object(entries)) => {
                 for (key, value) in entries {
@@ -111,12 +111,12 @@ impl Flattener<'_> {
                 self.add_list(name, items)?;
             }
             (Some(container), other) => {
-                let expected = match container {
+                let expected_shape = match container {
                     Container::Object => "an object",
                     Container::List => "a list of objects only",
                 };
                 return Err(Error::invalid(format!(
-                    "attribute `{name}`: expected {expected}, found {}",
+                    "attribute `{name}`: expected {expected_shape}, found {}",
                     raw::show(&other)
                 )));
             }
@@ -193,14 +193,14 @@ impl Flattener<'_> {
         if !self.is_patch {
             return Ok(Vec::new());
         }
-        let below: Vec<String> = self
+        let nested_names: Vec<String> = self
             .schema
             .attributes
             .keys()
             .filter(|name| is_below(name, path))
             .cloned()
             .collect();
-        below.iter().map(|name| self.intern(name)).collect()
+        nested_names.iter().map(|name| self.intern(name)).collect()
     }
 
     fn declare(&mut self, path: &str, container: Container) -> Result<()> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use arrow_array::RecordBatch;
 
-use super::UPSERT;
+use super::UPSERT_LABEL;
 use super::infer::{mismatch, row_label, with_row};
 use crate::error::{Error, Fact, Result};
 use crate::format::wal::check_frame_size;
@@ -50,7 +50,7 @@ pub(super) fn build(
     documents: &[Document],
     ids: Vec<DocId>,
 ) -> Result<(Vec<DocId>, RecordBatch)> {
-    build_rows(schema, UPSERT, documents, ids, None)?.finish()
+    build_rows(schema, UPSERT_LABEL, documents, ids, None)?.finish()
 }
 
 /// Like `build`, for patches: also returns the attributes that each sets, and requires no vectors.
@@ -119,7 +119,7 @@ pub(super) fn build_rows(
             }
             bytes +=
                 push(column, *target, value, &mut scratch).map_err(|refusal| match refusal {
-                    Refusal::Mismatch(found) => mismatch(label, row, document, name, &found),
+                    Refusal::Mismatch(type_mismatch) => mismatch(label, row, document, name, &type_mismatch),
                     Refusal::Other(error) => {
                         let text = format!("attribute `{name}`: {}", error.message());
                         with_row(
@@ -132,12 +132,12 @@ pub(super) fn build_rows(
                 })?;
         }
         for (name, position) in &vectors {
-            let missing = rows
+            let is_missing = rows
                 .column(*position)
                 .is_none_or(|column| column.len() == row);
-            if missing {
-                let found = no_vector(targets[name].kind);
-                return Err(mismatch(label, row, document, name, &found));
+            if is_missing {
+                let type_mismatch = no_vector(targets[name].kind);
+                return Err(mismatch(label, row, document, name, &type_mismatch));
             }
         }
         if bytes > limits::DOCUMENT_BYTES_MAX {
@@ -205,8 +205,8 @@ fn push(
         (ColumnKind::Vector(builder), AttributeType::Vector { dims, element }) => {
             raw::vector_of(element, value, scratch)?;
             if scratch.len() != dims as usize {
-                let found = format!("a vector of {} dimensions", scratch.len());
-                return Err(Mismatch::new(target.kind.to_string(), found).into());
+                let found_text = format!("a vector of {} dimensions", scratch.len());
+                return Err(Mismatch::new(target.kind.to_string(), found_text).into());
             }
             bytes = scratch.len() * element.bytes();
             Ok(builder.push(scratch)?)

@@ -29,11 +29,11 @@ pub fn lists_to_cast<'a>(
     current: &'a NamespaceSchema,
     spec: &'a SchemaSpec,
 ) -> impl Iterator<Item = (&'a str, AttrId)> {
-    let declared = spec
+    let declared_vectors = spec
         .attributes
         .iter()
         .filter(|(_, attribute)| attribute.kind.is_vector());
-    declared.filter_map(|(name, _)| match current.get(name)? {
+    declared_vectors.filter_map(|(name, _)| match current.get(name)? {
         AttributeSchema {
             id,
             kind: AttributeType::Array(ScalarType::Int | ScalarType::Uint | ScalarType::Float),
@@ -49,13 +49,13 @@ pub(crate) fn integers_to_widen<'a>(
     spec: &'a SchemaSpec,
 ) -> impl Iterator<Item = (&'a str, AttrId)> {
     spec.attributes.iter().filter_map(|(name, declared)| {
-        let stored = current.get(name)?;
+        let stored_attribute = current.get(name)?;
         let is_dropped = spec
             .drops
             .iter()
             .any(|path| current.nesting.covers(path, name));
-        (widened(stored.kind) == Some(declared.kind) && !is_dropped)
-            .then_some((name.as_str(), stored.id))
+        (widened(stored_attribute.kind) == Some(declared.kind) && !is_dropped)
+            .then_some((name.as_str(), stored_attribute.id))
     })
 }
 
@@ -181,7 +181,7 @@ fn declare_attribute(
         return Ok(());
     };
     // `[]unknown` fits every list type: another namespace reports it for a list that was always empty there.
-    let fits = match (existing.kind, spec.kind) {
+    let is_compatible = match (existing.kind, spec.kind) {
         (AttributeType::ArrayUnknown, AttributeType::Array(_)) => {
             existing.kind = spec.kind;
             true
@@ -189,7 +189,7 @@ fn declare_attribute(
         (AttributeType::Array(_), AttributeType::ArrayUnknown) => true,
         (stored, declared) => stored == declared,
     };
-    if !fits {
+    if !is_compatible {
         return Err(Error::invalid(format!(
             "attribute `{name}`: its type cannot change: expected {}, found {}",
             existing.kind, spec.kind
@@ -235,12 +235,12 @@ fn check_text_options(name: &str, spec: &AttributeSpec) -> Result<()> {
         spec.kind,
         AttributeType::Scalar(ScalarType::String) | AttributeType::Array(ScalarType::String)
     );
-    let searched = spec.full_text.map(|change| change.is_some());
+    let enables_full_text = spec.full_text.map(|change| change.is_some());
     let options = [
         ("regex", spec.regex),
         ("glob", spec.glob),
         ("fuzzy", spec.fuzzy),
-        ("full_text_search", searched),
+        ("full_text_search", enables_full_text),
     ];
     match options
         .into_iter()
@@ -263,23 +263,23 @@ pub(super) fn finalize(
 ) -> Result<()> {
     check_vectors_fixed(current, new_schema)?;
     nested::check_paths(new_schema)?;
-    let mut requested = metric;
-    let declared = spec.into_iter().flat_map(|spec| &spec.attributes);
-    for (name, attribute) in declared {
+    let mut requested_metric = metric;
+    let declared_attributes = spec.into_iter().flat_map(|spec| &spec.attributes);
+    for (name, attribute) in declared_attributes {
         let Some(attribute_metric) = attribute.metric else {
             continue;
         };
-        let first = *requested.get_or_insert(attribute_metric);
-        if first != attribute_metric {
+        let first_metric = *requested_metric.get_or_insert(attribute_metric);
+        if first_metric != attribute_metric {
             return Err(Error::invalid(format!(
                 "attribute `{name}`: all vectors share one distance metric: expected {}, found {}",
-                first.name(),
+                first_metric.name(),
                 attribute_metric.name()
             )));
         }
     }
     if new_schema.vectors().is_empty() {
-        return match requested {
+        return match requested_metric {
             None => Ok(()),
             Some(metric) => Err(Error::invalid(format!(
                 "`distance_metric` {} given, but the namespace has no vector attribute",
@@ -287,7 +287,7 @@ pub(super) fn finalize(
             ))),
         };
     }
-    match (new_schema.metric, requested) {
+    match (new_schema.metric, requested_metric) {
         (Some(fixed), Some(other)) if fixed != other => Err(Error::invalid(format!(
             "`distance_metric` cannot change: expected {}, found {}",
             fixed.name(),
@@ -309,12 +309,12 @@ fn check_vectors_fixed(current: &NamespaceSchema, new_schema: &NamespaceSchema) 
     if current.vectors().is_empty() {
         return Ok(());
     }
-    let new = new_schema.vectors().into_iter().find(|(name, _)| {
+    let new_vector = new_schema.vectors().into_iter().find(|(name, _)| {
         current
             .get(name)
             .is_none_or(|stored| !stored.kind.is_vector())
     });
-    match new {
+    match new_vector {
         None => Ok(()),
         Some((name, _)) => Err(Error::invalid(format!(
             "vector attribute `{name}` cannot be added: the first write with vectors fixed them"

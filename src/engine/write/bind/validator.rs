@@ -10,7 +10,7 @@ use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
 use crate::types::{DocId, NamespaceSchema, Timestamp};
 
 /// The label of a document in error messages.
-const DOCUMENT: &str = "document";
+const DOCUMENT_LABEL: &str = "document";
 
 /// A schema that grows with each valid document of a write.
 #[derive(Debug)]
@@ -53,12 +53,12 @@ impl<'a> Validator<'a> {
             id: RawValue::Null,
             attributes,
         }];
-        infer::infer(&mut new_schema, DOCUMENT, &documents, &mut integers)?;
+        infer::infer(&mut new_schema, DOCUMENT_LABEL, &documents, &mut integers)?;
         finalize(&self.schema, &mut new_schema, self.write)?;
         let mut set_rows = is_patch.then(BTreeMap::new);
         rows::build_rows(
             &new_schema,
-            DOCUMENT,
+            DOCUMENT_LABEL,
             &documents,
             vec![id.clone()],
             set_rows.as_mut(),

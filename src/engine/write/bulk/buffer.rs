@@ -193,7 +193,7 @@ impl RunBuffer {
 
 /// Whether a name has a quota that only commits to the log check.
 pub(crate) fn needs_log(shared: &NodeState, name: &NamespaceName) -> bool {
-    let quotas = shared.quotas.of(name);
+    let quotas = shared.quotas.for_name(name);
     quotas.limits_size() || quotas.max_dimension.is_some()
 }
 

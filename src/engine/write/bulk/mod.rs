@@ -92,21 +92,21 @@ async fn upload_and_commit(
     view: &View,
 ) -> Result<Arc<State>> {
     let claim = view.seq;
-    let schema = namespace.shared.options.stored(&view.schema);
+    let schema = namespace.shared.options.stored_schema(&view.schema);
     let seal = move || {
         allocator::purge();
         draft.seal(&schema, claim.next())
     };
-    let sealed = namespace.shared.compute.run_background(seal).await??;
+    let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     let entry = Entry::Flush {
         claim,
         base: view.state.flushed_seq,
         up_to: claim,
-        segments: vec![maintain::upload_segment(namespace, claim, 0, sealed, FailPoint::F2).await?],
+        segments: vec![maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::F2).await?],
         deletions: delete_replaced_rows(namespace, run, view).await?,
     };
     let mut guard = namespace.lock_log().await;
-    let log = guard.live().await?;
+    let log = guard.get_live().await?;
     if log.state.seq != claim {
         return Err(overtaken_error(namespace));
     }
@@ -132,21 +132,21 @@ async fn delete_replaced_rows(
     let ranges: Vec<_> = ranges.collect();
     let mut updates = Vec::new();
     for (segment, reader) in view.state.segments.iter().zip(view.segments.iter()) {
-        let mut replaced = Vec::new();
+        let mut replaced_rows = Vec::new();
         for (batch, range) in run.batches.iter().zip(&ranges) {
             if range.is_some_and(|(min, max)| reader.overlaps(min, max)) {
                 let positions = reader
                     .find(&batch.ids)
                     .await
                     .map_err(|error| with_segment_context(error, segment))?;
-                replaced.extend(positions.into_iter().flatten());
+                replaced_rows.extend(positions.into_iter().flatten());
             }
         }
-        if replaced.is_empty() {
+        if replaced_rows.is_empty() {
             continue;
         }
         let mut rows = namespace.read_deletions(segment).await?;
-        rows.extend(replaced);
+        rows.extend(replaced_rows);
         if rows.len() > segment.deletions.rows {
             let deletes = SegmentDeletes {
                 segment: segment.id,

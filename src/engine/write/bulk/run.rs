@@ -112,7 +112,7 @@ impl Run {
 
     /// An entry without rows that records the run's idempotency keys and API key; `None` if it has neither.
     pub(crate) fn receipt(&self, id: Id16) -> Option<WriteEntry> {
-        let keyed = self.batches.iter().filter_map(|batch| {
+        let keyed_requests = self.batches.iter().filter_map(|batch| {
             batch.key.map(|key| KeyedRequest {
                 key: Id16(key.key),
                 body: Id16(key.body),
@@ -130,7 +130,7 @@ impl Run {
         });
         let entry = WriteEntry {
             batch: id,
-            keyed: keyed.collect(),
+            keyed: keyed_requests.collect(),
             schema: None,
             authors: author.into_iter().collect(),
         };
@@ -148,7 +148,7 @@ impl Run {
             let values = attributes.iter().map(|(name, attr)| {
                 (
                     Arc::clone(name),
-                    raw(&rows::value_at(&batch.rows, *attr, row)),
+                    to_raw_value(&rows::value_at(&batch.rows, *attr, row)),
                 )
             });
             Document {
@@ -172,7 +172,7 @@ impl Run {
 }
 
 /// Converts a value back to its request representation.
-fn raw(value: &Value) -> RawValue {
+fn to_raw_value(value: &Value) -> RawValue {
     match value {
         Value::Null => RawValue::Null,
         Value::Bool(value) => RawValue::Bool(*value),
@@ -191,7 +191,7 @@ fn raw(value: &Value) -> RawValue {
                 .map(|(name, weight)| (Arc::clone(name), RawValue::Float(f64::from(*weight))));
             RawValue::Object(entries.collect())
         }
-        Value::Array(values) => RawValue::Array(values.iter().map(raw).collect()),
+        Value::Array(values) => RawValue::Array(values.iter().map(to_raw_value).collect()),
         Value::Vector(values) => RawValue::Numbers {
             values: values.iter().copied().map(f64::from).collect(),
             integers: false,
