@@ -167,7 +167,10 @@ fn is_misspelling(parent: &str, name: &str) -> bool {
     let names_product = name.starts_with(PRODUCT_NAME) || last_segment.contains(PRODUCT_NAME);
     (parent.is_empty() && names_product)
         || name.contains("elacsym:")
-        || (is_restriction && [parent, name].iter().any(|text| text.contains(PRODUCT_NAME)))
+        || (is_restriction
+            && [parent, name]
+                .iter()
+                .any(|text| text.contains(PRODUCT_NAME)))
 }
 
 fn combine(filters: &[Value], hidden: &[String]) -> Result<Option<Arc<RowPolicy>>> {

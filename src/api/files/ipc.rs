@@ -24,7 +24,8 @@ const REPEATED_BYTES_MAX: u64 = 4 << 30;
 const VIEW_BYTES: usize = 16;
 
 /// The advice for a batch that is too large.
-pub(crate) const SMALLER_BATCHES_ADVICE: &str = "write smaller batches (`max_chunksize` in pyarrow)";
+pub(crate) const SMALLER_BATCHES_ADVICE: &str =
+    "write smaller batches (`max_chunksize` in pyarrow)";
 
 /// The error for invalid input.
 pub(crate) fn not_arrow(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {

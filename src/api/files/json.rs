@@ -67,7 +67,9 @@ impl Splitter {
             }
             Ok(ranges.last().map_or(0, |range| range.end))
         });
-        let Some(text) = piece_text? else { return Ok(None) };
+        let Some(text) = piece_text? else {
+            return Ok(None);
+        };
         let mut texts = RawDocuments {
             list: Vec::with_capacity(text.len() + 2),
             ..RawDocuments::default()

@@ -200,7 +200,8 @@ impl ChunkMemory {
                 def_level_encoding,
                 ..
             } => {
-                let repetitions = levels(&mut cursor, *rep_level_encoding, max_repetition, n_values)?;
+                let repetitions =
+                    levels(&mut cursor, *rep_level_encoding, max_repetition, n_values)?;
                 levels(&mut cursor, *def_level_encoding, max_definition, n_values)?;
                 (*rep_level_encoding, repetitions)
             }
@@ -343,8 +344,8 @@ fn max_length(cursor: &mut Cursor<'_>, count_max: u64) -> Option<u64> {
                 break;
             }
             let width = Some(u64::from(*width)).filter(|width| *width <= 32)?;
-            let packed_bits =
-                cursor.take((miniblock_values.checked_mul(width)? / 8).min(cursor.0.len() as u64))?;
+            let packed_bits = cursor
+                .take((miniblock_values.checked_mul(width)? / 8).min(cursor.0.len() as u64))?;
             for at in 0..miniblock_values.min(n_left) {
                 length = length
                     .wrapping_add(min_delta)

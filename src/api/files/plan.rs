@@ -151,7 +151,9 @@ impl ValueStats {
         }
         let date = number_to_date(value).filter(|date| LIKELY_DATES.contains(date));
         self.n_number_dates += usize::from(date.is_some());
-        if self.first_value.is_none() && !matches!(value, RawValue::Numbers { .. } | RawValue::Array(_)) {
+        if self.first_value.is_none()
+            && !matches!(value, RawValue::Numbers { .. } | RawValue::Array(_))
+        {
             self.first_value = Some(value.clone());
         }
     }

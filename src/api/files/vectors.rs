@@ -230,7 +230,8 @@ fn parse_npy_header(header: &str) -> Result<Layout> {
         .filter_map(|part| part.trim().parse().ok())
         .take(AXES_SHOWN_MAX)
         .collect();
-    let is_row_major = field("fortran_order").is_some_and(|after_key| after_key.starts_with("False"));
+    let is_row_major =
+        field("fortran_order").is_some_and(|after_key| after_key.starts_with("False"));
     match shape.as_slice() {
         [rows, dims] if is_row_major => Ok(Layout {
             dims: *dims,

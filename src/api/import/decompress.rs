@@ -78,8 +78,10 @@ impl Decompressor {
                 context,
                 is_within_frame,
             } => {
-                let (mut plain, mut input) =
-                    (Vec::with_capacity(OUTPUT_CHUNK_BYTES), InBuffer::around(compressed));
+                let (mut plain, mut input) = (
+                    Vec::with_capacity(OUTPUT_CHUNK_BYTES),
+                    InBuffer::around(compressed),
+                );
                 let remaining_hint =
                     context.decompress_stream(&mut OutBuffer::around(&mut plain), &mut input);
                 let remaining_hint =

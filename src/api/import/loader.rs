@@ -158,7 +158,8 @@ impl Loader<'_> {
         piece.lines.truncate(n_rows);
         let (schema, skips_invalid_rows) = (self.schema.clone(), self.options.skips_invalid_rows);
         let widener = self.widener.clone();
-        let work = move || preview::validate(schema, declarations, piece, skips_invalid_rows, widener);
+        let work =
+            move || preview::validate(schema, declarations, piece, skips_invalid_rows, widener);
         self.target.compute().run(work).await?
     }
 
@@ -206,7 +207,13 @@ impl Loader<'_> {
                 body: digest,
             });
             match self
-                .submit(&mut piece.documents, n_rows, parsed.bytes, key, declarations)
+                .submit(
+                    &mut piece.documents,
+                    n_rows,
+                    parsed.bytes,
+                    key,
+                    declarations,
+                )
                 .await
             {
                 Ok(()) => {

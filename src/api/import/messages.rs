@@ -104,7 +104,8 @@ impl MessageReader {
             };
             if !self.fill(input, length)? {
                 let is_between_messages =
-                    matches!(self.part, MessagePart::Start | MessagePart::End) && self.buffer.is_empty();
+                    matches!(self.part, MessagePart::Start | MessagePart::End)
+                        && self.buffer.is_empty();
                 if is_eof && !(is_between_messages && self.decoder.has_schema()) {
                     return Err(not_arrow("it ends within a message"));
                 }
@@ -147,7 +148,9 @@ impl MessageReader {
             self.reserve(capacity as u64)?;
             let missing_bytes = capacity - self.buffer.len();
             self.buffer.reserve_exact(missing_bytes);
-            let n_read = input.take(missing_bytes as u64).read_to_end(&mut self.buffer);
+            let n_read = input
+                .take(missing_bytes as u64)
+                .read_to_end(&mut self.buffer);
             if n_read.map_err(spool_error)? < missing_bytes {
                 return Ok(false);
             }

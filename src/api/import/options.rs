@@ -161,11 +161,12 @@ impl ImportOptions {
                 .renamed
                 .extend(parameter.parse(name, "OLD=NEW", parse_rename)?),
             "on_error" => {
-                let skips_invalid_rows = parameter.parse(name, "abort or skip", |action| match action {
-                    "abort" => Some(false),
-                    "skip" => Some(true),
-                    _ => None,
-                })?;
+                let skips_invalid_rows =
+                    parameter.parse(name, "abort or skip", |action| match action {
+                        "abort" => Some(false),
+                        "skip" => Some(true),
+                        _ => None,
+                    })?;
                 self.skips_invalid_rows = skips_invalid_rows.unwrap_or_default();
             }
             "decimal" => {

@@ -204,7 +204,8 @@ impl ChunkScan {
 
     fn header(&self, file: &mut SpoolFile) -> Result<PageHeader> {
         for length in HEADER_BYTES {
-            if let Some(header) = PageHeader::parse(&file.read(self.unscanned_range.start, length)?) {
+            if let Some(header) = PageHeader::parse(&file.read(self.unscanned_range.start, length)?)
+            {
                 return Ok(header);
             }
         }

@@ -140,7 +140,8 @@ impl Spool {
         self.piece.documents.append(&mut batch_piece.documents);
         self.piece.lines.append(&mut batch_piece.lines);
         let (added_memory, n_left) = (size.memory - self.size.memory, batch.num_rows() - n_rows);
-        (self.size, self.remaining_rows) = (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
+        (self.size, self.remaining_rows) =
+            (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
         // The batches of Parquet are as small as its row groups and its largest rows require.
         if is_parquet && n_left == 0 && n_rows < rows_free {
             return Ok(Next::Busy(added_memory));

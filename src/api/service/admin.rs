@@ -139,7 +139,9 @@ impl Operator {
             log.refresh().await?;
             let newest_seq = start_seq.min(log.read(Directory::seq));
             let n_older = newest_seq.saturating_sub(page.size as u64);
-            let entries = log.entries((n_older + 1..=newest_seq).rev().collect()).await?;
+            let entries = log
+                .entries((n_older + 1..=newest_seq).rev().collect())
+                .await?;
             Ok(AuditLog {
                 entries: entries.into_iter().map(Into::into).collect(),
                 next_cursor: (n_older > 0).then(|| n_older.to_string()),

@@ -141,7 +141,8 @@ impl Follower {
             .saturating_add(Progress::POLL_MS);
         let progress = with_timeout(limit_ms, Box::pin(poll)).await?;
         let previous_progress = self.last_progress.replace(progress);
-        let has_expired = progress.has_new_expiry(previous_progress) && self.sent_expired_ids.len() < EXPIRED_MAX;
+        let has_expired =
+            progress.has_new_expiry(previous_progress) && self.sent_expired_ids.len() < EXPIRED_MAX;
         Ok(has_expired || self.position != Some(progress.position))
     }
 
@@ -150,7 +151,10 @@ impl Follower {
         let [SubqueryResult::Rows(rows)] = page.found.as_mut_slice() else {
             return false;
         };
-        rows.retain(|row| self.sent_expired_ids.len() >= EXPIRED_MAX || self.sent_expired_ids.insert(row.id.clone()));
+        rows.retain(|row| {
+            self.sent_expired_ids.len() >= EXPIRED_MAX
+                || self.sent_expired_ids.insert(row.id.clone())
+        });
         !rows.is_empty()
     }
 

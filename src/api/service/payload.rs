@@ -223,7 +223,10 @@ impl Buffer {
             .max(GROW_BYTES_MIN)
             .min(limit.min(budget_bytes))
             .max(bytes);
-        let extra_permit = self.budget.reserve(capacity.saturating_sub(held_bytes)).await?;
+        let extra_permit = self
+            .budget
+            .reserve(capacity.saturating_sub(held_bytes))
+            .await?;
         self.permits.push(extra_permit);
         // Both limits are far below `usize::MAX`.
         self.bytes
@@ -268,7 +271,8 @@ async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result
 }
 
 fn too_large(what: &str, limit: u64, found_size: &str) -> Error {
-    let message = format!("{what} is too large: expected at most {limit} bytes, found {found_size}");
+    let message =
+        format!("{what} is too large: expected at most {limit} bytes, found {found_size}");
     Error::new(ErrorKind::TooLarge, Code::BodyTooLarge, message)
         .with_fact(Fact::Limit(limit))
         .with_fact(Fact::Found(found_size.to_string()))

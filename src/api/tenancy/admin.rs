@@ -276,7 +276,10 @@ impl Tenancy {
     ) -> Result<TenantRecord> {
         let current_tenant = self.tenant(id).await?;
         let update = |directory: &Directory, now| {
-            let mut tenant = directory.tenant(id.as_str()).unwrap_or(&current_tenant).clone();
+            let mut tenant = directory
+                .tenant(id.as_str())
+                .unwrap_or(&current_tenant)
+                .clone();
             if tenant.deleting_since.is_some() {
                 return Err(being_deleted_error(id.as_str()));
             }

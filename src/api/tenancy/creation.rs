@@ -130,7 +130,8 @@ impl Tenancy {
             ))
         };
         self.log.commit((actor, "set_key_quotas"), audit).await?;
-        let set_limit = |record: CreatorRecord| async move { Ok(CreatorRecord { limit, ..record }) };
+        let set_limit =
+            |record: CreatorRecord| async move { Ok(CreatorRecord { limit, ..record }) };
         self.creators.update(name, set_limit).await.map(drop)
     }
 
@@ -245,7 +246,9 @@ impl Tenancy {
                 .await?;
             let is_pending = newest_record < reservation.record
                 && now.0.saturating_sub(reservation.at.0) < RESERVATION_TTL_MS;
-            Ok::<_, Error>((newest_record == reservation.record || is_pending).then_some(reservation))
+            Ok::<_, Error>(
+                (newest_record == reservation.record || is_pending).then_some(reservation),
+            )
         });
         let results: Vec<_> = lookups.buffered(LOOKUP_CONCURRENCY).try_collect().await?;
         Ok(results.into_iter().flatten().collect())

@@ -46,7 +46,10 @@ impl Creators {
             let is_changed = new_record != old_record;
             if is_changed {
                 seq += 1;
-                let (key, bytes) = (access::key(&prefix, seq), record::encode(&new_record).into());
+                let (key, bytes) = (
+                    access::key(&prefix, seq),
+                    record::encode(&new_record).into(),
+                );
                 if create_once(&*self.0, &key, bytes).await? != Ownership::Ours {
                     continue;
                 }

@@ -60,9 +60,9 @@ impl Servers {
             .map(|heartbeat| heartbeat.last_modified.0)
             .max()
             .unwrap_or(0);
-        let live_heartbeats = heartbeats
-            .iter()
-            .filter(|heartbeat| newest_heartbeat_ms - heartbeat.last_modified.0 < LIVENESS_TIMEOUT_MS);
+        let live_heartbeats = heartbeats.iter().filter(|heartbeat| {
+            newest_heartbeat_ms - heartbeat.last_modified.0 < LIVENESS_TIMEOUT_MS
+        });
         self.count
             .store((live_heartbeats.count() as u64).max(1), Ordering::Relaxed);
         for heartbeat in &heartbeats {

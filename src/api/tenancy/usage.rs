@@ -114,7 +114,9 @@ impl UsageStore {
     async fn fold(&self) -> Result<()> {
         let (bucket, (seq, sum)) = (self.engine.bucket(), self.read_stored().await?);
         let next_totals_key = key(TOTALS, seq + 1);
-        if create_once(&**bucket, &next_totals_key, record::encode(&sum).into()).await? != Ownership::Ours {
+        if create_once(&**bucket, &next_totals_key, record::encode(&sum).into()).await?
+            != Ownership::Ours
+        {
             return Ok(());
         }
         let totals = bucket
@@ -122,8 +124,12 @@ impl UsageStore {
             .await?
             .into_iter()
             .map(|object| object.key);
-        let obsolete_keys: Vec<String> = totals.filter(|key| *key < next_totals_key).chain(sum.folded).collect();
-        let deletes = stream::iter(obsolete_keys).map(|key| async move { bucket.delete(&key).await });
+        let obsolete_keys: Vec<String> = totals
+            .filter(|key| *key < next_totals_key)
+            .chain(sum.folded)
+            .collect();
+        let deletes =
+            stream::iter(obsolete_keys).map(|key| async move { bucket.delete(&key).await });
         Ok(deletes
             .buffer_unordered(STORE_CONCURRENCY)
             .try_collect()

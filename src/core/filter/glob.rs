@@ -170,14 +170,21 @@ impl Parser<'_> {
         let tokens = std::mem::take(&mut self.tokens);
         let expression: String = tokens.iter().map(expression).collect();
         // Empty alternatives are ignored.
-        if let Some(group) = self.open_groups.last_mut().filter(|_| !expression.is_empty()) {
+        if let Some(group) = self
+            .open_groups
+            .last_mut()
+            .filter(|_| !expression.is_empty())
+        {
             group.alternatives.push(expression);
         }
     }
 
     fn close_group(&mut self) -> Result<(), &'static str> {
         self.end_alternative();
-        let group = self.open_groups.pop().ok_or("a closing `}` without its `{`")?;
+        let group = self
+            .open_groups
+            .pop()
+            .ok_or("a closing `}` without its `{`")?;
         self.tokens = group.before;
         let mut expression = group.alternatives.join("|");
         if !expression.is_empty() {

@@ -121,7 +121,8 @@ impl RowMask {
         self.bits.iter().enumerate().flat_map(|(word_index, word)| {
             let mut remaining_bits = *word;
             std::iter::from_fn(move || {
-                let bit = (remaining_bits != 0).then(|| remaining_bits.trailing_zeros() as usize)?;
+                let bit =
+                    (remaining_bits != 0).then(|| remaining_bits.trailing_zeros() as usize)?;
                 remaining_bits &= remaining_bits - 1;
                 Some(word_index * 64 + bit)
             })

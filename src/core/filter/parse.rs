@@ -150,9 +150,10 @@ impl Parser {
                 let child = self.with_path_index(1, |parser| parser.filter(child, depth + 1))?;
                 Ok(Filter::Not(Box::new(child)))
             }
-            [Json::String(name), other] if name == "And" || name == "Or" => self.with_path_index(1, |parser| {
-                Err(parser.malformed("a list of filters", type_name(other)))
-            }),
+            [Json::String(name), other] if name == "And" || name == "Or" => self
+                .with_path_index(1, |parser| {
+                    Err(parser.malformed("a list of filters", type_name(other)))
+                }),
             [Json::String(attribute), Json::String(op), operands @ ..] => {
                 self.leaf(attribute, op, operands)
             }
@@ -172,7 +173,9 @@ impl Parser {
             children
                 .iter()
                 .enumerate()
-                .map(|(index, child)| parser.with_path_index(index, |parser| parser.filter(child, depth + 1)))
+                .map(|(index, child)| {
+                    parser.with_path_index(index, |parser| parser.filter(child, depth + 1))
+                })
                 .collect()
         })
     }
@@ -378,7 +381,11 @@ impl Parser {
     }
 
     /// Runs `step` with `index` appended to the error path.
-    fn with_path_index<T>(&mut self, index: usize, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn with_path_index<T>(
+        &mut self,
+        index: usize,
+        step: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         let len = self.path.len();
         self.path.push_str(&format!("[{index}]"));
         let result = step(self);

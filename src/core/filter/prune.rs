@@ -60,7 +60,8 @@ pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
             let null_verdict = matches!(comparison, Comparison::Lt | Comparison::Lte);
             let non_null_verdict =
                 range.test_distinct_values(|value| compare_value(value, *comparison, operand));
-            let non_null_verdict = non_null_verdict.unwrap_or_else(|| range.compare(*comparison, operand));
+            let non_null_verdict =
+                non_null_verdict.unwrap_or_else(|| range.compare(*comparison, operand));
             range.combine_with_nulls(non_null_verdict, Verdict::from_bool(null_verdict))
         }),
         BoundFilter::In { target, members } => {
@@ -78,7 +79,8 @@ pub fn prune(filter: &BoundFilter, stats: &Stats) -> Verdict {
                     Bound::String(text) => Some(pattern.matches(text)),
                     _ => None,
                 });
-                let non_null_verdict = non_null_verdict.unwrap_or_else(|| range.starts_with(pattern.prefix()));
+                let non_null_verdict =
+                    non_null_verdict.unwrap_or_else(|| range.starts_with(pattern.prefix()));
                 range.combine_with_nulls(non_null_verdict, Verdict::Never)
             })
         }

@@ -63,8 +63,9 @@ impl TokenTest {
 
     pub(super) fn matcher(&self) -> Matcher<'_> {
         let tokens = self.asked.tokens.iter();
-        let mut query_tokens: Vec<(&str, usize)> =
-            tokens.map(|(position, token)| (&**token, *position)).collect();
+        let mut query_tokens: Vec<(&str, usize)> = tokens
+            .map(|(position, token)| (&**token, *position))
+            .collect();
         query_tokens.sort_unstable();
         if self.ignores_positions() {
             query_tokens.dedup_by_key(|(token, _)| *token);
@@ -113,12 +114,13 @@ impl Matcher<'_> {
                 let equal_tokens = query_tokens.iter().enumerate().skip(first_index);
                 let equal_tokens = equal_tokens.take_while(|(_, (other, _))| *other == token.text);
                 let matched_prefix = prefix.filter(|(_, prefix)| token.text.starts_with(&**prefix));
-                let query_positions =
-                    equal_tokens.map(|(token_index, (_, query_position))| (token_index, *query_position));
+                let query_positions = equal_tokens
+                    .map(|(token_index, (_, query_position))| (token_index, *query_position));
                 for (token_index, query_position) in query_positions
                     .chain(matched_prefix.map(|(query_position, _)| (n_tokens, *query_position)))
                 {
-                    n_matched += usize::from(!std::mem::replace(&mut is_matched[token_index], true));
+                    n_matched +=
+                        usize::from(!std::mem::replace(&mut is_matched[token_index], true));
                     if test.op == TokenOp::Sequence {
                         occurrences.push(Occurrence {
                             token: (query_position, token_index),

@@ -107,7 +107,8 @@ pub(super) fn open_any<'a>(
     let checked_bytes = bytes.get(..CHECKED_BYTES);
     let crc = bytes.get(CHECKED_BYTES..HEADER_BYTES);
     match (checked_bytes, crc) {
-        (Some(checked_bytes), Some(crc)) if crc32c::crc32c(checked_bytes).to_le_bytes() == *crc => {}
+        (Some(checked_bytes), Some(crc)) if crc32c::crc32c(checked_bytes).to_le_bytes() == *crc => {
+        }
         _ => return Err(header.corrupt("header checksum", "a matching crc32c", "another")),
     }
     check_known(key, level, flags)?;
@@ -191,7 +192,12 @@ impl<'a> Cursor<'a> {
         if reserved_bytes.iter().all(|byte| *byte == 0) {
             return Ok(());
         }
-        Err(unknown_format(self.key, what, "0", reserved_bytes.escape_ascii()))
+        Err(unknown_format(
+            self.key,
+            what,
+            "0",
+            reserved_bytes.escape_ascii(),
+        ))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -202,7 +208,11 @@ impl<'a> Cursor<'a> {
         let Some((head, rest)) = self.rest.split_at_checked(n) else {
             let expected = self.n_read.saturating_add(n);
             let available_bytes = self.n_read + self.rest.len();
-            return Err(self.corrupt("length", format_args!("{expected} bytes or more"), available_bytes));
+            return Err(self.corrupt(
+                "length",
+                format_args!("{expected} bytes or more"),
+                available_bytes,
+            ));
         };
         self.rest = rest;
         self.n_read += n;

@@ -60,13 +60,19 @@ pub fn decode(key: &str, bytes: &[u8]) -> Result<JoinedClusters> {
     if !cursor.is_empty() {
         return Err(corrupt(key, "length", "no more bytes", "more"));
     }
-    let clusters: Vec<u32> = clusters.iter().map(|le_bytes| u32::from_le_bytes(*le_bytes)).collect();
+    let clusters: Vec<u32> = clusters
+        .iter()
+        .map(|le_bytes| u32::from_le_bytes(*le_bytes))
+        .collect();
     let is_out_of_range = |cluster: &&u32| **cluster >= n_clusters && **cluster != Assignment::NONE;
     if let Some(invalid_value) = clusters.iter().find(is_out_of_range) {
         let expected = format_args!("below {n_clusters}");
         return Err(corrupt(key, "cluster of a row", expected, invalid_value));
     }
-    let centroids: Vec<f32> = centroids.iter().map(|le_bytes| f32::from_le_bytes(*le_bytes)).collect();
+    let centroids: Vec<f32> = centroids
+        .iter()
+        .map(|le_bytes| f32::from_le_bytes(*le_bytes))
+        .collect();
     if let Some(invalid_value) = centroids.iter().find(|number| !number.is_finite()) {
         return Err(corrupt(key, "centroid", "finite numbers", invalid_value));
     }
@@ -129,15 +135,27 @@ mod tests {
     fn inconsistent_joined_object_is_refused() {
         let mut inconsistent_object = joined();
         inconsistent_object.assignment.clusters[0] = 2;
-        assert!(decode("k", &encode(&inconsistent_object)).is_err(), "no such cluster");
+        assert!(
+            decode("k", &encode(&inconsistent_object)).is_err(),
+            "no such cluster"
+        );
         let mut inconsistent_object = joined();
         inconsistent_object.assignment.centroids[0] = f32::NAN;
-        assert!(decode("k", &encode(&inconsistent_object)).is_err(), "no number");
+        assert!(
+            decode("k", &encode(&inconsistent_object)).is_err(),
+            "no number"
+        );
         let mut inconsistent_object = joined();
         inconsistent_object.members[0].1 = 1;
-        assert!(decode("k", &encode(&inconsistent_object)).is_err(), "rows of nobody");
+        assert!(
+            decode("k", &encode(&inconsistent_object)).is_err(),
+            "rows of nobody"
+        );
         let oversized_object = [0, u32::MAX, u32::MAX].map(u32::to_le_bytes).concat();
         let oversized_object = frame::seal(ObjectKind::Joined, &oversized_object);
-        assert!(decode("k", &oversized_object).is_err(), "more than there can be");
+        assert!(
+            decode("k", &oversized_object).is_err(),
+            "more than there can be"
+        );
     }
 }

@@ -296,7 +296,12 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
         let frame = read_frame(key, cursor)?;
         if !matches!(entry, Entry::Write(_)) {
             let found_frame = format_args!("one of type {}", frame.kind);
-            return Err(corrupt(key, "frame after a non-write entry", "none", found_frame));
+            return Err(corrupt(
+                key,
+                "frame after a non-write entry",
+                "none",
+                found_frame,
+            ));
         }
         let element = frame_element(frame.kind);
         let rank = match frame.kind {
@@ -390,7 +395,12 @@ fn check_kind(key: &str, kind: u16) -> Result<()> {
     if matches!(kind, 1..=15 | 17..=21) {
         return Ok(());
     }
-    Err(unknown_format(key, "entry kind", "1 to 15 or 17 to 21", kind))
+    Err(unknown_format(
+        key,
+        "entry kind",
+        "1 to 15 or 17 to 21",
+        kind,
+    ))
 }
 
 struct Frame {

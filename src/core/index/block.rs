@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::column::{BLOCK_ROWS, GroupStats, SPARSE_READ_DIVISOR, BLOCK_WORDS};
+use super::column::{BLOCK_ROWS, BLOCK_WORDS, GroupStats, SPARSE_READ_DIVISOR};
 use super::cursor::corrupt;
 use super::pack::{self, BLOCK_VALUES};
 use super::pages::Pages;
@@ -175,7 +175,9 @@ impl Block<'_> {
                 }
             }
             NullEncoding::Bits => {
-                for (present, missing_mask) in into.present.iter_mut().zip(self.missing_bits(&bytes)) {
+                for (present, missing_mask) in
+                    into.present.iter_mut().zip(self.missing_bits(&bytes))
+                {
                     *present &= !missing_mask;
                 }
             }
@@ -210,8 +212,11 @@ impl Block<'_> {
             Some(codes) => codes.get(row).copied(),
             None => pack::unpack_one(packed, zone.width, row),
         };
-        for (word_index, ((word, valid), missing_mask)) in
-            rows.iter().zip(self.row_bitmap()).zip(missing_mask).enumerate()
+        for (word_index, ((word, valid), missing_mask)) in rows
+            .iter()
+            .zip(self.row_bitmap())
+            .zip(missing_mask)
+            .enumerate()
         {
             let mut remaining_bits = word & valid;
             while remaining_bits != 0 {

@@ -316,7 +316,8 @@ impl<'a> Terms<'a> {
         }
         let mut distinct: Vec<u32> = Vec::new();
         for (key, term_id) in &self.keys {
-            let term_offset = |term_id: usize| starts.get(term_id).map_or(0, |start| *start as usize);
+            let term_offset =
+                |term_id: usize| starts.get(term_id).map_or(0, |start| *start as usize);
             let range = term_offset(*term_id as usize)..term_offset(*term_id as usize + 1);
             let rows = rows.get(range).unwrap_or_default();
             distinct.clear();

@@ -383,7 +383,8 @@ struct ParsedBlock<'a> {
 impl<'a> ParsedBlock<'a> {
     fn restart(&self, group: usize) -> Result<(usize, u64)> {
         let restart = self.restarts.get(group);
-        let [a, b, c, d, e, f, g, h] = *restart.ok_or_else(|| corrupt(ERROR_SUBJECT, "a restart", group))?;
+        let [a, b, c, d, e, f, g, h] =
+            *restart.ok_or_else(|| corrupt(ERROR_SUBJECT, "a restart", group))?;
         let entry = u32::from_le_bytes([a, b, c, d]) as usize;
         Ok((entry, u64::from(u32::from_le_bytes([e, f, g, h]))))
     }
@@ -394,7 +395,10 @@ impl<'a> ParsedBlock<'a> {
         while high - low > 1 {
             let middle = (low + high) / 2;
             let (offset, _) = self.restart(middle)?;
-            let mut reader = Reader::new(ERROR_SUBJECT, self.entries.get(offset..).unwrap_or_default());
+            let mut reader = Reader::new(
+                ERROR_SUBJECT,
+                self.entries.get(offset..).unwrap_or_default(),
+            );
             reader.varint()?;
             let length = reader.count()?;
             if reader.bytes(length)? <= key {
@@ -416,7 +420,10 @@ impl<'a> ParsedBlock<'a> {
             return Ok(());
         }
         let (offset, lists) = self.restart(group)?;
-        let mut reader = Reader::new(ERROR_SUBJECT, self.entries.get(offset..).unwrap_or_default());
+        let mut reader = Reader::new(
+            ERROR_SUBJECT,
+            self.entries.get(offset..).unwrap_or_default(),
+        );
         let mut list_start = self.lists.start.saturating_add(lists);
         let mut key: Vec<u8> = Vec::with_capacity(64);
         for entry_index in group * RESTART_INTERVAL..self.count {

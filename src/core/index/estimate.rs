@@ -61,13 +61,19 @@ pub fn estimate(filter: &BoundFilter, stats: &Stats, lookup: Lookup<'_>) -> Esti
         BoundFilter::And(parts) => {
             let estimates = children(parts);
             Estimate::new(
-                estimates.iter().map(|child_estimate| child_estimate.share).product(),
+                estimates
+                    .iter()
+                    .map(|child_estimate| child_estimate.share)
+                    .product(),
                 bytes(&estimates),
             )
         }
         BoundFilter::Or(parts) => {
             let estimates = children(parts);
-            let miss_share: f64 = estimates.iter().map(|child_estimate| 1.0 - child_estimate.share).product();
+            let miss_share: f64 = estimates
+                .iter()
+                .map(|child_estimate| 1.0 - child_estimate.share)
+                .product();
             Estimate::new(1.0 - miss_share, bytes(&estimates))
         }
         BoundFilter::Not(child) => {

@@ -67,7 +67,12 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK_VALU
     let mask = u32::MAX >> (32 - width);
     let word = |line: &Line, lane: usize| {
         let offset = lane * 4;
-        u32::from_le_bytes([line[offset], line[offset + 1], line[offset + 2], line[offset + 3]])
+        u32::from_le_bytes([
+            line[offset],
+            line[offset + 1],
+            line[offset + 2],
+            line[offset + 3],
+        ])
     };
     for (lane_position, numbers) in out.as_chunks_mut::<32>().0.iter_mut().enumerate() {
         let bit = lane_position as u32 * width;
@@ -181,7 +186,11 @@ mod tests {
             unpack(&bytes, width, &mut found).expect("a block");
             assert_eq!(found, numbers, "{width}");
             for position in [0, 1, 31, 32, 500, BLOCK_VALUES - 1] {
-                assert_eq!(unpack_one(&bytes, width, position), Some(numbers[position]), "{width}");
+                assert_eq!(
+                    unpack_one(&bytes, width, position),
+                    Some(numbers[position]),
+                    "{width}"
+                );
             }
             if width <= NARROW_MAX {
                 let mut found = [1; BLOCK_VALUES];

@@ -50,7 +50,8 @@ impl Pages {
     pub(super) fn blocks_for(file: &Bytes, ranges: &[Range<u64>]) -> BTreeMap<u32, Bytes> {
         let all_pages = Self::whole(file);
         let block_numbers = ranges.iter().flat_map(touched_blocks);
-        let blocks = block_numbers.filter_map(|block| Some((block, all_pages.blocks.get(&block)?.clone())));
+        let blocks =
+            block_numbers.filter_map(|block| Some((block, all_pages.blocks.get(&block)?.clone())));
         blocks.collect()
     }
 

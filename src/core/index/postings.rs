@@ -170,7 +170,11 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
         return Err(corrupt(ERROR_SUBJECT, "its first bytes", cookie));
     };
     if n_containers > 1 << 16 {
-        return Err(corrupt(ERROR_SUBJECT, "at most 65536 containers", n_containers));
+        return Err(corrupt(
+            ERROR_SUBJECT,
+            "at most 65536 containers",
+            n_containers,
+        ));
     }
     let headers = reader.bytes(4 * n_containers)?;
     if runs.is_none() || n_containers >= OFFSET_HEADER_CONTAINERS_MIN {

@@ -110,7 +110,8 @@ fn split_into(
             residual.push(filter.clone());
         }
         other => {
-            indexed_filters.extend(without_positions(other).filter(|relaxed| is_indexed(relaxed, sources)));
+            indexed_filters
+                .extend(without_positions(other).filter(|relaxed| is_indexed(relaxed, sources)));
             residual.push(other.clone());
         }
     }

@@ -159,7 +159,9 @@ impl ColumnTop {
                 ranks.push(other.ranks(position, block, &selected)?);
             }
             for (position, (first, row)) in competitive_rows.iter().enumerate() {
-                let secondary_ranks = ranks.iter().filter_map(|ranks| ranks.get(position).copied());
+                let secondary_ranks = ranks
+                    .iter()
+                    .filter_map(|ranks| ranks.get(position).copied());
                 self.offer(Candidate {
                     first: *first,
                     others: secondary_ranks.collect(),
@@ -199,8 +201,8 @@ impl SecondaryKey<'_> {
         match self {
             Self::Column(blocks, descending) => {
                 let block = blocks.get(block_index);
-                let block =
-                    block.ok_or_else(|| corrupt("blocks of a column", block_index + 1, blocks.len()))?;
+                let block = block
+                    .ok_or_else(|| corrupt("blocks of a column", block_index + 1, blocks.len()))?;
                 block.read_rows(selected, |_, number| ranks.push(rank(number, *descending)))?;
             }
             Self::Row(descending) => {

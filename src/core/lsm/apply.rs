@@ -237,7 +237,9 @@ impl State {
             return ApplyOutcome::NoOp("the claim is not active");
         }
         let segment_index = self.segment_at(built.segment);
-        let Some(live) = segment_index.and_then(|segment_index| self.segments.get_mut(segment_index)) else {
+        let Some(live) =
+            segment_index.and_then(|segment_index| self.segments.get_mut(segment_index))
+        else {
             return ApplyOutcome::NoOp("the segment is not live");
         };
         if live.index.path != built.base {

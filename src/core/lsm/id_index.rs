@@ -101,7 +101,11 @@ impl IdIndex {
     /// Removes all rows, and the tombstones up to `up_to`.
     pub(super) fn forget(&mut self, up_to: WalSeq) {
         let old_index = std::mem::take(self);
-        for (id, seq) in old_index.tombstones.into_iter().filter(|(_, seq)| *seq > up_to) {
+        for (id, seq) in old_index
+            .tombstones
+            .into_iter()
+            .filter(|(_, seq)| *seq > up_to)
+        {
             self.put_tombstone(id.as_id_ref(), seq, |_| false);
         }
     }

@@ -193,7 +193,9 @@ pub fn pick(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Op
 pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
     let unclaimed = unclaimed(state, skipped);
     let mut candidates: Vec<usize> = (0..unclaimed.len())
-        .filter(|position| !policy.is_whole(&unclaimed[*position]) || unclaimed[*position].dead_rows() > 0)
+        .filter(|position| {
+            !policy.is_whole(&unclaimed[*position]) || unclaimed[*position].dead_rows() > 0
+        })
         .collect();
     candidates.sort_by_key(|position| (unclaimed[*position].size(policy), unclaimed[*position].id));
     candidates.truncate(policy.fan_in.max(2));
@@ -210,7 +212,8 @@ pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>)
     let mut small_segments: Vec<usize> = (0..unclaimed.len())
         .filter(|position| !policy.is_whole(&unclaimed[*position]))
         .collect();
-    small_segments.sort_by_key(|position| (unclaimed[*position].size(policy), unclaimed[*position].id));
+    small_segments
+        .sort_by_key(|position| (unclaimed[*position].size(policy), unclaimed[*position].id));
     small_segments.truncate(policy.fan_in.max(2));
     match small_segments.len() {
         0 | 1 => None,
@@ -223,7 +226,10 @@ pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>)
 pub fn break_even_reads(state: &State, policy: &Policy) -> Option<u64> {
     let mut small_segments = all_shapes(state);
     small_segments.retain(|shape| !policy.is_whole(shape));
-    let n_segments_saved = small_segments.len().checked_sub(1).filter(|n_segments_saved| *n_segments_saved > 0)? as u64;
+    let n_segments_saved = small_segments
+        .len()
+        .checked_sub(1)
+        .filter(|n_segments_saved| *n_segments_saved > 0)? as u64;
     let bytes = small_segments.iter().map(|shape| shape.live_bytes);
     let bytes = bytes.fold(0, u64::saturating_add);
     Some((bytes / BYTES_PER_READ / n_segments_saved).max(READS_MIN))
@@ -251,7 +257,9 @@ pub fn debt(state: &State, policy: &Policy) -> u64 {
             break;
         };
         let sum = |field: fn(&Shape) -> u64| {
-            let chosen_inputs = chosen_inputs.iter().filter_map(|position| shapes.get(*position));
+            let chosen_inputs = chosen_inputs
+                .iter()
+                .filter_map(|position| shapes.get(*position));
             chosen_inputs.map(field).fold(0, u64::saturating_add)
         };
         let (rows, bytes) = (sum(|shape| shape.live_rows), sum(|shape| shape.live_bytes));
@@ -278,17 +286,23 @@ pub fn debt(state: &State, policy: &Policy) -> u64 {
 
 fn all_shapes(state: &State) -> Vec<Shape> {
     let segments = state.segments.iter();
-    segments.map(|segment| Shape::from_segment(segment)).collect()
+    segments
+        .map(|segment| Shape::from_segment(segment))
+        .collect()
 }
 
 fn unclaimed(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
     let segments = state.segments.iter();
     let free_segments = segments.filter(|s| !skipped.contains(&s.id) && !state.is_merging(s.id));
-    free_segments.map(|segment| Shape::from_segment(segment)).collect()
+    free_segments
+        .map(|segment| Shape::from_segment(segment))
+        .collect()
 }
 
 fn job(shapes: &[Shape], chosen_inputs: &[usize], reason: Reason) -> Option<Job> {
-    let ids = chosen_inputs.iter().map(|position| shapes.get(*position)?.id);
+    let ids = chosen_inputs
+        .iter()
+        .map(|position| shapes.get(*position)?.id);
     let mut inputs = ids.collect::<Option<Vec<SegmentId>>>()?;
     inputs.sort_unstable();
     Some(Job { inputs, reason })
@@ -314,7 +328,10 @@ fn choose(shapes: &[Shape], policy: &Policy) -> Option<(Vec<usize>, Reason)> {
         .filter(|position| !policy.is_whole(&shapes[*position]))
         .collect();
     small_segments.sort_by_key(|position| (shapes[*position].size(policy), shapes[*position].id));
-    let sizes: Vec<u64> = small_segments.iter().map(|position| shapes[*position].size(policy)).collect();
+    let sizes: Vec<u64> = small_segments
+        .iter()
+        .map(|position| shapes[*position].size(policy))
+        .collect();
     let (window, reason) = match similar_window(&sizes, policy) {
         Some(window) => (window, Reason::Sizes),
         None => (cheapest_window(&sizes, policy)?, Reason::Crowded),
@@ -449,7 +466,9 @@ mod tests {
 
     #[test]
     fn exceeding_the_segment_limit_compacts_the_smallest_segments() {
-        let growing: Vec<(u64, u64)> = (0..17).map(|position| (1 << (position / 2 * 2), 0)).collect();
+        let growing: Vec<(u64, u64)> = (0..17)
+            .map(|position| (1 << (position / 2 * 2), 0))
+            .collect();
         let growing: Vec<(u64, u64)> = growing
             .iter()
             .map(|(rows, _)| (*rows.min(&4_000), 0))

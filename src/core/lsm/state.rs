@@ -250,7 +250,8 @@ impl State {
     /// Whether the manifest at `seq` has not been released by a truncation.
     pub fn retains(&self, seq: WalSeq) -> bool {
         let newest_retained = self.retained.last();
-        newest_retained.is_none_or(|newest_retained| seq > *newest_retained) || self.retained.contains(&seq)
+        newest_retained.is_none_or(|newest_retained| seq > *newest_retained)
+            || self.retained.contains(&seq)
     }
 
     /// Whether the manifest at `seq` may be deleted: no future state retains it or can pin it.

@@ -100,7 +100,9 @@ impl Chunk {
     ) -> Result<Arc<T>> {
         let mut indexes = self.derived.indexes.lock();
         let cached_index = indexes.get(&key).map(Arc::clone);
-        if let Some(cached_index) = cached_index.and_then(|cached_index| cached_index.downcast::<T>().ok()) {
+        if let Some(cached_index) =
+            cached_index.and_then(|cached_index| cached_index.downcast::<T>().ok())
+        {
             return Ok(cached_index);
         }
         let (new_index, bytes) = make()?;
@@ -116,7 +118,8 @@ impl Chunk {
             InsertSeqs::PerRow(seqs) => size_of_val::<[u64]>(seqs),
         };
         let delete_seq_bytes = self.delete_seqs.get().map_or(0, |_| self.dead_bytes());
-        (rows::memory_bytes(&self.rows) + insert_seq_bytes + delete_seq_bytes + size_of::<Self>()) as u64
+        (rows::memory_bytes(&self.rows) + insert_seq_bytes + delete_seq_bytes + size_of::<Self>())
+            as u64
     }
 
     /// Size of the `delete_seqs` array.
@@ -134,7 +137,9 @@ impl Chunk {
 
     fn dead_at(&self, row: usize) -> u64 {
         let delete_seqs = self.delete_seqs.get();
-        delete_seqs.map_or(NOT_DELETED, |delete_seqs| delete_seqs[row].load(Ordering::Acquire))
+        delete_seqs.map_or(NOT_DELETED, |delete_seqs| {
+            delete_seqs[row].load(Ordering::Acquire)
+        })
     }
 
     /// Whether a view at `seq` sees the row.
@@ -178,7 +183,9 @@ impl Chunk {
         Ok(Some(Self {
             first_ordinal,
             rows: batch,
-            insert_seqs: InsertSeqs::PerRow(rows.iter().map(|row| self.born_at(*row as usize)).collect()),
+            insert_seqs: InsertSeqs::PerRow(
+                rows.iter().map(|row| self.born_at(*row as usize)).collect(),
+            ),
             delete_seqs: OnceLock::new(),
             derived: TextIndexCache::default(),
         }))
@@ -187,13 +194,16 @@ impl Chunk {
     fn merge(left: &Self, right: &Self, schema: &NamespaceSchema) -> Result<Self> {
         let rows = rows::concat(&[left.rows.clone(), right.rows.clone()], schema)?;
         let both_chunks = || [left, right].into_iter();
-        let all_rows = || both_chunks().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
+        let all_rows =
+            || both_chunks().flat_map(|chunk| (0..chunk.len()).map(move |row| (chunk, row)));
         let has_dead = both_chunks().any(|chunk| chunk.delete_seqs.get().is_some());
         let delete_seq = |(chunk, row): (&Self, usize)| AtomicU64::new(chunk.dead_at(row));
         Ok(Self {
             first_ordinal: left.first_ordinal,
             rows,
-            insert_seqs: InsertSeqs::PerRow(all_rows().map(|(chunk, row)| chunk.born_at(row)).collect()),
+            insert_seqs: InsertSeqs::PerRow(
+                all_rows().map(|(chunk, row)| chunk.born_at(row)).collect(),
+            ),
             delete_seqs: if has_dead {
                 OnceLock::from(all_rows().map(delete_seq).collect::<Box<[_]>>())
             } else {
@@ -359,7 +369,11 @@ impl Tail {
         if chunk.delete_seqs.get().is_none() {
             self.chunk_bytes += chunk.dead_bytes() as u64;
         }
-        let all_live = || (0..chunk.len()).map(|_| AtomicU64::new(NOT_DELETED)).collect();
+        let all_live = || {
+            (0..chunk.len())
+                .map(|_| AtomicU64::new(NOT_DELETED))
+                .collect()
+        };
         chunk.delete_seqs.get_or_init(all_live)[row].store(seq.0, Ordering::Release);
         self.live_bytes = self.live_bytes.saturating_sub(bytes);
         self.live_rows = self.live_rows.saturating_sub(1);

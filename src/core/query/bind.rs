@@ -191,7 +191,10 @@ fn bind_rank(
             });
         }
     };
-    Ok(BoundRank::Order(Arc::new(BoundOrder { by: order_by, per: group_limit })))
+    Ok(BoundRank::Order(Arc::new(BoundOrder {
+        by: order_by,
+        per: group_limit,
+    })))
 }
 
 fn bind_per(per: &LimitPer, query: &Query, schema: &NamespaceSchema) -> Result<BoundPer> {
@@ -305,7 +308,9 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
             let mut included_attributes = Vec::with_capacity(names.len());
             for name in names.iter().filter(|name| *name != "id") {
                 match schema.get(name) {
-                    Some(attribute) => included_attributes.push((Arc::from(name.as_str()), attribute.id)),
+                    Some(attribute) => {
+                        included_attributes.push((Arc::from(name.as_str()), attribute.id))
+                    }
                     None if schema.nesting.get(name) == Some(Container::Object) => {
                         included_attributes.extend(
                             all_attributes()

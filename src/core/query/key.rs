@@ -60,7 +60,9 @@ pub(super) fn decode(kind: ScalarType, key: &mut &[u8]) -> Option<Value> {
         ScalarType::Int => Value::Int(from_signed(take_bytes(key)?)),
         ScalarType::Datetime => Value::Datetime(Timestamp(from_signed(take_bytes(key)?))),
         ScalarType::Uint => Value::Uint(u64::from_be_bytes(take_bytes(key)?)),
-        ScalarType::Float => Value::Float(order_bits::to_float(u64::from_be_bytes(take_bytes(key)?))),
+        ScalarType::Float => {
+            Value::Float(order_bits::to_float(u64::from_be_bytes(take_bytes(key)?)))
+        }
         ScalarType::Uuid => Value::Uuid(Uuid::from_bytes(take_bytes(key)?)),
         ScalarType::String => Value::String(take_text(key)?.into()),
     })

@@ -124,7 +124,10 @@ impl fmt::Display for CostInputs {
         )?;
         if let Some(rank_bytes) = self.rank_bytes {
             let absent_bytes = self.absent_bytes;
-            write!(f, "; ranking bytes {rank_bytes}, not in memory {absent_bytes}")?;
+            write!(
+                f,
+                "; ranking bytes {rank_bytes}, not in memory {absent_bytes}"
+            )?;
         }
         Ok(())
     }

@@ -45,7 +45,9 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
             || Error::internal(format!("no column for the cast of `{}`", cast.name));
         let kind = schema.by_id(cast.to).ok_or_else(missing_column)?.kind;
         let column_index = aligned.schema_ref().index_of(&layout::column_name(cast.to));
-        let column = column_index.ok().and_then(|column_index| columns.get_mut(column_index));
+        let column = column_index
+            .ok()
+            .and_then(|column_index| columns.get_mut(column_index));
         let mut values = ColumnBuilder::new(kind, rows.num_rows());
         for row in 0..rows.num_rows() {
             let old_value = cell::value_at(rows, cast.from, row);

@@ -12,7 +12,8 @@ const FLOAT_ARRAY: AttributeType = AttributeType::Array(ScalarType::Float);
 
 /// Whether an attribute can change from one type to the other and keep its values. It gets a new number then.
 pub fn is_conversion(from: AttributeType, to: AttributeType) -> bool {
-    cast::widened(from) == Some(to) || (matches!(from, INT_ARRAY | UINT_ARRAY | FLOAT_ARRAY) && to.is_vector())
+    cast::widened(from) == Some(to)
+        || (matches!(from, INT_ARRAY | UINT_ARRAY | FLOAT_ARRAY) && to.is_vector())
 }
 
 /// The attributes whose types changed, as a conversion changes them, in the entry that replaced one schema with the other.

@@ -127,10 +127,13 @@ impl Lineage {
             // Attributes derived from a list of objects change with it.
             let unit = head.nesting.source_list(name).unwrap_or(name);
             let (our_value, our_unit) = (value(ours, name), value(ours, unit));
-            let value_in = |version_index: usize, name: &str| value(originals.get(version_index)?.as_ref(), name);
+            let value_in = |version_index: usize, name: &str| {
+                value(originals.get(version_index)?.as_ref(), name)
+            };
             // The value of one version, unless the schema of another has dropped it or reuses its name.
             let seen_from = |other: usize, version_index: usize| {
-                value_in(version_index, unit).filter(|_| is_same_attribute(branch, version_index, other, unit))
+                value_in(version_index, unit)
+                    .filter(|_| is_same_attribute(branch, version_index, other, unit))
             };
             let is_unset = (0..=last).all(|version_index| seen_from(last, version_index).is_none());
             let is_derived_alike = unit != name && value_in(last, unit) == our_unit;
@@ -163,15 +166,20 @@ fn droppable_names(schema: &NamespaceSchema) -> impl Iterator<Item = &String> {
 /// The attributes of earlier schemas of a branch that its last one has lost.
 fn dropped_names(branch: &[&NamespaceSchema]) -> BTreeSet<String> {
     let last = branch.len().saturating_sub(1);
-    let lost_names = branch.iter().enumerate().flat_map(|(version_index, schema)| {
-        droppable_names(schema).filter(move |name| !is_same_attribute(branch, version_index, last, name))
-    });
+    let lost_names = branch
+        .iter()
+        .enumerate()
+        .flat_map(|(version_index, schema)| {
+            droppable_names(schema)
+                .filter(move |name| !is_same_attribute(branch, version_index, last, name))
+        });
     lost_names.cloned().collect()
 }
 
 /// Whether a name means one attribute in two schemas of a branch.
 fn is_same_attribute(branch: &[&NamespaceSchema], first: usize, second: usize, name: &str) -> bool {
-    let attribute = |version_index: usize| -> Option<&AttributeSchema> { branch.get(version_index)?.get(name) };
+    let attribute =
+        |version_index: usize| -> Option<&AttributeSchema> { branch.get(version_index)?.get(name) };
     let old_and_new = attribute(first.min(second)).zip(attribute(first.max(second)));
     old_and_new.is_some_and(|(old, new)| old.id == new.id || is_conversion(old.kind, new.kind))
 }

@@ -175,7 +175,8 @@ pub fn vector(raw: &RawValue, out: &mut Vec<f32>) -> Result<(), Mismatch> {
             }
         }
         RawValue::String(text) => {
-            decode_base64(text.as_bytes(), out).map_err(|found| Mismatch::new(EXPECTED_FORM, found))?;
+            decode_base64(text.as_bytes(), out)
+                .map_err(|found| Mismatch::new(EXPECTED_FORM, found))?;
         }
         other => return Err(Mismatch::new(EXPECTED_FORM, show(other))),
     }
@@ -213,7 +214,10 @@ pub fn vector_of(
         VectorElement::I8 => "whole numbers from -128 to 127",
     };
     let reject = |found: &dyn std::fmt::Display, position: usize| {
-        Err(Mismatch::new(expected, format!("{found} at position {position}")))
+        Err(Mismatch::new(
+            expected,
+            format!("{found} at position {position}"),
+        ))
     };
     // Check the f64 input: conversion to f32 may round a fraction to an integer.
     if let (VectorElement::I8, RawValue::Numbers { values, .. }) = (element, raw)
@@ -411,7 +415,9 @@ pub fn datetime(text: &str) -> Option<Timestamp> {
         ));
     }
     let time_text = time_text.strip_prefix(['T', 't', ' '])?;
-    let zone_at = time_text.find(['Z', 'z', '+', '-']).unwrap_or(time_text.len());
+    let zone_at = time_text
+        .find(['Z', 'z', '+', '-'])
+        .unwrap_or(time_text.len());
     let (time, zone) = time_text.split_at(zone_at);
     let (clock, millis) = match time.split_once(['.', ',']) {
         Some((clock, fraction)) => (clock, fraction_ms(fraction)?),

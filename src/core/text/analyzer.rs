@@ -70,7 +70,10 @@ impl Analyzer {
             Grams::LettersAndPairs => Grams::Pairs,
             grams => grams,
         };
-        Self { grams, ..document_analyzer }
+        Self {
+            grams,
+            ..document_analyzer
+        }
     }
 
     /// Calls `visit` with every term of a text, in order.
@@ -152,16 +155,17 @@ impl Analyzer {
             let (first, mut should_continue) = (next, true);
             // A removed token still takes a position.
             next += 1;
-            self.pipeline.analyze(piece_text, &mut self.buffer, |token| {
-                next = next.max(first + token.position + 1);
-                should_continue = visit(Token {
-                    text: token.text,
-                    position: first + token.position,
-                    position_length: 1,
-                    range: start + token.byte_range.start..start + token.byte_range.end,
+            self.pipeline
+                .analyze(piece_text, &mut self.buffer, |token| {
+                    next = next.max(first + token.position + 1);
+                    should_continue = visit(Token {
+                        text: token.text,
+                        position: first + token.position,
+                        position_length: 1,
+                        range: start + token.byte_range.start..start + token.byte_range.end,
+                    });
+                    should_continue
                 });
-                should_continue
-            });
             if !should_continue {
                 return;
             }

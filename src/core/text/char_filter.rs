@@ -178,7 +178,8 @@ impl CharFilter {
 
     /// Maps a byte range of the filtered text to the original text.
     pub(super) fn original(&self, range: Range<usize>) -> Range<usize> {
-        self.compositions.to_old_range(self.edits.to_old_range(range))
+        self.compositions
+            .to_old_range(self.edits.to_old_range(range))
     }
 
     fn fold(&mut self, text: &str) {
@@ -212,7 +213,10 @@ impl CharFilter {
             Language::Italian => ITALIAN_ELISIONS,
             _ => &[],
         };
-        let is_followed = following_text.chars().next().is_some_and(char::is_alphabetic);
+        let is_followed = following_text
+            .chars()
+            .next()
+            .is_some_and(char::is_alphabetic);
         let preceding_letters = self.text.char_indices().rev();
         let word = preceding_letters.take_while(|(_, letter)| letter.is_alphanumeric());
         let word = word.take(ELISION_MAX + 1).map(|(start, _)| start);

@@ -83,7 +83,9 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
             analysis.tokenizer == Tokenizer::MultilingualV1
                 && token.chars().next().is_some_and(is_unspaced)
         };
-        prefix = tokenize(&plain_analysis).pop().filter(|last| !is_gram(last));
+        prefix = tokenize(&plain_analysis)
+            .pop()
+            .filter(|last| !is_gram(last));
         if let Some((position, _)) = &prefix {
             tokens.retain(|(other, _)| other != position);
         }

@@ -183,7 +183,8 @@ impl Finder {
                 // An attempt started in this round may predate these rows.
                 let now_and_round = (now, self.rounds.saturating_add(1));
                 let hint = draft.hint.clone();
-                self.schedule.add_hint(key.clone(), hint, 0, spread_ms, now_and_round);
+                self.schedule
+                    .add_hint(key.clone(), hint, 0, spread_ms, now_and_round);
                 self.own_hints.record_stored(draft, key);
             }
             Err(error) => self.report_failure("failed to write dirty hint", &error.into()),
@@ -260,7 +261,12 @@ impl Finder {
 
     /// Reads the hints that this node has not seen.
     async fn read(&mut self, listed: &[ListEntry]) {
-        let unread_hints: Vec<ListEntry> = self.schedule.hints_to_read(listed).into_iter().cloned().collect();
+        let unread_hints: Vec<ListEntry> = self
+            .schedule
+            .hints_to_read(listed)
+            .into_iter()
+            .cloned()
+            .collect();
         for listed in unread_hints {
             let key = &listed.key;
             if path::parse_dirty(key).is_err() {

@@ -246,7 +246,8 @@ impl Fork {
             batch,
             settings: [].into(),
         };
-        let confirmation = maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, confirm).await;
+        let confirmation =
+            maintain::commit_in_lifecycle(&namespace, Lifecycle::Live, confirm).await;
         confirmation.map_err(|error| {
             Error::outcome_unknown(format!(
                 "namespace `{name}` may or may not have been created"

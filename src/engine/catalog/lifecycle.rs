@@ -38,7 +38,12 @@ impl Catalog {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
         }
-        let is_limited = self.shared.quotas.for_name(name).max_storage_bytes.is_some();
+        let is_limited = self
+            .shared
+            .quotas
+            .for_name(name)
+            .max_storage_bytes
+            .is_some();
         if is_limited && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
@@ -126,7 +131,9 @@ impl Catalog {
         }
         admit_creation(name, next_record, true).await?;
         let restore_record = NameRecord::Restored { namespace: id };
-        if let Ownership::Other(_) = name::put_record(bucket, name, next_record, restore_record).await? {
+        if let Ownership::Other(_) =
+            name::put_record(bucket, name, next_record, restore_record).await?
+        {
             return Ok(Attempt::Again);
         }
         // The name is bound from here on. Only an earlier reap can undo that.

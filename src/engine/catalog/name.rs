@@ -51,7 +51,10 @@ pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result
 }
 
 /// Finds the number of a name's newest record, and its hint if that can be read. Errors: as `resolve`.
-pub(crate) async fn find_newest_record(bucket: &dyn Bucket, name: &NamespaceName) -> Result<(u64, Option<Hint>)> {
+pub(crate) async fn find_newest_record(
+    bucket: &dyn Bucket,
+    name: &NamespaceName,
+) -> Result<(u64, Option<Hint>)> {
     let prefix = path::name_prefix(name);
     let hint_key = path::name_hint(name);
     let (listing, hint) = futures::join!(bucket.list(&prefix, None, None), bucket.get(&hint_key));

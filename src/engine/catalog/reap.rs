@@ -78,7 +78,11 @@ impl Catalog {
         let mut report = ReapReport::default();
         let mut start_after: Option<String> = None;
         loop {
-            let listing = bucket.list(path::DROPPED, start_after.as_deref(), Some(MARKERS_PER_REQUEST));
+            let listing = bucket.list(
+                path::DROPPED,
+                start_after.as_deref(),
+                Some(MARKERS_PER_REQUEST),
+            );
             let listing = listing.await?;
             if listing.is_empty() {
                 return Ok(report);
@@ -92,7 +96,8 @@ impl Catalog {
                         continue;
                     }
                 };
-                let is_grace_over = now.0.saturating_sub(marker_time.0) >= grace_ms || is_purge(marker_time);
+                let is_grace_over =
+                    now.0.saturating_sub(marker_time.0) >= grace_ms || is_purge(marker_time);
                 if !is_grace_over || self.shared.shutdown.is_triggered() {
                     report.waiting += 1;
                     continue;
@@ -106,7 +111,8 @@ impl Catalog {
                     Ok(ReapOutcome::Nothing) if dry_run => {}
                     Ok(ReapOutcome::Nothing) => bucket.delete(&object.key).await?,
                     Ok(ReapOutcome::Alive(namespace)) if !dry_run => {
-                        self.delete_marker(&namespace, &object.key, marker_time).await?;
+                        self.delete_marker(&namespace, &object.key, marker_time)
+                            .await?;
                     }
                     Ok(ReapOutcome::Alive(_)) => {}
                     Ok(ReapOutcome::Deleted(objects)) => {
@@ -289,7 +295,8 @@ impl Catalog {
             .filter(|(marker_time, marked_id)| *marked_id == id && !is_purge(*marker_time));
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);
         let last_dropped_at = own_markers.map(|(marker_time, _)| marker_time).max();
-        Ok(last_dropped_at.is_some_and(|marker_time| now.0.saturating_sub(marker_time.0) >= grace_ms))
+        Ok(last_dropped_at
+            .is_some_and(|marker_time| now.0.saturating_sub(marker_time.0) >= grace_ms))
     }
 
     /// Deletes a live namespace's marker, unless the namespace was dropped again meanwhile.
@@ -304,7 +311,9 @@ impl Catalog {
         match namespace.refresh().await?.state.life {
             Lifecycle::Live => Ok(()),
             Lifecycle::Dropped | Lifecycle::Reaped => {
-                self.shared.mark_dropped(namespace.id(), Some(marker_time)).await
+                self.shared
+                    .mark_dropped(namespace.id(), Some(marker_time))
+                    .await
             }
         }
     }
@@ -316,14 +325,20 @@ pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, N
     let mut start_after: Option<String> = None;
     loop {
         let bucket = &shared.bucket;
-        let listing = bucket.list(path::DROPPED, start_after.as_deref(), Some(MARKERS_PER_REQUEST));
+        let listing = bucket.list(
+            path::DROPPED,
+            start_after.as_deref(),
+            Some(MARKERS_PER_REQUEST),
+        );
         let listing = listing.await?;
         let parsed_markers = listing
             .iter()
             .map(|object| path::parse_dropped(&object.key));
         markers.extend(parsed_markers.filter_map(Result::ok));
         match listing.last() {
-            Some(last) if listing.len() == MARKERS_PER_REQUEST => start_after = Some(last.key.clone()),
+            Some(last) if listing.len() == MARKERS_PER_REQUEST => {
+                start_after = Some(last.key.clone())
+            }
             _ => return Ok(markers),
         }
     }
@@ -356,7 +371,8 @@ async fn delete_files(
         Some(parent) => pins::read(bucket, parent, id).await?,
         None => BTreeSet::new(),
     };
-    let mut files: BTreeMap<String, ()> = borrowed_files.iter().map(|key| (key.clone(), ())).collect();
+    let mut files: BTreeMap<String, ()> =
+        borrowed_files.iter().map(|key| (key.clone(), ())).collect();
     for prefix in [path::segment_prefix(id), path::deletions_prefix(id)] {
         files.extend(
             bucket

@@ -369,7 +369,8 @@ async fn verify_hint<T: Send>(
     work: Option<&dyn Speculation<T>>,
 ) -> Result<Option<NamespaceLookup<T>>> {
     let hinted_view = namespace.view();
-    let newest_view = async { futures::try_join!(namespace.refresh(), anchor.holds(&namespace.wal)) };
+    let newest_view =
+        async { futures::try_join!(namespace.refresh(), anchor.holds(&namespace.wal)) };
     let is_hint_current =
         |(view, anchor_holds): &(Arc<View>, bool)| *anchor_holds && view.seq == hinted_view.seq;
     let ((view, anchor_holds), early_result) = match work {
@@ -379,10 +380,8 @@ async fn verify_hint<T: Send>(
         }
         None => (newest_view.await?, None),
     };
-    Ok(
-        anchor_holds
-            .then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early_result.flatten())),
-    )
+    Ok(anchor_holds
+        .then(|| NamespaceLookup::opened(Arc::clone(&namespace), view, early_result.flatten())))
 }
 
 /// Writes the first slot of an empty incarnation.

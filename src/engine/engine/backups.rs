@@ -73,7 +73,11 @@ impl Engine {
     }
 
     /// Exempts the backups of earlier tenants, and as many as the schedule keeps: anyone may choose their prefix.
-    async fn backup_quota(&self, name: &NamespaceName, history_room: HistoryBudget) -> Result<BackupQuota> {
+    async fn backup_quota(
+        &self,
+        name: &NamespaceName,
+        history_room: HistoryBudget,
+    ) -> Result<BackupQuota> {
         let options = &self.shared.options.backup;
         let mut scheduled_to_keep = if options.interval_ms == 0 {
             0
@@ -93,7 +97,10 @@ impl Engine {
                 scheduled_to_keep -= 1;
             }
         }
-        Ok(BackupQuota { history_room, exempt_manifests })
+        Ok(BackupQuota {
+            history_room,
+            exempt_manifests,
+        })
     }
 
     /// Lists the readable backups of a name, oldest first, whether or not the namespace exists. Errors: `Unavailable`.

@@ -21,5 +21,12 @@ pub async fn check_and_repair(
     on_finding: &mut (dyn FnMut(&Finding) + Send),
     on_repair: &mut (dyn FnMut(&Repair) + Send),
 ) -> Result<CheckReport> {
-    fsck::check_and_repair(&engine.catalog, only_name, accept_loss, on_finding, on_repair).await
+    fsck::check_and_repair(
+        &engine.catalog,
+        only_name,
+        accept_loss,
+        on_finding,
+        on_repair,
+    )
+    .await
 }

@@ -193,7 +193,10 @@ impl Engine {
             let outcome = work.await;
             let ended_at = shared.clock.now();
             // The receiver may have been dropped.
-            let _ = sender.send(OperationOutcome { at: ended_at, outcome });
+            let _ = sender.send(OperationOutcome {
+                at: ended_at,
+                outcome,
+            });
         });
         Ok(operation)
     }

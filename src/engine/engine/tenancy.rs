@@ -39,7 +39,9 @@ impl Engine {
     /// The number of a name's records: one for each creation and deletion. Opens nothing. Errors: `Unavailable`, `Corrupted`.
     #[boxed]
     pub async fn count_name_records(&self, name: &NamespaceName) -> Result<u64> {
-        Ok(name::find_newest_record(&*self.shared.bucket, name).await?.0)
+        Ok(name::find_newest_record(&*self.shared.bucket, name)
+            .await?
+            .0)
     }
 
     /// Whether a copy from `location` reads the engine's own bucket.

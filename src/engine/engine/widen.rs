@@ -41,7 +41,8 @@ impl Engine {
         let (mut spec, now) = (SchemaSpec::default(), self.shared.clock.now());
         for operation in operations() {
             let is_patch = operation.kind == OperationKind::Patch;
-            let widening = widen::required_change(&view.schema, batch, &operation.document, is_patch, now);
+            let widening =
+                widen::required_change(&view.schema, batch, &operation.document, is_patch, now);
             spec.attributes.extend(widening.attributes);
         }
         if !spec.attributes.is_empty() {

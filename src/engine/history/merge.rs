@@ -167,7 +167,8 @@ async fn commit(
         Err(error) => {
             // The merge that replaced this one may have released its files.
             let newest_view = branch.live_view().await.ok();
-            let replaced_error = newest_view.and_then(|view| bases.confirm(branch, &view.state).err());
+            let replaced_error =
+                newest_view.and_then(|view| bases.confirm(branch, &view.state).err());
             if commits.count == 0 && !is_resumed {
                 bases.abandon(branch).await;
             }
@@ -231,7 +232,8 @@ impl<'a> Pass<'a> {
             check_running(&self.source.shared)?;
             for change in next {
                 let largest_bytes = change.versions.iter().flatten().map(fields_bytes).max();
-                bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0)) * (self.states.len() - 1);
+                bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0))
+                    * (self.states.len() - 1);
                 pending.push(change);
             }
             if bytes >= COMMIT_BYTES {
@@ -273,7 +275,8 @@ impl<'a> Pass<'a> {
                 documents,
                 conflicts,
             } = planner.plan(changes, ours)?;
-            let planned_commit = Commits::from_documents(documents.iter().map(|(_, fields)| fields.as_ref()));
+            let planned_commit =
+                Commits::from_documents(documents.iter().map(|(_, fields)| fields.as_ref()));
             let mut seq = None;
             if self.should_write {
                 refuse_conflicts(self.request, conflicts.len() as u64, &conflicts)?;

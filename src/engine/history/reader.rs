@@ -78,7 +78,8 @@ impl PastReader {
     ) -> Result<Vec<Option<Fields>>> {
         let documents = Documents::including_hidden(namespace, Arc::clone(view)).await?;
         let rows = documents.with_schema(&self.stored).get(ids).await?;
-        let convert_fields = |fields: Option<Fields>| fields.map(|fields| self.convert_fields(fields));
+        let convert_fields =
+            |fields: Option<Fields>| fields.map(|fields| self.convert_fields(fields));
         Ok(rows.into_iter().map(convert_fields).collect())
     }
 

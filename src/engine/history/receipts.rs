@@ -23,7 +23,9 @@ pub(super) async fn void_receipts(
 ) -> Result<()> {
     let state = Arc::clone(&namespace.view().state);
     let standing_receipts = state.standing_receipts();
-    let mut receipts: Vec<_> = standing_receipts.filter(|(seq, _)| seq >= range.start()).collect();
+    let mut receipts: Vec<_> = standing_receipts
+        .filter(|(seq, _)| seq >= range.start())
+        .collect();
     let Some(&(last, _)) = receipts.first() else {
         return Ok(());
     };
@@ -56,7 +58,10 @@ async fn selected_writes(
     let not_retained_error = || not_retained(&namespace.name, first, view.seq);
     let preceding_slot = wal.last_slot(&view.state, |header| header.seq < first);
     let preceding_slot = preceding_slot.await?.ok_or_else(not_retained_error)?;
-    let (mut slots, mut seq) = (SlotReader::after(wal.clone(), preceding_slot), preceding_slot.seq);
+    let (mut slots, mut seq) = (
+        SlotReader::after(wal.clone(), preceding_slot),
+        preceding_slot.seq,
+    );
     // The receipt of a bulk load follows its segment, possibly after the end of the range.
     let (mut selected, mut awaits_receipt) = (BTreeSet::new(), false);
     while seq < last && (seq < *range.end() || awaits_receipt) {

@@ -280,7 +280,11 @@ pub(super) async fn starts(
         .into_iter()
         .filter(|seq| (first_seq.next()..=newest_view.seq).contains(seq))
         .take(START_MANIFESTS_MAX);
-    Ok([first_seq].into_iter().chain(later_seqs).map(Point::from).collect())
+    Ok([first_seq]
+        .into_iter()
+        .chain(later_seqs)
+        .map(Point::from)
+        .collect())
 }
 
 /// Whether a replay that failed may succeed from a later start.

@@ -277,7 +277,15 @@ impl Transfer {
             .cloned()
             .collect();
         let (mut copied_files, planned_keys) = (Vec::new(), &planned_keys);
-        let copy = |file| copy_file(from, file, to, &planned_keys[&content_id(file)], verify_copy);
+        let copy = |file| {
+            copy_file(
+                from,
+                file,
+                to,
+                &planned_keys[&content_id(file)],
+                verify_copy,
+            )
+        };
         let outcome = for_each_file(shared, &files, &mut copied_files, copy).await;
         self.present_keys.extend(
             copied_files
@@ -320,9 +328,13 @@ async fn copy_file(
             path: key.to_owned(),
             ..file.clone()
         };
-        read_file(to, &copy)
-            .await
-            .map_err(|error| if is_missing(&error) { lost_file_error(key) } else { error })?;
+        read_file(to, &copy).await.map_err(|error| {
+            if is_missing(&error) {
+                lost_file_error(key)
+            } else {
+                error
+            }
+        })?;
     }
     Ok(())
 }

@@ -45,7 +45,8 @@ impl UndoScope {
         mut earliest_seq: WalSeq,
     ) -> Result<Self> {
         let newest_view = namespace.live_view().await?;
-        let mut scope = Self::read(namespace, selection, Arc::clone(start), newest_view.seq).await?;
+        let mut scope =
+            Self::read(namespace, selection, Arc::clone(start), newest_view.seq).await?;
         while let Some(since) = scope.undo_starts.range(earliest_seq..).next().copied()
             && since < scope.start.seq
             && !scope.documents.is_empty()

@@ -244,7 +244,8 @@ impl UndoRun<'_> {
             if view.schema != schema || replay.conversions != scope.conversions {
                 return Ok(false);
             }
-            let planned_commit = Commits::from_documents(folds.iter().filter_map(|fold| fold.revert.change()));
+            let planned_commit =
+                Commits::from_documents(folds.iter().filter_map(|fold| fold.revert.change()));
             let (replacement, mut seq) = (self.replacement(&schema, ids, &folds)?, None);
             if should_write && !replacement.documents.is_empty() {
                 let Some(outcome) = write::replace(namespace, &view, replacement).await? else {

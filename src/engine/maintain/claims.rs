@@ -116,7 +116,10 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
         .retain(|claim, _| state.merging.contains_key(claim));
     let mut expired_seqs = Vec::new();
     for (claim, inputs) in &state.merging {
-        let first_seen_ms = *claims.first_seen_by_claim.entry(*claim).or_insert(Some(now));
+        let first_seen_ms = *claims
+            .first_seen_by_claim
+            .entry(*claim)
+            .or_insert(Some(now));
         let inputs = inputs.iter().filter_map(|id| state.segment(*id));
         let bytes: u64 = inputs.map(|segment| segment.live_bytes()).sum();
         let work_ms = bytes / COMPACTION_BYTES_PER_MS;
@@ -149,9 +152,14 @@ fn expired_claims(namespace: &Namespace, kind: ClaimKind, log: &Log) -> Option<V
         .map(|(claim, _)| *claim)
         .collect();
     let mut claims = claim_tracker(namespace, kind).lock();
-    claims.first_seen_by_claim.retain(|claim, _| active_claims.contains(claim));
+    claims
+        .first_seen_by_claim
+        .retain(|claim, _| active_claims.contains(claim));
     for claim in &active_claims {
-        claims.first_seen_by_claim.entry(*claim).or_insert(Some(now));
+        claims
+            .first_seen_by_claim
+            .entry(*claim)
+            .or_insert(Some(now));
     }
     if active_claims.is_empty() {
         return Some(active_claims);

@@ -308,7 +308,8 @@ async fn put_another_manifest(
         let next_seq = log.state.seq.next();
         // Include the manifest about to be written.
         manifests.insert(0, (next_seq, now));
-        let mut retained_seqs = truncate::retained(&manifests, now, namespace.shared.options.history_ms);
+        let mut retained_seqs =
+            truncate::retained(&manifests, now, namespace.shared.options.history_ms);
         retained_seqs.retain(|seq| *seq != next_seq);
         let entry = Entry::Truncate {
             floor: None,

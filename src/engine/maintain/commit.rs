@@ -28,7 +28,9 @@ pub(crate) async fn commit_in_lifecycle(
             Err(not_found(&namespace.name))
         }
     });
-    commit_result.await?.ok_or_else(|| not_found(&namespace.name))
+    commit_result
+        .await?
+        .ok_or_else(|| not_found(&namespace.name))
 }
 
 /// Commits the entry that `decide` derives from the newest state, calling it again after each lost race; `None` if it returns

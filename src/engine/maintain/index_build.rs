@@ -169,9 +169,12 @@ fn next_target(
 ) -> Option<BuildTarget> {
     let suspects = namespace.builder.suspects.segments_in(&view.state);
     let mut suspects = suspects.into_iter().map(|segment| (segment, true));
-    let mut unindexed_segments = indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
+    let mut unindexed_segments =
+        indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
     let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried_segments.contains(&segment.id);
-    let target = suspects.find(is_new).or_else(|| unindexed_segments.find(is_new));
+    let target = suspects
+        .find(is_new)
+        .or_else(|| unindexed_segments.find(is_new));
     target.map(|(segment, is_suspect)| BuildTarget {
         segment,
         is_suspect,
@@ -268,7 +271,10 @@ async fn build_claimed(
         unindexed,
         texts: Some(texts),
     });
-    let entry = Entry::IndexBuild { claim, built: new_index };
+    let entry = Entry::IndexBuild {
+        claim,
+        built: new_index,
+    };
     let commit_result = commit_claimed(namespace, claim, entry).await?;
     commit_result.map_err(|reason| discarded_error(namespace, reason))
 }

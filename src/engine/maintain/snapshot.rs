@@ -194,7 +194,9 @@ pub(crate) async fn restore(
             checkpoint,
         }))
     });
-    let seq = commit_result.await?.ok_or_else(|| contended_error(namespace))?;
+    let seq = commit_result
+        .await?
+        .ok_or_else(|| contended_error(namespace))?;
     put_manifest(namespace, &namespace.view().state).await;
     consider_collection(namespace);
     Ok(seq)

@@ -95,7 +95,13 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
     let obsolete_seqs = manifests.iter().map(|(seq, _)| *seq);
     let obsolete_seqs = obsolete_seqs.filter(|seq| *seq < second && !retained_seqs.contains(seq));
     let obsolete_seqs: Vec<WalSeq> = obsolete_seqs.collect();
-    let floor = append_truncation(namespace, &protected_states, &retained_seqs, &obsolete_seqs, min_released);
+    let floor = append_truncation(
+        namespace,
+        &protected_states,
+        &retained_seqs,
+        &obsolete_seqs,
+        min_released,
+    );
     let floor = floor.await?;
     delete_manifests(namespace, obsolete_seqs.into_iter()).await?;
     match floor_past_grace(namespace, floor).await? {
@@ -119,12 +125,18 @@ async fn append_truncation(
     let (state, keep_blocks) = (Arc::clone(&log.state), namespace.shared.options.keep_blocks);
     let floor = truncate::floor_below(protected_states, &state, keep_blocks);
     let floor = floor.filter(|floor| *floor >= state.floor);
-    let n_released = obsolete_seqs.iter().filter(|seq| state.retains(**seq)).count();
+    let n_released = obsolete_seqs
+        .iter()
+        .filter(|seq| state.retains(**seq))
+        .count();
     if floor.is_none() && n_released < min_released {
         return Ok(state.floor);
     }
     let retained_seqs = retained_seqs.iter().copied().collect();
-    let entry = Entry::Truncate { floor, retained: retained_seqs };
+    let entry = Entry::Truncate {
+        floor,
+        retained: retained_seqs,
+    };
     match append_plain(namespace, &mut guard, entry).await? {
         // The next flush tries again.
         AppendAttempt::Again => Ok(state.floor),

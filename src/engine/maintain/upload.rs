@@ -43,7 +43,14 @@ pub(crate) async fn upload_segment(
     sealed: SealedSegment,
     point: FailPoint,
 ) -> Result<Segment> {
-    let segment = describe_segment(namespace.id(), SegmentId { claim, n: segment_number }, &sealed);
+    let segment = describe_segment(
+        namespace.id(),
+        SegmentId {
+            claim,
+            n: segment_number,
+        },
+        &sealed,
+    );
     let documents_upload = put_new(namespace, &segment.parquet.path, sealed.parquet);
     let index_upload = async {
         let upload_failpoint = failpoint::reach(point);

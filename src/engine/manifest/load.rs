@@ -56,7 +56,9 @@ pub async fn load_newest(
     if !damaged.is_empty()
         && options.head
         && let Some(copy) = load_head(bucket, id).await?
-        && newest_state.as_ref().is_none_or(|state| state.seq < copy.seq)
+        && newest_state
+            .as_ref()
+            .is_none_or(|state| state.seq < copy.seq)
         && options.below.is_none_or(|below_seq| copy.seq < below_seq)
     {
         tracing::warn!(namespace = %id, seq = %copy.seq, "manifest is damaged, using its head copy");

@@ -69,7 +69,10 @@ impl LogGuard<'_> {
                     entry,
                     effects,
                 };
-                if let Err(error) = self.apply(log, state, committed_slot, apply_outcome, &mut due_work).await {
+                if let Err(error) = self
+                    .apply(log, state, committed_slot, apply_outcome, &mut due_work)
+                    .await
+                {
                     // The commit is durable and visible to strong reads. Only the in-memory state is stale, and it is reloaded on
                     // next use.
                     let (namespace, error) = (&namespace.name, error.chain());
@@ -80,7 +83,9 @@ impl LogGuard<'_> {
             Ok(AppendStatus::Lost) => {
                 namespace.shared.metrics.wal.lost_slots_total.inc();
                 self.keep(log);
-                self.resolve_lost_slot(batch, from_seq, anchor).boxed().await?
+                self.resolve_lost_slot(batch, from_seq, anchor)
+                    .boxed()
+                    .await?
             }
             Ok(AppendStatus::Reopen) => {
                 namespace.shared.metrics.wal.anchor_failures_total.inc();
@@ -109,7 +114,9 @@ impl LogGuard<'_> {
         anchor: Anchor,
     ) -> Result<AppendAttempt> {
         match self.catch_up().await {
-            Ok(caught_up) if caught_up.reopened => self.reopen_and_find_batch(batch, from_seq).await,
+            Ok(caught_up) if caught_up.reopened => {
+                self.reopen_and_find_batch(batch, from_seq).await
+            }
             Ok(_) => Ok(AppendAttempt::Again),
             // The slot is another writer's, and corrupt. The anchor holds, so the batch is not in the log.
             Err(error)

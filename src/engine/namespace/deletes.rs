@@ -167,7 +167,11 @@ impl Namespace {
         let mut readers_by_seq: BTreeMap<WalSeq, Vec<&SegmentReader>> = BTreeMap::new();
         for reader in view.segments.iter() {
             let id = reader.segment().id;
-            let resolved_seq = cache.resolved_seqs.get(&id).copied().unwrap_or(cache.flushed);
+            let resolved_seq = cache
+                .resolved_seqs
+                .get(&id)
+                .copied()
+                .unwrap_or(cache.flushed);
             if resolved_seq < view.seq && !skipped.contains(&id) {
                 readers_by_seq.entry(resolved_seq).or_default().push(reader);
             }
@@ -289,7 +293,8 @@ impl DeleteCache {
     /// The rows of a segment that a view at `seq` does not see.
     fn deleted_rows(&self, segment: &Segment, seq: WalSeq) -> RoaringBitmap {
         let committed_deletes = self.committed.get(&segment.id);
-        let mut deleted_rows = committed_deletes.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
+        let mut deleted_rows =
+            committed_deletes.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
         let pending = self.pending.get(&segment.id).into_iter().flatten();
         deleted_rows.extend(
             pending

@@ -85,8 +85,14 @@ pub(crate) fn unflushed_after(view: &View) -> Option<WalSeq> {
 impl Namespace {
     /// Tracks the age of unflushed rows as views are published.
     pub(super) fn track_dirty_age(&self, view: &View) {
-        let first_unflushed = unflushed_after(view).map_or(0, |flushed| flushed.0.saturating_add(1));
-        if self.dirty.first_unflushed_seq.swap(first_unflushed, Ordering::AcqRel) == first_unflushed {
+        let first_unflushed =
+            unflushed_after(view).map_or(0, |flushed| flushed.0.saturating_add(1));
+        if self
+            .dirty
+            .first_unflushed_seq
+            .swap(first_unflushed, Ordering::AcqRel)
+            == first_unflushed
+        {
             return;
         }
         let since_ms = match first_unflushed {

@@ -108,7 +108,8 @@ impl Namespace {
         let round = {
             let mut poll = self.probe.poll.lock();
             let last_poll = poll.as_ref().and_then(WeakShared::upgrade);
-            last_poll.filter(|last_poll| last_poll.peek().is_none())
+            last_poll
+                .filter(|last_poll| last_poll.peek().is_none())
                 .unwrap_or_else(|| {
                     let namespace = Arc::clone(self);
                     let probe = async move {
@@ -146,7 +147,9 @@ impl Namespace {
         };
         let round = async move { counter.scope(probe).await }.boxed().shared();
         // A probe holds a reference to its flag until it ends.
-        probes.retain(|last_round| last_round.thread != thread && Arc::strong_count(&last_round.has_begun) > 1);
+        probes.retain(|last_round| {
+            last_round.thread != thread && Arc::strong_count(&last_round.has_begun) > 1
+        });
         probes.extend(round.downgrade().map(|round| LatestRound {
             thread,
             has_begun,

@@ -134,7 +134,11 @@ impl Namespace {
         let previous_view = self.view();
         let view = Arc::new(View::from_log(log, Some(&previous_view), &self.shared));
         let replaced_view = self.view.swap(Arc::clone(&view));
-        self.update_tail_gauges(replaced_view.tail.live_rows, replaced_view.tail.memory_bytes, &view);
+        self.update_tail_gauges(
+            replaced_view.tail.live_rows,
+            replaced_view.tail.memory_bytes,
+            &view,
+        );
         self.track_dirty_age(&view);
         if previous_view.state.segments != view.state.segments {
             self.update_debt(&view);

@@ -103,10 +103,14 @@ impl Namespace {
         let deleted_rows = self.read_deletions(segment).await?;
         let due_rows = schedule.due(cutoff.until);
         if let Some(ids) = schedule.ids() {
-            let live = due_rows.zip(ids).filter(|(row, _)| !deleted_rows.contains(*row));
+            let live = due_rows
+                .zip(ids)
+                .filter(|(row, _)| !deleted_rows.contains(*row));
             return Ok(live.map(|(_, id)| id.clone()).collect());
         }
-        let mut due_rows: Vec<u32> = due_rows.filter(|row| !deleted_rows.contains(*row)).collect();
+        let mut due_rows: Vec<u32> = due_rows
+            .filter(|row| !deleted_rows.contains(*row))
+            .collect();
         due_rows.sort_unstable();
         let ids =
             |read: SegmentBatch| Ok(Vec::from_iter(rows::ids_of(rows::id_column(&read.batch))));

@@ -105,7 +105,13 @@ pub(crate) fn degraded(view: &View, skipped: &BTreeSet<SegmentId>) -> Option<Deg
         .filter(|segment| skipped.contains(&segment.id))
         .collect();
     (!lost_segments.is_empty()).then(|| Degradation {
-        segments: lost_segments.iter().map(|segment| segment.id.to_string()).collect(),
-        rows_missing: lost_segments.iter().map(|segment| segment.live_rows()).sum(),
+        segments: lost_segments
+            .iter()
+            .map(|segment| segment.id.to_string())
+            .collect(),
+        rows_missing: lost_segments
+            .iter()
+            .map(|segment| segment.live_rows())
+            .sum(),
     })
 }

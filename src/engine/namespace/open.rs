@@ -148,7 +148,12 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome>
             adopted,
             proof,
         } if holds => (state, adopted, proof),
-        _ => return Ok(OpenOutcome::Mismatch(anchor_slot(tail_anchor.oldest, next_slot))),
+        _ => {
+            return Ok(OpenOutcome::Mismatch(anchor_slot(
+                tail_anchor.oldest,
+                next_slot,
+            )));
+        }
     };
     if state.seq == WalSeq(0) {
         let slot = path::slot(wal.id(), state.next_slot());

@@ -78,7 +78,12 @@ impl PastViews {
             bytes = bytes.saturating_add(cached.view.tail.memory_bytes);
             bytes <= self.bytes_max
         };
-        let n_fitting = views.iter().rev().take(VIEWS_MAX).take_while(fits_budget).count();
+        let n_fitting = views
+            .iter()
+            .rev()
+            .take(VIEWS_MAX)
+            .take_while(fits_budget)
+            .count();
         let n_evicted = views.len() - n_fitting;
         views.drain(..n_evicted);
     }
@@ -190,7 +195,8 @@ impl Namespace {
             });
         }
         let newest_view = self.current_view().await?;
-        if newest_view.state.life != Lifecycle::Live || !newest_view.state.has_snapshot_of(snapshot.manifest)
+        if newest_view.state.life != Lifecycle::Live
+            || !newest_view.state.has_snapshot_of(snapshot.manifest)
         {
             return Err(not_retained(&self.name, snapshot.seq, newest_view.seq));
         }
@@ -256,7 +262,10 @@ impl Namespace {
                 Ok(self.past_view(&past.log, &newest_view))
             }
             _ => Err(self
-                .with_oldest(not_retained(&self.name, seq, newest_view.seq), &newest_view.state)
+                .with_oldest(
+                    not_retained(&self.name, seq, newest_view.seq),
+                    &newest_view.state,
+                )
                 .await),
         }
     }

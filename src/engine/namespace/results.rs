@@ -124,7 +124,11 @@ impl ResultCache {
         self.entries.insert(
             &key.text.into(),
             Arc::new(entry),
-            if is_small_enough { total_bytes } else { key.request_bytes },
+            if is_small_enough {
+                total_bytes
+            } else {
+                key.request_bytes
+            },
         );
         self.metrics
             .result_bytes

@@ -131,7 +131,8 @@ impl View {
         });
         match reads_threshold {
             0 => Some(CompactionScope::Due),
-            _ => (self.reads.load(Ordering::Relaxed) >= reads_threshold).then_some(CompactionScope::Small),
+            _ => (self.reads.load(Ordering::Relaxed) >= reads_threshold)
+                .then_some(CompactionScope::Small),
         }
     }
 

@@ -141,7 +141,12 @@ pub(super) fn check_unindexed_scan(subqueries: &[PreparedSubquery<'_>], view: &V
     }
     let check = |bound: &BoundSubquery| {
         let needed_attributes = bound.indexed_attributes();
-        indexing::check_unindexed_scan(&view.state, &view.schema, &needed_attributes.attrs, &needed_attributes.texts)
+        indexing::check_unindexed_scan(
+            &view.state,
+            &view.schema,
+            &needed_attributes.attrs,
+            &needed_attributes.texts,
+        )
     };
     subqueries.iter().try_for_each(|subquery| {
         check(&subquery.bound)?;

@@ -100,7 +100,10 @@ pub(super) async fn with_ids(
         rows_by_segment.retain(|_, rows| !rows.is_empty());
     }
     let fetched_rows = from_segments(source, rows_by_segment, attrs, true).await?;
-    Ok(FetchedRows { ids, ..fetched_rows })
+    Ok(FetchedRows {
+        ids,
+        ..fetched_rows
+    })
 }
 
 /// Reads rows, keyed by segment number, with one column read per segment.

@@ -138,5 +138,9 @@ fn kth_distance(
     let mut distances: Vec<f64> = tail
         .chain(candidates.iter().map(|(dist, ..)| *dist))
         .collect();
-    (kth_index < distances.len()).then(|| *distances.select_nth_unstable_by(kth_index, f64::total_cmp).1)
+    (kth_index < distances.len()).then(|| {
+        *distances
+            .select_nth_unstable_by(kth_index, f64::total_cmp)
+            .1
+    })
 }

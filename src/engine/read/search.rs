@@ -72,7 +72,10 @@ async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Resul
         BoundRank::Order(order) => {
             let segment_scans = stream::iter(parts)
                 .map(|(part, verdict)| segment::scan(part, verdict, query, order));
-            segment_scans.buffered(SEGMENT_CONCURRENCY).try_collect().await
+            segment_scans
+                .buffered(SEGMENT_CONCURRENCY)
+                .try_collect()
+                .await
         }
     }
 }

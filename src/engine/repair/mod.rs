@@ -39,7 +39,8 @@ pub(crate) async fn write_manifest(catalog: &Catalog, name: &NamespaceName) -> R
         return Err(not_found(name));
     }
     let bucket = &*catalog.shared.bucket;
-    let write_status = manifest::write(bucket, namespace.id(), &namespace.name, &view.state).await?;
+    let write_status =
+        manifest::write(bucket, namespace.id(), &namespace.name, &view.state).await?;
     match write_status {
         WriteStatus::Done => Ok(()),
         WriteStatus::Diverged => Err(Error::corrupted(format!(

@@ -79,14 +79,22 @@ async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Res
     let damaged_bytes = bucket.get(&key).await?.into_bytes();
     let loaded_manifest = manifest::load_newest(bucket, id, LoadOptions::ANY).await?;
     let newest_state = loaded_manifest.states.map(|(state, _)| state);
-    let first_needed = newest_state.as_ref().and_then(|newest_state| newest_state.blocks.first());
+    let first_needed = newest_state
+        .as_ref()
+        .and_then(|newest_state| newest_state.blocks.first());
     if damaged_bytes.is_none() && first_needed.is_some_and(|block| slot.block < block.number) {
         // A replacement slot would be mistaken for the head of a block.
         return Err(Error::unavailable(format!(
             "object `{key}` was truncated meanwhile: try again"
         )));
     }
-    let header = replacement_header(catalog, id, slot, damaged_bytes.as_ref(), newest_state.as_ref());
+    let header = replacement_header(
+        catalog,
+        id,
+        slot,
+        damaged_bytes.as_ref(),
+        newest_state.as_ref(),
+    );
     let header = header.await?;
     let slot_bytes = damaged_bytes.as_ref();
     let original_entry = slot_bytes.and_then(|bytes| codec::decode_entry(&key, bytes));
@@ -174,7 +182,9 @@ async fn seq_after_neighbour(catalog: &Catalog, id: NamespaceId, slot: SlotName)
     let header = 0..codec::HEADER_BYTES as u64;
     let bytes = bucket.get_range(&previous_object.key, header).await?;
     let bytes = bytes.into_bytes().unwrap_or_default();
-    Ok(codec::decode_header(&previous_object.key, &bytes)?.seq.next())
+    Ok(codec::decode_header(&previous_object.key, &bytes)?
+        .seq
+        .next())
 }
 
 /// Infers a missing slot's body size: enough to fill its block if the block rotated by size, otherwise 0.

@@ -53,8 +53,9 @@ impl CachedSegment<'_> {
     /// Estimates the share of a region that is resident, or cached in pieces, which [`Self::holds`] finds only by their bounds.
     pub fn share_in_pieces(&self, region: Region) -> f64 {
         let (reader, footer) = (self.reader, self.footer());
-        let sample =
-            |n_items: u64| (0..SAMPLES_PER_REGION).map(move |at| (2 * at + 1) * n_items / (2 * SAMPLES_PER_REGION));
+        let sample = |n_items: u64| {
+            (0..SAMPLES_PER_REGION).map(move |at| (2 * at + 1) * n_items / (2 * SAMPLES_PER_REGION))
+        };
         let rows = || {
             sample(footer.rows().into())
                 .map(|row| row as u32)

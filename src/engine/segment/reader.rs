@@ -458,7 +458,10 @@ impl SegmentReader {
                 };
                 let end = location.offset.saturating_add(location.bytes);
                 let fetched_bytes = self.0.bucket.get_range(path, location.offset - lead..end);
-                let mut bytes = fetched_bytes.await?.into_bytes().ok_or_else(|| missing(path))?;
+                let mut bytes = fetched_bytes
+                    .await?
+                    .into_bytes()
+                    .ok_or_else(|| missing(path))?;
                 let footer_bytes = bytes.split_off(bytes.len().min(lead as usize));
                 (lead_bytes, is_cached) = (bytes, false);
                 footer_bytes

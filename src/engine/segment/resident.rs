@@ -87,7 +87,9 @@ impl ResidentCodes {
     /// Whether the codes are resident and hot enough to be worth joining.
     pub fn is_worth_joining(&self) -> bool {
         let whole_sections = self.whole_sections.iter().flatten();
-        let n_bytes: u64 = whole_sections.map(|section| section.bytes.len() as u64).sum();
+        let n_bytes: u64 = whole_sections
+            .map(|section| section.bytes.len() as u64)
+            .sum();
         self.is_whole() && self.scanned_bytes.load(Ordering::Relaxed) >= JOIN_SCAN_FACTOR * n_bytes
     }
 
@@ -221,7 +223,9 @@ impl SegmentReader {
             let part = start..range.end.min(start + PART_BYTES);
             let part = std::slice::from_ref(&part);
             let range_bytes = self.index_ranges(files, part, Admission::Bypass).await?;
-            range_bytes.iter().for_each(|part| bytes.extend_from_slice(part));
+            range_bytes
+                .iter()
+                .for_each(|part| bytes.extend_from_slice(part));
         }
         Ok(Section {
             start: range.start,

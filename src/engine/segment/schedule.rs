@@ -33,7 +33,8 @@ impl SegmentReader {
                     location.offset..location.offset.saturating_add(location.bytes),
                 )
             };
-            let read_result = read_verified(path, get, |bytes| Schedule::decode(path, &location, &bytes));
+            let read_result =
+                read_verified(path, get, |bytes| Schedule::decode(path, &location, &bytes));
             read_result.await?.found().ok_or_else(|| missing(path))
         };
         self.cached_schedule(path, attr, load).await.map(Some)

@@ -134,11 +134,16 @@ impl SegmentReader {
             let lookup = |attr| footer.indexed(attr);
             let sources = Sources {
                 lookup: &lookup,
-                is_known: &|leaf| leaf_results.iter().any(|(known_leaf, _)| known_leaf == leaf),
+                is_known: &|leaf| {
+                    leaf_results
+                        .iter()
+                        .any(|(known_leaf, _)| known_leaf == leaf)
+                },
             };
             let (by_index, rest) = index::split(&filter, sources);
-            let selection = by_index
-                .map(|filter| Selection::new(&filter, n_rows, &segment.stats, &lookup, &leaf_results));
+            let selection = by_index.map(|filter| {
+                Selection::new(&filter, n_rows, &segment.stats, &lookup, &leaf_results)
+            });
             (selection, rest)
         };
         let (selection, rest) = self.compute().run_sized(n_bytes, begin).await?;

@@ -118,7 +118,9 @@ impl VectorRanges {
             if let Some((value, range)) = pages.value_of(row).zip(pages.range_of(row)) {
                 vector_ranges.rows.push(row);
                 vector_ranges.ranges.push(range);
-                vector_ranges.checksums.push(pages.check_range(value..value + 1));
+                vector_ranges
+                    .checksums
+                    .push(pages.check_range(value..value + 1));
             }
         }
         vector_ranges
@@ -139,7 +141,9 @@ impl SegmentReader {
         let files = self.open_cached().await?;
         let vector_ranges = VectorRanges::locate(&files.footer, attr, rows);
         let sums = |absent: Vec<usize>| {
-            let checksums = absent.into_iter().map(|at| vector_ranges.checksums[at].clone());
+            let checksums = absent
+                .into_iter()
+                .map(|at| vector_ranges.checksums[at].clone());
             let (reader, files, checksums) = (self, &files, checksums.collect::<Vec<_>>());
             async move {
                 let sums = reader.index_ranges(files, &checksums, Admission::Keep);

@@ -32,7 +32,11 @@ impl Selection {
         let key = self.key.iter().map(|key| format!(" {key}"));
         let key: String = key.collect();
         Author {
-            key: format!("{UNDO_AUTHOR_PREFIX} {} {}{key}", self.since.0, self.until.0).into(),
+            key: format!(
+                "{UNDO_AUTHOR_PREFIX} {} {}{key}",
+                self.since.0, self.until.0
+            )
+            .into(),
             rows: 0,
             deletes: 0,
         }

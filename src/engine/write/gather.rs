@@ -108,10 +108,13 @@ pub(super) async fn gather(
         .as_ref()
         .filter(|_| inputs.allowance.quotas.limits_size())
     {
-        inputs
-            .allowance
-            .stored_ids
-            .extend(filter_matches.deletes.iter().chain(&filter_matches.patches).cloned());
+        inputs.allowance.stored_ids.extend(
+            filter_matches
+                .deletes
+                .iter()
+                .chain(&filter_matches.patches)
+                .cloned(),
+        );
     }
     if log.state.segments.is_empty() {
         return Ok(inputs);
@@ -151,7 +154,8 @@ async fn add_matched(
         return Ok(());
     }
     let cutoffs = Cutoffs::at(&view.schema, inputs.now);
-    let (filter_matches, documents) = match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
+    let (filter_matches, documents) =
+        match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
     inputs.filter_matches = Some(filter_matches);
     #[expect(clippy::disallowed_methods, reason = "a sum is the same in any order")]
     let bytes: u64 = documents
@@ -177,7 +181,8 @@ async fn match_filters(
     let limits = namespace.shared.options.write_limits;
     let mut budget = limits.stored_bytes;
     if let Some(cutoff) = batch.purge.and_then(|purge| purge.cutoff(&view.schema)) {
-        (filter_matches.deletes, filter_matches.has_remaining_rows) = purge::due_ids(namespace, log, view, cutoff).await?;
+        (filter_matches.deletes, filter_matches.has_remaining_rows) =
+            purge::due_ids(namespace, log, view, cutoff).await?;
     }
     if let (Some(filter), Some(delete)) = (&bound.delete_filter, &batch.delete_by_filter) {
         let max_rows = limits.delete_by_filter_rows;
@@ -204,10 +209,12 @@ async fn match_filters(
         if let Some(exceeded_limit) = exceeded_limit
             && !delete.allow_partial
         {
-            filter_matches.refusal_error = Some(exceeded_limit.refusal("delete_by_filter", max_rows, limits));
+            filter_matches.refusal_error =
+                Some(exceeded_limit.refusal("delete_by_filter", max_rows, limits));
             return Ok((filter_matches, Documents::default()));
         }
-        (filter_matches.deletes, filter_matches.has_remaining_rows) = (ids, exceeded_limit.is_some());
+        (filter_matches.deletes, filter_matches.has_remaining_rows) =
+            (ids, exceeded_limit.is_some());
     }
     if let (Some((filter, patch)), Some(patch_request)) =
         (&bound.patch_filter, &batch.patch_by_filter)
@@ -232,7 +239,8 @@ async fn match_filters(
         ids.retain(|id| filter_matches.deletes.binary_search(id).is_err());
         has_more |= ids.len() > max_rows;
         ids.truncate(max_rows);
-        let fitting_documents = read_within_budget(namespace, log, view, &ids, &patch.rows, budget).await?;
+        let fitting_documents =
+            read_within_budget(namespace, log, view, &ids, &patch.rows, budget).await?;
         let n_fit = fitting_documents.0;
         documents = fitting_documents.1;
         let exceeded_limit = ExceededLimit::detect(has_more, n_fit < ids.len());
@@ -240,7 +248,8 @@ async fn match_filters(
         if let Some(exceeded_limit) = exceeded_limit
             && !patch_request.allow_partial
         {
-            filter_matches.refusal_error = Some(exceeded_limit.refusal("patch_by_filter", max_rows, limits));
+            filter_matches.refusal_error =
+                Some(exceeded_limit.refusal("patch_by_filter", max_rows, limits));
             return Ok((filter_matches, Documents::default()));
         }
         filter_matches.patches = ids;
@@ -274,7 +283,8 @@ async fn read_within_budget(
                 TailLookup::Deleted => {}
             }
         }
-        let mut stored_documents = read::stored_documents(namespace, view, &ids_to_read, &attrs).await?;
+        let mut stored_documents =
+            read::stored_documents(namespace, view, &ids_to_read, &attrs).await?;
         for id in ids {
             let document = stored_documents.remove_entry(id);
             let stored_bytes = document.as_ref().map(|(_, one)| rows::row_bytes(one, 0));

@@ -216,7 +216,10 @@ impl<'a> Draft<'a> {
             return Ok(Some(Disposition::RepeatsInGroup(*position)));
         }
         let log_receipts = self.state.keyed.iter().rev();
-        let Some((seq, keyed)) = log_receipts.into_iter().find(|(_, keyed)| keyed.key == key_hash) else {
+        let Some((seq, keyed)) = log_receipts
+            .into_iter()
+            .find(|(_, keyed)| keyed.key == key_hash)
+        else {
             return Ok(None);
         };
         self.state.check_receipt(*seq, keyed)?;
@@ -257,7 +260,11 @@ impl<'a> Draft<'a> {
         if bound.schema_changed {
             check_level(&bound.schema, self.inputs.format_level)?;
         }
-        let filter_matches = self.inputs.filter_matches.as_ref().filter(|_| position == 0);
+        let filter_matches = self
+            .inputs
+            .filter_matches
+            .as_ref()
+            .filter(|_| position == 0);
         let changes = Stage::new(self, &bound, batch).run(position, filter_matches)?;
         if self.overwrites_another_key(&changes) {
             return Ok(None);
@@ -294,7 +301,10 @@ impl<'a> Draft<'a> {
         reason = "the answer is the same in any order"
     )]
     fn overwrites_another_key(&self, changes: &Changes) -> bool {
-        let mut earlier_versions = changes.newest_versions.keys().filter_map(|id| self.newest_versions.get(id));
+        let mut earlier_versions = changes
+            .newest_versions
+            .keys()
+            .filter_map(|id| self.newest_versions.get(id));
         self.authors.has_several_keys()
             && earlier_versions.any(|version| !self.authors.is_of_latest_key(*version))
     }

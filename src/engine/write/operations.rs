@@ -84,19 +84,21 @@ pub(crate) fn fold(
     let (cutoffs, mut outcome) = (Cutoffs::at(current, now), WriteOutcome::default());
     for (index, operation) in operations.iter().enumerate() {
         let is_upsert = operation.kind == OperationKind::Upsert;
-        let apply_result = match raw::lenient_id(folder.validator.schema.id_kind, &operation.document.id)
-        {
-            Ok(id) => {
-                let old_presence = match folder.changes.get(&id) {
-                    Some((presence, _)) => *presence,
-                    None if is_upsert => Presence::Missing,
-                    None => stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs)),
-                };
-                folder.apply(id, operation, old_presence)
-            }
-            Err(error) if is_upsert => Err(invalid(error)),
-            Err(_) => Err(OperationFailure::NotFound),
-        };
+        let apply_result =
+            match raw::lenient_id(folder.validator.schema.id_kind, &operation.document.id) {
+                Ok(id) => {
+                    let old_presence = match folder.changes.get(&id) {
+                        Some((presence, _)) => *presence,
+                        None if is_upsert => Presence::Missing,
+                        None => {
+                            stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs))
+                        }
+                    };
+                    folder.apply(id, operation, old_presence)
+                }
+                Err(error) if is_upsert => Err(invalid(error)),
+                Err(_) => Err(OperationFailure::NotFound),
+            };
         let count = match operation.kind {
             OperationKind::Upsert => &mut outcome.rows_upserted,
             OperationKind::Delete => &mut outcome.rows_deleted,

@@ -29,8 +29,8 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
         return Pressure::None;
     }
     let excess_bytes = tail_bytes - slow_bytes;
-    let ms =
-        (u128::from(DELAY_MS_MAX) * u128::from(excess_bytes) / u128::from(max_bytes - slow_bytes)) as u64;
+    let ms = (u128::from(DELAY_MS_MAX) * u128::from(excess_bytes)
+        / u128::from(max_bytes - slow_bytes)) as u64;
     Pressure::Delay { ms }
 }
 

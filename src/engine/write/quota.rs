@@ -81,7 +81,9 @@ impl Allowance {
             rows: (before.rows + growth.added_rows).saturating_sub(growth.removed_rows),
             bytes: before.bytes + growth.bytes,
         };
-        self.quotas.check_growth(before, new_footprint).map(|()| new_footprint)
+        self.quotas
+            .check_growth(before, new_footprint)
+            .map(|()| new_footprint)
     }
 }
 

@@ -99,7 +99,8 @@ impl<'a> Stage<'a> {
         if !self.request.is_by_filter() {
             return Ok(());
         }
-        let filter_matches = filter_matches.ok_or_else(|| Error::internal("write filters were not evaluated"))?;
+        let filter_matches =
+            filter_matches.ok_or_else(|| Error::internal("write filters were not evaluated"))?;
         if let Some(error) = &filter_matches.refusal_error {
             return Err(error.duplicate());
         }
@@ -108,7 +109,10 @@ impl<'a> Stage<'a> {
         let Some((_, patch)) = &self.bound.patch_filter else {
             return Ok(());
         };
-        let patches = filter_matches.patches.iter().map(|id| (id.clone(), 0, None));
+        let patches = filter_matches
+            .patches
+            .iter()
+            .map(|id| (id.clone(), 0, None));
         let patched_rows = self.apply_patches(patches, patch, None)?;
         self.record_patched(patched_rows);
         Ok(())
@@ -120,7 +124,8 @@ impl<'a> Stage<'a> {
             Some(NewestVersion::Deleted { .. }) => None,
             Some(NewestVersion::Row { batch, row }) => {
                 let own_batch_index = batch.checked_sub(self.draft.n_batches());
-                let batch = own_batch_index.and_then(|own_batch_index| self.changes.batches.get(own_batch_index));
+                let batch = own_batch_index
+                    .and_then(|own_batch_index| self.changes.batches.get(own_batch_index));
                 let batch = batch
                     .ok_or_else(|| Error::internal("a staged row refers to a missing batch"))?;
                 Some(rows::take_rows(batch, &[*row])?)
@@ -209,7 +214,8 @@ impl<'a> Stage<'a> {
                 rows::cast(&current_rows, casts, &self.bound.schema)?
             }
         };
-        let patched_rows = rows::overlay(&current_rows, &patches.rows, &patches.given, &patch_rows)?;
+        let patched_rows =
+            rows::overlay(&current_rows, &patches.rows, &patches.given, &patch_rows)?;
         for (row, id) in ids.iter().enumerate() {
             let bytes = rows::row_bytes(&patched_rows, row);
             if bytes > limits::DOCUMENT_BYTES_MAX as u64 {
@@ -228,7 +234,9 @@ impl<'a> Stage<'a> {
         };
         let batch = self.push(patched.clone());
         let Changes {
-            newest_versions, outcome, ..
+            newest_versions,
+            outcome,
+            ..
         } = &mut self.changes;
         outcome.rows_patched = Some(outcome.rows_patched.unwrap_or(0) + ids.len() as u64);
         outcome.bytes_written += rows::logical_bytes(&patched);
@@ -243,9 +251,14 @@ impl<'a> Stage<'a> {
     fn record_upserted(&mut self, applying_rows: Vec<u32>) {
         let batch = self.push(self.bound.rows.clone());
         let Changes {
-            newest_versions, outcome, ..
+            newest_versions,
+            outcome,
+            ..
         } = &mut self.changes;
-        outcome.rows_upserted = self.request.is_upserting().then_some(applying_rows.len() as u64);
+        outcome.rows_upserted = self
+            .request
+            .is_upserting()
+            .then_some(applying_rows.len() as u64);
         newest_versions.reserve(applying_rows.len());
         for row in applying_rows {
             let id = self.bound.ids[row as usize].clone();
@@ -260,7 +273,9 @@ impl<'a> Stage<'a> {
     fn record_deleted(&mut self, ids: Vec<DocId>) {
         let request_position = self.position;
         let Changes {
-            newest_versions, outcome, ..
+            newest_versions,
+            outcome,
+            ..
         } = &mut self.changes;
         if let Some(rows_deleted) = &mut outcome.rows_deleted {
             *rows_deleted += ids.len() as u64;
@@ -270,7 +285,12 @@ impl<'a> Stage<'a> {
             if self.request.return_affected_ids {
                 outcome.deleted_ids.push(id.clone());
             }
-            newest_versions.insert(id, NewestVersion::Deleted { by: request_position });
+            newest_versions.insert(
+                id,
+                NewestVersion::Deleted {
+                    by: request_position,
+                },
+            );
         }
     }
 

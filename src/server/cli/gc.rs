@@ -66,7 +66,9 @@ async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
         objects,
         waiting,
     } = reap_report;
-    println!("{delete_verb} {objects} objects of {namespaces} deleted namespaces; {waiting} pending");
+    println!(
+        "{delete_verb} {objects} objects of {namespaces} deleted namespaces; {waiting} pending"
+    );
     if n_strays > 0 {
         println!(
             "found {n_strays} namespaces without a name: they are deleted after the undelete period"

@@ -83,7 +83,10 @@ fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> S
         .unwrap_or_default();
     let mut text = format!("\n{level} {path}\n\n{about}.");
     if command.has_subcommands() {
-        return format!("{text}\n{}", sections(command, &format!("{path} "), shared_options));
+        return format!(
+            "{text}\n{}",
+            sections(command, &format!("{path} "), shared_options)
+        );
     }
     let (mut specific, mut links) = (arguments(command), Vec::new());
     for SharedOptions { heading, options } in shared_options {
@@ -109,7 +112,13 @@ fn sections(parent: &Command, prefix: &str, shared_options: &[SharedOptions]) ->
         .get_subcommands()
         .filter(|command| command.get_name() != "help");
     commands
-        .map(|command| section(command, &format!("{prefix}{}", command.get_name()), shared_options))
+        .map(|command| {
+            section(
+                command,
+                &format!("{prefix}{}", command.get_name()),
+                shared_options,
+            )
+        })
         .collect()
 }
 
@@ -136,7 +145,9 @@ fn reference() -> String {
 )]
 fn command_reference_matches_the_commands() {
     let page = std::fs::read_to_string(PAGE_PATH).expect("the page exists");
-    let (introduction, _) = page.split_once(FIRST_GENERATED_HEADING).expect("the first derived heading");
+    let (introduction, _) = page
+        .split_once(FIRST_GENERATED_HEADING)
+        .expect("the first derived heading");
     let expected = format!("{introduction}{}", reference());
     if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
         return std::fs::write(PAGE_PATH, expected).expect("the page is written");

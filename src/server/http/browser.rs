@@ -93,7 +93,10 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
     let is_listed = |allowed_host: &String| {
-        allowed_host == "*" || allowed_host.trim_end_matches('.').eq_ignore_ascii_case(name)
+        allowed_host == "*"
+            || allowed_host
+                .trim_end_matches('.')
+                .eq_ignore_ascii_case(name)
     };
     name.parse::<Ipv4Addr>().is_ok()
         || in_brackets.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
@@ -135,7 +138,8 @@ pub(super) fn preflight(headers: &HeaderMap) -> Response {
     ];
     // A wildcard would not cover `Authorization`.
     let requested_headers = headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
-    let allowed_headers = requested_headers.map(|names| [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone())]);
+    let allowed_headers =
+        requested_headers.map(|names| [(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone())]);
     (StatusCode::NO_CONTENT, fixed_headers, allowed_headers, ()).into_response()
 }
 

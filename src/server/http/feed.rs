@@ -36,7 +36,9 @@ pub(super) async fn follow(
             Error::invalid("`Last-Event-ID`: expected the `id` of an event of this feed")
         })
     });
-    let pages = tenant.follow(body.request, resume_position.transpose()?).await?;
+    let pages = tenant
+        .follow(body.request, resume_position.transpose()?)
+        .await?;
     let caller = tenant.caller().clone();
     let mut events = pages.map(move |page| encode_page(&caller, &page?, format));
     let first_event = events.next().await.transpose()?;
@@ -51,7 +53,9 @@ pub(super) async fn follow(
             }
         })
     });
-    let events = stream::iter(first_event).chain(later_events).map(Ok::<_, Infallible>);
+    let events = stream::iter(first_event)
+        .chain(later_events)
+        .map(Ok::<_, Infallible>);
     Ok((EVENT_HEADERS, Body::from_stream(events)).into_response())
 }
 

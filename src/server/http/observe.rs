@@ -237,7 +237,9 @@ fn request_id(headers: &HeaderMap, entropy: &dyn Entropy) -> String {
     headers
         .get(REQUEST_ID)
         .and_then(|value| value.to_str().ok())
-        .filter(|id| (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_legal_byte))
+        .filter(|id| {
+            (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_legal_byte)
+        })
         .map_or_else(|| format!("{:032x}", entropy.next_u128()), str::to_owned)
 }
 

@@ -124,7 +124,9 @@ pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
         }),
     };
     let reply = OperationStatus {
-        finish_time: final_outcome.as_ref().map(|final_outcome| final_outcome.at.to_rfc3339()),
+        finish_time: final_outcome
+            .as_ref()
+            .map(|final_outcome| final_outcome.at.to_rfc3339()),
         status: if result.is_some() {
             OperationState::Finished
         } else {

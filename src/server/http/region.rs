@@ -7,7 +7,9 @@ use axum::http::uri::{PathAndQuery, Uri};
 pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
     let full_path = request.uri().path_and_query();
     let stripped_path = full_path.and_then(|full_path| path_after_region(full_path.as_str()));
-    if let Some(stripped_path) = stripped_path.and_then(|stripped_path| stripped_path.parse::<PathAndQuery>().ok()) {
+    if let Some(stripped_path) =
+        stripped_path.and_then(|stripped_path| stripped_path.parse::<PathAndQuery>().ok())
+    {
         let mut parts = request.uri().clone().into_parts();
         parts.path_and_query = Some(stripped_path);
         if let Ok(uri) = Uri::from_parts(parts) {

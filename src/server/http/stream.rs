@@ -208,7 +208,9 @@ where
                     .with_retry_after_ms(1_000),
             )
         };
-        let reply = within_ms(limit_ms, reply).await.unwrap_or_else(timeout_error);
+        let reply = within_ms(limit_ms, reply)
+            .await
+            .unwrap_or_else(timeout_error);
         let is_revoked = reply
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::Unauthenticated);

@@ -147,7 +147,8 @@ async fn read(setting: &str, path: &Option<String>) -> Result<Option<Vec<u8>>> {
     }
     let bytes = tokio::fs::read(path).await;
     bytes.map(Some).map_err(|error| {
-        invalid_setting(setting, &format!("names `{path}`, which cannot be read")).with_source(error)
+        invalid_setting(setting, &format!("names `{path}`, which cannot be read"))
+            .with_source(error)
     })
 }
 

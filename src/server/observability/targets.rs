@@ -35,7 +35,10 @@ pub(super) fn expand(filter: &str) -> String {
     let implied_directives: Vec<String> = paths.flat_map(aliases).collect();
     let mut directives = Vec::new();
     for (target, module) in COVERED_MODULES {
-        let sources = implied_directives.iter().map(String::as_str).chain(explicit_directives.clone());
+        let sources = implied_directives
+            .iter()
+            .map(String::as_str)
+            .chain(explicit_directives.clone());
         directives.extend(sources.filter_map(|directive| retarget(directive, target, module)));
     }
     directives.extend(implied_directives);

@@ -40,7 +40,10 @@ impl Environment {
 impl<'a> FromIterator<(&'a str, &'a str)> for Environment {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(variables: I) -> Self {
         let relevant_variables = variables.into_iter().filter(|(name, value)| {
-            !value.is_empty() && VARIABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            !value.is_empty()
+                && VARIABLE_PREFIXES
+                    .iter()
+                    .any(|prefix| name.starts_with(prefix))
         });
         Self(
             relevant_variables

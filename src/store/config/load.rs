@@ -186,7 +186,8 @@ fn to_error(problems: &[String]) -> Option<Error> {
         ),
     };
     let error = Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
-    let add_problem = |error: Error, problem: &String| error.with_fact(Fact::Problem(problem.into()));
+    let add_problem =
+        |error: Error, problem: &String| error.with_fact(Fact::Problem(problem.into()));
     Some(problems.iter().fold(error, add_problem))
 }
 

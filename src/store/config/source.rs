@@ -96,7 +96,10 @@ const RUST_LOG: &str = "RUST_LOG";
 
 /// Returns the environment variable for a key.
 pub(super) fn variable_name(name: &str) -> String {
-    format!("{VARIABLE_PREFIX}{}", name.replace('.', "__").to_uppercase())
+    format!(
+        "{VARIABLE_PREFIX}{}",
+        name.replace('.', "__").to_uppercase()
+    )
 }
 
 /// Returns `RUST_LOG`; `None` if empty or unset.

@@ -68,9 +68,14 @@ impl EventLoops {
     /// # Panics
     /// If there are no loops and no current runtime.
     pub fn assign(&self) -> Assignment {
-        let least_loaded = self.0.iter().min_by_key(|event_loop| Arc::strong_count(&event_loop.open));
+        let least_loaded = self
+            .0
+            .iter()
+            .min_by_key(|event_loop| Arc::strong_count(&event_loop.open));
         Assignment {
-            runtime: least_loaded.map_or_else(Handle::current, |event_loop| event_loop.runtime.handle().clone()),
+            runtime: least_loaded.map_or_else(Handle::current, |event_loop| {
+                event_loop.runtime.handle().clone()
+            }),
             _open: least_loaded.map(|event_loop| Arc::clone(&event_loop.open)),
         }
     }

@@ -371,10 +371,14 @@ mod armed {
         #[test]
         fn failpoint_fires_once_or_repeatedly_with_a_plus_suffix() {
             let single_spec = parse("w1=error-before@2").expect("an order");
-            let firings: Vec<bool> = (1..=4).map(|arrival| single_spec.fires_at(arrival)).collect();
+            let firings: Vec<bool> = (1..=4)
+                .map(|arrival| single_spec.fires_at(arrival))
+                .collect();
             assert_eq!(firings, [false, true, false, false]);
             let repeating_spec = parse("w1=error-before@2+").expect("an order");
-            let firings: Vec<bool> = (1..=4).map(|arrival| repeating_spec.fires_at(arrival)).collect();
+            let firings: Vec<bool> = (1..=4)
+                .map(|arrival| repeating_spec.fires_at(arrival))
+                .collect();
             assert_eq!(firings, [false, true, true, true]);
         }
 

@@ -52,7 +52,9 @@ impl Meter {
         if charged_bytes > reserved_bytes {
             let step_bytes = (charged_bytes / 4).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
             let extra_bytes = step_bytes.max(charged_bytes - reserved_bytes);
-            let permit = self.budget.try_reserve(extra_bytes, self.held_bytes + reserved_bytes)?;
+            let permit = self
+                .budget
+                .try_reserve(extra_bytes, self.held_bytes + reserved_bytes)?;
             self.permits.borrow_mut().push(permit);
             self.reserved_bytes.set(reserved_bytes + extra_bytes);
         }

@@ -234,7 +234,8 @@ impl State {
             let (ticket, _) = share.waiting.front()?;
             (share.n_held < limits.per_key).then_some((share.n_held, *ticket, *key, share))
         });
-        let (_, _, key, share) = first_waiters.min_by_key(|(n_held, ticket, ..)| (*n_held, *ticket))?;
+        let (_, _, key, share) =
+            first_waiters.min_by_key(|(n_held, ticket, ..)| (*n_held, *ticket))?;
         let (_, sender) = share.waiting.pop_front()?;
         share.n_held += 1;
         self.n_free -= 1;

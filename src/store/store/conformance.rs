@@ -140,7 +140,12 @@ impl Scratch<'_> {
         format!("{}{name}", self.prefix)
     }
 
-    fn expect(&self, is_met: bool, expected: &str, actual: impl fmt::Debug) -> Result<(), Violation> {
+    fn expect(
+        &self,
+        is_met: bool,
+        expected: &str,
+        actual: impl fmt::Debug,
+    ) -> Result<(), Violation> {
         if is_met {
             return Ok(());
         }
@@ -302,10 +307,16 @@ async fn judge_race(
         // The object must be missing or hold the bytes of a racer whose response was lost.
         let stored_bytes = scratch.expect_response(scratch.bucket.get(&scratch.key(name)).await)?;
         let stored_bytes = stored_bytes.into_bytes();
-        let is_legal = stored_bytes
-            .as_ref()
-            .is_none_or(|stored_bytes| unknown_racers.iter().any(|racer| bodies[*racer] == stored_bytes));
-        return scratch.expect(is_legal, "bytes of a racer whose response was lost", stored_bytes);
+        let is_legal = stored_bytes.as_ref().is_none_or(|stored_bytes| {
+            unknown_racers
+                .iter()
+                .any(|racer| bodies[*racer] == stored_bytes)
+        });
+        return scratch.expect(
+            is_legal,
+            "bytes of a racer whose response was lost",
+            stored_bytes,
+        );
     };
     scratch
         .must_hold(name, &bodies[*winner], "the bytes of the winner")
@@ -362,7 +373,8 @@ async fn ranges(scratch: Scratch<'_>) -> Result<(), Violation> {
     ];
     for (name, range, expected) in cases {
         let key = scratch.key(name);
-        let actual = scratch.expect_response(scratch.bucket.get_range(&key, range.clone()).await)?;
+        let actual =
+            scratch.expect_response(scratch.bucket.get_range(&key, range.clone()).await)?;
         let actual = actual.into_bytes();
         let is_met = actual.as_deref() == Some(expected.as_bytes());
         let expected = format!("bytes {range:?} of `{name}` to be `{expected}`");
@@ -459,7 +471,11 @@ async fn delete_missing(scratch: Scratch<'_>) -> Result<(), Violation> {
     for name in ["never", "no/such/folder"] {
         let delete_result = scratch.bucket.delete(&scratch.key(name)).await;
         let actual = delete_result.as_ref().err().map(ToString::to_string);
-        scratch.expect(delete_result.is_ok(), "deleting a missing key to succeed", actual)?;
+        scratch.expect(
+            delete_result.is_ok(),
+            "deleting a missing key to succeed",
+            actual,
+        )?;
     }
     Ok(())
 }

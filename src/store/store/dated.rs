@@ -102,7 +102,9 @@ impl Bucket for DatedBucket {
         let mut entries = self.inner.list(prefix, start_after, limit).await?;
         let write_times = self.write_times.lock();
         for object in &mut entries {
-            object.last_modified = *write_times.get(&object.key).unwrap_or(&object.last_modified);
+            object.last_modified = *write_times
+                .get(&object.key)
+                .unwrap_or(&object.last_modified);
         }
         Ok(entries)
     }

@@ -102,7 +102,8 @@ impl TelemetryLayer {
     ) -> T {
         let (span, began_us) = (Span::client(name), self.clock.monotonic_us());
         let response = span.text("elacsym.key", key).scope(request).await;
-        let (operation, (outcome, n_bytes)) = (name.trim_start_matches("store."), summary(&response));
+        let (operation, (outcome, n_bytes)) =
+            (name.trim_start_matches("store."), summary(&response));
         span.text("elacsym.outcome", outcome)
             .number("elacsym.bytes", n_bytes);
         if matches!(outcome, "refused" | "failed" | "unknown") {

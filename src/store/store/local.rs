@@ -302,7 +302,8 @@ impl Disk {
         let (path, folder) = self.locate(key);
         if self.unsynced_dirs.lock().contains(&folder) {
             let retry_failpoint = failpoint::reach(FailPoint::L1);
-            self.sync_entries(&folder, retry_failpoint).map_err(to_error)?;
+            self.sync_entries(&folder, retry_failpoint)
+                .map_err(to_error)?;
         }
         let mut file = match File::open(&path) {
             Ok(file) => file,
@@ -333,7 +334,9 @@ impl Disk {
         bytes.reserve_exact(n_bytes as usize);
         if n_bytes > 0 {
             file.seek(SeekFrom::Start(range.start)).map_err(to_error)?;
-            file.take(n_bytes).read_to_end(&mut bytes).map_err(to_error)?;
+            file.take(n_bytes)
+                .read_to_end(&mut bytes)
+                .map_err(to_error)?;
         }
         Ok(GetOutcome::Found(ObjectData {
             bytes: bytes.into(),

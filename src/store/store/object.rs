@@ -88,7 +88,8 @@ impl ObjectBucket {
             range: range.map(GetRange::Bounded),
             ..GetOptions::default()
         };
-        let (reply, exchange) = Exchange::capture(self.retrying_client.get_opts(&path, options)).await;
+        let (reply, exchange) =
+            Exchange::capture(self.retrying_client.get_opts(&path, options)).await;
         let outcome = match reply {
             Ok(reply) => match reply.bytes().await {
                 // The response had started, so a failure while reading the body is not a rejection.
@@ -159,9 +160,13 @@ impl ObjectBucket {
                 page_token: token,
                 ..PaginatedListOptions::default()
             };
-            let page = pages.list_paginated((!full_prefix.is_empty()).then_some(full_prefix.as_str()), options);
+            let page = pages.list_paginated(
+                (!full_prefix.is_empty()).then_some(full_prefix.as_str()),
+                options,
+            );
             let (page, exchange) = Exchange::capture(page).await;
-            let page = page.map_err(|error| self.to_store_error("list", prefix, &error, exchange))?;
+            let page =
+                page.map_err(|error| self.to_store_error("list", prefix, &error, exchange))?;
             rows.extend(
                 page.result
                     .objects
@@ -216,9 +221,11 @@ impl ObjectBucket {
 impl Bucket for ObjectBucket {
     async fn create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         let path = self.path("create", key)?;
-        let put = self
-            .single_try_client
-            .put_opts(&path, PutPayload::from_bytes(bytes), PutMode::Create.into());
+        let put = self.single_try_client.put_opts(
+            &path,
+            PutPayload::from_bytes(bytes),
+            PutMode::Create.into(),
+        );
         let (outcome, exchange) = Exchange::capture(put).await;
         match outcome {
             Ok(_) => Ok(CreateOutcome::Created {
@@ -238,8 +245,11 @@ impl Bucket for ObjectBucket {
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         let path = self.path("put", key)?;
-        let (outcome, exchange) =
-            Exchange::capture(self.retrying_client.put(&path, PutPayload::from_bytes(bytes))).await;
+        let (outcome, exchange) = Exchange::capture(
+            self.retrying_client
+                .put(&path, PutPayload::from_bytes(bytes)),
+        )
+        .await;
         outcome
             .map(drop)
             .map_err(|error| self.to_store_error("put", key, &error, exchange))

@@ -74,17 +74,26 @@ fn file_path(after_scheme: &str) -> Result<String> {
     if after_scheme.starts_with("./") {
         return Ok(after_scheme.to_owned());
     }
-    let after_scheme = after_scheme.strip_prefix("localhost").unwrap_or(after_scheme);
+    let after_scheme = after_scheme
+        .strip_prefix("localhost")
+        .unwrap_or(after_scheme);
     if !after_scheme.starts_with('/') {
         return Err(bad_url(format!(
             "invalid store url `file://{after_scheme}`: expected an absolute path such as `file:///var/lib/elacsym`, or `file://./dir`"
         )));
     }
-    let url = url::Url::parse(&format!("file://{after_scheme}"))
-        .map_err(|error| bad_url(format!("invalid store url `file://{after_scheme}`: {error}")))?;
+    let url = url::Url::parse(&format!("file://{after_scheme}")).map_err(|error| {
+        bad_url(format!(
+            "invalid store url `file://{after_scheme}`: {error}"
+        ))
+    })?;
     let path = url.to_file_path().ok();
     path.and_then(|path| path.to_str().map(str::to_owned))
-        .ok_or_else(|| bad_url(format!("invalid store url `file://{after_scheme}`: not a path")))
+        .ok_or_else(|| {
+            bad_url(format!(
+                "invalid store url `file://{after_scheme}`: not a path"
+            ))
+        })
 }
 
 pub(super) fn bad_url(message: impl Into<String>) -> Error {

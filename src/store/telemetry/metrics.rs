@@ -164,7 +164,9 @@ impl HttpMetrics {
 /// Returns the label for a method. Methods are client input, so unknown ones share one value.
 pub fn known_method(method: &str) -> &'static str {
     const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
-    let known_method = METHODS.into_iter().find(|known_method| *known_method == method);
+    let known_method = METHODS
+        .into_iter()
+        .find(|known_method| *known_method == method);
     known_method.unwrap_or("other")
 }
 

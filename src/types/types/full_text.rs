@@ -237,7 +237,9 @@ impl FullText {
             language,
             ..Analysis::default()
         };
-        let problem = if tokenizer == Tokenizer::PreTokenizedArray && self.analysis != plain_analysis {
+        let problem = if tokenizer == Tokenizer::PreTokenizedArray
+            && self.analysis != plain_analysis
+        {
             "`pre_tokenized_array` takes tokens as they are: it cannot be combined with other analysis options"
         } else if case_sensitive && (stemming || remove_stopwords) {
             "`case_sensitive` is compatible with neither `stemming` nor `remove_stopwords`"
@@ -330,7 +332,9 @@ impl TextIndexes {
     /// The text indexes that a schema requires.
     pub fn of(schema: &NamespaceSchema) -> Self {
         let text_attributes = schema.texts();
-        let mut analyses: Vec<_> = text_attributes.map(|(attr, text)| (attr, text.analysis)).collect();
+        let mut analyses: Vec<_> = text_attributes
+            .map(|(attr, text)| (attr, text.analysis))
+            .collect();
         analyses.sort_unstable();
         Self {
             before: AttrId(schema.next_attr_id),

@@ -27,7 +27,8 @@ impl QueryTokens {
 
     /// The distinct tokens in ascending order, with their frequencies.
     pub fn counts(&self) -> Vec<(Box<str>, u32)> {
-        let mut sorted_tokens: Vec<&Box<str>> = self.tokens.iter().map(|(_, token)| token).collect();
+        let mut sorted_tokens: Vec<&Box<str>> =
+            self.tokens.iter().map(|(_, token)| token).collect();
         sorted_tokens.sort_unstable();
         let mut counts: Vec<(Box<str>, u32)> = Vec::with_capacity(sorted_tokens.len());
         for token in sorted_tokens {

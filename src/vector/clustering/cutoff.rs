@@ -107,7 +107,10 @@ pub(crate) struct SortKey(i64);
 impl SortKey {
     #[inline]
     pub(crate) fn new(distance: f32, number: u32) -> Self {
-        Self(i64::from(order_preserving_bits(distance.to_bits().cast_signed())) << 32 | i64::from(number))
+        Self(
+            i64::from(order_preserving_bits(distance.to_bits().cast_signed())) << 32
+                | i64::from(number),
+        )
     }
 
     #[inline]

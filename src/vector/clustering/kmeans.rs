@@ -87,7 +87,9 @@ impl<'a> Lloyd<'a> {
             let start = self.rng.next_below(n_rows);
             let is_member = |row_idx: &usize| self.nearest[*row_idx] as usize == widest_cluster;
             let member = (start..n_rows).chain(0..start).find(is_member);
-            let Some(member) = member.filter(|_| groups[widest_cluster].rows > 2 * tiny_rows_max.max(1)) else {
+            let Some(member) =
+                member.filter(|_| groups[widest_cluster].rows > 2 * tiny_rows_max.max(1))
+            else {
                 return;
             };
             for dim in 0..self.dims {

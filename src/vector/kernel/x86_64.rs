@@ -70,7 +70,10 @@ pub(super) fn with_avx2<T>(work: impl FnOnce() -> T) -> T {
 fn add_lanes_256(sum: __m256) -> f32 {
     let four_sums = _mm_add_ps(_mm256_castps256_ps128(sum), _mm256_extractf128_ps::<1>(sum));
     let two_sums = _mm_add_ps(four_sums, _mm_movehl_ps(four_sums, four_sums));
-    _mm_cvtss_f32(_mm_add_ss(two_sums, _mm_shuffle_ps::<1>(two_sums, two_sums)))
+    _mm_cvtss_f32(_mm_add_ss(
+        two_sums,
+        _mm_shuffle_ps::<1>(two_sums, two_sums),
+    ))
 }
 
 /// A single register of 16 lanes; the tail is a masked load.

@@ -135,8 +135,12 @@ impl Directory {
             mean_codes: reader
                 .read_bytes(groups, RowCodeBits::Eight.row_bytes(dims))?
                 .to_vec(),
-            codes: reader.read_bytes(n_centroids, bits.row_bytes(dims))?.to_vec(),
-            scan: reader.read_bytes(groups, scan_bytes(BLOCK_ROWS, dims))?.to_vec(),
+            codes: reader
+                .read_bytes(n_centroids, bits.row_bytes(dims))?
+                .to_vec(),
+            scan: reader
+                .read_bytes(groups, scan_bytes(BLOCK_ROWS, dims))?
+                .to_vec(),
             group_biases: group_biases(&biases),
             biases,
         };

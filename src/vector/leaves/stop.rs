@@ -28,7 +28,12 @@ pub(super) fn next_round_end(n_probed: usize) -> usize {
 
 /// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
 pub(super) fn late_share(ranks: impl Iterator<Item = u32>, n_probed: usize) -> f32 {
-    let tally = |(n_late, n_rows), rank: u32| (n_late + u32::from(4 * rank as usize >= n_probed), n_rows + 1);
+    let tally = |(n_late, n_rows), rank: u32| {
+        (
+            n_late + u32::from(4 * rank as usize >= n_probed),
+            n_rows + 1,
+        )
+    };
     match ranks.fold((0_u32, 0_u32), tally) {
         (_, 0) => 1.0,
         (n_late, n_rows) => n_late as f32 / n_rows as f32,

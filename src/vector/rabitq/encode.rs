@@ -209,7 +209,8 @@ pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
                 .iter_mut()
                 .enumerate()
             {
-                for (component, packed_levels) in components_out.iter_mut().zip(levels.as_chunks::<2>().0)
+                for (component, packed_levels) in
+                    components_out.iter_mut().zip(levels.as_chunks::<2>().0)
                 {
                     let level = u16::from_le_bytes(*packed_levels) >> (4 * quarter) & 15;
                     *component = factor * (f32::from(level) - 7.5);
@@ -296,7 +297,8 @@ impl<'a> Encoder<'a> {
         let error = 2.0 * (self.norm_squared * variance).sqrt();
         ScanFactors {
             // With the rounded multiplier, so that its rounding costs a share of `r.(q - c)` and not of `r.q`.
-            add: self.norm_squared - 0.5 * rounded_multiplier * self.dot(&self.grid, self.centroid) + offset,
+            add: self.norm_squared - 0.5 * rounded_multiplier * self.dot(&self.grid, self.centroid)
+                + offset,
             multiply,
             error: upper_bf16(error.max(-rounded_multiplier * ERROR_RATIO_MIN)),
         }

@@ -254,12 +254,17 @@ fn max_lookup_range(bytes: &[[f32; 8]]) -> f32 {
     let range_across_bytes = bytes
         .chunks(3)
         .map(|bytes| bytes.iter().map(|q| range(&q[6..])).sum());
-    range_within_bytes.chain(range_across_bytes).fold(0.0, f32::max)
+    range_within_bytes
+        .chain(range_across_bytes)
+        .fold(0.0, f32::max)
 }
 
 /// Subset sums of the components, indexed by bit mask and relative to the smallest sum.
 #[inline]
-fn rounded_sums<const N: usize, const ENTRIES: usize>(q: [f32; N], inverse_scale: f32) -> [u8; ENTRIES] {
+fn rounded_sums<const N: usize, const ENTRIES: usize>(
+    q: [f32; N],
+    inverse_scale: f32,
+) -> [u8; ENTRIES] {
     let mut sums = [0.0; ENTRIES];
     sums[0] = -q.iter().map(|q| q.min(0.0)).sum::<f32>() * inverse_scale;
     for (bit, q) in q.iter().enumerate() {

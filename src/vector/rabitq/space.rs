@@ -124,7 +124,8 @@ impl Space {
         }
         padding.fill(0.0);
         if length(out_dims) > LENGTH_MAX {
-            let shrink_factor = LENGTH_MAX / centred_vector.clone().map(|x| x * x).sum::<f64>().sqrt();
+            let shrink_factor =
+                LENGTH_MAX / centred_vector.clone().map(|x| x * x).sum::<f64>().sqrt();
             for (component, x) in out_dims.iter_mut().zip(centred_vector) {
                 *component = (x * shrink_factor) as f32;
             }

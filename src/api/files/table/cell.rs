@@ -175,7 +175,11 @@ fn date_with_name(text: &str) -> Option<RawValue> {
     let mut date_fields = text
         .split([' ', '-', ',', '.'])
         .filter(|part| !part.is_empty());
-    let (a, b, year) = (date_fields.next()?, date_fields.next()?, date_fields.next()?);
+    let (a, b, year) = (
+        date_fields.next()?,
+        date_fields.next()?,
+        date_fields.next()?,
+    );
     let parse_month = |name: &str| {
         let name = name.to_lowercase();
         let is_name = |month: &str| name.len() >= 3 && month.starts_with(&name);
@@ -194,7 +198,10 @@ fn date_with_name(text: &str) -> Option<RawValue> {
 /// Normalizes a time such as `9:05` or `9:05 PM` to a two-digit hour on the 24-hour clock.
 fn normalize_time(time: &str) -> Option<String> {
     let uppercase_time = time.to_ascii_uppercase();
-    let (clock, hour_offset) = match (uppercase_time.strip_suffix("AM"), uppercase_time.strip_suffix("PM")) {
+    let (clock, hour_offset) = match (
+        uppercase_time.strip_suffix("AM"),
+        uppercase_time.strip_suffix("PM"),
+    ) {
         (Some(clock), _) => (clock.trim_end(), Some(0)),
         (_, Some(clock)) => (clock.trim_end(), Some(12)),
         _ => (uppercase_time.as_str(), None),

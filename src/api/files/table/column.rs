@@ -58,7 +58,10 @@ const UNIT_SYMBOLS: [char; 5] = ['$', '€', '£', '¥', '%'];
 /// Whether a cell has no value.
 fn is_missing(cell: &str) -> bool {
     let cell = cell.trim();
-    cell.is_empty() || MISSING_MARKERS.iter().any(|word| word.eq_ignore_ascii_case(cell))
+    cell.is_empty()
+        || MISSING_MARKERS
+            .iter()
+            .any(|word| word.eq_ignore_ascii_case(cell))
 }
 
 impl Kind {
@@ -322,7 +325,10 @@ fn detect_date_order<'a, I: Iterator<Item = &'a str>>(
     if fits_order(DateOrder::YearMonthDay) {
         return Some(DateOrder::YearMonthDay);
     }
-    match (fits_order(DateOrder::DayMonthYear), fits_order(DateOrder::MonthDayYear)) {
+    match (
+        fits_order(DateOrder::DayMonthYear),
+        fits_order(DateOrder::MonthDayYear),
+    ) {
         (true, true) => options.day_first.map(|day_first| {
             if day_first {
                 DateOrder::DayMonthYear

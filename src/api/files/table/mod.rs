@@ -143,11 +143,13 @@ impl Table {
                 (end, memory) = cut::piece_end(text, separator, width, is_last_window)?;
                 Ok(end)
             })?;
-            self.next = piece_text.zip(known_separator).map(|(text, separator)| RawPiece {
-                text,
-                separator,
-                memory,
-            });
+            self.next = piece_text
+                .zip(known_separator)
+                .map(|(text, separator)| RawPiece {
+                    text,
+                    separator,
+                    memory,
+                });
         }
         Ok(self.next.as_ref().map_or(0, |piece| piece.memory))
     }
@@ -276,7 +278,8 @@ impl Table {
 
 fn parse_row(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Document, String> {
     let columns = &layout.columns;
-    let surplus_cell_index = (columns.len()..row.record.len()).find(|index| !row.cell(*index).trim().is_empty());
+    let surplus_cell_index =
+        (columns.len()..row.record.len()).find(|index| !row.cell(*index).trim().is_empty());
     if let Some(index) = surplus_cell_index {
         return Err(format!(
             "expected {} columns, found {}: quote values that contain the separator",
@@ -353,7 +356,8 @@ fn parse_rows(text: &[u8], separator: u8, lines_before: u64) -> Vec<Row> {
     while reader.read_byte_record(&mut record).unwrap_or(false) {
         let line = record.position().map_or(1, csv::Position::line);
         // A clone would have the capacity of the largest row so far.
-        let mut exact_size_record = ByteRecord::with_capacity(record.as_slice().len(), record.len());
+        let mut exact_size_record =
+            ByteRecord::with_capacity(record.as_slice().len(), record.len());
         exact_size_record.extend(&record);
         rows.push(Row {
             record: exact_size_record,

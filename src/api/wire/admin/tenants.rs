@@ -111,14 +111,22 @@ impl FromJson<'_> for Cost {
 
 impl QuotasUpdate {
     pub fn apply(&self, old_quotas: Quotas) -> Quotas {
-        let old_quotas = self.tier.as_ref().map_or(old_quotas, |tier| tier.0.quotas());
+        let old_quotas = self
+            .tier
+            .as_ref()
+            .map_or(old_quotas, |tier| tier.0.quotas());
         let (rate, cost) = (&self.max_requests_per_second.0, &self.max_query_cost.0);
         Quotas {
             max_vectors: self.max_vectors.0.unwrap_or(old_quotas.max_vectors),
-            max_storage_bytes: self.max_storage_bytes.0.unwrap_or(old_quotas.max_storage_bytes),
-            max_requests_per_second: rate.as_ref().map_or(old_quotas.max_requests_per_second, |rate| {
-                rate.as_ref().map(|rate| rate.0)
-            }),
+            max_storage_bytes: self
+                .max_storage_bytes
+                .0
+                .unwrap_or(old_quotas.max_storage_bytes),
+            max_requests_per_second: rate
+                .as_ref()
+                .map_or(old_quotas.max_requests_per_second, |rate| {
+                    rate.as_ref().map(|rate| rate.0)
+                }),
             max_concurrent_queries: self
                 .max_concurrent_queries
                 .0
@@ -129,9 +137,9 @@ impl QuotasUpdate {
                 .0
                 .unwrap_or(old_quotas.max_results_per_query),
             max_batch_size: self.max_batch_size.0.unwrap_or(old_quotas.max_batch_size),
-            max_query_cost: cost
-                .as_ref()
-                .map_or(old_quotas.max_query_cost, |cost| cost.as_ref().map(|cost| cost.0)),
+            max_query_cost: cost.as_ref().map_or(old_quotas.max_query_cost, |cost| {
+                cost.as_ref().map(|cost| cost.0)
+            }),
         }
     }
 }

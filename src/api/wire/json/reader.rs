@@ -104,7 +104,8 @@ impl<'a> Scope<'a> {
         let bytes_before = list_bytes::<T>(list.capacity());
         list.shrink_to_fit();
         let bytes_after = list_bytes::<T>(list.capacity());
-        self.meter.refund(bytes_before.saturating_sub(bytes_after) as u64);
+        self.meter
+            .refund(bytes_before.saturating_sub(bytes_after) as u64);
     }
 
     /// Refunds the charge for a list with this capacity.

@@ -85,7 +85,9 @@ fn quote_unexpected(body: &[u8], error: &serde_json::Error) -> String {
     let is_prefix = |start: &&str| cause.starts_with(*start);
     let has_position = ["expected value", "key must be"].iter().any(is_prefix);
     let error_offsets = error_offsets(body, error).filter(|_| has_position);
-    let rest = error_offsets.and_then(|(_, offset)| body.get(offset..)).unwrap_or_default();
+    let rest = error_offsets
+        .and_then(|(_, offset)| body.get(offset..))
+        .unwrap_or_default();
     let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
     match String::from_utf8_lossy(line).trim() {
         "" => String::new(),
@@ -260,7 +262,10 @@ impl<'a> JsonPath<'a> {
             } else {
                 None
             };
-            let is_name = text.is_some() && self.body[next_offset..].trim_ascii_start().starts_with(b":");
+            let is_name = text.is_some()
+                && self.body[next_offset..]
+                    .trim_ascii_start()
+                    .starts_with(b":");
             match byte {
                 _ if depth > 0 && !matches!(byte, b'{' | b'[' | b'}' | b']') => {}
                 b'"' if is_name => current_key = Key::Name(text?),

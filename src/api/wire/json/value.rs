@@ -234,7 +234,10 @@ impl Names {
             return Err(Error::invalid(message));
         }
         let shared_name = Name::from(name);
-        interned.insert(Arc::clone(&shared_name), (Arc::clone(&shared_name), row_idx + 1));
+        interned.insert(
+            Arc::clone(&shared_name),
+            (Arc::clone(&shared_name), row_idx + 1),
+        );
         Ok(shared_name)
     }
 }

@@ -162,9 +162,10 @@ impl From<&CompactionReport> for CompactionReply {
                 .unwrap_or("not_needed"),
             purged_count: report.purged_rows,
             // A purged document that never left the tail needs no merge.
-            removed_count: report
-                .purged_rows
-                .max(report.removed_rows + earlier_merge.map_or(0, |earlier_merge| earlier_merge.removed_rows)),
+            removed_count: report.purged_rows.max(
+                report.removed_rows
+                    + earlier_merge.map_or(0, |earlier_merge| earlier_merge.removed_rows),
+            ),
             segments_after: report.segments_after,
             segments_before: report.segments_before,
             status: "OK",

@@ -71,6 +71,7 @@ impl FromJson<'_> for NonZeroU32 {
             return Err(wrong_type(path, value, "a positive integer"));
         };
         let nonzero_count = u32::try_from(number).ok().and_then(Self::new);
-        nonzero_count.ok_or_else(|| invalid(path, format!("expected 1 to {}, found {number}", u32::MAX)))
+        nonzero_count
+            .ok_or_else(|| invalid(path, format!("expected 1 to {}, found {number}", u32::MAX)))
     }
 }

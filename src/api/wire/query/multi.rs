@@ -250,5 +250,10 @@ fn parse_rank_fusion(options: &RrfOptions<'_>, n_queries: usize) -> Result<(Fuse
             return Err(invalid(path, message));
         }
     };
-    Ok((FuseBy::Ranks { constant: rank_constant }, weights))
+    Ok((
+        FuseBy::Ranks {
+            constant: rank_constant,
+        },
+        weights,
+    ))
 }

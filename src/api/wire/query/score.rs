@@ -45,7 +45,9 @@ pub(crate) fn is_score(items: &[Value]) -> bool {
             true
         }
         [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => true,
-        [Value::String(name), ..] => SCORE_FUNCTIONS.contains(&name.as_str()) || is_connective(name),
+        [Value::String(name), ..] => {
+            SCORE_FUNCTIONS.contains(&name.as_str()) || is_connective(name)
+        }
         _ => false,
     }
 }
@@ -87,7 +89,9 @@ impl Parser<'_> {
             other => return Err(wrong_type(self.path, other, "a rank expression")),
         };
         match items {
-            [Value::String(attribute), Value::String(operator), rest @ ..] if operator == BM25_OPERATOR => {
+            [Value::String(attribute), Value::String(operator), rest @ ..]
+                if operator == BM25_OPERATOR =>
+            {
                 self.text(attribute, rest)
             }
             [Value::String(attribute), Value::String(operator), rest @ ..]

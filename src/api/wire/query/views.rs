@@ -136,7 +136,9 @@ impl<'a> ObjectView<'a> {
                     .iter()
                     .take_while(|(other, _)| is_below(other, path))
                     .count();
-                let attributes = remaining_attributes.split_off(..n_nested).unwrap_or_default();
+                let attributes = remaining_attributes
+                    .split_off(..n_nested)
+                    .unwrap_or_default();
                 map.serialize_entry(
                     key(path),
                     &Self {

@@ -307,7 +307,10 @@ fn unknown_write_field(name: &str) -> Error {
     if let Some(form) = other_names::suggest_for_write(name) {
         return unknown_field_suggesting(name, form);
     }
-    let field_names: Vec<&str> = Write::names().into_iter().chain(UNSUPPORTED_FIELDS).collect();
+    let field_names: Vec<&str> = Write::names()
+        .into_iter()
+        .chain(UNSUPPORTED_FIELDS)
+        .collect();
     unknown_field(name, &field_names)
 }
 

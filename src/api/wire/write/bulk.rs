@@ -129,14 +129,28 @@ fn flatten(
         match value {
             RawValue::Object(entries) if &*name == ATTRIBUTES_FIELD => {
                 for (name, value) in entries {
-                    flatten_value(names.of(&name), value, keeps_object, meter, &mut flat_attributes)?;
+                    flatten_value(
+                        names.of(&name),
+                        value,
+                        keeps_object,
+                        meter,
+                        &mut flat_attributes,
+                    )?;
                 }
             }
             value => {
                 let is_object = matches!(value, RawValue::Object(_)) && !keeps_object(&name);
-                flatten_value(names.of(&name), value, keeps_object, meter, &mut flat_attributes)?;
+                flatten_value(
+                    names.of(&name),
+                    value,
+                    keeps_object,
+                    meter,
+                    &mut flat_attributes,
+                )?;
                 let last_attribute = flat_attributes.last().filter(|_| is_object);
-                last_flattened = last_attribute.map(|(name, _)| Arc::clone(name)).or(last_flattened);
+                last_flattened = last_attribute
+                    .map(|(name, _)| Arc::clone(name))
+                    .or(last_flattened);
             }
         }
     }

@@ -40,11 +40,15 @@ impl FromJson<'_> for FilterPatch {
     fn from_json(path: &str, value: &Value) -> Result<Self> {
         let entries = as_object(path, value, "a map of `filters` and `patch`")?;
         let fields = FilterPatchFields::read(path, entries)?;
-        let missing_field_error = |name| Error::malformed(format!("`{path}`: missing field `{name}`"));
+        let missing_field_error =
+            |name| Error::malformed(format!("`{path}`: missing field `{name}`"));
         // A missing filter is reported before the patch's errors, an invalid one after them.
         let filter = fields.filters.parse().transpose();
         let filter = filter.ok_or_else(|| missing_field_error("filters"))?;
-        let Attributes(patch) = fields.patch.parse()?.ok_or_else(|| missing_field_error("patch"))?;
+        let Attributes(patch) = fields
+            .patch
+            .parse()?
+            .ok_or_else(|| missing_field_error("patch"))?;
         if patch.contains_key("id") {
             return Err(Error::invalid(format!("`{path}`: `id` cannot be patched")));
         }

@@ -132,11 +132,13 @@ impl<'a> Lexer<'a> {
                 Ok((Token::Name(name), len))
             }
             '0'..='9' | '-' => {
-                let follows_exponent = |offset: usize| remaining_text[..offset].ends_with(['e', 'E']);
+                let follows_exponent =
+                    |offset: usize| remaining_text[..offset].ends_with(['e', 'E']);
                 let is_part = |offset: usize, character: char| {
                     character.is_ascii_alphanumeric()
                         || character == '.'
-                        || (matches!(character, '+' | '-') && (offset == 0 || follows_exponent(offset)))
+                        || (matches!(character, '+' | '-')
+                            && (offset == 0 || follows_exponent(offset)))
                 };
                 let len = prefix_len(remaining_text, is_part);
                 let number = remaining_text[..len].parse();
@@ -151,7 +153,9 @@ impl<'a> Lexer<'a> {
                 Ok((Token::Word(&remaining_text[..len]), len))
             }
             other => {
-                let symbol = SYMBOLS.into_iter().find(|symbol| remaining_text.starts_with(symbol));
+                let symbol = SYMBOLS
+                    .into_iter()
+                    .find(|symbol| remaining_text.starts_with(symbol));
                 let symbol = symbol
                     .ok_or_else(|| self.malformed(&format!("unexpected character `{other}`")))?;
                 Ok((Token::Symbol(symbol), symbol.len()))

@@ -45,7 +45,12 @@ impl<'a> FileCheck<'a> {
         let expected = self.next().map_or(0, |range| range.end - range.start);
         if bytes.len() as u64 != expected {
             let actual_end = self.bytes_read + bytes.len() as u64;
-            return Err(corrupt(&self.file.path, "length", self.file.bytes, actual_end));
+            return Err(corrupt(
+                &self.file.path,
+                "length",
+                self.file.bytes,
+                actual_end,
+            ));
         }
         if let Some(sums) = self.sums {
             let first = self.bytes_read / SUM_BLOCK_BYTES as u64;

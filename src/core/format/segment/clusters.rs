@@ -305,7 +305,10 @@ impl VectorClusters {
             pieces: Vec::new(),
         };
         let last = vector_clusters.clusters.len() - 1;
-        let ends = (vector_clusters.scan_codes(last).end, vector_clusters.row_codes(last).end);
+        let ends = (
+            vector_clusters.scan_codes(last).end,
+            vector_clusters.row_codes(last).end,
+        );
         let expected = (ranges.scan_codes.end, ranges.row_codes.end);
         let is_in_order = ranges.scan_codes.end <= ranges.row_codes.start;
         if ends != expected || !is_in_order || !cursor.is_empty() {

@@ -189,7 +189,8 @@ impl IdDirectory {
             let ids = (meta.range.end - meta.range.start).saturating_sub(4) / (width + 4);
             let end = first_row + u32::try_from(ids).ok()?;
             let within;
-            (within, remaining_rows) = remaining_rows.split_at(remaining_rows.partition_point(|row| *row < end));
+            (within, remaining_rows) =
+                remaining_rows.split_at(remaining_rows.partition_point(|row| *row < end));
             if !within.is_empty() {
                 reads.push(RowIdRead {
                     range: meta.range.clone(),
@@ -282,7 +283,11 @@ fn decode_id(key: &str, kind: IdKind, bytes: &[u8]) -> Result<DocId> {
 }
 
 /// Builds the id section, which starts at offset `section_offset`, and its directory.
-pub(super) fn build(kind: IdKind, chunks: &[RecordBatch], section_offset: u64) -> (Vec<u8>, IdDirectory) {
+pub(super) fn build(
+    kind: IdKind,
+    chunks: &[RecordBatch],
+    section_offset: u64,
+) -> (Vec<u8>, IdDirectory) {
     let rows = chunks.iter().map(|chunk| chunk.num_rows() as u64).sum();
     let mut filter = IdFilter::new(rows);
     let mut section = Vec::new();
@@ -334,7 +339,13 @@ impl OpenBlock {
         self.rows.push(row);
     }
 
-    fn close(&mut self, kind: IdKind, section_offset: u64, section: &mut Vec<u8>, blocks: &mut Vec<BlockMeta>) {
+    fn close(
+        &mut self,
+        kind: IdKind,
+        section_offset: u64,
+        section: &mut Vec<u8>,
+        blocks: &mut Vec<BlockMeta>,
+    ) {
         let Some(first) = self.first.take() else {
             return;
         };
@@ -371,7 +382,8 @@ impl<'a> IdBlock<'a> {
             && (1..block.count).all(|position| block.id(position - 1) < block.id(position));
         let mut positions = 0..block.count;
         if !is_ascending
-            || !positions.all(|position| block.row(position).is_some_and(|row| u64::from(row) < rows))
+            || !positions
+                .all(|position| block.row(position).is_some_and(|row| u64::from(row) < rows))
         {
             return Err(corrupt(
                 key,

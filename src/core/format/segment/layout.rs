@@ -244,8 +244,9 @@ fn lay_out(
             Size::Share(weight) => (fixed, shares + weight),
         });
     let variable_bytes = (file_bytes as f64 - fixed).max(file_bytes as f64 / 100.0);
-    let scale =
-        file_bytes as f64 / n_groups as f64 / (fixed + if shares > 0.0 { variable_bytes } else { 0.0 });
+    let scale = file_bytes as f64
+        / n_groups as f64
+        / (fixed + if shares > 0.0 { variable_bytes } else { 0.0 });
     let mut start = 0;
     for (region, size) in (0..n_groups).flat_map(|_| sizes) {
         let bytes = match size {

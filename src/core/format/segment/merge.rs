@@ -237,7 +237,10 @@ mod tests {
             [1_u32, 2].into_iter().collect(),
             RoaringBitmap::from([0, 2, 3]),
         ];
-        assert_eq!(plan[0].gone(&later_deletions), RoaringBitmap::from([1, 3, 5]));
+        assert_eq!(
+            plan[0].gone(&later_deletions),
+            RoaringBitmap::from([1, 3, 5])
+        );
         assert!(plan[0].gone(&[]).is_empty());
     }
 

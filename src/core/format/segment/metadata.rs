@@ -64,16 +64,21 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
         .map_err(decode_error)?;
     match decoder.try_decode().map_err(decode_error)? {
         DecodeResult::Data(metadata) => {
-            if !metadata.row_groups().iter().enumerate().all(|(group_index, group)| {
-                let pages = metadata.page_index_for_row_group(group_index);
-                let mut columns = group.columns().iter().enumerate();
-                columns.all(|(leaf, column)| {
-                    let locations = pages.page_locations(leaf);
-                    locations.is_some_and(|locations| {
-                        pages_are_in_order(file_bytes, group.num_rows(), column, locations)
+            if !metadata
+                .row_groups()
+                .iter()
+                .enumerate()
+                .all(|(group_index, group)| {
+                    let pages = metadata.page_index_for_row_group(group_index);
+                    let mut columns = group.columns().iter().enumerate();
+                    columns.all(|(leaf, column)| {
+                        let locations = pages.page_locations(leaf);
+                        locations.is_some_and(|locations| {
+                            pages_are_in_order(file_bytes, group.num_rows(), column, locations)
+                        })
                     })
                 })
-            }) {
+            {
                 return Err(corrupt(key, "page index", "pages in order", "others"));
             }
             ArrowReaderMetadata::try_new(Arc::new(metadata), ArrowReaderOptions::new())

@@ -93,7 +93,9 @@ fn write_vectors(mut column: SerializedColumnWriter<'_>, parts: &[(&[f32], usize
     let dims = parts.first().map_or(1, |(_, dims)| *dims);
     let definition_levels = vec![writer.get_descriptor().max_def_level(); WRITE_BATCH_ROWS * dims];
     // Repetition level 0 starts a row.
-    let repetition_levels: Vec<i16> = (0..dims).map(|component| i16::from(component > 0)).collect();
+    let repetition_levels: Vec<i16> = (0..dims)
+        .map(|component| i16::from(component > 0))
+        .collect();
     let repetition_levels = repetition_levels.repeat(WRITE_BATCH_ROWS);
     for components in parts
         .iter()

@@ -48,7 +48,10 @@ impl Schedule {
         let stored_rows: Vec<StoredRow> = json::decode(key, "schedule", &text)?;
         let ids: Option<Vec<DocId>> = stored_rows.iter().map(|(.., id)| id.to_id()).collect();
         Ok(Self {
-            rows: stored_rows.iter().map(|(time, row, _)| (*time, *row)).collect(),
+            rows: stored_rows
+                .iter()
+                .map(|(time, row, _)| (*time, *row))
+                .collect(),
             ids: Some(ids.ok_or_else(|| corrupt(key, "schedule", "ids", "another type"))?),
         })
     }
@@ -109,8 +112,11 @@ pub(super) fn append(
             )
         })
         .collect();
-    let bytes = zstd::bulk::compress(&json::encode(&stored_rows)?, zstd::DEFAULT_COMPRESSION_LEVEL)
-        .map_err(|error| Error::internal("cannot compress a schedule").with_source(error))?;
+    let bytes = zstd::bulk::compress(
+        &json::encode(&stored_rows)?,
+        zstd::DEFAULT_COMPRESSION_LEVEL,
+    )
+    .map_err(|error| Error::internal("cannot compress a schedule").with_source(error))?;
     let stats = draft
         .head
         .stats

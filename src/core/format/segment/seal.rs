@@ -463,7 +463,10 @@ fn add_text(
             lists_end = index.len();
         }
     }
-    draft.part(format!("{}{}", names::TEXT, attr.0), &index_draft.index.encode());
+    draft.part(
+        format!("{}{}", names::TEXT, attr.0),
+        &index_draft.index.encode(),
+    );
     Ok((lists_end, index_draft.sums))
 }
 

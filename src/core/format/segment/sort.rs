@@ -25,7 +25,11 @@ pub(super) fn sort_by_id(
     let mut order: Vec<(DocId, usize, usize)> = Vec::new();
     for (batch_index, batch) in aligned_batches.iter().enumerate() {
         let ids = rows::ids_of(rows::id_column(batch));
-        order.extend(ids.into_iter().enumerate().map(|(row, id)| (id, batch_index, row)));
+        order.extend(
+            ids.into_iter()
+                .enumerate()
+                .map(|(row, id)| (id, batch_index, row)),
+        );
     }
     order.sort_unstable();
     let duplicate = order
@@ -38,7 +42,10 @@ pub(super) fn sort_by_id(
             id.0
         )));
     }
-    let order: Vec<(usize, usize)> = order.into_iter().map(|(_, batch_index, row)| (batch_index, row)).collect();
+    let order: Vec<(usize, usize)> = order
+        .into_iter()
+        .map(|(_, batch_index, row)| (batch_index, row))
+        .collect();
     let logical = aligned_batches.iter().map(rows::logical_bytes).sum();
     let max_rows = super::batch_rows(logical);
     if order.is_sorted() && order.len() >= PASS_THROUGH_ROWS_MIN * aligned_batches.len() {

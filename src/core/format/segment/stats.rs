@@ -21,7 +21,9 @@ pub(super) fn compute(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Optio
         })
         .enumerate()
         // Readers take a system attribute without statistics for one without values.
-        .filter(|(position, (name, _))| *position < limits::SEGMENT_STATS_MAX || system::is_attribute(name))
+        .filter(|(position, (name, _))| {
+            *position < limits::SEGMENT_STATS_MAX || system::is_attribute(name)
+        })
         .map(|(_, (_, attribute))| attribute);
     let mut attributes: Vec<AttributeStats> = attributes
         .map(|attribute| {
@@ -297,7 +299,10 @@ mod tests {
             schedule: None,
         };
         let sizes = [16, 16, 16, 16, 16, 16, 16, 15, 2, 1, 1, 0];
-        let mut attributes: Vec<_> = (0..).zip(sizes).map(|(position, n)| listing(position, n)).collect();
+        let mut attributes: Vec<_> = (0..)
+            .zip(sizes)
+            .map(|(position, n)| listing(position, n))
+            .collect();
         drop_excess_values(&mut attributes);
         let kept: Vec<Option<usize>> = attributes
             .iter()

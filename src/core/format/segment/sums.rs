@@ -38,7 +38,9 @@ impl BlockSums {
     pub fn verify(&self, key: &str, block: u64, bytes: &[u8]) -> Result<()> {
         let start = block.saturating_mul(SUM_BLOCK_BYTES as u64);
         let length = self.bytes.saturating_sub(start).min(SUM_BLOCK_BYTES as u64);
-        let sum = usize::try_from(block).ok().and_then(|index| self.sums.get(index));
+        let sum = usize::try_from(block)
+            .ok()
+            .and_then(|index| self.sums.get(index));
         let Some(sum) = sum.filter(|_| length == bytes.len() as u64) else {
             let description = format!("block at offset {start}");
             return Err(corrupt(

@@ -148,7 +148,12 @@ impl VectorPages {
         let description = format!("crc32c of the vector of row {row}");
         let expected = check.iter().rev();
         let expected: String = expected.map(|byte| format!("{byte:02x}")).collect();
-        Err(corrupt(key, &description, expected, format_args!("{actual_crc:08x}")))
+        Err(corrupt(
+            key,
+            &description,
+            expected,
+            format_args!("{actual_crc:08x}"),
+        ))
     }
 
     fn page(&self, page_index: usize) -> Option<VectorPage> {

@@ -69,7 +69,8 @@ fn verify_columns(
                 return Err(mismatch("rows"));
             }
             decoded = decoded.slice(count, decoded.num_rows() - count);
-            leftover_batch = (count < chunk.num_rows()).then(|| chunk.slice(count, chunk.num_rows() - count));
+            leftover_batch =
+                (count < chunk.num_rows()).then(|| chunk.slice(count, chunk.num_rows() - count));
         }
         Ok(())
     })?;

@@ -65,7 +65,8 @@ pub fn build_sparse(
             let Some(position) = positions.get_mut(dim_id as usize) else {
                 continue;
             };
-            if let Some((row_slot, bits)) = rows.get_mut(*position).zip(weights.get_mut(*position)) {
+            if let Some((row_slot, bits)) = rows.get_mut(*position).zip(weights.get_mut(*position))
+            {
                 (*row_slot, *bits) = (row, half::f16::from_f32(weight).to_bits());
             }
             *position += 1;
@@ -116,7 +117,9 @@ pub(super) fn each_row<'a>(
             let column = column.filter(|column| !column.is_null(chunk_row));
             visit(
                 row,
-                &mut column.into_iter().flat_map(|column| column.entries(chunk_row)),
+                &mut column
+                    .into_iter()
+                    .flat_map(|column| column.entries(chunk_row)),
             );
             row = row.saturating_add(1);
         }

@@ -185,7 +185,11 @@ impl List {
         if end <= self.range.end {
             Ok(self.range.start..end)
         } else {
-            Err(corrupt(ERROR_SUBJECT, format_args!("{length} bytes"), "fewer"))
+            Err(corrupt(
+                ERROR_SUBJECT,
+                format_args!("{length} bytes"),
+                "fewer",
+            ))
         }
     }
 
@@ -250,13 +254,16 @@ impl List {
     pub(super) fn blocks(&self, chunk_index: usize, bytes: &[u8]) -> Result<Vec<Block>> {
         let chunk = self.chunks.get(chunk_index);
         let chunk = chunk.ok_or_else(|| corrupt(ERROR_SUBJECT, "a chunk", chunk_index))?;
-        let previous_chunk = chunk_index.checked_sub(1).and_then(|chunk_index| self.chunks.get(chunk_index));
+        let previous_chunk = chunk_index
+            .checked_sub(1)
+            .and_then(|chunk_index| self.chunks.get(chunk_index));
         let mut previous_row = previous_chunk.map(|chunk| chunk.bounds.last);
         let mut remaining = self.count.saturating_sub(chunk_index * CHUNK_ENTRIES);
         remaining = remaining.min(CHUNK_ENTRIES);
         let n_blocks = remaining.div_ceil(BLOCK_ENTRIES);
         let mut reader = Reader::new(ERROR_SUBJECT, bytes);
-        let mut block_headers = Reader::new(ERROR_SUBJECT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
+        let mut block_headers =
+            Reader::new(ERROR_SUBJECT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
         let mut blocks = Vec::with_capacity(n_blocks);
         let mut start = n_blocks * BLOCK_HEADER_BYTES;
         for _ in 0..n_blocks {
@@ -286,7 +293,12 @@ impl List {
 }
 
 /// Appends a block. `rows` must be sorted and greater than `previous_row`.
-pub(super) fn put_block(out: &mut Vec<u8>, previous_row: Option<u32>, rows: &[u32], weights: &[u16]) {
+pub(super) fn put_block(
+    out: &mut Vec<u8>,
+    previous_row: Option<u32>,
+    rows: &[u32],
+    weights: &[u16],
+) {
     let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     let gaps: Vec<u64> = rows
         .iter()
@@ -393,7 +405,10 @@ impl Entries {
             Some(last) if *last < rows.end => block_rows.len(),
             _ => block_rows.partition_point(|row| *row < rows.end),
         };
-        let (rows, weights) = (block_rows.get(first_entry..until), self.weights().get(first_entry..until));
+        let (rows, weights) = (
+            block_rows.get(first_entry..until),
+            self.weights().get(first_entry..until),
+        );
         let (rows, weights) = (rows.unwrap_or_default(), weights.unwrap_or_default());
         rows.iter().copied().zip(weights.iter().copied())
     }

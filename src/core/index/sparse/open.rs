@@ -31,11 +31,17 @@ impl Window {
     fn has_candidate_in(&self, first: u32, last: u32) -> bool {
         let first_bit = first.max(self.rows.start) - self.rows.start;
         let last_bit = last.min(self.rows.end.saturating_sub(1));
-        let Some(last_bit) = last_bit.checked_sub(self.rows.start).filter(|last_bit| first_bit <= *last_bit) else {
+        let Some(last_bit) = last_bit
+            .checked_sub(self.rows.start)
+            .filter(|last_bit| first_bit <= *last_bit)
+        else {
             return false;
         };
         let (first_bit, last_bit) = (first_bit as usize, last_bit as usize);
-        let words = self.candidates.get(first_bit / 64..=last_bit / 64).unwrap_or_default();
+        let words = self
+            .candidates
+            .get(first_bit / 64..=last_bit / 64)
+            .unwrap_or_default();
         words.iter().enumerate().any(|(word_index, word)| {
             let mut bits = u64::MAX;
             if word_index == 0 {
@@ -81,7 +87,12 @@ impl Term {
     }
 
     /// Creates a term from an inline list. Errors: `Corrupted`.
-    pub(super) fn from_inline_list(weight: f64, bytes: &[u8], count: usize, n_rows: u32) -> Result<Self> {
+    pub(super) fn from_inline_list(
+        weight: f64,
+        bytes: &[u8],
+        count: usize,
+        n_rows: u32,
+    ) -> Result<Self> {
         let mut entries: Box<Entries> = Box::default();
         entries.read(bytes, count, (None, n_rows))?;
         let bounds = BlockBounds::from_entries(entries.rows(), entries.weights());

@@ -340,7 +340,9 @@ fn find_term(
         }
         let count = entry.count as usize;
         found_term = Some(match entry.list {
-            dictionary::List::Inline(bytes) => Term::from_inline_list(weight, bytes, count, n_rows)?,
+            dictionary::List::Inline(bytes) => {
+                Term::from_inline_list(weight, bytes, count, n_rows)?
+            }
             dictionary::List::Stored(ListForm::Varints, range) => {
                 Term::from_stored_list(weight, List::new(count, range))
             }

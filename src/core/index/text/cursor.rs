@@ -111,7 +111,10 @@ impl<'a> Cursor<'a> {
                 self.first(block_index).max(window.start),
                 header.last.min(window.end - 1),
             );
-            let is_competitive = self.bounds.get(block_index).is_none_or(|bound| *bound > threshold)
+            let is_competitive = self
+                .bounds
+                .get(block_index)
+                .is_none_or(|bound| *bound > threshold)
                 && candidates.is_none_or(|rows| any_bit_in(rows.words(), first, last));
             if is_competitive {
                 self.read(block_index)?;

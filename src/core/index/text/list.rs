@@ -42,7 +42,12 @@ impl BlockHeader {
 
 /// Appends rows greater than `previous_row` as varints: the gap shifted left by one, with the low bit set if a count follows. A count
 /// of 1 is omitted.
-pub(super) fn put_varints(out: &mut Vec<u8>, previous_row: Option<u32>, rows: &[u32], counts: &[u32]) {
+pub(super) fn put_varints(
+    out: &mut Vec<u8>,
+    previous_row: Option<u32>,
+    rows: &[u32],
+    counts: &[u32],
+) {
     let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     for (row, count) in rows.iter().zip(counts) {
         let gap = u64::from(*row).saturating_sub(next);
@@ -242,7 +247,8 @@ impl List {
         let n_headers = (count as usize).div_ceil(BLOCK_ROWS);
         let split = n_headers * HEADER_BYTES;
         let raw = bytes.get(..split);
-        let raw = raw.ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{split} bytes"), bytes.len()))?;
+        let raw =
+            raw.ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{split} bytes"), bytes.len()))?;
         let raw = raw.as_chunks::<HEADER_BYTES>().0;
         let headers: Vec<BlockHeader> = raw
             .iter()
@@ -278,13 +284,16 @@ impl List {
         let next = self.headers.get(block_index + 1);
         let end = next.map_or(self.body.len(), |next| next.start as usize);
         let bytes = self.body.get(header.start as usize..end);
-        let bytes = bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "bytes of a block", self.body.len()))?;
+        let bytes =
+            bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "bytes of a block", self.body.len()))?;
         let remaining = (self.count as usize).saturating_sub(block_index * BLOCK_ROWS);
         let previous_row = self.last_row_before(block_index);
         let ascends = if remaining >= BLOCK_ROWS {
             block.read_packed(bytes, previous_row)?
         } else {
-            block.read_varints(bytes, previous_row, remaining).map(|()| true)?
+            block
+                .read_varints(bytes, previous_row, remaining)
+                .map(|()| true)?
         };
         block.len = remaining.min(BLOCK_ROWS);
         // Ensures that no row exceeds `head.last`, even for corrupt input.
@@ -311,7 +320,9 @@ impl List {
     pub(super) fn count_in(&self, rows: &RowMask) -> Result<u64> {
         let (mut block, mut count) = (Block::default(), 0);
         for (block_index, header) in self.headers.iter().enumerate() {
-            let first = self.last_row_before(block_index).map_or(0, |previous_row| previous_row + 1);
+            let first = self
+                .last_row_before(block_index)
+                .map_or(0, |previous_row| previous_row + 1);
             if any_bit_in(rows.words(), first, header.last) {
                 self.read(block_index, &mut block)?;
                 let block_rows = block.rows().iter();

@@ -57,7 +57,9 @@ impl TextInMemory {
     /// Lists the terms that start with `prefix` and pass `keep`. Errors: as `postings`.
     pub fn terms(&self, prefix: &str, keep: impl Fn(&str) -> bool) -> Result<Vec<Box<str>>> {
         let blocks = self.parts(self.index.blocks(&[], Some(prefix)));
-        self.index.terms(prefix, &blocks, keep).map_err(unreadable_error)
+        self.index
+            .terms(prefix, &blocks, keep)
+            .map_err(unreadable_error)
     }
 
     fn parts(&self, ranges: Vec<Range<u64>>) -> Vec<(Range<u64>, Bytes)> {

@@ -251,5 +251,7 @@ fn mark_essential(cursors: &mut [Cursor<'_>], threshold: f64) {
 /// The only token that can occur in the window, if there is exactly one.
 fn sole_cursor<'a, 'b>(cursors: &'a mut [Cursor<'b>]) -> Option<&'a mut Cursor<'b>> {
     let mut active_cursors = cursors.iter_mut().filter(|cursor| cursor.max_score > 0.0);
-    active_cursors.next().filter(|_| active_cursors.next().is_none())
+    active_cursors
+        .next()
+        .filter(|_| active_cursors.next().is_none())
 }

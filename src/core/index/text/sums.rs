@@ -52,7 +52,11 @@ impl Sums {
             .take(std::mem::take(&mut self.n_offsets))
         {
             let position = usize::from(*offset);
-            if let Some((sum, word)) = self.sums.get_mut(position).zip(competitive.get_mut(position / 64)) {
+            if let Some((sum, word)) = self
+                .sums
+                .get_mut(position)
+                .zip(competitive.get_mut(position / 64))
+            {
                 // Rarely true after the first window or two.
                 if *sum > threshold {
                     *word |= 1 << (position % 64);
@@ -66,7 +70,10 @@ impl Sums {
             for (position, word) in competitive.into_iter().enumerate() {
                 each_bit(word, |bit| {
                     let position = position * 64 + bit;
-                    visit(position, self.sums.get_mut(position).map_or(0.0, std::mem::take));
+                    visit(
+                        position,
+                        self.sums.get_mut(position).map_or(0.0, std::mem::take),
+                    );
                 });
             }
         }

@@ -38,7 +38,10 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
         let mut hashes = Vec::new();
         dictionary.walk_in(block_index, &KeyRange::all(), &bytes, |key, entry| {
             let ascends = last.as_deref().is_none_or(|last| last < key);
-            if !ascends || dictionary.block_for_key(key) != Some(block_index) || entry.ordinal != n_tokens {
+            if !ascends
+                || dictionary.block_for_key(key) != Some(block_index)
+                || entry.ordinal != n_tokens
+            {
                 return Err(mismatch("order of tokens"));
             }
             n_tokens += 1;
@@ -47,13 +50,18 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
             Ok(true)
         })?;
         let mut locations = Vec::new();
-        index.walk(block_index, &KeyRange::all(), &[(range, bytes)], |_, term_info| {
-            locations.push(term_info)
-        })?;
+        index.walk(
+            block_index,
+            &KeyRange::all(),
+            &[(range, bytes)],
+            |_, term_info| locations.push(term_info),
+        )?;
         for (hash, (count, location)) in hashes.into_iter().zip(locations) {
             let length = |row| postings.length(row);
             let list = match location {
-                ListLocation::Inline(bytes) => List::open_inline(bytes, count, index.n_rows, length)?,
+                ListLocation::Inline(bytes) => {
+                    List::open_inline(bytes, count, index.n_rows, length)?
+                }
                 ListLocation::Stored(range) => {
                     List::open_stored(slice_file(range)?, count, index.n_rows)?
                 }

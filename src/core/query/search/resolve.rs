@@ -387,7 +387,9 @@ impl Resolver<'_> {
             .filter(|prefix_tokens| prefix_tokens.prefix.is_some());
         let n_terms = prefix_tokens
             .as_ref()
-            .map_or(complete_tokens.tokens.len(), |prefix_tokens| prefix_tokens.tokens.len() + 1);
+            .map_or(complete_tokens.tokens.len(), |prefix_tokens| {
+                prefix_tokens.tokens.len() + 1
+            });
         // `wi-fi` is a phrase where it decides a match. A sentence without spaces is not.
         let is_compound = !context.is_optional && !literal.text.chars().any(is_unspaced);
         let slop = literal

@@ -42,7 +42,9 @@ pub(super) fn parse(
             .iter()
             .find(|error| error.message == UNPARSED_MESSAGE)
             .map_or(remaining_text.len(), |error| error.pos);
-        let problems = errors.iter().filter(|error| error.message != UNPARSED_MESSAGE);
+        let problems = errors
+            .iter()
+            .filter(|error| error.message != UNPARSED_MESSAGE);
         warnings.extend(
             problems.map(|error| format!("syntax repaired: {}", error.message.replace('\\', ""))),
         );

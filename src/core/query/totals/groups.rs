@@ -57,8 +57,11 @@ impl Groups {
     pub(super) fn insert(&mut self, key: Arc<[u8]>, initial: impl Iterator<Item = Accumulator>) {
         let offset = match self.free.pop() {
             Some(offset) => {
-                let reused_accumulators = self.accumulators.iter_mut().skip(offset).take(self.width);
-                reused_accumulators.zip(initial).for_each(|(accumulator, new)| *accumulator = new);
+                let reused_accumulators =
+                    self.accumulators.iter_mut().skip(offset).take(self.width);
+                reused_accumulators
+                    .zip(initial)
+                    .for_each(|(accumulator, new)| *accumulator = new);
                 offset
             }
             None => {

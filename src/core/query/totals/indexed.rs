@@ -117,8 +117,8 @@ impl Work for IndexedTotals {
                 resolved.push(None);
                 continue;
             };
-            let lookup =
-                pending_lookup.get_or_insert_with(|| Box::new(OrdinalLookup::new(index, ordinals.clone())));
+            let lookup = pending_lookup
+                .get_or_insert_with(|| Box::new(OrdinalLookup::new(index, ordinals.clone())));
             let Some(values) = lookup.resume(pages)? else {
                 return Ok(None);
             };
@@ -179,7 +179,9 @@ impl KeyCodes {
         match self {
             Self::Missing | Self::Ordinals(_) => u128::from(code),
             Self::Numbers { numbers, .. } => {
-                let number = code.checked_sub(1).and_then(|position| numbers.get(position as usize));
+                let number = code
+                    .checked_sub(1)
+                    .and_then(|position| numbers.get(position as usize));
                 number.map_or(0, |number| 1 << 64 | u128::from(*number))
             }
         }
@@ -244,7 +246,9 @@ impl CodedGroups {
                 CodedFold::Sum(_, None) => continue,
             };
             for (id, row) in self.ids.iter().zip(rows.picked) {
-                let Some(accumulator) = self.accumulators.get_mut(*id as usize * width + fold_index) else {
+                let Some(accumulator) =
+                    self.accumulators.get_mut(*id as usize * width + fold_index)
+                else {
                     continue;
                 };
                 match (accumulator, sum) {

@@ -133,7 +133,10 @@ fn listed(keys: &[&str]) -> Vec<ListEntry> {
 fn hints_to_read(schedule: &Schedule, keys: &[&str]) -> Vec<String> {
     let listed = listed(keys);
     let hints_to_read = schedule.hints_to_read(&listed);
-    hints_to_read.into_iter().map(|one| one.key.clone()).collect()
+    hints_to_read
+        .into_iter()
+        .map(|one| one.key.clone())
+        .collect()
 }
 
 #[test]
@@ -172,5 +175,8 @@ fn number_of_hints_read_in_a_round_is_bounded() {
     let schedule = schedule();
     let keys: Vec<String> = (0..500).map(|n| format!("{n:03}")).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-    assert_eq!(hints_to_read(&schedule, &keys).len(), limits::HINTS_READ_MAX);
+    assert_eq!(
+        hints_to_read(&schedule, &keys).len(),
+        limits::HINTS_READ_MAX
+    );
 }

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
-    Capture, ContentId, Restarts, Source, Transfer, content_id, for_each_file, lost_file_error, read_file,
+    Capture, ContentId, Restarts, Source, Transfer, content_id, for_each_file, lost_file_error,
+    read_file,
 };
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::backup::{Backup, BackupKeys, BackupManifest};
@@ -84,7 +85,9 @@ impl Repository {
             .filter_map(|object| Some(object.key.strip_prefix(&prefix)?.to_owned()))
             .collect();
         let read_record = |name: String| async move { (self.record(&name).await, name) };
-        let mut records = stream::iter(names).map(read_record).buffered(REQUEST_CONCURRENCY);
+        let mut records = stream::iter(names)
+            .map(read_record)
+            .buffered(REQUEST_CONCURRENCY);
         let mut list = BackupList::default();
         while let Some((record, name)) = records.next().await {
             match record {

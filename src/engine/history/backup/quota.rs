@@ -30,7 +30,8 @@ impl Repository {
         checkpoint: &Checkpoint,
     ) -> Result<()> {
         let listing = self.bucket.list(&self.keys.manifests(), None, None).await?;
-        let mut counted_keys: BTreeSet<String> = listing.into_iter().map(|object| object.key).collect();
+        let mut counted_keys: BTreeSet<String> =
+            listing.into_iter().map(|object| object.key).collect();
         for id in quota.exempt_manifests.iter().chain(own_manifests) {
             counted_keys.remove(&self.keys.manifest(*id));
         }

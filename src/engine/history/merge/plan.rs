@@ -72,7 +72,10 @@ impl Planner<'_> {
             let fits_schema = |fields: &Fields| {
                 fields.keys().all(|name| schema.get(name).is_some()) && check(fields).is_ok()
             };
-            let theirs = theirs.or_else(|| self.hidden_version(change, ours.as_ref()).filter(fits_schema));
+            let theirs = theirs.or_else(|| {
+                self.hidden_version(change, ours.as_ref())
+                    .filter(fits_schema)
+            });
             documents.push((change.id.clone(), theirs));
         }
         Ok(Plan {
@@ -99,7 +102,9 @@ impl Planner<'_> {
         let theirs = versions.pop().flatten();
         // A version that an unfinished merge may have written is no change of the source.
         let received_version = versions.iter().find(|version| version.as_ref() == ours);
-        let shared = received_version.or(versions.first()).and_then(Option::as_ref);
+        let shared = received_version
+            .or(versions.first())
+            .and_then(Option::as_ref);
         (three_way::resolve(shared, ours, theirs.as_ref()), theirs)
     }
 
@@ -130,7 +135,8 @@ impl Planner<'_> {
         }
         // An attribute that the source has lost is new again if a value arrives, as in a write.
         let names = documents.flat_map(Fields::keys);
-        let missing_names: BTreeSet<_> = names.filter(|name| self.ours.get(name).is_none()).collect();
+        let missing_names: BTreeSet<_> =
+            names.filter(|name| self.ours.get(name).is_none()).collect();
         for name in missing_names {
             shared.attributes.remove(&**name);
         }

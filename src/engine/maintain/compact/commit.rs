@@ -41,7 +41,8 @@ pub(super) async fn commit_compaction(
             let live = live.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
             if live.deletions.generation != input_deletions.0 {
                 let deleted_rows = namespace.read_deletions(live).await;
-                let deleted_rows = deleted_rows.map_err(|error| with_segment_context(error, live))?;
+                let deleted_rows =
+                    deleted_rows.map_err(|error| with_segment_context(error, live))?;
                 *input_deletions = (live.deletions.generation, deleted_rows);
                 has_new_deletions = true;
             }

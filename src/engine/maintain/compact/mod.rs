@@ -295,7 +295,11 @@ fn exclude_unreadable(namespace: &Namespace, error: &Error, view: &View) {
             .clock
             .monotonic_ms()
             .saturating_add(UNREADABLE_EXCLUSION_MS);
-        namespace.compactor.damaged_segments.lock().insert(segment, until_ms);
+        namespace
+            .compactor
+            .damaged_segments
+            .lock()
+            .insert(segment, until_ms);
     }
 }
 

@@ -59,7 +59,9 @@ impl Compactor {
     /// Records an automatic merge at monotonic time `now_ms`.
     pub(crate) fn record_automatic(&self, removed: u64, now_ms: u64) {
         let mut automatic_merges = self.automatic_merges.lock();
-        let earlier_rows = automatic_merges.as_ref().map_or(0, |earlier| earlier.removed_rows);
+        let earlier_rows = automatic_merges
+            .as_ref()
+            .map_or(0, |earlier| earlier.removed_rows);
         *automatic_merges = Some(RecentMerges {
             removed_rows: earlier_rows.saturating_add(removed),
             ago_ms: now_ms,

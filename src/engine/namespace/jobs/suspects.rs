@@ -28,7 +28,9 @@ impl Suspects {
     /// Adds a suspect unless it was recently verified. Returns whether the file is suspect.
     pub(crate) fn add(&self, segment: &Segment, now_ms: u64) -> bool {
         let mut files = self.0.lock();
-        files.verified_files.retain(|_, (_, until_ms)| *until_ms > now_ms);
+        files
+            .verified_files
+            .retain(|_, (_, until_ms)| *until_ms > now_ms);
         let path = &segment.index.path;
         if files
             .verified_files

@@ -86,7 +86,10 @@ impl Ledger {
             let is_open = Arc::strong_count(account) > 1;
             let usage = std::mem::take(&mut *account.usage.lock());
             if usage != Usage::default() {
-                usage_by_name.entry(account.name.clone()).or_default().add(&usage);
+                usage_by_name
+                    .entry(account.name.clone())
+                    .or_default()
+                    .add(&usage);
             }
             is_open
         });

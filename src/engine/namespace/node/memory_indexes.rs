@@ -177,7 +177,8 @@ impl NodeState {
         schema: &Arc<NamespaceSchema>,
     ) -> Result<Option<Arc<MemoryIndex>>> {
         let (indexes, original) = (&self.memory_indexes, &segment.index.path);
-        let existing_index = indexes.find(|index| index.original == *original && index.schema == *schema);
+        let existing_index =
+            indexes.find(|index| index.original == *original && index.schema == *schema);
         if existing_index.is_some() {
             return Ok(existing_index);
         }

@@ -229,8 +229,15 @@ impl NodeState {
             self.cache.keep_source(file.hash, 0, &bytes);
             Ok(decoded)
         };
-        let read_result = read_verified(&file.path, || self.bucket.get(&file.path), decode_keeping_bytes);
-        read_result.await?.found().ok_or_else(|| missing(&file.path))
+        let read_result = read_verified(
+            &file.path,
+            || self.bucket.get(&file.path),
+            decode_keeping_bytes,
+        );
+        read_result
+            .await?
+            .found()
+            .ok_or_else(|| missing(&file.path))
     }
 
     /// The store's time, or this node's if the store has no clock, in which case they share a machine.

@@ -85,7 +85,13 @@ mod tests {
         }
         assert_eq!(floor.count(good, 10, 10), None);
         assert_eq!(floor.count(bad, 9, 10), Some(0.9));
-        assert_eq!((floor.target_miss_rate(good, 0.02), floor.target_miss_rate(bad, 0.02)), (0.02, 0.01));
+        assert_eq!(
+            (
+                floor.target_miss_rate(good, 0.02),
+                floor.target_miss_rate(bad, 0.02)
+            ),
+            (0.02, 0.01)
+        );
         // The next sample meets the floor, so the target is unchanged.
         assert_eq!(floor.count(bad, 199, 200), None);
         assert_eq!(floor.target_miss_rate(bad, 0.02), 0.01);

@@ -65,7 +65,8 @@ impl Pass {
         let is_done = self.done.load(Ordering::Acquire);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
         let remaining_bytes = u128::from(self.bytes_total.saturating_sub(bytes_ready));
-        let estimated_ms = (remaining_bytes * u128::from(spent_ms)).checked_div(u128::from(bytes_ready));
+        let estimated_ms =
+            (remaining_bytes * u128::from(spent_ms)).checked_div(u128::from(bytes_ready));
         WarmProgress {
             bytes_total: self.bytes_total,
             bytes_ready,

@@ -75,7 +75,9 @@ impl WriteHealth {
                 {
                     *newest_fault = None;
                 }
-                newest_fault.as_ref().map(|newest_fault| newest_fault.error.clone())
+                newest_fault
+                    .as_ref()
+                    .map(|newest_fault| newest_fault.error.clone())
             }
             Err(error) => Some(error.to_string()),
         }

@@ -54,7 +54,11 @@ struct Run {
 
 impl Diff {
     /// Begins to compare the documents with ids above `after_id`. Errors: from the readers. Cancel safe.
-    pub(crate) async fn new(old: Documents, new: Documents, after_id: Option<DocId>) -> Result<Self> {
+    pub(crate) async fn new(
+        old: Documents,
+        new: Documents,
+        after_id: Option<DocId>,
+    ) -> Result<Self> {
         Self::begin(old, new, after_id, false).await
     }
 
@@ -258,7 +262,11 @@ impl Run {
     }
 
     async fn fetch(&mut self) -> Result<()> {
-        let Some((reader, unfetched_rows)) = self.unfetched_rows.as_mut().filter(|_| self.fetched_versions.is_empty()) else {
+        let Some((reader, unfetched_rows)) = self
+            .unfetched_rows
+            .as_mut()
+            .filter(|_| self.fetched_versions.is_empty())
+        else {
             return Ok(());
         };
         let rows: Arc<[u32]> = unfetched_rows
@@ -269,7 +277,8 @@ impl Run {
         if rows.is_empty() {
             return Ok(());
         }
-        rows.iter().for_each(|row| unfetched_rows.set(*row as usize, false));
+        rows.iter()
+            .for_each(|row| unfetched_rows.set(*row as usize, false));
         let versions = |SegmentBatch { batch, .. }| {
             let seq = |row| match rows::value_at(&batch, AttrId::SEQ, row) {
                 Value::Uint(seq) => Some(seq),

@@ -45,14 +45,18 @@ impl Evolution {
     pub(in crate::read) fn is_same(&self, old: &Fields, new: &Fields) -> bool {
         let old_fields = old.iter().filter(|(name, _)| self.old.get(name).is_some());
         let new_fields = new.iter().filter(|(name, _)| self.new.get(name).is_some());
-        old_fields.eq(new_fields) && !new.keys().any(|name| self.moved_attributes.contains(&**name))
+        old_fields.eq(new_fields)
+            && !new
+                .keys()
+                .any(|name| self.moved_attributes.contains(&**name))
     }
 }
 
 /// The container, if any, at each level of an attribute's path.
 fn containers(schema: &NamespaceSchema, name: &str) -> impl Iterator<Item = Option<Container>> {
     let dot_offsets = name.match_indices('.').map(|(offset, _)| offset);
-    dot_offsets.chain([name.len()])
+    dot_offsets
+        .chain([name.len()])
         .map(move |end| schema.nesting.get(name.get(..end)?))
 }
 

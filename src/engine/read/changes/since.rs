@@ -325,7 +325,10 @@ impl Comparison<'_> {
         }
         if is_filtered && !old_ids.is_empty() {
             let earlier_request = only_ids(restrict_to_ids(request, query, &old_ids));
-            old_ids = self.old_ids(self.old.cutoffs, &earlier_request).await?.concat();
+            old_ids = self
+                .old_ids(self.old.cutoffs, &earlier_request)
+                .await?
+                .concat();
         }
         let mut old_ids: BTreeSet<DocId> = old_ids.into_iter().collect();
         let mut rows = Vec::new();
@@ -434,7 +437,10 @@ fn only_ids(mut request: QueryRequest) -> QueryRequest {
         }
         if let Some(query) = row_query(subquery) {
             let group_attributes = |per: &LimitPer| Include::Only(per.attributes.clone());
-            query.include = query.per.as_ref().map_or(Include::Nothing, group_attributes);
+            query.include = query
+                .per
+                .as_ref()
+                .map_or(Include::Nothing, group_attributes);
             query.compute.clear();
         }
     }

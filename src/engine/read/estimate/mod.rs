@@ -250,7 +250,8 @@ impl Replay {
         let tail_matches = selectivity * view.tail.live_rows as f64;
         let total_matching = (segment_matches + tail_matches).max(1.0);
         for (model, matching_rows) in models.iter_mut().zip(matching_rows) {
-            self.work.add(model.run(subquery, matching_rows, total_matching));
+            self.work
+                .add(model.run(subquery, matching_rows, total_matching));
         }
         match subquery {
             BoundSubquery::Rows(query) if matches!(query.rank, BoundRank::Vector { .. }) => {

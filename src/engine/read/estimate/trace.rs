@@ -155,9 +155,11 @@ impl<'a> Trace<'a> {
                 .filter(|_| unit != Unit::Blocks)
                 .map_or(0.0, |cached_segment| cached_segment.share_in_pieces(region));
             for (_, range) in same_region {
-                let is_cached =
-                    |range: &Range<u64>| cached_segment.is_some_and(|cached_segment| cached_segment.holds(region, range));
-                if unit != Unit::Blocks && (is_cached(range) || draw(b"piece", range.start) < in_pieces)
+                let is_cached = |range: &Range<u64>| {
+                    cached_segment.is_some_and(|cached_segment| cached_segment.holds(region, range))
+                };
+                if unit != Unit::Blocks
+                    && (is_cached(range) || draw(b"piece", range.start) < in_pieces)
                 {
                     continue;
                 }

@@ -124,7 +124,13 @@ pub(in crate::read) fn top_in_tail(
     for chunk_number in part {
         let chunk = &source.tail.chunks[chunk_number];
         let live = matching_in_chunk(chunk, source, query.filter.as_ref())?;
-        best.extend(top_in_chunk(source, (chunk_number, chunk), &live, order, k)?);
+        best.extend(top_in_chunk(
+            source,
+            (chunk_number, chunk),
+            &live,
+            order,
+            k,
+        )?);
         // Bounds memory by `k`, however many rows match.
         if best.len() > 2 * k.max(limits::CHUNK_ROWS_MAX) {
             cut(&mut best);
@@ -259,9 +265,11 @@ fn top_candidates(
     let batch = rows::with_numbers(&rows::of_ids(IdKind::Uint, &ids)?, score_columns.clone())?;
     let mut top = OrderTop::new(Arc::clone(order), k);
     top.offer_rows(0, &batch, &RowMask::all(rows.len()));
-    let mut chosen_indexes: Vec<usize> = top.into_sorted().iter().map(|ranked| ranked.row).collect();
+    let mut chosen_indexes: Vec<usize> =
+        top.into_sorted().iter().map(|ranked| ranked.row).collect();
     chosen_indexes.sort_unstable();
-    let select_scores = |scores: &Vec<f64>| chosen_indexes.iter().map(|index| scores[*index]).collect();
+    let select_scores =
+        |scores: &Vec<f64>| chosen_indexes.iter().map(|index| scores[*index]).collect();
     Ok(Candidates {
         rows: chosen_indexes.iter().map(|index| rows[*index]).collect(),
         score_columns: score_columns

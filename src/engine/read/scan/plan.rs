@@ -58,7 +58,8 @@ pub(in crate::read) async fn choose(
         },
         FilterUse::Totals(totals) => aggregate_columns(&footer, totals),
     };
-    let prefetch_ranges: Vec<Range<u64>> = columns.iter().flatten().filter_map(column_range).collect();
+    let prefetch_ranges: Vec<Range<u64>> =
+        columns.iter().flatten().filter_map(column_range).collect();
     let n_bytes = filter.weight();
     let (reader, filter, rows) = (
         part.reader.clone(),

@@ -63,7 +63,10 @@ async fn in_tail(source: &Source, filter: BoundFilter) -> Result<TailRows> {
     let scan = move || {
         let mut rows = TailRows::default();
         for chunk in scanned_source.tail.chunks.iter() {
-            rows.insert(chunk, matching_in_chunk(chunk, &scanned_source, Some(&filter))?);
+            rows.insert(
+                chunk,
+                matching_in_chunk(chunk, &scanned_source, Some(&filter))?,
+            );
         }
         Ok::<_, Error>(rows)
     };

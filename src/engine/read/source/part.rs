@@ -61,7 +61,8 @@ impl Part {
     /// The target miss rate for an approximate search on `attr`.
     pub(in crate::read) fn miss_rate(&self, attr: AttrId) -> f64 {
         let index = self.reader.segment().index.hash;
-        self.recall_floor.target_miss_rate((index, attr), self.miss_rate)
+        self.recall_floor
+            .target_miss_rate((index, attr), self.miss_rate)
     }
 
     /// Unwraps a read of the index file; `None` if the file is unreadable and the caller should scan the documents instead.

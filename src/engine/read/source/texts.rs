@@ -64,7 +64,8 @@ impl Texts {
             let scored_rows = postings.all(&clause.scorer, &mask)?;
             let score = |row: &u32| {
                 let index = scored_rows.binary_search_by_key(row, |scored_row| scored_row.row);
-                index.ok()
+                index
+                    .ok()
                     .and_then(|index| scored_rows.get(index))
                     .map_or(0.0, |scored_row| scored_row.score)
             };

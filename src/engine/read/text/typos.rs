@@ -39,7 +39,9 @@ pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<
                 .filter(|(_, count)| *count > 0);
             Ok::<_, Error>((
                 attribute,
-                present_tokens.map(|(token, _)| token).collect::<BTreeSet<_>>(),
+                present_tokens
+                    .map(|(token, _)| token)
+                    .collect::<BTreeSet<_>>(),
             ))
         });
     let present_tokens: BTreeMap<&str, _> = stream::iter(lookups.collect::<Vec<_>>())

@@ -47,7 +47,10 @@ impl Checker<'_> {
         let listing = self.bucket.list(&path::all_of(id), None, None).await?;
         let pinned_keys = self.read_pins(id).await?;
         for object in listing {
-            if object.key != genesis && object.key != tombstone && !pinned_keys.contains(&object.key) {
+            if object.key != genesis
+                && object.key != tombstone
+                && !pinned_keys.contains(&object.key)
+            {
                 let (object, bytes) = (object.key, object.size_bytes);
                 self.report(Finding::Orphan { object, bytes });
             }

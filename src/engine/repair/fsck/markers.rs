@@ -47,7 +47,10 @@ impl Markers {
     }
 
     fn status(&self, object: &str) -> QuarantineStatus {
-        match (self.damaged_objects.contains(object), self.read.contains(object)) {
+        match (
+            self.damaged_objects.contains(object),
+            self.read.contains(object),
+        ) {
             (true, _) => QuarantineStatus::Damaged,
             (false, true) => QuarantineStatus::Whole,
             (false, false) => QuarantineStatus::Unreferenced,
@@ -69,7 +72,10 @@ impl Checker<'_> {
                 if self.markers.by_object.len() >= MARKERS_MAX {
                     let object = prefix;
                     let reason = format!("more than {MARKERS_MAX} quarantine markers");
-                    self.report(Finding::Skipped { object, why: reason });
+                    self.report(Finding::Skipped {
+                        object,
+                        why: reason,
+                    });
                     return Ok(());
                 }
                 self.load_marker(&object.key).await?;

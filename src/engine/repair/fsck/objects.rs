@@ -101,7 +101,9 @@ impl Checker<'_> {
             }
         }
         let range_past_end = file.bytes..file.bytes.saturating_add(1);
-        let GetOutcome::Found(range_past_end) = self.bucket.get_range(&file.path, range_past_end).await? else {
+        let GetOutcome::Found(range_past_end) =
+            self.bucket.get_range(&file.path, range_past_end).await?
+        else {
             return Ok(Verdict::Missing);
         };
         self.count(&file.path, n_bytes);

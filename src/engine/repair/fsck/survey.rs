@@ -120,7 +120,9 @@ impl Checker<'_> {
         let newest_state = self.replay(id, base, &mut scan).await?;
         let needed_state = newest_state.as_ref().unwrap_or(&base_state);
         // Any error was already reported.
-        let _ = scan.needed_references.add_state("the newest state", needed_state);
+        let _ = scan
+            .needed_references
+            .add_state("the newest state", needed_state);
         if !scan.add_snapshots(id, needed_state, is_last_attempt) {
             return Ok(None);
         }
@@ -265,7 +267,9 @@ impl Checker<'_> {
                 )))
             }
         });
-        let header_seq = decode_result.as_ref().map_or(WalSeq(0), |slot| slot.header.seq);
+        let header_seq = decode_result
+            .as_ref()
+            .map_or(WalSeq(0), |slot| slot.header.seq);
         scan.slots_read.insert(slot_name, seq.unwrap_or(header_seq));
         if let Err(error) = &decode_result {
             scan.report_damaged(&key, error);

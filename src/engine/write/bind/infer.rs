@@ -186,8 +186,8 @@ fn widening_advice(document: &Document, name: &str, type_mismatch: &Mismatch) ->
         Some(_) => "[]float",
         None => "float",
     };
-    let is_fraction =
-        type_mismatch.expected.starts_with(ScalarType::Int.name()) && fractions(document).contains(name);
+    let is_fraction = type_mismatch.expected.starts_with(ScalarType::Int.name())
+        && fractions(document).contains(name);
     is_fraction.then(|| {
         let schema = serde_json::json!({ name: kind });
         format!(": to store fractions, first send a write with only \"schema\": {schema}")

@@ -28,7 +28,8 @@ fn detect_container(schema: &NamespaceSchema, name: &str, value: &RawValue) -> O
             schema.get(name).is_none().then_some(Container::Object)
         }
         RawValue::Array(items)
-            if name != VECTOR_ATTRIBUTE_NAME && matches!(items.first(), Some(RawValue::Object(_))) =>
+            if name != VECTOR_ATTRIBUTE_NAME
+                && matches!(items.first(), Some(RawValue::Object(_))) =>
         {
             // A copied schema declares the stored type.
             let is_open = schema.get(name).is_none_or(|existing| {
@@ -96,7 +97,8 @@ impl Flattener<'_> {
             (None, value) => self.flat.push((name, value)),
             (Some(_), RawValue::Null) => {
                 let removed_names = self.replaced_below(&name)?.into_iter().chain([name]);
-                self.flat.extend(removed_names.map(|name| (name, RawValue::Null)));
+                self.flat
+                    .extend(removed_names.map(|name| (name, RawValue::Null)));
             }
             (Some(Container::Object), RawValue::Object(entries)) => {
                 for (key, value) in entries {

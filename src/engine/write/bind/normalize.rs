@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::infer::with_row;
 use super::nested::{self, Flattener};
-use super::{PATCH_LABEL, PATCH_BY_FILTER_LABEL, UPSERT_LABEL, expiry};
+use super::{PATCH_BY_FILTER_LABEL, PATCH_LABEL, UPSERT_LABEL, expiry};
 use crate::error::{Error, Result};
 use crate::types::document::{RawAttributes, RawValue, WriteBatch};
 use crate::types::system::{self, EXPIRES_AT, TTL_SECONDS};
@@ -32,9 +32,13 @@ pub(super) fn write(
     }
     let mut normalizer = Normalizer::new(write.ttl_seconds, now)?;
     let mut write = Box::new(write.clone());
-    for (label, documents) in [(UPSERT_LABEL, &mut write.upserts), (PATCH_LABEL, &mut write.patches)] {
+    for (label, documents) in [
+        (UPSERT_LABEL, &mut write.upserts),
+        (PATCH_LABEL, &mut write.patches),
+    ] {
         for (row, document) in documents.iter_mut().enumerate() {
-            let normalize_result = normalizer.apply(new_schema, &mut document.attributes, label == PATCH_LABEL);
+            let normalize_result =
+                normalizer.apply(new_schema, &mut document.attributes, label == PATCH_LABEL);
             normalize_result.map_err(|error| with_row(label, row, document, &error))?;
         }
     }

@@ -119,7 +119,9 @@ pub(super) fn build_rows(
             }
             bytes +=
                 push(column, *target, value, &mut scratch).map_err(|refusal| match refusal {
-                    Refusal::Mismatch(type_mismatch) => mismatch(label, row, document, name, &type_mismatch),
+                    Refusal::Mismatch(type_mismatch) => {
+                        mismatch(label, row, document, name, &type_mismatch)
+                    }
                     Refusal::Other(error) => {
                         let text = format!("attribute `{name}`: {}", error.message());
                         with_row(

@@ -102,7 +102,9 @@ async fn upload_and_commit(
         claim,
         base: view.state.flushed_seq,
         up_to: claim,
-        segments: vec![maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::F2).await?],
+        segments: vec![
+            maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::F2).await?,
+        ],
         deletions: delete_replaced_rows(namespace, run, view).await?,
     };
     let mut guard = namespace.lock_log().await;

@@ -180,7 +180,9 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
             format!("{v1_path}/backups{}", destination(url)),
             None,
         ),
-        NamespaceCall::CreateBackup(body) => (Method::POST, format!("{v1_path}/backups"), Some(body)),
+        NamespaceCall::CreateBackup(body) => {
+            (Method::POST, format!("{v1_path}/backups"), Some(body))
+        }
         NamespaceCall::VerifyBackup { name, url } => (
             Method::GET,
             backup(name) + "/verify" + &destination(url),

@@ -118,7 +118,12 @@ fn lists(values: &[&Value], build_items: impl FnOnce(&[&Value]) -> ArrayRef) -> 
     let field = Field::new("item", item_array.data_type().clone(), true);
     let offsets = OffsetBuffer::from_lengths(items.iter().map(|items| items.len()));
     let nulls = NullBuffer::from_iter(values.iter().map(|value| value.is_array()));
-    Arc::new(ListArray::new(Arc::new(field), offsets, item_array, Some(nulls)))
+    Arc::new(ListArray::new(
+        Arc::new(field),
+        offsets,
+        item_array,
+        Some(nulls),
+    ))
 }
 
 fn scalars(kind: ScalarType, values: &[&Value]) -> ArrayRef {

@@ -36,7 +36,9 @@ pub(super) fn expand(argument: &str) -> Result<Vec<PathBuf>> {
     let path = Path::new(argument);
     let mut files = Vec::new();
     if path.is_dir() {
-        let entries = path.read_dir().map_err(|error| unreadable_error(path, error))?;
+        let entries = path
+            .read_dir()
+            .map_err(|error| unreadable_error(path, error))?;
         for entry in entries {
             let path = entry.map_err(|error| unreadable_error(path, error))?.path();
             let is_schema = path.to_string_lossy().ends_with(SCHEMA_SUFFIX);
@@ -89,7 +91,8 @@ pub(super) async fn open(path: &Path) -> Result<File> {
         let mut file = std::fs::File::from(handle.map_err(|error| unreadable_error(path, error))?);
         // A retry reads a redirected file from its start.
         if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            file.rewind().map_err(|error| unreadable_error(path, error))?;
+            file.rewind()
+                .map_err(|error| unreadable_error(path, error))?;
         }
         return Ok(File::from_std(file));
     }

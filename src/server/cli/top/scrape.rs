@@ -93,7 +93,9 @@ impl Scrape {
         let rank = quantile * buckets.last().filter(|(_, total)| *total > 0.0)?.1;
         let bucket_index = buckets.iter().position(|(_, count)| *count >= rank)?;
         let ((low, below), (high, within)) = (
-            bucket_index.checked_sub(1).map_or((0.0, 0.0), |previous| buckets[previous]),
+            bucket_index
+                .checked_sub(1)
+                .map_or((0.0, 0.0), |previous| buckets[previous]),
             buckets[bucket_index],
         );
         Some(if high.is_finite() {

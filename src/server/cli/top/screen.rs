@@ -6,7 +6,12 @@ use super::scrape::Scrape;
 
 /// Renders a scrape and the rates since the previous one.
 pub(super) fn render(now: &Scrape, rates: &Scrape) -> Vec<String> {
-    [latency_lines(rates), server_lines(now, rates), namespaces(now, rates)].join(&String::new())
+    [
+        latency_lines(rates),
+        server_lines(now, rates),
+        namespaces(now, rates),
+    ]
+    .join(&String::new())
 }
 
 fn latency_lines(rates: &Scrape) -> Vec<String> {
@@ -106,8 +111,12 @@ fn namespaces(now: &Scrape, rates: &Scrape) -> Vec<String> {
     )];
     for (name, request_rate) in rates.sum_by(REQUESTS_METRIC, "namespace") {
         let namespace_label = ("namespace", name);
-        let [queries, writes] = ["query", "write"]
-            .map(|operation| rates.sum(REQUESTS_METRIC, &[namespace_label, ("operation", operation)]));
+        let [queries, writes] = ["query", "write"].map(|operation| {
+            rates.sum(
+                REQUESTS_METRIC,
+                &[namespace_label, ("operation", operation)],
+            )
+        });
         let mean = format_duration((request_rate > 0.0).then(|| {
             rates.sum(
                 "elacsym_namespace_request_seconds_total",

@@ -77,7 +77,10 @@ async fn page(State(state): State<AppState>, headers: HeaderMap) -> Result<Respo
 async fn file(State(state): State<AppState>, request: Request) -> Result<Response, Problem> {
     mode(&state)?;
     let requested_path = request.uri().path().strip_prefix(FOLDER_PATH);
-    let Some(&(path, text)) = files::FILES.iter().find(|(path, _)| Some(*path) == requested_path) else {
+    let Some(&(path, text)) = files::FILES
+        .iter()
+        .find(|(path, _)| Some(*path) == requested_path)
+    else {
         return Err(unserved::no_such_route(request).await);
     };
     let content_type = match path.rsplit('.').next() {

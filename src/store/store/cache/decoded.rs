@@ -181,7 +181,8 @@ impl Table {
 
     fn remove(&mut self, path: &str) -> Option<Arc<Entry>> {
         let (path, (entry, queued_at)) = self.values.remove_entry(path)?;
-        self.eviction_order.remove(&(entry.priority, queued_at, path));
+        self.eviction_order
+            .remove(&(entry.priority, queued_at, path));
         self.used_bytes -= entry.bytes;
         Some(entry)
     }

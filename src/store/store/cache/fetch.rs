@@ -80,7 +80,11 @@ pub(super) async fn ranges(
 
 /// Acquires a request permit, shared fairly between namespaces. The first two path components identify the namespace.
 async fn permit(inner: &Inner, file: &CachedFile) -> Result<FairPermit> {
-    let end = file.path.match_indices('/').nth(1).map(|(offset, _)| offset);
+    let end = file
+        .path
+        .match_indices('/')
+        .nth(1)
+        .map(|(offset, _)| offset);
     let namespace = &file.path[..end.unwrap_or_default()];
     let permit = inner.gets.take(xxh3_64(namespace.as_bytes())).await;
     permit.map_err(|_| {
@@ -117,7 +121,10 @@ async fn get(
     for &block_number in block_numbers {
         match verify(file, block_number, &body, range.start) {
             Ok(bytes) => verified_blocks.push((block_number, Bytes::copy_from_slice(bytes))),
-            Err(mismatch) => bad_blocks.push(BadBlock { block_number, found: mismatch }),
+            Err(mismatch) => bad_blocks.push(BadBlock {
+                block_number,
+                found: mismatch,
+            }),
         }
     }
     Ok(bad_blocks)
@@ -128,7 +135,9 @@ async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Byt
     let fetch_failpoint = failpoint::reach(FailPoint::M1);
     let mut should_corrupt = fetch_failpoint.before().await.is_some();
     let outcome = inner.bucket.get_range(&file.path, range).await?;
-    let mut body = outcome.into_bytes().ok_or_else(|| missing_object_error(file))?;
+    let mut body = outcome
+        .into_bytes()
+        .ok_or_else(|| missing_object_error(file))?;
     should_corrupt |= fetch_failpoint.after().await.is_some();
     if should_corrupt {
         body = flip_bit(&body);
@@ -156,7 +165,9 @@ fn verify<'a>(
     let range = file.range_of(&(block_number..block_number + 1));
     let range_in_body = (range.start - body_start) as usize..(range.end - body_start) as usize;
     let Some(bytes) = body.get(range_in_body.clone()) else {
-        return Err(Mismatch::Bytes(body.len().saturating_sub(range_in_body.start)));
+        return Err(Mismatch::Bytes(
+            body.len().saturating_sub(range_in_body.start),
+        ));
     };
     let sum = crc32c::crc32c(bytes);
     // The reader has checked that there is a checksum for each block.
@@ -174,9 +185,10 @@ pub(super) fn blocks_in(
     bytes: &Bytes,
 ) -> impl Iterator<Item = (u32, Bytes)> {
     let end = start.saturating_add(bytes.len() as u64);
+    let block_numbers = (0..file.sums.len() as u32)
+        .skip_while(move |block_number| file.start_of(*block_number) < start);
     let block_numbers =
-        (0..file.sums.len() as u32).skip_while(move |block_number| file.start_of(*block_number) < start);
-    let block_numbers = block_numbers.take_while(move |block_number| file.start_of(*block_number) < end);
+        block_numbers.take_while(move |block_number| file.start_of(*block_number) < end);
     block_numbers.filter_map(move |block_number| {
         let block = verify(file, block_number, bytes, start).ok()?;
         Some((block_number, Bytes::copy_from_slice(block)))

@@ -65,7 +65,8 @@ impl CacheFolder {
                 buffer_bytes,
             })
             .await;
-            let partition = Arc::new(open_result.map_err(|error| unusable_folder_error(path, &error))?);
+            let partition =
+                Arc::new(open_result.map_err(|error| unusable_folder_error(path, &error))?);
             let supervised_partition = Arc::clone(&partition);
             supervisors.spawn(async move { supervised_partition.supervise().await });
             Ok::<_, Error>(partition)
@@ -97,7 +98,9 @@ fn lock(path: &Path) -> Result<File> {
     let lock = open().map_err(|error| unusable_folder_error(path, &error))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => Err(unusable_folder_error(path, &"another server uses it")),
+        Err(TryLockError::WouldBlock) => {
+            Err(unusable_folder_error(path, &"another server uses it"))
+        }
         Err(TryLockError::Error(error)) => Err(unusable_folder_error(path, &error)),
     }
 }
@@ -141,7 +144,8 @@ impl Disk for CacheFolder {
     async fn written(&self) {
         for partition in [&self.sources, &self.small_parts, &self.other_parts] {
             // foyer 0.22 panics here if its files could not grow on a full disk. That must not bring down the server.
-            let pending_writes = AssertUnwindSafe(async { partition.cache().storage().wait().await });
+            let pending_writes =
+                AssertUnwindSafe(async { partition.cache().storage().wait().await });
             if pending_writes.catch_unwind().await.is_err() {
                 tracing::warn!(folder = %self.path.display(), "pending disk cache writes did not complete");
             }
@@ -190,7 +194,8 @@ impl Code for StoredPart {
     fn decode(reader: &mut impl Read) -> foyer::Result<Self> {
         let (mut sum, mut bytes) = ([0; 4], Vec::new());
         let read_result = reader.read_exact(&mut sum);
-        read_result.and_then(|()| reader.read_to_end(&mut bytes))
+        read_result
+            .and_then(|()| reader.read_to_end(&mut bytes))
             .map_err(foyer::Error::io_error)?;
         Ok(Self {
             sum: u32::from_le_bytes(sum),

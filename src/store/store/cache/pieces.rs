@@ -28,8 +28,10 @@ impl BlockCache {
         if missing_indexes.is_empty() {
             self.0.metrics.observe_read(ranges.len(), 0, 0);
         } else {
-            let missing_ranges: Vec<Range<u64>> =
-                missing_indexes.iter().map(|index| ranges[*index].clone()).collect();
+            let missing_ranges: Vec<Range<u64>> = missing_indexes
+                .iter()
+                .map(|index| ranges[*index].clone())
+                .collect();
             let fetched_pieces = self.read(file, &missing_ranges, Admission::Bypass).await?;
             for (index, piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 pieces[index] = Some(match admission {
@@ -67,17 +69,25 @@ impl BlockCache {
         }
         missing_indexes.retain(|index| pieces[*index].is_none());
         let n_hits = pieces.len() - missing_indexes.len();
-        self.0.metrics.observe_read(n_hits, 0, missing_indexes.len());
+        self.0
+            .metrics
+            .observe_read(n_hits, 0, missing_indexes.len());
         if !missing_indexes.is_empty() {
-            let missing_ranges: Vec<Range<u64>> =
-                missing_indexes.iter().map(|index| ranges[*index].clone()).collect();
+            let missing_ranges: Vec<Range<u64>> = missing_indexes
+                .iter()
+                .map(|index| ranges[*index].clone())
+                .collect();
             let requests = coalesce(&missing_ranges, RequestLimits::CACHE);
             let requests = requests
                 .into_iter()
                 .map(|request| fetch::ranges(&self.0, file, &missing_ranges[request]));
-            let (sums, fetched) = try_join(sums(missing_indexes.clone()), try_join_all(requests)).await?;
+            let (sums, fetched) =
+                try_join(sums(missing_indexes.clone()), try_join_all(requests)).await?;
             let mut sums = sums.into_iter();
-            for (index, mut piece) in missing_indexes.into_iter().zip(fetched.into_iter().flatten()) {
+            for (index, mut piece) in missing_indexes
+                .into_iter()
+                .zip(fetched.into_iter().flatten())
+            {
                 if sums.next() != Some(crc32c::crc32c(&piece)) {
                     let range = std::slice::from_ref(&ranges[index]);
                     let fetched_pieces = self.read(file, range, Admission::Bypass).await?;

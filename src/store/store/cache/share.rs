@@ -48,7 +48,8 @@ impl ScanShare {
 
     /// Returns a file's share of `bytes`, proportional to its size. Every file fits if `bytes` covers their total size.
     pub fn for_file(bytes: u64, file_bytes: u64, all_files_bytes: u64) -> Self {
-        let file_share_bytes = u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
+        let file_share_bytes =
+            u128::from(bytes) * u128::from(file_bytes) / u128::from(all_files_bytes.max(1));
         Self::new(u64::try_from(file_share_bytes).unwrap_or(u64::MAX))
     }
 

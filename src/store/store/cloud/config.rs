@@ -41,7 +41,9 @@ impl Provider {
             )
         }
         match self {
-            Self::S3 if variable.starts_with("AWS_") => canonical_name::<AmazonS3ConfigKey>(variable),
+            Self::S3 if variable.starts_with("AWS_") => {
+                canonical_name::<AmazonS3ConfigKey>(variable)
+            }
             Self::Google if variable.starts_with("GOOGLE_") || variable == "SERVICE_ACCOUNT" => {
                 canonical_name::<GoogleConfigKey>(variable)
             }

@@ -56,7 +56,8 @@ struct BucketUrl<'a> {
 impl<'a> BucketUrl<'a> {
     fn parse(scheme: &'a str, after_scheme: &str) -> Result<Self> {
         let (name, prefix) = after_scheme.split_once('/').unwrap_or((after_scheme, ""));
-        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+        let is_name_byte =
+            |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         // An `@`, `:` or `?` here suggests a misplaced credential: reject it without echoing it.
         if name.is_empty() || !name.bytes().all(is_name_byte) {
             return Err(bad_url(format!(

@@ -101,7 +101,8 @@ impl Walk<'_> {
 
     fn may_match(&self, key: &str) -> bool {
         let is_dir = key.ends_with('/');
-        let matches_prefix = key.starts_with(self.prefix) || (is_dir && self.prefix.starts_with(key));
+        let matches_prefix =
+            key.starts_with(self.prefix) || (is_dir && self.prefix.starts_with(key));
         // Keys under a directory sort as the directory does, unless the start lies inside it.
         let is_after_start = self
             .start_after

@@ -129,7 +129,10 @@ fn totals(registrar: &mut Registrar, usages: &[Usage]) -> Result<()> {
     Ok(())
 }
 
-fn register_per_namespace(registrar: &mut Registrar, busiest_namespaces: &[(&Usage, Requests)]) -> Result<()> {
+fn register_per_namespace(
+    registrar: &mut Registrar,
+    busiest_namespaces: &[(&Usage, Requests)],
+) -> Result<()> {
     for (_, name, help, size) in SIZE_GAUGES {
         let sizes = gauges(registrar, name, help, &["namespace"])?;
         for (usage, _) in busiest_namespaces {

@@ -66,7 +66,8 @@ impl Assignment {
             for (loss, probe) in &mut candidates {
                 *loss += PROJECTION_WEIGHT * squared_projection(clustering, *probe, previous);
             }
-            let Some(best) = (0..candidates.len()).min_by(|a, b| candidates[*a].0.total_cmp(&candidates[*b].0))
+            let Some(best) =
+                (0..candidates.len()).min_by(|a, b| candidates[*a].0.total_cmp(&candidates[*b].0))
             else {
                 break;
             };
@@ -91,7 +92,8 @@ impl Assignment {
 
 /// The squared length of a row's residual in one leaf, projected on its residual in another.
 fn squared_projection(clustering: &Clustering, residual: Probe, onto: Probe) -> f32 {
-    let centroids_distance = distance_squared(clustering.point(residual.leaf), clustering.point(onto.leaf));
+    let centroids_distance =
+        distance_squared(clustering.point(residual.leaf), clustering.point(onto.leaf));
     let product = 0.5 * (residual.centroid_distance + onto.centroid_distance - centroids_distance);
     // Rounding can make the quotient huge for a row at a centroid.
     (product * (product / onto.centroid_distance.max(f32::MIN_POSITIVE)))

@@ -43,7 +43,10 @@ impl Replays {
                     .take(stop::witnesses(CALIBRATED_K));
                 Round {
                     n_probed,
-                    max_patience: stop::max_patience(n_probed, stop::late_share(witnesses, n_probed)),
+                    max_patience: stop::max_patience(
+                        n_probed,
+                        stop::late_share(witnesses, n_probed),
+                    ),
                     n_missed: ranks
                         .iter()
                         .take(CALIBRATED_K)
@@ -66,18 +69,20 @@ impl Replays {
     /// Finds the least patience for each calibrated miss rate.
     pub(super) fn patience(&self) -> Patience {
         let mut patience = MIN_PATIENCE;
-        Patience(std::array::from_fn::<_, CALIBRATED_MISS_RATES, _>(|halving| {
-            let max_missed = self.n_neighbours >> (halving + 1);
-            let n_missed = |patience| {
-                self.last_rounds(patience)
-                    .map(|round| round.n_missed)
-                    .sum::<usize>()
-            };
-            while patience < self.n_leaves as f32 && n_missed(patience) > max_missed {
-                patience *= PATIENCE_STEP;
-            }
-            patience
-        }))
+        Patience(std::array::from_fn::<_, CALIBRATED_MISS_RATES, _>(
+            |halving| {
+                let max_missed = self.n_neighbours >> (halving + 1);
+                let n_missed = |patience| {
+                    self.last_rounds(patience)
+                        .map(|round| round.n_missed)
+                        .sum::<usize>()
+                };
+                while patience < self.n_leaves as f32 && n_missed(patience) > max_missed {
+                    patience *= PATIENCE_STEP;
+                }
+                patience
+            },
+        ))
     }
 
     /// The mean number of leaves that pilots probe.

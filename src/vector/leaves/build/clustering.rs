@@ -35,8 +35,12 @@ impl Clustering {
         let (n_rows, n_parents) = (sample.len() / dims, count.isqrt());
         let max_copied_rows = (n_rows / 4).max(ROWS_PER_PARENT);
         let copy_rows = |rows: &[u32], count: usize| {
-            let chosen_indexes = SplitMix64::new(seed).stratified_sample(count.min(max_copied_rows), rows.len());
-            let chosen_indexes: Vec<u32> = chosen_indexes.into_iter().map(|index| rows[index as usize]).collect();
+            let chosen_indexes =
+                SplitMix64::new(seed).stratified_sample(count.min(max_copied_rows), rows.len());
+            let chosen_indexes: Vec<u32> = chosen_indexes
+                .into_iter()
+                .map(|index| rows[index as usize])
+                .collect();
             chosen_rows(&sample, dims, &chosen_indexes)
                 .collect::<Vec<_>>()
                 .concat()
@@ -44,7 +48,8 @@ impl Clustering {
         let all_rows: Vec<u32> = (0..n_rows as u32).collect();
         let mut parents = Lloyd::start(&sample, dims, n_parents, seed);
         let parent_sample = copy_rows(&all_rows, ROWS_PER_PARENT * n_parents);
-        parents.centroids = kmeans::centroids(&parent_sample, dims, n_parents, seed, kmeans::ITERATIONS);
+        parents.centroids =
+            kmeans::centroids(&parent_sample, dims, n_parents, seed, kmeans::ITERATIONS);
         drop(parent_sample);
         parents.assign();
         let mut members = vec![Vec::new(); parents.clusters()];

@@ -55,7 +55,10 @@ impl LeafWriter {
             self.bytes = empty_blocks((end - start) as usize, padded_dims);
         }
         let (run, zero) = (&self.leaves, vec![0.0; padded_dims]);
-        let leaves = |index: usize| plan.leaves(first_ordinal + index).filter(|leaf| run.contains(leaf));
+        let leaves = |index: usize| {
+            plan.leaves(first_ordinal + index)
+                .filter(|leaf| run.contains(leaf))
+        };
         let centroid = |leaf| {
             if leaf == plan.directory.outlier_leaf() {
                 &zero

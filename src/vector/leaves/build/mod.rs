@@ -103,11 +103,15 @@ impl Builder {
         );
         while !rows.is_empty() {
             let first_ordinal = self.n_pushed;
-            let batch_rows = first_ordinal.clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS).min(rows.len());
+            let batch_rows = first_ordinal
+                .clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS)
+                .min(rows.len());
             let (numbers, batch) = (&rows[..batch_rows], &vectors[..batch_rows * dims]);
             match &mut *self.pass {
                 Pass::Sample(sample) => sample.push(first_ordinal, batch),
-                Pass::Refine(model, sums, _) => model.accumulate(first_ordinal, batch, sums, executor),
+                Pass::Refine(model, sums, _) => {
+                    model.accumulate(first_ordinal, batch, sums, executor)
+                }
                 Pass::Assign(model, planner) => planner.push(model, batch, executor),
                 Pass::Encode(model, plan, writer) => {
                     writer.push(model, plan, first_ordinal, numbers, batch, executor)

@@ -103,8 +103,8 @@ pub(super) struct Sample {
 
 impl Sample {
     pub(super) fn new(options: BuildOptions) -> Self {
-        let ordinals =
-            SplitMix64::new(options.seed).stratified_sample(options.sample_rows(), options.rows as usize);
+        let ordinals = SplitMix64::new(options.seed)
+            .stratified_sample(options.sample_rows(), options.rows as usize);
         let vectors = Vec::with_capacity(ordinals.len() * options.padded_dims());
         Self {
             options,
@@ -117,7 +117,10 @@ impl Sample {
     pub(super) fn push(&mut self, first_ordinal: usize, vectors: &[f32]) {
         let (dims, padded_dims) = (self.options.dims, self.options.padded_dims());
         for ordinal in &self.ordinals[self.vectors.len() / padded_dims..] {
-            let Some(vector) = vectors.chunks_exact(dims).nth(*ordinal as usize - first_ordinal) else {
+            let Some(vector) = vectors
+                .chunks_exact(dims)
+                .nth(*ordinal as usize - first_ordinal)
+            else {
                 return;
             };
             self.vectors.extend_from_slice(vector);

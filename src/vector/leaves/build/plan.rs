@@ -75,7 +75,11 @@ impl Planner {
             );
             let assigned_rows = placed.chunks_exact(model.space.padded_dims()).map(|row| {
                 if model.is_outlier(row) {
-                    return (Assignment::without_spills(model.clustering.len() as u32), 0.0, 0.0);
+                    return (
+                        Assignment::without_spills(model.clustering.len() as u32),
+                        0.0,
+                        0.0,
+                    );
                 }
                 let (assignment, distance) = Assignment::new(&model.clustering, row, &mut probes);
                 (

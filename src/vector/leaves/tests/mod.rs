@@ -24,7 +24,10 @@ fn texts(rows: usize, dims: usize, words: usize, seed: u64) -> Vec<f32> {
     for vector in vectors.chunks_exact_mut(dims) {
         for _ in 0..words {
             let end = 1 + rng.next_below(VOCABULARY);
-            let (word, weight) = (rng.next_below(end), 1.0 + rng.next_below(1_000).pow(3) as f32 / 2e8);
+            let (word, weight) = (
+                rng.next_below(end),
+                1.0 + rng.next_below(1_000).pow(3) as f32 / 2e8,
+            );
             let components = vector.iter_mut().zip(&vocabulary[word * dims..]);
             components.for_each(|(sum, x)| *sum += weight * x);
         }
