@@ -3,7 +3,7 @@
 //!     cargo bench --bench recall [-- PART-OF-A-NAME]
 //!
 //! Each set is searched as one segment, with nothing tuned and with a `target_recall` of 0.99, then the same as three
-//! segments whose codes are joined in memory. Seeded sets of 5,000 to 100,000 vectors of 32 to 768 dimensions, and real
+//! segments, each time once background work is idle. Seeded sets of 5,000 to 100,000 vectors of 32 to 768 dimensions, and real
 //! ones where `ELACSYM_DATA_PHOTO_SIFT` and `ELACSYM_DATA_SENTENCES_384` name their folders; each also with one vector a
 //! million times as long.
 
@@ -37,8 +37,12 @@ use half::f16;
 const QUERIES: usize = 300;
 const TOP_K: usize = 10;
 const BATCH_ROWS: usize = 2_000;
-/// Rounds of queries after which codes of segments are joined.
-const ROUNDS_JOINED: usize = 10;
+/// Rounds of queries; the last is measured, and the others fill caches.
+const ROUNDS: usize = 3;
+/// Longer than an engine waits after its segments have changed, before it builds the leaf index.
+const INDEX_DELAY: Duration = Duration::from_secs(4);
+/// CPU time within [`INDEX_DELAY`] below which an engine counts as idle.
+const IDLE_NANOS: u64 = 50_000_000;
 
 struct Set {
     name: String,
@@ -54,7 +58,7 @@ fn main() {
         .find(|argument| !argument.starts_with('-'));
     let is_wanted = |name: &str| wanted.as_ref().is_none_or(|wanted| name.contains(wanted));
     println!(
-        "| set | default | CPU | 0.99 | CPU | joined | CPU | 0.99 | CPU |\n|{}",
+        "| set | default | CPU | 0.99 | CPU | 3 segments | CPU | 0.99 | CPU |\n|{}",
         " --- |".repeat(9)
     );
     for (rows, dims) in [5_000, 20_000, 100_000]
@@ -159,12 +163,12 @@ fn measure(set: &Set) {
         .map(|query| nearest(set, query))
         .collect();
     let mut line = format!("| {} |", set.name);
-    // The first round fills caches.
-    for (segments, rounds) in [(1, 2), (3, ROUNDS_JOINED + 1)] {
+    for segments in [1, 3] {
         let (engine, name) = runtime.block_on(written(set, segments));
+        runtime.block_on(wait_idle());
         for target in [None, Some(0.99)] {
             let (mut hits, mut nanos) = (0, 0);
-            for _ in 0..rounds {
+            for _ in 0..ROUNDS {
                 let began = cpu();
                 hits = 0;
                 for (query, nearest) in set.queries.chunks_exact(set.dims).zip(&nearest) {
@@ -188,6 +192,17 @@ fn measure(set: &Set) {
         }
     }
     println!("{line}");
+}
+
+/// Runs background tasks, which share this thread, until they have no more work.
+async fn wait_idle() {
+    loop {
+        let began = cpu();
+        tokio::time::sleep(INDEX_DELAY).await;
+        if cpu() - began < IDLE_NANOS {
+            return;
+        }
+    }
 }
 
 /// Cumulative CPU time of this thread, which does all the work, in nanoseconds.

@@ -35,8 +35,10 @@ from vectors.program import Program
 from vectors.server import ADMIN, FLUSH_BY_HAND, NAMESPACE, Client, Server, bodies
 
 ROUNDS = 5
-# Rounds after which caches are full and codes joined.
+# Rounds after which caches are full.
 WARM_ROUNDS = 8
+# Longer than a server waits after its segments have changed, before it builds the leaf index.
+INDEX_DELAY_SECONDS = 5
 QUERIES = 500
 SHARES = 10_000
 METRIC = "euclidean_squared"
@@ -48,12 +50,17 @@ def warm_up(server, queries, conditions=()):
         server.client.exchange("POST", f"{NAMESPACE}/query", body)
 
 
+def wait_indexed(server):
+    time.sleep(INDEX_DELAY_SECONDS)
+    wait_idle(server.process, server.claimed)
+
+
 def settle_server(server, queries):
-    """Asks until it has merged what is read often."""
+    """Asks until it has merged what is read often, and has built the leaf index."""
     before = None
     while True:
         warm_up(server, queries)
-        wait_idle(server.process, server.claimed)
+        wait_indexed(server)
         if (count := server.stats()["segments"]["count"]) == before:
             print(f"  elacsym has {count} segments after queries", flush=True)
             return
@@ -61,7 +68,7 @@ def settle_server(server, queries):
 
 
 def settle_search(search, queries, conditions=()):
-    """Asks until codes that are searched often are joined, and a filter that repeats has its index."""
+    """Asks until its caches are full, and waits for the work that this starts."""
     for _ in range(WARM_ROUNDS):
         search.ask(queries, 10, conditions)
     wait_idle(search.process)
@@ -344,6 +351,7 @@ def segments(binary, program, base, queries, truth):
                 for batch in batches(base[ids], {"id": ids}):
                     server.client.ask("POST", NAMESPACE, written(batch, METRIC))
                 server.client.ask("POST", f"{ADMIN}/flush")
+            wait_indexed(server)
             found = server.stats()["segments"]["count"]
             search = Program([program], bucket)
             stack.callback(search.stop)

@@ -9,12 +9,11 @@
 #[path = "../support/pipe.rs"]
 mod pipe;
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use elacsym_types::types::DistanceMetric;
 use elacsym_vector::ivf::DEFAULT_MISS_RATE;
-use elacsym_vector::ivf::build::RangeExecutor;
+use elacsym_vector::ivf::build::SerialExecutor;
 use elacsym_vector::leaves::{BuildOptions, Builder, Directory, Progress, Search};
 use elacsym_vector::{PreparedQuery, TopK, kernel};
 
@@ -23,14 +22,6 @@ const BUILD_MEMORY_BYTES: usize = 512 << 20;
 const MAX_GAP_BYTES: u64 = 32 << 10;
 /// The first queries, whose reads are counted. They precede the timed ones.
 const COUNTED_QUERIES: usize = 200;
-
-struct OneThread;
-
-impl RangeExecutor for OneThread {
-    fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
-        vec![work(0..end)]
-    }
-}
 
 struct Index {
     options: BuildOptions,
@@ -58,7 +49,7 @@ impl Index {
         let (numbers, mut builder, mut leaves) =
             (Vec::from_iter(0..rows), Builder::new(options), Vec::new());
         loop {
-            builder.push(&numbers, &vectors, &OneThread);
+            builder.push(&numbers, &vectors, &SerialExecutor);
             let (bytes, progress) = builder.end_pass();
             leaves.extend(bytes);
             match progress {

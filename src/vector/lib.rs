@@ -6,6 +6,7 @@
 
 mod clustering;
 mod distance;
+mod flat;
 pub mod ivf;
 pub mod kernel;
 pub mod leaves;
@@ -16,6 +17,7 @@ mod topk;
 use elacsym_types::{error, types};
 
 pub use distance::PreparedQuery;
+pub use flat::{FlatCandidate, FlatCodes, FlatQuery};
 pub use topk::{Distance, TopK};
 
 #[cfg(test)]

@@ -60,7 +60,12 @@ async fn feed_equals_the_diff_of_full_reads_across_maintenance_loads_and_restore
         let below = |bound: u64| (entropy.next_u128() % u128::from(bound)) as u64;
         // Segments of level 2 have no row versions.
         let mut rig = Rig::with(|options| {
-            (options.history_ms, options.format_level) = (u64::MAX, if seed == 0 { 2 } else { 5 })
+            options.history_ms = u64::MAX;
+            match seed {
+                0 => options.format_level = 2,
+                1 => options.format_level = 5,
+                _ => {}
+            }
         });
         let filters = [Value::Null, json!(["n", "Lt", 2])];
         let mut states = vec![(json!({"seq": 0}), [BTreeMap::new(), BTreeMap::new()])];

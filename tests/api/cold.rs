@@ -17,10 +17,10 @@ use super::text::ask;
 use super::{app_over, slow};
 
 /// Duration of one wave, in virtual milliseconds.
-const WAVE_MS: u64 = 60;
+pub(super) const WAVE_MS: u64 = 60;
 
 /// A fresh server on a store where each read takes one wave; computation takes no virtual time.
-fn server(bucket: &Arc<dyn Bucket>, seed: u64) -> Router {
+pub(super) fn server(bucket: &Arc<dyn Bucket>, seed: u64) -> Router {
     server_with(bucket, seed, WAVE_MS, None)
 }
 

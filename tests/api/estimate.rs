@@ -307,8 +307,8 @@ impl Tally {
     }
 }
 
-/// Checks the estimates for a fresh server, an evicted cache, a repeated query and a warmed cache.
-async fn check_accuracy(corpus: &Corpus, n_segments: usize, is_remote: bool) {
+/// Starts a server with the corpus in segments, and no vector index across them.
+async fn loaded(corpus: &Corpus, n_segments: usize, is_remote: bool) -> Rig {
     let mut bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     if is_remote {
         bucket = Arc::new(SlowBucket {
@@ -317,8 +317,13 @@ async fn check_accuracy(corpus: &Corpus, n_segments: usize, is_remote: bool) {
             write_ms: 0,
         });
     }
-    let mut first = Rig::on(bucket, |options| options.compaction.enabled = false);
-    corpus.load(&first, n_segments).await;
+    let rig = Rig::on(bucket, |options| options.compaction.enabled = false);
+    corpus.load(&rig, n_segments).await;
+    rig
+}
+
+/// Checks the estimates for a fresh server, an evicted cache, a repeated query and a warmed cache.
+async fn check_accuracy(corpus: &Corpus, mut first: Rig) {
     let (idle, warmed, mut tally) = (first.another(), first.another(), Tally::default());
     while warmed.get("hint_cache_warm").await["done"] == false {
         elacsym::runtime::clock::sleep_ms(100).await;
@@ -343,7 +348,7 @@ async fn check_accuracy(corpus: &Corpus, n_segments: usize, is_remote: bool) {
     }
     let n_close: usize = tally.0.values().map(|(n_close, _)| n_close).sum();
     println!(
-        "{} rows, {n_segments} segments: {n_close} of {} estimates are close",
+        "{} rows: {n_close} of {} estimates are close",
         corpus.texts.len(),
         tally.0.len() * QUERIES
     );
@@ -370,12 +375,22 @@ async fn check_accuracy(corpus: &Corpus, n_segments: usize, is_remote: bool) {
 
 #[tokio::test(start_paused = true)]
 async fn estimates_are_within_a_factor_of_two_on_a_remote_store() {
-    check_accuracy(&Corpus::synthetic(24_000), 3, true).await;
+    let corpus = Corpus::synthetic(24_000);
+    check_accuracy(&corpus, loaded(&corpus, 3, true).await).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn estimates_are_within_a_factor_of_two_with_a_vector_index() {
+    let corpus = Corpus::synthetic(10_000);
+    let mut rig = loaded(&corpus, 1, true).await;
+    rig.compact_into_vector_index().await;
+    check_accuracy(&corpus, rig).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn estimates_are_within_a_factor_of_two_on_a_local_store() {
-    check_accuracy(&Corpus::synthetic(10_000), 1, false).await;
+    let corpus = Corpus::synthetic(10_000);
+    check_accuracy(&corpus, loaded(&corpus, 1, false).await).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -385,6 +400,7 @@ async fn estimates_are_within_a_factor_of_two_on_real_vectors_and_texts() {
         data(test, "ELACSYM_DATA_PHOTO_SIFT"),
         data(test, "ELACSYM_DATA_PARAGRAPHS"),
     ) {
-        check_accuracy(&Corpus::real(&sift, &paragraphs, 60_000), 1, true).await;
+        let corpus = Corpus::real(&sift, &paragraphs, 60_000);
+        check_accuracy(&corpus, loaded(&corpus, 1, true).await).await;
     }
 }

@@ -22,6 +22,7 @@ mod branches;
 mod bulk;
 mod changes;
 mod cold;
+mod cold_index;
 mod commands;
 mod console;
 mod documents;

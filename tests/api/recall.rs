@@ -4,10 +4,12 @@ use axum::Router;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use elacsym::types::DistanceMetric;
+use elacsym::types::limits::VECTOR_INDEX_ROWS_MIN;
 use elacsym::vector::{PreparedQuery, TopK};
 use serde_json::{Value, json};
 
 use super::app;
+use super::rig::Rig;
 use super::text::{ask, ranked};
 
 #[path = "../../benches/support/mixture.rs"]
@@ -16,7 +18,7 @@ mod mixture;
 const QUERIES: usize = 60;
 const TOP_K: usize = 10;
 
-fn base64(vector: &[f32]) -> String {
+pub(super) fn base64(vector: &[f32]) -> String {
     let bytes = vector.iter().flat_map(|x| x.to_le_bytes());
     STANDARD.encode(bytes.collect::<Vec<u8>>())
 }
@@ -103,15 +105,23 @@ async fn recall_meets_its_target_across_sizes_and_dimensions() {
         ] {
             let vectors = make(rows + QUERIES, dims, 7);
             let sample = Sample::new(DistanceMetric::EuclideanSquared, dims, vectors);
-            let app = app(&[]).await;
-            write(&app, sample.metric, &sample.vectors, dims).await;
-            flush(&app).await;
-            for (target, least) in [(None, 0.97), (Some(0.99), 0.985)] {
-                let recall = sample.recall(&app, target, &[]).await;
-                assert!(
-                    recall >= least,
-                    "{shape} {rows} x {dims}, {target:?}: {recall}"
-                );
+            // A build in the background would change the index in the middle of a measurement.
+            let mut rig = Rig::with(|options| options.compaction.enabled = false);
+            write(&rig.app, sample.metric, &sample.vectors, dims).await;
+            flush(&rig.app).await;
+            let check = async |app: &Router, place: &str| {
+                for (target, least) in [(None, 0.97), (Some(0.99), 0.985)] {
+                    let recall = sample.recall(app, target, &[]).await;
+                    assert!(
+                        recall >= least,
+                        "{shape} {rows} x {dims}, {place}, {target:?}: {recall}"
+                    );
+                }
+            };
+            check(&rig.app, "segment").await;
+            if rows as u64 >= VECTOR_INDEX_ROWS_MIN {
+                rig.compact_into_vector_index().await;
+                check(&rig.app, "vector index").await;
             }
         }
     }

@@ -235,6 +235,13 @@ impl Rig {
         check(self).await;
     }
 
+    /// Compacts, requires that this builds a vector index, and restarts.
+    pub(super) async fn compact_into_vector_index(&mut self) {
+        self.post("compact").await;
+        self.restart().await;
+        assert!(!self.keys(".vix").await.is_empty(), "no vector index");
+    }
+
     /// The value of a metric series.
     pub(super) fn metric(&self, series: &str) -> f64 {
         let text = self.metrics.render();

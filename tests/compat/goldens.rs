@@ -1,15 +1,18 @@
 //! The table of goldens: one line per object.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use elacsym::error::Result;
 use elacsym::format::access::NamespaceLimit;
 use elacsym::format::record::{self, Genesis, Hint, Marker, NameRecord, Record, StoreRecord};
 use elacsym::format::segment::Footer;
 use elacsym::format::wal::{self, Slot};
-use elacsym::format::{deletions, dirty, frame, joined, manifest};
+use elacsym::format::{deletions, dirty, frame, manifest};
+use elacsym::lsm::State;
 use elacsym::types::SlotHash;
 
-use super::{access, segment, values};
+use super::{access, segment, values, vector_index};
 
 /// A stored object of version 1.
 pub(crate) struct Golden {
@@ -64,11 +67,6 @@ pub(crate) const GOLDENS: &[Golden] = &[
         "dirty",
         || dirty::encode(&values::dirty()),
         |bytes| Ok(dirty::decode("dirty", bytes)? == values::dirty()),
-    ),
-    enveloped(
-        "joined",
-        || joined::encode(&segment::joined()),
-        |bytes| Ok(joined::decode("joined", bytes)? == segment::joined()),
     ),
     enveloped(
         "access-put-key",
@@ -171,6 +169,23 @@ pub(crate) const GOLDENS: &[Golden] = &[
         },
     ),
     enveloped(
+        "manifest-optional-vector",
+        || manifest::encode(&state_with_optional_vector()),
+        |bytes| {
+            let state = state_with_optional_vector();
+            Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
+        },
+    ),
+    enveloped(
+        "manifest-vector-index",
+        || manifest::encode(&vector_index::state()),
+        |bytes| {
+            let state = vector_index::state();
+            Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
+        },
+    ),
+    enveloped("row-map", vector_index::row_map, vector_index::is_row_map),
+    enveloped(
         "deletions",
         || deletions::seal(&values::bitmap()),
         |bytes| {
@@ -265,7 +280,32 @@ pub(crate) const GOLDENS: &[Golden] = &[
         || encode_slot(&values::lost_slot()),
         |bytes| decode_slot(bytes, &values::lost_slot()),
     ),
+    slot(
+        "slot-vector-index",
+        false,
+        || encode_slot(&vector_index::build_slot()),
+        |bytes| decode_slot(bytes, &vector_index::build_slot()),
+    ),
+    slot(
+        "slot-drop-vector-index",
+        false,
+        || encode_slot(&vector_index::drop_slot()),
+        |bytes| decode_slot(bytes, &vector_index::drop_slot()),
+    ),
+    slot(
+        "slot-compact-row-map",
+        false,
+        || encode_slot(&vector_index::compact_slot()),
+        |bytes| decode_slot(bytes, &vector_index::compact_slot()),
+    ),
 ];
+
+fn state_with_optional_vector() -> State {
+    let mut state = values::state();
+    let half = Arc::make_mut(&mut state.schema).attributes.get_mut("half");
+    half.expect("the schema has it").optional = true;
+    state
+}
 
 const fn enveloped(
     object: &'static str,
@@ -326,9 +366,9 @@ fn decode_slot(bytes: &[u8], expected: &Slot) -> Result<bool> {
 }
 
 impl Golden {
-    /// Whether it holds JSON: all but a bitmap and lists of numbers.
+    /// Whether it holds JSON: all but those of bitmaps.
     pub(crate) fn has_json(&self) -> bool {
-        !["deletions", "joined"].contains(&self.object)
+        !matches!(self.object, "deletions" | "row-map")
     }
 
     /// Whether it is a slot.

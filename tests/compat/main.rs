@@ -14,6 +14,7 @@ mod segment;
 mod strange;
 mod text;
 mod values;
+mod vector_index;
 
 use goldens::GOLDENS;
 

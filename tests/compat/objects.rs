@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 pub(crate) type Objects = BTreeMap<String, Vec<u8>>;
 
 /// The kinds of objects, by a part of their keys.
-pub(crate) const KINDS: [(&str, &str); 11] = [
+pub(crate) const KINDS: [(&str, &str); 12] = [
     ("backups/", "backup"),
     ("/pins/", "pin"),
     ("/wal/", "slot"),
     ("/manifest/", "manifest"),
     (".parquet", "parquet"),
     (".idx", "idx"),
+    (".vix", "vix"),
     (".dvs", "dvs"),
     ("/head", "head"),
     ("~hint", "hint"),

@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use elacsym::error::ErrorKind;
-use elacsym::format::joined::JoinedClusters;
 use elacsym::format::segment::columns::read_all;
 use elacsym::format::segment::{
-    BlockSums, ColumnRead, Footer, FooterRef, SUM_BLOCK_BYTES, SealedSegment, seal,
+    BlockSums, ColumnRead, Footer, FooterRef, SUM_BLOCK_BYTES, SealedSegment, SharedClusters, seal,
+    seal_at_level,
 };
 use elacsym::rows::{self, RowsBuilder};
 use elacsym::types::{
     AttrId, AttributeType, Bound, DistanceMetric, DocId, IdKind, NamespaceSchema, ScalarType,
     Timestamp, Value, VectorElement,
 };
-use elacsym::vector::ivf::Assignment;
 use uuid::Uuid;
 
 use super::goldens;
@@ -150,6 +149,11 @@ pub(crate) fn sealed() -> SealedSegment {
     seal(&[batch()], &schema()).expect("the rows can be sealed")
 }
 
+fn sealed_at_level_6() -> SealedSegment {
+    seal_at_level(&[batch()], &schema(), &SharedClusters::default(), 6)
+        .expect("the rows can be sealed")
+}
+
 pub(crate) fn footer_of(sealed: &SealedSegment) -> &[u8] {
     &sealed.index[sealed.footer.offset as usize..]
 }
@@ -187,8 +191,8 @@ struct Files {
 }
 
 impl Files {
-    fn golden() -> Self {
-        let path = |suffix| format!("tests/golden/segment/v1.{suffix}");
+    fn golden(version: &str, sealed: fn() -> SealedSegment) -> Self {
+        let path = |suffix| format!("tests/golden/segment/{version}.{suffix}");
         // Three files of one seal; which is written first does not matter, as a seal is repeatable within
         // one build.
         let footer = goldens::read(&path("footer.json"), || {
@@ -209,7 +213,15 @@ impl Files {
 
 #[test]
 fn segment_golden_holds_the_expected_rows() {
-    let files = Files::golden();
+    assert_expected_rows(&Files::golden("v1", sealed));
+}
+
+#[test]
+fn segment_golden_of_level_6_holds_the_expected_rows() {
+    assert_expected_rows(&Files::golden("v6", sealed_at_level_6));
+}
+
+fn assert_expected_rows(files: &Files) {
     let footer = files.footer();
     assert!(is_expected(&footer));
     let attrs: Vec<AttrId> = (0..attributes().len() as u32).map(AttrId).collect();
@@ -255,7 +267,7 @@ pub(crate) fn is_whole(sums: &BlockSums, file: &[u8]) -> bool {
 /// Every flipped byte and every truncation of either file is detected.
 #[test]
 fn any_corruption_of_the_golden_segment_is_detected() {
-    let files = Files::golden();
+    let files = Files::golden("v1", sealed);
     let footer = files.footer();
     let offset = files.footer.offset as usize;
     for (sums, good) in [
@@ -278,17 +290,5 @@ fn any_corruption_of_the_golden_segment_is_detected() {
             let error = Footer::open("idx", &files.footer, bytes).expect_err("damage is refused");
             assert_eq!(error.kind(), ErrorKind::Corrupted, "byte {at}");
         }
-    }
-}
-
-/// Joined clusters of two segments, of two rows and one; one row is unassigned.
-pub(crate) fn joined() -> JoinedClusters {
-    JoinedClusters {
-        members: vec![(0x7_0000, 2), (u128::MAX, 1)],
-        padded_dims: 2,
-        assignment: Assignment {
-            centroids: vec![0.5, -1.0, 2.0, 0.0],
-            clusters: vec![1, Assignment::NONE, 0],
-        },
     }
 }

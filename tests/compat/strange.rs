@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use elacsym::error::{Code, ErrorKind};
-use elacsym::format::wal;
+use elacsym::format::{frame, wal};
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -151,7 +151,7 @@ fn assert_unknown(golden: &Golden, bytes: &[u8], what: &str) {
 #[test]
 fn unsupported_format_level_is_an_unknown_format() {
     for golden in GOLDENS {
-        for level in [0_u16, 1, 2, 3, u16::MAX] {
+        for level in [0_u16, 1, 2, 3, frame::NEWEST_LEVEL + 1, u16::MAX] {
             let mut bytes = golden.read();
             let place = golden.level_at..golden.level_at + 2;
             // A slot of level 3 may begin a hash chain, as any slot can.
@@ -181,7 +181,7 @@ fn unrecognised_header_flag_is_an_unknown_format() {
 #[test]
 fn unrecognised_entry_kind_is_an_unknown_format() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
-        for kind in [0_u16, 16, 22, 255, u16::MAX] {
+        for kind in [0_u16, 16, 24, 255, u16::MAX] {
             let mut bytes = golden.read();
             bytes[SLOT_KIND_AT..SLOT_KIND_AT + 2].copy_from_slice(&kind.to_le_bytes());
             reseal(&mut bytes, golden.header_bytes);
@@ -231,7 +231,10 @@ fn corrupt_body_with_valid_checksums_does_not_panic() {
 fn nonzero_reserved_header_byte_is_an_unknown_format() {
     for golden in GOLDENS {
         let reserved: Vec<usize> = match golden.object {
-            "slot-linked" => (52..56).chain(120..124).collect(),
+            "slot-linked"
+            | "slot-vector-index"
+            | "slot-drop-vector-index"
+            | "slot-compact-row-map" => (52..56).chain(120..124).collect(),
             _ if golden.is_slot() => (52..56).chain(88..124).collect(),
             _ => (40..60).collect(),
         };
@@ -250,10 +253,11 @@ fn nonzero_reserved_header_byte_is_an_unknown_format() {
     }
 }
 
-/// Fields that hold maps with arbitrary keys. `change` and `limit` map the name of a variant to its fields.
-const MAPS: [&str; 12] = [
+/// Fields that hold maps with arbitrary keys. `change`, `limit` and `numbering` map the name of a variant to its fields.
+const MAPS: [&str; 13] = [
     "change",
     "limit",
+    "numbering",
     "namespaces",
     "config",
     "settings",

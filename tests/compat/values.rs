@@ -418,6 +418,7 @@ fn segment(claim: u64, n: u32, deletions: Deletions) -> Segment {
         },
         unindexed: Vec::new(),
         texts: None,
+        vector_indexes: Vec::new(),
         deletions,
     }
 }

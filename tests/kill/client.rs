@@ -99,6 +99,15 @@ impl Client {
         self.post(&format!("{}/query", self.namespace), body)
     }
 
+    /// Returns the plan of a query.
+    #[cfg(debug_assertions)]
+    pub(crate) fn explain(&self, body: &Value) -> String {
+        let answer = self.post(&format!("{}/explain_query", self.namespace), body);
+        let body = answer.expect("an answer").body;
+        let plan = body["plan_text"].as_str();
+        plan.unwrap_or_else(|| panic!("no plan: {body}")).to_owned()
+    }
+
     /// Reads ids with strong consistency; `None` if there is no such namespace.
     pub(crate) fn read(&self, ids: &[u64]) -> Option<Values> {
         values_of(&self.try_read(ids))

@@ -57,7 +57,7 @@ fn wait_for(what: &str, is_so: impl Fn() -> bool) {
 }
 
 /// Counts the complete objects under `folder` with this suffix.
-fn count(folder: &Path, end: &str) -> usize {
+pub(crate) fn count(folder: &Path, end: &str) -> usize {
     let mut folders: Vec<PathBuf> = vec![folder.to_owned()];
     let mut n = 0;
     while let Some(folder) = folders.pop() {

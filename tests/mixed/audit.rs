@@ -20,7 +20,7 @@ async fn call(server: &Server, namespace: &str, action: Action) -> Verdict<Value
         namespace: namespace.to_owned(),
         action,
     };
-    server.expect(call.request().expect("a route")).await
+    server.expect(call.request(false).expect("a route")).await
 }
 
 impl Simulation {

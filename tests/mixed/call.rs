@@ -194,8 +194,8 @@ impl Action {
 }
 
 impl Call {
-    /// The HTTP request; `None` for the calls that only the engine has.
-    pub(super) fn request(&self) -> Option<Request> {
+    /// The HTTP request; `None` for the calls that only the engine has. Upserts get a vector if `has_vectors`.
+    pub(super) fn request(&self, has_vectors: bool) -> Option<Request> {
         let name = &self.namespace;
         let post = |path: &str, body: Value| {
             Request::new("POST", format!("/v1/namespaces/{name}/{path}"), &body)
@@ -207,12 +207,12 @@ impl Call {
         };
         Some(match &self.action {
             Action::Write { route, edits, .. } => match route {
-                Route::Rows => write(name, rows_body(edits)),
-                Route::Batch => post("batch", batch_body(edits)),
+                Route::Rows => write(name, rows_body(edits, has_vectors)),
+                Route::Batch => post("batch", batch_body(edits, has_vectors)),
                 Route::Bulk { receipt } => Request {
-                    body: ndjson(edits),
+                    body: ndjson(edits, has_vectors),
                     idempotency_key: Some(*receipt),
-                    ..post("bulk?format=ndjson", Value::Null)
+                    ..post(bulk_path(has_vectors), Value::Null)
                 },
                 Route::Segment => return None,
             },
@@ -285,23 +285,60 @@ fn object(id: Option<u64>, edit: &Edit) -> Value {
     Value::Object(object)
 }
 
-fn rows_body(edits: &[(u64, Edit)]) -> Value {
+/// The vector of a document.
+pub(super) fn vector_of(id: u64) -> [f64; 2] {
+    [id as f64 + 0.5, (id * id % 5) as f64]
+}
+
+fn with_vector(mut upsert: Value, id: u64, has_vectors: bool) -> Value {
+    if has_vectors {
+        upsert["vector"] = json!(vector_of(id));
+    }
+    upsert
+}
+
+fn with_metric(mut body: Value, edits: &[(u64, Edit)], has_vectors: bool) -> Value {
+    if has_vectors
+        && edits
+            .iter()
+            .any(|(_, edit)| matches!(edit, Edit::Upsert(_)))
+    {
+        body["distance_metric"] = json!("euclidean_squared");
+    }
+    body
+}
+
+fn bulk_path(has_vectors: bool) -> &'static str {
+    if has_vectors {
+        "bulk?format=ndjson&distance_metric=euclidean_squared"
+    } else {
+        "bulk?format=ndjson"
+    }
+}
+
+fn rows_body(edits: &[(u64, Edit)], has_vectors: bool) -> Value {
     let mut body: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for (id, edit) in edits {
         let (field, item) = match edit {
-            Edit::Upsert(_) => ("upsert_rows", object(Some(*id), edit)),
+            Edit::Upsert(_) => (
+                "upsert_rows",
+                with_vector(object(Some(*id), edit), *id, has_vectors),
+            ),
             Edit::Patch(_) => ("patch_rows", object(Some(*id), edit)),
             Edit::Delete => ("deletes", json!(id)),
             Edit::SoftDelete | Edit::Restore => panic!("only a batch has {edit:?}"),
         };
         body.entry(field).or_default().push(item);
     }
-    json!(body)
+    with_metric(json!(body), edits, has_vectors)
 }
 
-fn batch_body(edits: &[(u64, Edit)]) -> Value {
+fn batch_body(edits: &[(u64, Edit)], has_vectors: bool) -> Value {
     let operation = |(id, edit): &(u64, Edit)| match edit {
-        Edit::Upsert(_) => json!({"op": "upsert", "id": id, "metadata": object(None, edit)}),
+        Edit::Upsert(_) => {
+            let upsert = json!({"op": "upsert", "id": id, "metadata": object(None, edit)});
+            with_vector(upsert, *id, has_vectors)
+        }
         Edit::Patch(_) => {
             json!({"op": "update_metadata", "id": id, "metadata": object(None, edit)})
         }
@@ -309,10 +346,13 @@ fn batch_body(edits: &[(u64, Edit)]) -> Value {
         Edit::SoftDelete => json!({"op": "soft_delete", "id": id}),
         Edit::Restore => json!({"op": "restore", "id": id}),
     };
-    json!({"operations": edits.iter().map(operation).collect::<Value>()})
+    let body = json!({"operations": edits.iter().map(operation).collect::<Value>()});
+    with_metric(body, edits, has_vectors)
 }
 
-fn ndjson(edits: &[(u64, Edit)]) -> String {
-    let lines = edits.iter().map(|(id, edit)| object(Some(*id), edit));
+fn ndjson(edits: &[(u64, Edit)], has_vectors: bool) -> String {
+    let lines = edits
+        .iter()
+        .map(|(id, edit)| with_vector(object(Some(*id), edit), *id, has_vectors));
     lines.map(|line| line.to_string() + "\n").collect()
 }

@@ -6,7 +6,7 @@
 //! the state afterwards, by a reference model that shares no code with the engine.
 //!
 //! Read `round.rs` first. `draw/` has the workload, `model/` the expected results, `judge.rs` the search for an order,
-//! `feeds.rs` the consumers of change feeds, and `audit.rs` the restores of every snapshot and backup.
+//! `feeds.rs` the consumers of change feeds, `vectors.rs` the vector searches, and `audit.rs` the restores of every snapshot and backup.
 //!
 //! `ELACSYM_TEST_SEEDS`, `ELACSYM_TEST_SEED` and `ELACSYM_TEST_SIM` select seeds as in `tests/sim`.
 
@@ -19,6 +19,7 @@ mod model;
 mod observe;
 mod round;
 mod server;
+mod vectors;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 33] = [
+const EVENTS: [&str; 34] = [
     "write",
     "batch",
     "bulk load",
@@ -90,6 +91,7 @@ const EVENTS: [&str; 33] = [
     "stall",
     "slow writes",
     "feed filtered by its consumer",
+    "vector index searched",
 ];
 
 /// A violation, or the failure of a request on a calm network.
@@ -99,6 +101,8 @@ struct Simulation {
     world: Arc<World>,
     store: Arc<Store>,
     options: NodeOptions,
+    /// Whether documents have vectors, and so namespaces get vector indexes.
+    has_vectors: bool,
     /// The first may be killed, and is then replaced.
     servers: [Server; 2],
     workload: Workload,
@@ -172,6 +176,7 @@ fn simulate(seed: u64, keep_trace: bool) -> Outcome {
             world: Arc::clone(&world),
             store,
             options,
+            has_vectors: seed % 4 == 3,
             round: 0,
             possible: vec![Model::default()],
             secrets: Mutex::default(),

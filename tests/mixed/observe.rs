@@ -129,6 +129,9 @@ impl Simulation {
                 continue;
             };
             marks.push((name.clone(), seq));
+            if self.has_vectors && !documents.is_empty() {
+                self.search(server, name, &documents).await?;
+            }
             let has_dropped = !get("schema").await?[DROPPED].is_null();
             found
                 .namespaces

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use elacsym::engine::BulkLoad;
 use elacsym::runtime::clock::sleep_ms;
-use elacsym::types::NamespaceName;
 use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::{DistanceMetric, NamespaceName};
 use harness::trap::Trap;
 
-use super::call::{Action, Call, Edit, Key, Route};
+use super::call::{Action, Call, Edit, Key, Route, vector_of};
 use super::draw::{Client, Fault, Plan};
 use super::judge::{self, Event};
 use super::model::{Model, Moment};
@@ -156,13 +156,14 @@ impl Simulation {
     async fn send(&self, server: &Server, call: &Call, load: &mut Option<BulkLoad>) -> Response {
         let engine = &server.node.engine;
         let name = NamespaceName::parse(&call.namespace).expect("a name");
-        let Some(request) = call.request() else {
+        let Some(request) = call.request(self.has_vectors) else {
             let Action::Write { key, edits, .. } = &call.action else {
                 return Response::of_engine(engine.collect(&name, false).await);
             };
             let load = load.get_or_insert_with(|| BulkLoad::new(engine, &name));
             let loaded = async {
-                load.write(&Arc::new(batch_of(key, edits)), None).await?;
+                load.write(&Arc::new(batch_of(key, edits, self.has_vectors)), None)
+                    .await?;
                 if load.is_buffering() {
                     self.world.count("bulk load of a segment");
                 }
@@ -211,22 +212,28 @@ impl Simulation {
     }
 }
 
-fn batch_of(key: &Key, edits: &[(u64, Edit)]) -> WriteBatch {
+fn batch_of(key: &Key, edits: &[(u64, Edit)], has_vectors: bool) -> WriteBatch {
     let document = |(id, edit): &(u64, Edit)| {
         let Edit::Upsert(fields) = edit else {
             panic!("a load has only upserts: {edit:?}");
+        };
+        let vector = RawValue::Numbers {
+            values: vector_of(*id).to_vec(),
+            integers: false,
         };
         Document {
             id: RawValue::Uint(*id),
             attributes: fields
                 .iter()
                 .map(|(name, value)| ((*name).into(), RawValue::Int(*value)))
+                .chain(has_vectors.then(|| ("vector".into(), vector)))
                 .collect(),
         }
     };
     WriteBatch {
         upserts: edits.iter().map(document).collect(),
         has_upserts: true,
+        distance_metric: has_vectors.then_some(DistanceMetric::EuclideanSquared),
         author: Some(key.name.into()),
         ..WriteBatch::default()
     }

@@ -83,6 +83,8 @@ impl Server {
             // The second batch of a bulk load becomes a segment.
             options.bulk_bytes = 48;
             options.expiry_grace_ms = 0;
+            options.vector_index.min_rows = 2;
+            options.vector_index.quiet_ms = 50;
             options.write_limits = WriteLimits::default();
         };
         let node = Node::start_with(world, store, options, None, label, adjust);

@@ -79,6 +79,45 @@ fn files_of(checkpoint: &Checkpoint) -> Files {
         .collect()
 }
 
+/// Applies an entry as the next slot. Returns whether it had an effect.
+pub fn apply_next(state: &mut State, entry: &Entry) -> bool {
+    let header = SlotHeader {
+        seq: state.seq.next(),
+        slot: state.next_slot(),
+        nonce: Nonce(0),
+        written_at: Timestamp(0),
+        body_bytes: 1,
+        link: None,
+    };
+    state.apply(&header, entry).expect("in place") == ApplyOutcome::Effective
+}
+
+/// A segment of one row in one file.
+pub fn one_row_segment(claim: WalSeq, file: ObjectRef) -> Segment {
+    Segment {
+        id: SegmentId { claim, n: 0 },
+        parquet: file.clone(),
+        index: file,
+        footer: FooterRef {
+            offset: 0,
+            bytes: 1,
+            hash: 0,
+            lead: 0,
+        },
+        rows: 1,
+        logical_bytes: 1,
+        stats: Stats {
+            id_min: Bound::Uint(1),
+            id_max: Bound::Uint(1),
+            attributes: Vec::new(),
+        },
+        unindexed: Vec::new(),
+        texts: None,
+        vector_indexes: Vec::new(),
+        deletions: Deletions::default(),
+    }
+}
+
 impl World {
     fn new(actors: &[Actor]) -> Self {
         let mut world = Self {
@@ -110,16 +149,7 @@ impl World {
     }
 
     fn append(&mut self, entry: &Entry) -> bool {
-        let state = &mut self.source;
-        let header = SlotHeader {
-            seq: state.seq.next(),
-            slot: state.next_slot(),
-            nonce: Nonce(0),
-            written_at: Timestamp(0),
-            body_bytes: 1,
-            link: None,
-        };
-        state.apply(&header, entry).expect("in place") == ApplyOutcome::Effective
+        apply_next(&mut self.source, entry)
     }
 
     /// Claims, and uploads a segment of one file.
@@ -131,30 +161,7 @@ impl World {
             hash: 0,
         };
         self.files.insert(file.path.clone());
-        let segment = Segment {
-            id: SegmentId {
-                claim: self.source.seq,
-                n: 0,
-            },
-            parquet: file.clone(),
-            index: file,
-            footer: FooterRef {
-                offset: 0,
-                bytes: 1,
-                hash: 0,
-                lead: 0,
-            },
-            rows: 1,
-            logical_bytes: 1,
-            stats: Stats {
-                id_min: Bound::Uint(1),
-                id_max: Bound::Uint(1),
-                attributes: Vec::new(),
-            },
-            unindexed: Vec::new(),
-            texts: None,
-            deletions: Deletions::default(),
-        };
+        let segment = one_row_segment(self.source.seq, file);
         (self.source.seq, segment)
     }
 

@@ -3,8 +3,8 @@
 //!
 //! Every scenario must be safe as it is, and every mutation must be caught. `ELACSYM_TEST_MODEL=full` explores
 //! up to five million states of each scenario, `long` 300,000, and the default 100,000. Read `world.rs` first, then
-//! `node.rs`, `system.rs` (with a file for each phase of an operation) and `scenario.rs`. `garbage/`, `names/`, `branches.rs` and
-//! `backups.rs` are configurations of their own.
+//! `node.rs`, `system.rs` (with a file for each phase of an operation) and `scenario.rs`. `garbage/`, `names/`, `branches.rs`,
+//! `backups.rs` and `vector_index.rs` are configurations of their own.
 
 // The bounds come from the environment, and the table shows how long each exploration took.
 #![allow(clippy::disallowed_methods)]
@@ -23,6 +23,7 @@ mod open;
 mod probe;
 mod scenario;
 mod system;
+mod vector_index;
 mod world;
 
 use std::fmt::Debug;

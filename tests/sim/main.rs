@@ -3,7 +3,8 @@
 //!
 //! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a slice,
 //! `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client/` has the workload, `laws.rs` and `linear.rs`
-//! the invariants, and `tests/harness` the nodes and faults. `names/`, `branches/` and `tests/mixed` are separate simulations.
+//! the invariants, and `tests/harness` the nodes and faults. `names/`, `branches/`, `vectors.rs` and `tests/mixed` are separate
+//! simulations.
 
 #![allow(missing_docs, unreachable_pub)]
 
@@ -22,6 +23,7 @@ mod past;
 mod register;
 mod run;
 mod shape;
+mod vectors;
 
 use harness::seeds::{SeedCounts, run_seeds};
 use harness::store::StoreDefect;
@@ -37,6 +39,10 @@ const NAME_SEEDS: SeedCounts = SeedCounts {
 };
 const BRANCH_SEEDS: SeedCounts = SeedCounts {
     default: 40,
+    full: 100,
+};
+const VECTOR_SEEDS: SeedCounts = SeedCounts {
+    default: 16,
     full: 100,
 };
 /// Seeds within which a broken store must be detected.
@@ -129,6 +135,22 @@ fn branches_snapshots_and_backups_survive_a_kill_at_every_step() {
         BRANCH_SEEDS,
         &steps,
         branches::simulate,
+    );
+}
+
+#[test]
+fn vector_searches_match_the_model_beside_index_builds_and_kills() {
+    let counts = run_seeds(
+        "sim",
+        "vector_searches",
+        VECTOR_SEEDS,
+        &vectors::EVENTS,
+        vectors::simulate,
+    );
+    let (n_rows, n_nearest) = (counts[vectors::ROW], counts[vectors::NEAREST_ROW]);
+    assert!(
+        n_nearest * 10 >= n_rows * 9,
+        "only {n_nearest} of {n_rows} rows are among the nearest"
     );
 }
 

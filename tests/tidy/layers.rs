@@ -39,8 +39,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("db",               "CORE IO engine background node"),
     // All its files are tests, which may import any lower layer.
     ("tests",            ""),
-    // Service. `wire` needs `runtime` for the memory meter, and `text` for highlights.
-    ("files",            "BASE rows"),
+    // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, and `text` for highlights.
+    ("files",            "BASE rows format"),
     ("access",           "BASE config runtime store filter format"),
     ("tenancy",          "BASE config runtime store query format engine access"),
     ("wire",             "BASE config runtime text filter query format engine files access tenancy"),

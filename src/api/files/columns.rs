@@ -9,6 +9,7 @@ use arrow_schema::DataType;
 use super::arrays::values;
 use super::{Names, Piece, excerpt};
 use crate::error::{Error, Result};
+use crate::format::segment::restore_unsigned;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, ScalarType};
 
@@ -64,6 +65,7 @@ impl Columns {
         };
         self.rows += batch.num_rows() as u64;
         for (at, column) in batch.columns().iter().enumerate() {
+            let column = &restore_unsigned(column, fields.field(at));
             if Some(at) == ids {
                 let values =
                     values(column).map_err(|kind| unsupported_type_error(names[at], &kind))?;

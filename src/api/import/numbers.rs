@@ -103,6 +103,6 @@ fn is_same_document(
         distance_metric: schema.metric,
         ..WriteBatch::default()
     };
-    bind(schema, &batch, now)
+    bind(schema, &batch, now, schema.level())
         .is_ok_and(|bound| has_attributes(&bound.schema, &bound.rows, &stored_row.attributes))
 }

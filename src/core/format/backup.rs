@@ -53,7 +53,7 @@ impl Record for BackupManifest {
     const KIND: ObjectKind = ObjectKind::BackupManifest;
 
     fn level(&self) -> u16 {
-        checkpoint::LEVEL
+        self.checkpoint.level()
     }
 }
 

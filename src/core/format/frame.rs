@@ -12,7 +12,7 @@ pub const MAGIC: [u8; 8] = *b"ELACSYM\0";
 /// The base format level, readable by every version.
 pub const LEVEL: u16 = 1;
 /// The newest supported format level, written only for objects that require it.
-pub const NEWEST_LEVEL: u16 = 5;
+pub const NEWEST_LEVEL: u16 = 6;
 /// Bytes before the payload.
 pub const HEADER_BYTES: usize = 64;
 /// Offset of the header's reserved bytes, which extend to the checksum.
@@ -42,7 +42,7 @@ pub enum ObjectKind {
     Dirty = 8,
     /// A quarantine marker.
     Marker = 9,
-    /// Clusters of joined segments.
+    /// Clusters of joined segments, which are no longer written or read.
     Joined = 10,
     /// The files that a branch needs of its source.
     Pin = 11,
@@ -58,6 +58,10 @@ pub enum ObjectKind {
     Usage = 16,
     /// The namespaces that a key or a token's subject has created.
     Creator = 17,
+    /// The directory of a vector index.
+    VectorDirectory = 18,
+    /// The map from the row numbers of a vector index to the rows of a segment.
+    RowMap = 19,
 }
 
 /// Wraps a payload of level 1.

@@ -12,7 +12,6 @@ pub mod deletions;
 pub mod dirty;
 mod effects;
 pub mod frame;
-pub mod joined;
 mod json;
 pub mod manifest;
 pub mod path;
@@ -20,6 +19,7 @@ pub mod record;
 pub mod references;
 pub mod segment;
 pub mod usage;
+pub mod vector_index;
 pub mod wal;
 
 pub use effects::Effects;

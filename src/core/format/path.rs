@@ -64,7 +64,7 @@ pub enum KeyKind {
     Head,
     /// The documents of a segment.
     Documents,
-    /// The index file of a segment.
+    /// The index file of a segment, or a file of a vector index.
     Index,
     /// A deletion bitmap.
     Deletions,
@@ -96,7 +96,7 @@ pub fn kind_of(key: &str) -> KeyKind {
         Some(("wal", _)) => KeyKind::Slot,
         Some(("manifest", _)) => KeyKind::Manifest,
         Some(("seg", file)) if file.ends_with(".parquet") => KeyKind::Documents,
-        Some(("seg", file)) if file.ends_with(".idx") => KeyKind::Index,
+        Some(("seg", file)) if file.ends_with(".idx") || file.ends_with(".vix") => KeyKind::Index,
         Some(("dv", _)) => KeyKind::Deletions,
         _ => KeyKind::Other,
     }
@@ -249,23 +249,25 @@ pub fn head(id: NamespaceId) -> String {
     format!("ns/{id}/head")
 }
 
-/// Prefix of the joined clusters of all vector attributes.
+/// Prefix of the joined clusters that earlier versions wrote.
 pub fn joined_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/joined/")
 }
 
-/// The advisory joined clusters of a vector attribute.
+/// The advisory joined clusters of a vector attribute, which earlier versions wrote.
 pub fn joined(id: NamespaceId, attribute: AttrId) -> String {
     format!("{}{:010}", joined_prefix(id), attribute.0)
 }
 
-/// The two files of a segment.
+/// The kinds of files under `seg/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SegmentFile {
     /// The documents.
     Parquet,
     /// The indexes derived from the documents.
     Index,
+    /// A directory, leaves or row map of a vector index.
+    VectorIndex,
 }
 
 impl SegmentFile {
@@ -273,6 +275,7 @@ impl SegmentFile {
         match self {
             Self::Parquet => "parquet",
             Self::Index => "idx",
+            Self::VectorIndex => "vix",
         }
     }
 }
@@ -304,10 +307,14 @@ pub fn parse_segment_file(id: NamespaceId, key: &str) -> Result<(WalSeq, u32, Se
         .strip_prefix(&segment_prefix(id))
         .and_then(|rest| rest.rsplit_once('.'))
         .ok_or_else(invalid_key)?;
-    let file = [SegmentFile::Parquet, SegmentFile::Index]
-        .into_iter()
-        .find(|file| file.suffix() == suffix)
-        .ok_or_else(invalid_key)?;
+    let file = [
+        SegmentFile::Parquet,
+        SegmentFile::Index,
+        SegmentFile::VectorIndex,
+    ]
+    .into_iter()
+    .find(|file| file.suffix() == suffix)
+    .ok_or_else(invalid_key)?;
     let (claim, n) = parse_pair(stem).ok_or_else(invalid_key)?;
     if segment_file(id, claim, n, file) != key {
         return Err(invalid_key());
@@ -460,7 +467,11 @@ mod tests {
     #[test]
     fn segment_file_parses_back() {
         for (claim, n) in [(0, 0), (7, 3), (u64::MAX, u32::MAX)] {
-            for file in [SegmentFile::Parquet, SegmentFile::Index] {
+            for file in [
+                SegmentFile::Parquet,
+                SegmentFile::Index,
+                SegmentFile::VectorIndex,
+            ] {
                 let key = segment_file(id(), WalSeq(claim), n, file);
                 assert!(key.starts_with(&segment_prefix(id())));
                 let parsed = parse_segment_file(id(), &key);

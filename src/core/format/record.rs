@@ -11,7 +11,7 @@ use super::json;
 use super::path::KeyKind;
 use crate::error::Result;
 use crate::lsm::entry::Id16;
-use crate::lsm::{State, checkpoint};
+use crate::lsm::{State, checkpoint, vector_index};
 use crate::types::{NamespaceId, Timestamp};
 
 /// `STORE`: the identity of the bucket.
@@ -179,7 +179,9 @@ impl Record for State {
             (None, Some(_)) => 2,
             (None, None) => 1,
         };
-        self.schema.level().max(log_level)
+        let segments = self.segments.iter().map(|segment| &**segment);
+        let index_level = vector_index::required_level(segments);
+        self.schema.level().max(log_level).max(index_level)
     }
 }
 

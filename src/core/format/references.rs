@@ -24,6 +24,8 @@ pub struct References {
     /// Also keyed by index file, because an index may have been rebuilt.
     segments: BTreeMap<(SegmentId, String), (Segment, String)>,
     bitmaps: BTreeMap<(SegmentId, u32), Bitmap>,
+    /// The files of vector indexes by key, each with the first object to reference it.
+    vector_index_files: BTreeMap<String, (ObjectRef, String)>,
     paths: BTreeSet<String>,
 }
 
@@ -60,8 +62,15 @@ impl References {
                 segment.id
             ))
         };
+        for file in segment.vector_index_files() {
+            if self.paths.insert(file.path.clone()) {
+                let reference = (file.clone(), named_by.to_owned());
+                self.vector_index_files.insert(file.path.clone(), reference);
+            }
+        }
         let without_deletions = Segment {
             deletions: Deletions::default(),
+            vector_indexes: Vec::new(),
             ..segment.clone()
         };
         let from_segment = (segment.id, String::new())..;
@@ -108,12 +117,19 @@ impl References {
         self.paths.extend(keys);
     }
 
-    /// Lists each segment, without deletions, once per index file, with the first object to reference it. Entries of the same
+    /// Lists each segment, without deletions and vector indexes, once per index file, with the first object to reference it. Entries of the same
     /// segment are adjacent.
     pub fn segments(&self) -> impl Iterator<Item = (&Segment, &str)> {
         self.segments
             .values()
             .map(|(segment, named_by)| (segment, named_by.as_str()))
+    }
+
+    /// Lists the files of vector indexes, each with the first object to reference it.
+    pub fn vector_index_files(&self) -> impl Iterator<Item = (&ObjectRef, &str)> {
+        self.vector_index_files
+            .values()
+            .map(|(file, named_by)| (file, named_by.as_str()))
     }
 
     /// All generations of deletions.
@@ -205,6 +221,7 @@ mod tests {
             },
             unindexed: Vec::new(),
             texts: None,
+            vector_indexes: Vec::new(),
             deletions: Deletions::default(),
         }
     }

@@ -388,17 +388,19 @@ fn kind_number(entry: &Entry) -> u16 {
         Entry::Fork { .. } => 19,
         Entry::Snapshots { .. } => 20,
         Entry::Restore { .. } => 21,
+        Entry::VectorIndex { .. } => 22,
+        Entry::DropVectorIndex { .. } => 23,
     }
 }
 
 fn check_kind(key: &str, kind: u16) -> Result<()> {
-    if matches!(kind, 1..=15 | 17..=21) {
+    if matches!(kind, 1..=15 | 17..=23) {
         return Ok(());
     }
     Err(unknown_format(
         key,
         "entry kind",
-        "1 to 15 or 17 to 21",
+        "1 to 15 or 17 to 23",
         kind,
     ))
 }

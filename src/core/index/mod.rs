@@ -24,6 +24,7 @@ mod rule;
 mod scan;
 mod select;
 mod sieve;
+mod sorted;
 mod sparse;
 mod term;
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub use ordinals::OrdinalLookup;
 pub use pages::{Pages, Work};
 pub use scan::{ColumnScan, Rows};
 pub use select::{IndexCoverage, Lookup, Selection, Sources, split};
+pub use sorted::{ColumnRead, ColumnValues, NumberRange, RangeFilter, SortedColumn, split_ranges};
 pub use sparse::{ScoredRow, SparseDraft, SparseIndex, SparseTop, build_sparse, verify_sparse};
 pub use term::value_of_number;
 pub use text::{

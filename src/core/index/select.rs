@@ -71,7 +71,7 @@ pub fn split(
     (conjunction(indexed_filters), conjunction(residual))
 }
 
-fn conjunction(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
+pub(super) fn conjunction(mut parts: Vec<BoundFilter>) -> Option<BoundFilter> {
     match parts.len() {
         0 => None,
         1 => parts.pop(),

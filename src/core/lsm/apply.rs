@@ -1,4 +1,4 @@
-//! State transitions: the effect of each log entry on a state. See also `merge.rs` and `checkpoint.rs`.
+//! State transitions: the effect of each log entry on a state. See also `merge.rs`, `vector_index.rs` and `checkpoint.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -98,6 +98,8 @@ impl State {
                 outputs,
             } => self.apply_compact(*claim, inputs, outputs),
             Entry::IndexBuild { claim, built } => self.apply_build(*claim, built),
+            Entry::VectorIndex { claim, built } => self.apply_vector_index(*claim, built),
+            Entry::DropVectorIndex { directory } => self.apply_drop_vector_index(directory),
             Entry::Schema { schema, .. } => self.apply_schema(Some(schema)),
             Entry::Configure { settings, .. } => self.apply_configure(settings),
             Entry::Pin { id, at, owner } => self.apply_pin(header, *id, *at, owner),

@@ -11,6 +11,7 @@ use super::entry::ClaimKind;
 use super::segment::{BitmapLocation, Segment, SegmentId};
 use super::settings;
 use super::state::{ApplyOutcome, Lifecycle, State};
+use super::vector_index::{self, distinct_objects, remove_indexes};
 use crate::types::{NamespaceId, NamespaceSchema, ObjectRef, Timestamp, WalSeq};
 
 /// The format level that introduced forks, snapshots, restores and pin objects.
@@ -59,9 +60,9 @@ impl Checkpoint {
         claims.fold(self.seq, WalSeq::max)
     }
 
-    /// All objects that it references.
+    /// All objects that it references, each once.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
-        self.segments.iter().flat_map(|segment| segment.objects())
+        distinct_objects(&self.segments)
     }
 
     /// The number of documents, hidden ones included.
@@ -77,10 +78,25 @@ impl Checkpoint {
         self.objects().map(|object| object.bytes).sum()
     }
 
-    /// Returns the checkpoint with each object under the key that `new_key` gives it.
+    /// The format level that a reader must support.
+    pub fn level(&self) -> u16 {
+        let segments = self.segments.iter().map(Arc::as_ref);
+        LEVEL
+            .max(self.schema.level())
+            .max(vector_index::required_level(segments))
+    }
+
+    /// Returns the checkpoint without vector indexes, as copies and backups take it. Their destination builds its own.
+    #[must_use]
+    pub fn without_vector_indexes(mut self) -> Self {
+        remove_indexes(&mut self.segments, |_| true);
+        self
+    }
+
+    /// Returns the checkpoint without vector indexes, and with each other object under the key that `new_key` gives it.
     #[must_use]
     pub fn relocated(&self, mut new_key: impl FnMut(&ObjectRef) -> String) -> Self {
-        let mut checkpoint = self.clone();
+        let mut checkpoint = self.clone().without_vector_indexes();
         for segment in checkpoint.segments.iter_mut().map(Arc::make_mut) {
             segment.parquet.path = new_key(&segment.parquet);
             segment.index.path = new_key(&segment.index);

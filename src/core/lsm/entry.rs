@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::checkpoint::{self, Checkpoint, Parent, RestoreSource, Snapshot};
 use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
 use super::types::{Link, MergeInput, Rotation};
+use super::vector_index::{self, BuiltVectorIndex};
 use crate::types::sequence::hex16;
 use crate::types::{NamespaceSchema, Nonce, SlotName, Timestamp, WalSeq};
 
@@ -91,7 +92,7 @@ pub enum ClaimKind {
     Write,
     /// To give one segment a new index file.
     IndexBuild,
-    /// To merge segments or purge deleted rows.
+    /// To merge segments, purge their deleted rows, or build a vector index over them.
     Compact,
 }
 
@@ -154,6 +155,18 @@ pub enum Entry {
         claim: WalSeq,
         /// The new file and the one it replaces.
         built: Box<IndexUpdate>,
+    },
+    /// Adds a vector index to segments.
+    VectorIndex {
+        /// Sequence of the claim, which names the segments.
+        claim: WalSeq,
+        /// The new index and those it replaces.
+        built: BuiltVectorIndex,
+    },
+    /// Removes a vector index from all segments.
+    DropVectorIndex {
+        /// The key of its directory.
+        directory: String,
     },
     /// Changes only the schema.
     Schema {
@@ -260,7 +273,15 @@ impl Entry {
             }
             Self::Write(write) if !write.authors.is_empty() => Link::LEVEL,
             Self::Undrop { record: Some(_) } => 2,
-            Self::Fork { .. } | Self::Snapshots { .. } | Self::Restore { .. } => checkpoint::LEVEL,
+            // Lost slots with the schemas of earlier levels were written at level 1.
+            Self::Lost {
+                schema: Some(schema),
+                ..
+            } if schema.level() >= NamespaceSchema::OPTIONAL_VECTORS_LEVEL => schema.level(),
+            Self::Fork { checkpoint, .. } | Self::Restore { checkpoint, .. } => checkpoint.level(),
+            Self::Snapshots { .. } => checkpoint::LEVEL,
+            Self::Compact { outputs, .. } => vector_index::required_level(outputs.iter()),
+            Self::VectorIndex { .. } | Self::DropVectorIndex { .. } => vector_index::LEVEL,
             Self::SetLevel { level } if *level >= checkpoint::LEVEL.into() => checkpoint::LEVEL,
             _ => 1,
         }
@@ -290,6 +311,8 @@ impl Entry {
             | Self::Flush { .. }
             | Self::Compact { .. }
             | Self::IndexBuild { .. }
+            | Self::VectorIndex { .. }
+            | Self::DropVectorIndex { .. }
             | Self::Pin { .. }
             | Self::Unpin { .. }
             | Self::Truncate { .. }

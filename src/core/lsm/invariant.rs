@@ -82,6 +82,13 @@ const RULES: &[Rule] = &[
         },
     },
     Rule {
+        name: "vector indexes cover no more rows than a segment has",
+        holds: |state| {
+            let mut segments = state.segments.iter();
+            segments.all(|segment| segment.has_consistent_vector_indexes())
+        },
+    },
+    Rule {
         name: "merge claims name disjoint sets of live segments",
         holds: |state| {
             let compaction_claims = state

@@ -87,9 +87,13 @@ impl State {
         if rows_in != rows_out {
             return ApplyOutcome::NoOp("the outputs do not have the rows of the inputs");
         }
+        let outputs: Vec<Arc<Segment>> = outputs
+            .iter()
+            .map(|output| Arc::new(self.without_removed_indexes(output)))
+            .collect();
         let is_kept = |id: SegmentId| inputs.iter().all(|input| input.segment != id);
         self.segments.retain(|segment| is_kept(segment.id));
-        self.segments.extend(outputs.iter().cloned().map(Arc::new));
+        self.segments.extend(outputs);
         self.segments.sort_unstable_by_key(|segment| segment.id);
         self.end_claim(claim);
         ApplyOutcome::Effective

@@ -27,6 +27,8 @@ pub mod tail;
 mod tests;
 pub mod truncate;
 mod types;
+pub mod vector_index;
+pub mod vector_policy;
 mod weight;
 
 pub use advance::{Advance, AdvanceEvent, AdvanceStep};
@@ -36,7 +38,10 @@ pub use entry::{Entry, SlotHeader};
 pub use pick::{Job, Policy};
 pub use probe::{Probe, ProbeEvent, ProbeStep};
 pub use proof::Proof;
-pub use segment::{BitmapLocation, DeletionUpdate, Deletions, IndexUpdate, Segment, SegmentId};
+pub use segment::{
+    BitmapLocation, DeletionUpdate, Deletions, IndexUpdate, IndexedRows, RowNumbers, Segment,
+    SegmentId, VectorIndex,
+};
 pub use state::{Anchor, ApplyOutcome, State};
 pub use tail::{Chunk, Tail, TailLookup, TailView, TouchedIds};
 pub use types::{Link, MergeInput, Rotation};

@@ -1,4 +1,6 @@
-//! Metadata of live segments: their files and deleted rows.
+//! Metadata of live segments: their files, deleted rows and vector indexes.
+
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +34,9 @@ pub struct Segment {
     /// Deleted rows.
     #[serde(default, skip_serializing_if = "Deletions::is_none")]
     pub deletions: Deletions,
+    /// The vector indexes that cover its rows. Those of one attribute cover different rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vector_indexes: Vec<IndexedRows>,
 }
 
 impl Segment {
@@ -40,14 +45,84 @@ impl Segment {
         self.rows.saturating_sub(self.deletions.rows)
     }
 
-    /// The segment's files, including its deletion bitmap if stored separately.
+    /// All files that the segment refers to, including those of its vector indexes.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.own_files().chain(self.vector_index_files())
+    }
+
+    /// The files of its vector indexes, which other segments may share.
+    pub fn vector_index_files(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.vector_indexes.iter().flat_map(IndexedRows::files)
+    }
+
+    /// The documents, the index file, and the deletion bitmap if stored separately.
+    pub(super) fn own_files(&self) -> impl Iterator<Item = &ObjectRef> {
         let deletions = match &self.deletions.bitmap {
             BitmapLocation::Stored(object) => Some(object),
             BitmapLocation::Empty | BitmapLocation::Inline(_) => None,
         };
         [&self.parquet, &self.index].into_iter().chain(deletions)
     }
+}
+
+/// A leaf index over the vectors of one or more segments.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VectorIndex {
+    /// The vector attribute.
+    pub attribute: AttrId,
+    /// The index numbers its rows from 0 to below this.
+    pub numbers: u32,
+    /// Rows that were live when it was built.
+    pub live_rows: u64,
+    /// The directory file.
+    pub directory: ObjectRef,
+    /// The files of leaves, in order.
+    pub leaves: Vec<ObjectRef>,
+}
+
+impl VectorIndex {
+    /// The key of the directory, which identifies the index.
+    pub fn key(&self) -> &str {
+        &self.directory.path
+    }
+}
+
+/// The rows of a segment that a vector index covers. It holds an entry for each that is live and has a vector.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IndexedRows {
+    /// The index.
+    pub index: Arc<VectorIndex>,
+    /// Number of covered rows, deleted ones included; at least one.
+    pub rows: u64,
+    /// Their numbers in the index.
+    pub numbering: RowNumbers,
+}
+
+impl IndexedRows {
+    /// The files of the index, and the row map if there is one.
+    pub fn files(&self) -> impl Iterator<Item = &ObjectRef> {
+        let row_map = match &self.numbering {
+            RowNumbers::From(_) => None,
+            RowNumbers::Mapped(file) => Some(file),
+        };
+        let index = &self.index;
+        [&index.directory]
+            .into_iter()
+            .chain(&index.leaves)
+            .chain(row_map)
+    }
+}
+
+/// The numbers that a vector index gives the rows of a segment.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RowNumbers {
+    /// All rows are covered, and numbered consecutively from this number.
+    From(u32),
+    /// A row map lists the covered rows and their numbers.
+    Mapped(ObjectRef),
 }
 
 /// The committed deletions of one segment: documents deleted or superseded up to `flushed_seq`.

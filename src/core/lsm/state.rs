@@ -10,6 +10,7 @@ use super::entry::{ClaimKind, Id16, KeyedRequest};
 use super::segment::{Segment, SegmentId};
 use super::settings;
 use super::types::Rotation;
+use super::vector_index::distinct_objects;
 use crate::types::settings::Settings;
 use crate::types::{NamespaceSchema, Nonce, ObjectRef, SlotHash, SlotName, Timestamp, WalSeq};
 
@@ -209,9 +210,9 @@ impl State {
         })
     }
 
-    /// All objects that the state references.
+    /// All objects that the state references, each once.
     pub fn objects(&self) -> impl Iterator<Item = &ObjectRef> {
-        self.segments.iter().flat_map(|segment| segment.objects())
+        distinct_objects(&self.segments)
     }
 
     /// The namespace settings.

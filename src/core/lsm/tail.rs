@@ -26,7 +26,8 @@ use crate::error::{Error, Result};
 use crate::rows;
 use crate::types::{Analysis, AttrId, DocId, IdRef, NamespaceSchema, WalSeq, limits};
 
-/// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, and large commits avoid a copy.
+/// Chunks with at least this many rows are not merged: scans gain nothing from larger ones, large commits avoid a copy, and
+/// their text indexes and vector codes last until the flush.
 const UNMERGED_CHUNK_ROWS_MIN: usize = limits::CHUNK_ROWS_MAX / 8;
 
 /// The `delete_seqs` value of a live row.
@@ -40,7 +41,7 @@ pub struct Chunk {
     insert_seqs: InsertSeqs,
     /// The delete sequence of each row; allocated on the first delete.
     delete_seqs: OnceLock<Box<[AtomicU64]>>,
-    derived: TextIndexCache,
+    derived: DerivedData,
 }
 
 /// The insert sequences of a chunk's rows.
@@ -51,17 +52,25 @@ enum InsertSeqs {
     PerRow(Box<[u64]>),
 }
 
-/// Text indexes of a chunk, built lazily by readers.
+/// Text indexes and vector codes of a chunk, built lazily by readers.
 #[derive(Default)]
-struct TextIndexCache {
+struct DerivedData {
     indexes: Mutex<BTreeMap<(AttrId, Analysis), Arc<dyn Any + Send + Sync>>>,
-    /// Total size of the indexes.
+    codes: Mutex<BTreeMap<AttrId, CodeSlot>>,
+    /// Total size of the indexes and codes.
     bytes: AtomicU64,
 }
 
-impl fmt::Debug for TextIndexCache {
+/// The codes of one vector attribute, and the searches that had to do without them.
+#[derive(Default)]
+struct CodeSlot {
+    n_searches: u64,
+    codes: Option<Arc<dyn Any + Send + Sync>>,
+}
+
+impl fmt::Debug for DerivedData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TextIndexCache").finish_non_exhaustive()
+        f.debug_struct("DerivedData").finish_non_exhaustive()
     }
 }
 
@@ -72,7 +81,7 @@ impl Chunk {
             rows,
             insert_seqs: InsertSeqs::Uniform(insert_seq.0),
             delete_seqs: OnceLock::new(),
-            derived: TextIndexCache::default(),
+            derived: DerivedData::default(),
         }
     }
 
@@ -110,6 +119,31 @@ impl Chunk {
         self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
         indexes.insert(key, Arc::clone(&new_index) as Arc<dyn Any + Send + Sync>);
         Ok(new_index)
+    }
+
+    /// The codes of a vector attribute, if a reader has made them.
+    pub fn codes<T: Any + Send + Sync>(&self, attr: AttrId) -> Option<Arc<T>> {
+        let codes = self.derived.codes.lock().get(&attr)?.codes.clone()?;
+        codes.downcast().ok()
+    }
+
+    /// Counts a search of a vector attribute without codes, and returns its number, from 1. No two callers get the same number, so
+    /// it can elect the one that makes the codes while the others go on.
+    pub fn count_search(&self, attr: AttrId) -> u64 {
+        let mut slots = self.derived.codes.lock();
+        let slot = slots.entry(attr).or_default();
+        slot.n_searches += 1;
+        slot.n_searches
+    }
+
+    /// Keeps the first codes made for a vector attribute. They are dropped with the chunk, and their `bytes` count as tail memory.
+    pub fn keep_codes<T: Any + Send + Sync>(&self, attr: AttrId, codes: T, bytes: u64) {
+        let mut slots = self.derived.codes.lock();
+        let slot = slots.entry(attr).or_default();
+        if slot.codes.is_none() {
+            slot.codes = Some(Arc::new(codes));
+            self.derived.bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
     }
 
     fn memory_bytes(&self) -> u64 {
@@ -187,7 +221,7 @@ impl Chunk {
                 rows.iter().map(|row| self.born_at(*row as usize)).collect(),
             ),
             delete_seqs: OnceLock::new(),
-            derived: TextIndexCache::default(),
+            derived: DerivedData::default(),
         }))
     }
 
@@ -209,7 +243,7 @@ impl Chunk {
             } else {
                 OnceLock::new()
             },
-            derived: TextIndexCache::default(),
+            derived: DerivedData::default(),
         })
     }
 }
@@ -463,7 +497,7 @@ impl Tail {
         !self.touched.is_empty()
     }
 
-    /// Memory usage in bytes: rows, per-row overhead, text indexes and the id index.
+    /// Memory usage in bytes: rows, per-row overhead, text indexes, vector codes and the id index.
     pub fn memory_bytes(&self) -> u64 {
         let index_bytes = |chunk: &Arc<Chunk>| chunk.derived.bytes.load(Ordering::Relaxed);
         let index_bytes: u64 = self.chunks.iter().map(index_bytes).sum();

@@ -150,6 +150,7 @@ pub(super) fn segment(claim: u64, n: u32) -> Segment {
         },
         unindexed: Vec::new(),
         texts: None,
+        vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     }
 }
@@ -328,6 +329,7 @@ fn index_build_replaces_the_index_of_its_segment_alone() {
         },
         unindexed: Vec::new(),
         texts: None,
+        vector_indexes: Vec::new(),
         deletions: state.segments[0].deletions.clone(),
         ..(*before[0]).clone()
     };

@@ -255,15 +255,14 @@ pub fn bind_vector(
 /// Builds the error hint on declaring a numeric list as a vector.
 fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
     let form = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
-    if schema.vectors().is_empty() {
-        format!(
-            ": to convert its lists to vectors, send a write with only \"schema\": {{{form}}} and a \"distance_metric\""
-        )
+    let metric = if schema.vectors().is_empty() {
+        " and a \"distance_metric\""
     } else {
-        format!(
-            ": cannot add a vector attribute to a namespace that already has one; declare {form} in the `schema` of a new namespace"
-        )
-    }
+        ""
+    };
+    format!(
+        ": to convert its lists to vectors, send a write with only \"schema\": {{{form}}}{metric}"
+    )
 }
 
 /// Returns the namespace's metric; a requested metric must match it.

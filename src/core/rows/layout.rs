@@ -92,8 +92,8 @@ pub fn attribute_type(kind: AttributeType) -> DataType {
     }
 }
 
-/// Returns the field of an attribute. Vectors are nullable too: rows written before a namespace had
-/// vectors carry none.
+/// Returns the field of an attribute. Vectors are nullable too: rows that are older than the attribute
+/// have none, and any row may lack an optional one.
 pub fn attribute_field(attribute: &AttributeSchema) -> Field {
     field_of(attribute.id, attribute_type(attribute.kind))
 }

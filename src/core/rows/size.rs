@@ -38,12 +38,16 @@ pub fn memory_bytes(batch: &RecordBatch) -> usize {
     bytes.sum()
 }
 
-/// The least that `rows` rows take as columns, without ids and vectors. A null takes as much as a value, or as its offset.
+/// The least that `rows` rows take as columns, without ids and required vectors. A null takes as much as a value, or as its
+/// offset.
 pub fn padded_bytes(schema: &NamespaceSchema, rows: usize) -> usize {
     let widths = schema
         .attributes
         .values()
         .map(|attribute| match attribute.kind {
+            AttributeType::Vector { dims, element } if attribute.optional => {
+                dims as usize * element.bytes()
+            }
             AttributeType::Vector { .. } | AttributeType::Scalar(ScalarType::Bool) => 0,
             AttributeType::Scalar(ScalarType::Uuid) => 16,
             AttributeType::Scalar(

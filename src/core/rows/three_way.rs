@@ -67,6 +67,7 @@ pub fn merge_schemas(
                     AttributeSchema {
                         id: our_attribute.id,
                         kind: our_attribute.kind,
+                        optional: our_attribute.optional,
                         ..shared.clone()
                     } == *our_attribute
                 });
@@ -81,6 +82,7 @@ pub fn merge_schemas(
                     AttributeSchema {
                         id: our_attribute.id,
                         kind,
+                        optional: our_attribute.optional,
                         ..options.clone()
                     },
                 );
@@ -193,7 +195,7 @@ pub fn check_document(
                 .get(name)
                 .is_some_and(|their_attribute| !their_attribute.filterable);
         let problem = match value {
-            None if attribute.kind.is_vector() => format!(
+            None if attribute.is_required() => format!(
                 "expected {}, found nothing: give the document its vector in the branch",
                 attribute.kind
             ),
@@ -246,7 +248,7 @@ fn add_attribute(
             attribute.kind,
         ));
     }
-    if attribute.kind.is_vector() && has_documents {
+    if attribute.is_required() && has_documents {
         return Err(mismatch(
             &format!("attribute `{name}`"),
             "missing",

@@ -17,8 +17,8 @@ use crate::lsm::naming::{self, Step};
 use crate::lsm::{Entry, Rotation, State};
 use crate::maintain;
 use crate::namespace::{
-    FreshView, Log, Namespace, NodeState, Speculation, TailAnchor, TailLoad, View, admit_creation,
-    load_tail, not_found, open_log, purge_marker_time, while_proving,
+    FreshView, Log, Namespace, NodeState, Prefetch, Speculation, TailAnchor, TailLoad, View,
+    admit_creation, load_tail, not_found, open_log, purge_marker_time, while_proving,
 };
 use crate::store::{Ownership, StoreKind, create_once};
 use crate::telemetry::Span;
@@ -239,9 +239,11 @@ impl Catalog {
         for _ in 0..TRIES_MAX {
             let (newest, hint) = name::find_newest_record(bucket, name).await?;
             let hinted_id = hint.as_ref().map(|hint| hint.namespace);
+            let prefetch = work.zip(hint.as_ref());
+            let prefetch = prefetch.map(|(work, hint)| work.prefetch(&hint.state.schema));
             let (binding, unverified) = futures::join!(
                 name::read_binding(bucket, name, newest, hinted_id),
-                self.open_from_hint((name, newest), hint, work.is_some())
+                self.open_from_hint((name, newest), hint, prefetch)
             );
             let (id, record, is_restore) = match binding? {
                 NameBinding::Nothing { next } => return Ok(Err(next)),
@@ -284,13 +286,15 @@ impl Catalog {
         &self,
         (name, record): (&NamespaceName, u64),
         hint: Option<Hint>,
-        prefetch: bool,
+        prefetch: Option<Prefetch>,
     ) -> Option<(Arc<Namespace>, TailAnchor)> {
         let Hint { namespace, state } = hint?;
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(namespace));
         let prefetch_segments = async {
-            if prefetch && shared.bucket.kind() == StoreKind::Http {
-                shared.open_segments(&state).await;
+            if let Some(prefetch) = &prefetch
+                && shared.bucket.kind() == StoreKind::Http
+            {
+                shared.open_segments(&state, prefetch).await;
             }
         };
         let (loaded, ()) = futures::join!(load_tail(&wal, state.clone()), prefetch_segments);

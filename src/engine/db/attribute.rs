@@ -27,7 +27,7 @@ impl Attribute {
         Self::new(AttributeType::Array(element))
     }
 
-    /// A vector of `f32`.
+    /// A vector of `f32`. Documents may lack one that is declared after the first write of their namespace.
     pub fn vector(dims: u32) -> Self {
         Self::new(AttributeType::Vector {
             dims,

@@ -85,7 +85,7 @@ pub struct SegmentStats {
     pub deleted_rows: u64,
     /// Size of the document files.
     pub document_bytes: u64,
-    /// Size of the index files.
+    /// Size of the index files, those of vector indexes included.
     pub index_bytes: u64,
     /// Approximate bytes of both in this node's memory cache, excluding vector codes.
     pub cached_bytes: u64,

@@ -50,7 +50,7 @@ pub use crate::lsm::Snapshot;
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{
     BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
-    QuotaSource, RecentMerges, RemoteOptions, WarmProgress, World, WriteLimits,
+    QuotaSource, RecentMerges, RemoteOptions, VectorIndexOptions, WarmProgress, World, WriteLimits,
 };
 pub use crate::namespace::{Creation, CreationGuard, with_creation_guard};
 pub use crate::read::{Estimate, StoreCost};

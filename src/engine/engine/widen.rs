@@ -39,10 +39,17 @@ impl Engine {
             view = namespace.current_view().await?;
         }
         let (mut spec, now) = (SchemaSpec::default(), self.shared.clock.now());
+        let format_level = self.shared.options.format_level;
         for operation in operations() {
             let is_patch = operation.kind == OperationKind::Patch;
-            let widening =
-                widen::required_change(&view.schema, batch, &operation.document, is_patch, now);
+            let widening = widen::required_change(
+                &view.schema,
+                batch,
+                &operation.document,
+                is_patch,
+                now,
+                format_level,
+            );
             spec.attributes.extend(widening.attributes);
         }
         if !spec.attributes.is_empty() {
@@ -137,9 +144,10 @@ impl Widener {
         schema: &mut NamespaceSchema,
         batch: &WriteBatch,
     ) -> Result<BoundWrite> {
+        let format_level = self.engine.shared.options.format_level;
         loop {
             self.check_exact(batch)?;
-            let refusal = match bind(schema, batch, self.engine.shared.clock.now()) {
+            let refusal = match bind(schema, batch, self.engine.shared.clock.now(), format_level) {
                 Ok(bound) => return Ok(bound),
                 Err(refusal) => refusal,
             };
@@ -157,7 +165,9 @@ impl Widener {
         refusal: &Error,
     ) -> Option<(usize, SchemaSpec)> {
         let (row, now) = (refusal.row()?, self.engine.shared.clock.now());
-        let spec = widen::required_change(schema, batch, batch.upserts.get(row)?, false, now);
+        let format_level = self.engine.shared.options.format_level;
+        let document = batch.upserts.get(row)?;
+        let spec = widen::required_change(schema, batch, document, false, now, format_level);
         let may_widen =
             |name| !self.fixed_attributes.contains(name) && !self.widened_attributes.contains(name);
         (!spec.attributes.is_empty() && spec.attributes.keys().all(may_widen))

@@ -151,6 +151,7 @@ async fn copy_files(
 ) -> Result<(Checkpoint, u64)> {
     let (mut transfer, mut restarts, mut numbers) = (Transfer::default(), Restarts::default(), 0..);
     loop {
+        shared.options.check_copy(&capture.checkpoint)?;
         let (id, claim) = match destination {
             Destination::New(name, id) => {
                 shared.quotas.check(name, &capture.checkpoint)?;

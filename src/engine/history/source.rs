@@ -42,7 +42,7 @@ pub(crate) enum Source {
     Backup(Capture),
 }
 
-/// A checkpoint and the means to read its files.
+/// A checkpoint without vector indexes, and the means to read its files.
 #[derive(Debug, Clone)]
 pub(crate) struct Capture {
     pub(super) namespace: NamespaceId,
@@ -65,7 +65,10 @@ impl Source {
         match self {
             Self::Own(namespace) => Ok(Capture {
                 namespace: namespace.id(),
-                checkpoint: maintain::checkpoint(namespace).await?.0,
+                checkpoint: maintain::checkpoint(namespace)
+                    .await?
+                    .0
+                    .without_vector_indexes(),
                 bucket: Arc::clone(&shared.bucket),
                 in_memory: BTreeMap::new(),
             }),
@@ -132,7 +135,7 @@ async fn capture_remote(
         return Err(not_found(name));
     }
     let (mut checkpoint, mut in_memory) = (
-        Checkpoint::of(&view.state, view.seq.next()),
+        Checkpoint::of(&view.state, view.seq.next()).without_vector_indexes(),
         BTreeMap::new(),
     );
     for (changed, n) in namespace

@@ -1,4 +1,4 @@
-//! Reuse of live segments' centroids in new index files. Segments that share centroids form a better joined index.
+//! Reuse of live segments' centroids in new index files, which saves training.
 
 use std::cmp::Reverse;
 

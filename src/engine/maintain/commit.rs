@@ -118,7 +118,7 @@ fn failpoint_around(entry: &Entry) -> Option<FailPoint> {
             ClaimKind::Write | ClaimKind::IndexBuild => None,
         },
         Entry::Flush { .. } => Some(FailPoint::F3),
-        Entry::Compact { .. } => Some(FailPoint::K3),
+        Entry::Compact { .. } | Entry::VectorIndex { .. } => Some(FailPoint::K3),
         Entry::Truncate { .. } => Some(FailPoint::T1),
         _ => None,
     }

@@ -14,16 +14,19 @@ mod holders;
 mod index_build;
 mod job;
 mod manifests;
+mod segment_claims;
 mod snapshot;
 mod suspects;
 mod truncate;
 mod upload;
+mod vector_index;
 
 use std::sync::Arc;
 
 use self::compact::{consider_compaction, consider_compaction_later};
 use self::flush::consider_flush;
 use self::index_build::consider_index_build;
+use self::vector_index::consider_vector_index;
 use crate::namespace::{DueAfterCommit, DueOnRead, Namespace, View};
 
 pub(crate) use self::claims::{ClaimOutcome, abort_claim, acquire_claim};
@@ -74,6 +77,7 @@ pub(crate) fn on_read(namespace: &Arc<Namespace>, due: DueOnRead<'_>) {
         DueOnRead::Upkeep(view) => {
             consider_index_build(namespace, view);
             consider_compaction_later(namespace, view);
+            consider_vector_index(namespace, view);
         }
         DueOnRead::Repair(error) => consider_repair(namespace, error),
     }
@@ -83,4 +87,5 @@ pub(crate) fn on_read(namespace: &Arc<Namespace>, due: DueOnRead<'_>) {
 pub(crate) fn start_upkeep(namespace: &Arc<Namespace>, view: &View) {
     consider_index_build(namespace, view);
     consider_compaction(namespace, view);
+    consider_vector_index(namespace, view);
 }

@@ -11,11 +11,13 @@ use super::index_build::{
     BuildOutcome, BuildTarget, build_index, busy_retry_ms, consider_index_build,
 };
 use super::manifests::put_manifest;
+use super::vector_index::{build_due_indexes, consider_vector_index, drop_damaged_index};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{self as codec, Footer};
 use crate::lsm::Segment;
 use crate::namespace::{MissingObject, Namespace, is_missing};
 use crate::runtime::clock::sleep_ms;
+use crate::runtime::shutdown::Shutdown;
 use crate::segment::missing;
 
 /// Time for which a verified index file is not suspected again, in milliseconds.
@@ -25,7 +27,7 @@ const READ_ATTEMPTS_MAX: u32 = 2;
 /// Attempts of a manual repair while another node holds the claim.
 const REBUILD_TRIES_MAX: u32 = 3;
 
-/// Schedules a rebuild if `error` names a live segment's index file as unreadable. Returns immediately.
+/// Schedules a rebuild if `error` names a live segment's index file, or a file of its vector indexes, as unreadable. Returns immediately.
 pub(crate) fn consider_repair(namespace: &Arc<Namespace>, error: &Error) {
     if error.kind() != ErrorKind::Corrupted && !is_missing(error) {
         return;
@@ -34,6 +36,12 @@ pub(crate) fn consider_repair(namespace: &Arc<Namespace>, error: &Error) {
         return;
     };
     let view = namespace.view();
+    if view.state.vector_index_file(object).is_some() {
+        // It has failed its checksum twice, and a false alarm costs only a build.
+        let damaged_files = &namespace.vector_builder.damaged_files;
+        damaged_files.lock().insert(object.to_owned());
+        return consider_vector_index(namespace, &view);
+    }
     let mut segments = view.state.segments.iter();
     let Some(segment) = segments.find(|segment| segment.index.path == object) else {
         return;
@@ -110,10 +118,19 @@ pub(super) fn record_repair(namespace: &Namespace, damaged: &Segment) {
     );
 }
 
-/// Rebuilds an index file if it is corrupt and still referenced. Returns whether it did.
+/// Rebuilds an index file if it is corrupt and still referenced, or the vector index of a file that the caller found corrupt. Returns
+/// whether it did.
 ///
 /// Errors: `Corrupted` if the documents are corrupt too; `Unavailable`, also if another node holds the claim.
 pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) -> Result<bool> {
+    let state = Arc::clone(&namespace.current_view().await?.state);
+    if state.vector_index_file(index).is_some() {
+        let _running = namespace.vector_builder.running.lock().await;
+        let is_dropped = drop_damaged_index(namespace, index).await?;
+        // `fsck` repairs on a drained engine, so that no other work runs.
+        build_due_indexes(namespace, &Shutdown::new()).await?;
+        return Ok(is_dropped);
+    }
     let permit = namespace.shared.index_builds.acquire().await;
     let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
     for attempt in 0..REBUILD_TRIES_MAX {

@@ -23,13 +23,14 @@ pub(crate) async fn seal_tail(
 ) -> Result<Option<SealedSegment>> {
     let shared = clusters_to_share(namespace, view, view.tail.live_rows).await;
     let schema = namespace.shared.options.stored_schema(&view.schema);
+    let format_level = namespace.shared.options.format_level;
     let view = Arc::clone(view);
     let work = move || {
         let rows = view.tail.visible()?;
         let n_rows: usize = rows.iter().map(|batch| batch.num_rows()).sum();
         match n_rows {
             0 => Ok(None),
-            _ => codec::seal_with_clusters(&rows, &schema, &shared).map(Some),
+            _ => codec::seal_at_level(&rows, &schema, &shared, format_level).map(Some),
         }
     };
     namespace.shared.compute.run_background(work).await?
@@ -97,6 +98,7 @@ pub(crate) fn describe_segment(
         unindexed: sealed.unindexed.clone(),
         texts: Some(sealed.texts.clone()),
         deletions: Deletions::default(),
+        vector_indexes: Vec::new(),
     }
 }
 

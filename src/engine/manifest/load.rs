@@ -50,7 +50,7 @@ pub async fn load_newest(
     id: NamespaceId,
     options: LoadOptions,
 ) -> Result<LoadOutcome<Option<(State, Origin)>>> {
-    let LoadOutcome { states, damaged } = newest_state(bucket, id, 1, options.below).await?;
+    let LoadOutcome { states, damaged } = newest(bucket, id, 1, options.below).await?;
     let mut newest_state = states.into_iter().next();
     let mut origin = Origin::Manifest;
     if !damaged.is_empty()

@@ -10,7 +10,7 @@ use tokio::sync::Mutex as AsyncMutex;
 use super::deletes::DeletedRows;
 use super::dirty::DirtyTracker;
 use super::freshness::ProbeRounds;
-use super::jobs::{Builder, Collector, Compactor, Flusher};
+use super::jobs::{Builder, Collector, Compactor, Flusher, VectorBuilder};
 use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
@@ -40,6 +40,7 @@ pub(crate) struct Namespace {
     pub(super) deletes: DeletedRows,
     pub(crate) flusher: Flusher,
     pub(crate) builder: Builder,
+    pub(crate) vector_builder: VectorBuilder,
     pub(crate) compactor: Compactor,
     pub(crate) collector: Collector,
     pub(crate) dirty: DirtyTracker,
@@ -73,6 +74,7 @@ impl Namespace {
             deletes: DeletedRows::default(),
             flusher: Flusher::default(),
             builder: Builder::default(),
+            vector_builder: VectorBuilder::default(),
             compactor: Compactor::default(),
             collector: Collector::default(),
             dirty: DirtyTracker::default(),

@@ -18,6 +18,7 @@ mod node;
 mod open;
 mod options;
 mod past;
+mod prefetch;
 mod queue;
 mod results;
 mod speculate;
@@ -47,9 +48,11 @@ pub use self::node::{QuotaSource, WarmProgress, World};
 pub(crate) use self::node::{admit_creation, inherit_creation_guard};
 pub(crate) use self::open::{TailAnchor, TailLoad, load_tail, open_log, open_log_at};
 pub use self::options::{
-    BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, WriteLimits,
+    BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, VectorIndexOptions,
+    WriteLimits,
 };
 pub(crate) use self::past::{not_retained, snapshot_in};
+pub(crate) use self::prefetch::Prefetch;
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{WriteReply, WriteRequest};
 pub(crate) use self::results::Repetition;

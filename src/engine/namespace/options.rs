@@ -1,10 +1,12 @@
 //! Engine options and per-write limits.
 
 use crate::error::{Error, Result};
-use crate::lsm::{Link, Policy, Rotation, checkpoint};
+use crate::lsm::vector_policy::IndexSizes;
+use crate::lsm::{Checkpoint, Link, Policy, Rotation, checkpoint, vector_index};
 use crate::store::StoreOptions;
 use crate::types::settings::MergeSettings;
 use crate::types::{NamespaceSchema, limits};
+use crate::vector::leaves::BuildOptions;
 use crate::wal::WalOptions;
 
 /// The configuration of an engine.
@@ -43,6 +45,8 @@ pub struct EngineOptions {
     pub expiry_grace_ms: u64,
     /// Compaction settings.
     pub compaction: Compaction,
+    /// Settings of vector indexes across segments.
+    pub vector_index: VectorIndexOptions,
     /// Garbage collection settings.
     pub gc: GarbageCollection,
     /// Number of open namespaces at which idle ones are closed.
@@ -104,6 +108,25 @@ impl EngineOptions {
                 checkpoint::LEVEL
             ))),
         }
+    }
+
+    /// Checks that this node may bring a checkpoint from elsewhere into its store.
+    pub(crate) fn check_copy(&self, checkpoint: &Checkpoint) -> Result<()> {
+        let (needed, level) = (checkpoint.level(), self.format_level);
+        if needed <= level {
+            return Ok(());
+        }
+        Err(Error::invalid(format!(
+            "the source needs `wal.format_level` {needed}, found {level}: raise it once all servers on this store are upgraded"
+        )))
+    }
+
+    /// The sizes of the vector indexes that this node builds; `None` if its format level has none.
+    pub(crate) fn vector_index_sizes(&self) -> Option<IndexSizes> {
+        (self.format_level >= vector_index::LEVEL).then(|| IndexSizes {
+            min_rows: self.vector_index.min_rows.max(1),
+            max_rows: BuildOptions::max_rows(self.vector_index.build_memory()).into(),
+        })
     }
 
     /// Whether the log records the API key of each write.
@@ -180,6 +203,33 @@ impl Default for Compaction {
     }
 }
 
+/// Settings of vector indexes across segments. A node builds them by itself if it merges by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VectorIndexOptions {
+    /// Minimum rows of an index.
+    pub min_rows: u64,
+    /// Working memory of a build, bytes.
+    pub build_bytes: u64,
+    /// Time for which the segments must stay unchanged before a build, in milliseconds.
+    pub quiet_ms: u64,
+}
+
+impl VectorIndexOptions {
+    pub(crate) fn build_memory(&self) -> usize {
+        usize::try_from(self.build_bytes).unwrap_or(usize::MAX)
+    }
+}
+
+impl Default for VectorIndexOptions {
+    fn default() -> Self {
+        Self {
+            min_rows: limits::VECTOR_INDEX_ROWS_MIN,
+            build_bytes: limits::VECTOR_INDEX_BUILD_BYTES,
+            quiet_ms: limits::VECTOR_INDEX_QUIET_MS,
+        }
+    }
+}
+
 /// Garbage collection settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GarbageCollection {
@@ -230,7 +280,7 @@ impl Default for EngineOptions {
     fn default() -> Self {
         Self {
             always_check_anchor: false,
-            format_level: checkpoint::LEVEL,
+            format_level: vector_index::LEVEL,
             maintenance_ms: limits::MAINTENANCE_SECONDS * 1_000,
             expiry_grace_ms: limits::EXPIRY_GRACE_SECONDS * 1_000,
             tail_slow_bytes: limits::TAIL_BYTES_SLOW,
@@ -245,6 +295,7 @@ impl Default for EngineOptions {
             history_ms: limits::HISTORY_MS,
             claim_patience_ms: limits::CLAIM_PATIENCE_MS,
             compaction: Compaction::default(),
+            vector_index: VectorIndexOptions::default(),
             gc: GarbageCollection::default(),
             open_namespaces_max: limits::OPEN_NAMESPACES_MAX,
             cache_bytes: limits::CACHE_BYTES_DEFAULT_MAX,

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, Either, select};
 
 use super::handle::Namespace;
+use super::prefetch::Prefetch;
 use super::view::View;
 use crate::error::Result;
+use crate::types::NamespaceSchema;
 
 /// Runs `work` while `proving` fetches the newest state. Returns that state, and the result of `work` if `is_same` accepts it.
 ///
@@ -40,6 +42,9 @@ pub(crate) async fn while_proving<P, T>(
 
 /// Work that can start on a view before the view is proven current.
 pub(crate) trait Speculation<T>: Sync {
+    /// The indexes to fetch for the work while a namespace with this schema is being opened.
+    fn prefetch(&self, schema: &NamespaceSchema) -> Prefetch;
+
     /// Runs the work on `guess`. Returns `None` if it cannot run speculatively.
     fn speculate<'a>(
         &'a self,

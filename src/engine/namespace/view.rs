@@ -9,11 +9,11 @@ use tokio::sync::OnceCell;
 use super::jobs::CompactionScope;
 use super::log::Log;
 use super::node::NodeState;
-use super::options::Compaction;
+use super::options::{Compaction, EngineOptions};
 use super::visibility::Visibility;
 use crate::filter::RowMask;
-use crate::lsm::{self, Segment, State, TailView};
-use crate::segment::SegmentReader;
+use crate::lsm::{self, Segment, State, TailView, vector_policy};
+use crate::segment::{SegmentReader, VectorIndexReader};
 use crate::types::{NamespaceSchema, WalSeq};
 use crate::wal::Proof;
 
@@ -26,12 +26,16 @@ pub(crate) struct View {
     pub(crate) tail: TailView,
     /// A reader for each live segment, in the order of the state.
     pub(crate) segments: Arc<[SegmentReader]>,
+    /// A reader for each vector index of those segments.
+    pub(crate) vector_indexes: Arc<[VectorIndexReader]>,
     /// The most recent result of hiding rows.
     pub(super) visibility: tokio::sync::Mutex<Option<Visibility>>,
     /// The live rows of each segment, computed lazily.
     pub(crate) live_rows: OnceCell<Arc<[Arc<RowMask>]>>,
     /// Whether a segment lacks an index that the schema requires, computed lazily.
     lacks_index: OnceLock<bool>,
+    /// Whether a vector index is due to be built or dropped, computed lazily.
+    needs_vector_index: OnceLock<bool>,
     /// Number of reads that triggers a merge, computed lazily. 0 means immediately.
     compact_after_reads: OnceLock<u64>,
     /// Number of queries that read this view's segments.
@@ -57,8 +61,11 @@ impl View {
             }
             _ => shared.reader(segment),
         };
+        let old_indexes: &[VectorIndexReader] = before.map_or(&[], |view| &view.vector_indexes);
         Self {
             segments: state.segments.iter().map(reader).collect(),
+            vector_indexes: shared.index_storage().readers(state, old_indexes).into(),
+            needs_vector_index: OnceLock::new(),
             live_rows: OnceCell::new(),
             visibility: tokio::sync::Mutex::default(),
             lacks_index: OnceLock::new(),
@@ -77,6 +84,8 @@ impl View {
     pub(crate) fn with_schema(&self, schema: Arc<NamespaceSchema>) -> Self {
         Self {
             segments: Arc::clone(&self.segments),
+            vector_indexes: Arc::clone(&self.vector_indexes),
+            needs_vector_index: OnceLock::new(),
             live_rows: self.live_rows.clone(),
             visibility: tokio::sync::Mutex::default(),
             lacks_index: OnceLock::new(),
@@ -107,6 +116,19 @@ impl View {
         *self
             .lacks_index
             .get_or_init(|| lsm::indexing::is_lacking(&self.state))
+    }
+
+    /// Whether a node with these options should build or drop a vector index by itself, ignoring active claims.
+    pub(crate) fn needs_vector_index(&self, options: &EngineOptions) -> bool {
+        *self.needs_vector_index.get_or_init(|| {
+            let sizes = options.vector_index_sizes();
+            sizes
+                .filter(|_| options.compaction.enabled)
+                .is_some_and(|sizes| {
+                    vector_policy::pick_obsolete(&self.state, sizes).is_some()
+                        || vector_policy::pick_build(&self.state, sizes, |_| true).is_some()
+                })
+        })
     }
 
     /// Counts a query that reads this view's segments.

@@ -3,7 +3,8 @@
 use crate::background::BackgroundOptions;
 use crate::config::{CompactionSettings, Freshness, GcSettings, Secret, Settings};
 use crate::engine::{
-    BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, WriteLimits,
+    BackupOptions, Compaction, EngineOptions, GarbageCollection, RemoteOptions, VectorIndexOptions,
+    WriteLimits,
 };
 use crate::lsm::{Policy, Rotation};
 use crate::runtime::memory::memory_bytes;
@@ -63,6 +64,11 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         history_ms: settings.retention.history_ms,
         claim_patience_ms: settings.flush.claim_patience_ms,
         compaction: compaction(&settings.compaction),
+        vector_index: VectorIndexOptions {
+            min_rows: settings.vector_index.min_rows,
+            build_bytes: settings.vector_index.build_bytes,
+            ..VectorIndexOptions::default()
+        },
         gc: gc_options(&settings.gc),
         open_namespaces_max: settings.background.open_namespaces_max,
         cache_bytes: settings.cache.memory_bytes_of(memory_bytes()),

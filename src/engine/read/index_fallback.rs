@@ -20,6 +20,8 @@ struct IndexFailures {
     errors: BTreeMap<SegmentId, Error>,
     /// Total live rows of these segments.
     rows: u64,
+    /// The errors of vector indexes, whose segments are searched by their own clusters instead.
+    vector_index_errors: Vec<Error>,
 }
 
 impl UnreadableIndexes {
@@ -53,10 +55,16 @@ impl UnreadableIndexes {
         Ok(None)
     }
 
-    /// Takes the recorded errors, one per segment.
+    /// Records that a file of a vector index is corrupt or missing.
+    pub(super) fn record_vector_index(&self, error: Error) {
+        self.0.lock().vector_index_errors.push(error);
+    }
+
+    /// Takes the recorded errors.
     fn take_errors(&self) -> Vec<Error> {
         let failures = std::mem::take(&mut *self.0.lock());
-        failures.errors.into_values().collect()
+        let segment_errors = failures.errors.into_values();
+        segment_errors.chain(failures.vector_index_errors).collect()
     }
 
     /// Reports the recorded indexes as due for repair. Returns whether there were any.
@@ -108,6 +116,7 @@ mod tests {
             },
             unindexed: Vec::new(),
             texts: None,
+            vector_indexes: Vec::new(),
             deletions: Default::default(),
         }
     }

@@ -4,7 +4,7 @@
 //! Read `QueryRunner` first, then `view.rs`, `bind.rs`, `execute.rs`, `search.rs`, `merge.rs`, `fetch.rs`. All of them read a
 //! `source/`. `scan/` filters and sorts, `vector/` finds the nearest rows, `text/` loads posting lists, `aggregate/` counts and sums.
 //! `matching.rs` serves writes by filter, `changes/` differences between states, `explain/` plans and explanations, `estimate/`
-//! predicted costs, `recall/` recall measurement, and `warm/` the vector indexes in memory.
+//! predicted costs, `recall/` recall measurement, and `warmup.rs` loads hot vectors into memory.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
@@ -28,7 +28,7 @@ mod tests;
 mod text;
 mod vector;
 mod view;
-mod warm;
+mod warmup;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,12 +41,13 @@ use self::view::run_view;
 use crate::error::{ErrorKind, Result};
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{
-    DueOnRead, FreshView, MissingObject, Namespace, RESTARTS_MAX, ReportDue, Speculation, View,
-    is_missing, not_found, not_retained, segment_in, while_proving,
+    DueOnRead, FreshView, MissingObject, Namespace, Prefetch, RESTARTS_MAX, ReportDue, Speculation,
+    View, is_missing, not_found, not_retained, segment_in, while_proving,
 };
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
 use crate::store::StoreKind;
+use crate::types::NamespaceSchema;
 
 pub(crate) use self::aggregate::checksum::row_sum;
 pub(crate) use self::aggregate::count::{RowCounts, count_rows};
@@ -56,8 +57,6 @@ pub(crate) use self::estimate::estimate;
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
 pub(crate) use self::matching::matching_ids;
-#[cfg(test)]
-pub(crate) use self::warm::joined_index::joined_index;
 
 /// The execution of one query request.
 pub(crate) struct QueryRunner<'a> {
@@ -193,6 +192,10 @@ impl QueryRunner<'_> {
 }
 
 impl Speculation<SpeculativeResult> for QueryRunner<'_> {
+    fn prefetch(&self, schema: &NamespaceSchema) -> Prefetch {
+        Prefetch::for_request(self.request, schema)
+    }
+
     /// Runs the request on an unverified view; `None` for requests that read the past.
     fn speculate<'a>(
         &'a self,

@@ -31,7 +31,7 @@ pub(super) async fn run(
     let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
     let (tail, segments) = future::try_join(
         pin!(tail::scan(source, query)),
-        pin!(scan_segments(parts, query)),
+        pin!(scan_segments(source, parts, query)),
     )
     .await?;
     stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
@@ -52,30 +52,18 @@ pub(super) async fn run(
     })
 }
 
-async fn scan_segments(parts: Vec<(Part, Verdict)>, query: &BoundQuery) -> Result<Vec<SegmentTop>> {
-    match &query.rank {
-        BoundRank::Vector {
-            attribute,
-            metric,
-            vector,
-            exact,
-        } => {
-            let nearest_query = NearestQuery {
-                attribute: *attribute,
-                metric: *metric,
-                vector,
-                count: query.wanted(),
-                exact: *exact,
-            };
-            vector::segments::scan(parts, query, nearest_query).await
-        }
-        BoundRank::Order(order) => {
-            let segment_scans = stream::iter(parts)
-                .map(|(part, verdict)| segment::scan(part, verdict, query, order));
-            segment_scans
-                .buffered(SEGMENT_CONCURRENCY)
-                .try_collect()
-                .await
-        }
+async fn scan_segments(
+    source: &Source,
+    parts: Vec<(Part, Verdict)>,
+    query: &BoundQuery,
+) -> Result<Vec<SegmentTop>> {
+    if let BoundRank::Order(order) = &query.rank {
+        let scans =
+            stream::iter(parts).map(|(part, verdict)| segment::scan(part, verdict, query, order));
+        return scans.buffered(SEGMENT_CONCURRENCY).try_collect().await;
+    }
+    match NearestQuery::from_query(query) {
+        Some(nearest) => vector::search::scan(source, parts, query, nearest).await,
+        None => Ok(Vec::new()),
     }
 }

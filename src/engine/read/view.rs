@@ -7,7 +7,7 @@ use super::bind::{bind_all, check_unindexed_scan};
 use super::output::{ScanStats, SubqueryOutput};
 use super::scan::policy;
 use super::source::Source;
-use super::warm::queue::spawn_warmup;
+use super::warmup::spawn_warmup;
 use super::{execute, explain};
 use crate::error::Result;
 use crate::lsm::SegmentId;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex;
 
+use super::load_trigger::LoadTrigger;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
 use crate::lsm::Segment;
@@ -39,6 +40,10 @@ struct Inner {
     shortcuts: Arc<Shortcuts>,
     /// Held while the footer is read.
     footer_lock: Arc<Mutex<()>>,
+    /// Counts the vectors that searches read one by one.
+    vector_trigger: Arc<LoadTrigger>,
+    /// Counts the scans of numeric columns by the filters of vector searches.
+    column_trigger: Arc<LoadTrigger>,
     /// Whether CPU work runs at background priority.
     in_background: bool,
 }
@@ -66,6 +71,8 @@ impl SegmentReader {
             segment,
             shortcuts: Arc::default(),
             footer_lock: Arc::default(),
+            vector_trigger: Arc::default(),
+            column_trigger: Arc::default(),
             in_background: false,
         }))
     }
@@ -90,6 +97,11 @@ impl SegmentReader {
     /// Cancel safe.
     pub async fn footer(&self) -> Result<Arc<Footer>> {
         Ok(Arc::clone(&self.open_cached().await?.footer))
+    }
+
+    /// Like [`Self::footer`], but leaves out the attribute indexes and clusters that would come with it from a remote store.
+    pub async fn footer_alone(&self) -> Result<Arc<Footer>> {
+        Ok(Arc::clone(&self.open_with_lead(0).await?.footer))
     }
 
     /// Looks up the row of each id, in input order; `None` for ids not in the segment.
@@ -213,7 +225,12 @@ impl SegmentReader {
         Some(stats.id_min.to_id()?..=stats.id_max.to_id()?)
     }
 
-    pub(super) async fn open_cached(&self) -> Result<Arc<OpenSegment>> {
+    pub(super) fn open_cached(&self) -> impl Future<Output = Result<Arc<OpenSegment>>> {
+        self.open_with_lead(self.0.segment.footer.lead)
+    }
+
+    /// Opens the segment. On a cache miss, up to `lead` bytes before the footer are read with it.
+    async fn open_with_lead(&self, lead: u64) -> Result<Arc<OpenSegment>> {
         let (cache, path) = (&self.0.cache, &self.0.path);
         if let Some(files) = cache.decoded_by((self.shortcuts(), 0), || Arc::clone(path)) {
             return Ok(files);
@@ -222,7 +239,7 @@ impl SegmentReader {
         if let Some(files) = cache.decoded(path) {
             return Ok(files);
         }
-        let files = Arc::new(self.open().await?);
+        let files = Arc::new(self.open(lead).await?);
         let n_bytes = files.footer.memory_bytes() as u64;
         cache.keep_decoded(path, Arc::clone(&files), n_bytes);
         Ok(files)
@@ -236,6 +253,14 @@ impl SegmentReader {
     /// Shortcuts to this segment's cache entries.
     pub(crate) fn shortcuts(&self) -> &Shortcuts {
         &self.0.shortcuts
+    }
+
+    pub(super) fn vector_trigger(&self) -> &Arc<LoadTrigger> {
+        &self.0.vector_trigger
+    }
+
+    pub(super) fn column_trigger(&self) -> &Arc<LoadTrigger> {
+        &self.0.column_trigger
     }
 
     pub(super) fn bucket(&self) -> &dyn Bucket {
@@ -417,15 +442,15 @@ impl SegmentReader {
         }
     }
 
-    async fn open(&self) -> Result<OpenSegment> {
-        let files = match self.open_once(true).await {
+    async fn open(&self, lead: u64) -> Result<OpenSegment> {
+        let files = match self.open_once(lead, true).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::warn!(
                     object = %self.0.segment.index.path,
                     error = %error.chain(),
                     "footer does not match its reference, rereading"
                 );
-                self.open_once(false).await
+                self.open_once(lead, false).await
             }
             outcome => outcome,
         };
@@ -437,7 +462,7 @@ impl SegmentReader {
         })
     }
 
-    async fn open_once(&self, from_disk: bool) -> Result<OpenSegment> {
+    async fn open_once(&self, lead: u64, from_disk: bool) -> Result<OpenSegment> {
         let segment = &self.0.segment;
         let (path, location) = (&segment.index.path, segment.footer);
         let cache = &self.0.cache;
@@ -452,7 +477,7 @@ impl SegmentReader {
             Some(cached_source) => cached_source,
             None => {
                 let lead = match self.0.bucket.kind() {
-                    StoreKind::Http => location.lead.min(location.offset),
+                    StoreKind::Http => lead.min(location.offset),
                     // An extra request is cheaper here than speculative bytes.
                     StoreKind::Local | StoreKind::Memory => 0,
                 };

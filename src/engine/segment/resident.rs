@@ -19,11 +19,6 @@ use crate::store::cache::Admission;
 use crate::types::{AttrId, DocId};
 use crate::vector::kernel::prefetch;
 
-/// Codes are joined with other segments' once searches have scanned this multiple of their size: hundreds of searches. Joining
-/// costs as much as thousands, but only once, as its clusters are stored in the bucket. Codes that keep being evicted are never
-/// joined.
-const JOIN_SCAN_FACTOR: u64 = 32;
-
 /// A segment's ids may take at most 1/N of the memory for codes.
 const IDS_MEMORY_DIVISOR: u64 = 8;
 
@@ -43,10 +38,9 @@ pub struct Codes<'a> {
 #[derive(Debug, Default)]
 pub struct ResidentCodes {
     whole_sections: Option<[Section; 2]>,
-    /// Bytes of codes that searches have scanned, fetched or resident.
+    /// Bytes of codes that searches have read cluster by cluster.
     scanned_bytes: AtomicU64,
     is_loading: AtomicBool,
-    is_joining: AtomicBool,
 }
 
 /// A section of the index file.
@@ -77,30 +71,6 @@ impl ResidentCodes {
             scan: scan.slice(&clusters.scan_codes(cluster)),
             rows: rows.slice(&clusters.row_codes(cluster)),
         })
-    }
-
-    /// Records that a search scanned `n_bytes` of resident codes.
-    pub fn note_searched(&self, n_bytes: u64) {
-        self.scanned_bytes.fetch_add(n_bytes, Ordering::Relaxed);
-    }
-
-    /// Whether the codes are resident and hot enough to be worth joining.
-    pub fn is_worth_joining(&self) -> bool {
-        let whole_sections = self.whole_sections.iter().flatten();
-        let n_bytes: u64 = whole_sections
-            .map(|section| section.bytes.len() as u64)
-            .sum();
-        self.is_whole() && self.scanned_bytes.load(Ordering::Relaxed) >= JOIN_SCAN_FACTOR * n_bytes
-    }
-
-    /// Records that the codes were joined before; rejoining takes a tenth of the time.
-    pub fn note_joined(&self) {
-        self.scanned_bytes.store(u64::MAX / 2, Ordering::Relaxed);
-    }
-
-    /// Marks the codes as being joined; returns `true` only on the first call.
-    pub fn note_joining(&self) -> bool {
-        !self.is_joining.swap(true, Ordering::AcqRel)
     }
 
     /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
@@ -208,13 +178,6 @@ impl SegmentReader {
         };
         cache.keep_codes(&key, Arc::new(codes), n_bytes);
         outcome
-    }
-
-    /// Evicts the resident codes of a vector attribute.
-    pub fn release_codes(&self, attr: AttrId) {
-        let placeholder = Arc::<ResidentCodes>::default();
-        self.cache()
-            .keep_codes(&self.codes_key(attr), placeholder, PLACEHOLDER_BYTES);
     }
 
     async fn read_section(&self, files: &OpenSegment, range: Range<u64>) -> Result<Section> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt;
 
+use super::load_trigger::DueLoad;
 use super::reader::SegmentReader;
 use super::vectors::VectorPiece;
 use crate::error::Result;
@@ -13,6 +14,11 @@ use crate::runtime::allocator::use_huge_pages;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
+
+/// Reading a vector by itself costs about as much as loading this many.
+const LOADED_ROWS_PER_READ: u64 = 64;
+/// Minimum vectors read by themselves before a load, so that a few searches never start one.
+const READS_BEFORE_LOAD_MIN: u64 = 2_048;
 
 /// The vectors of one attribute by row, in the width that they are stored in; zeros for a row without one.
 #[derive(Debug)]
@@ -71,6 +77,20 @@ impl SegmentReader {
     pub fn resident_vectors(&self, attr: AttrId) -> Option<Arc<ResidentVectors>> {
         self.cache()
             .codes((self.shortcuts(), attr.0), || self.vectors_key(attr))
+    }
+
+    /// Records that a search read `n_rows` vectors one by one. Returns their load once all of them would have cost no more.
+    pub fn record_vector_reads(&self, n_rows: usize) -> Option<DueLoad> {
+        let threshold = READS_BEFORE_LOAD_MIN.max(self.segment().rows / LOADED_ROWS_PER_READ);
+        self.vector_trigger().add(n_rows as u64, threshold)
+    }
+
+    /// Loads the ids, and then the full vectors of an attribute, as far as they fit. Errors: as `vectors`. Cancel safe.
+    pub async fn load_rows(&self, attr: AttrId, load: DueLoad) -> Result<()> {
+        self.load_ids().await?;
+        self.load_vectors(attr).await?;
+        load.finish(self.resident_vectors(attr).is_some());
+        Ok(())
     }
 
     /// Loads the full vectors of an attribute if the cache has memory to spare.

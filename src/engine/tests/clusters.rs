@@ -1,18 +1,15 @@
-//! Segments with a vector index: rows are found by their codes and returned with exact distances.
+//! Segments with clusters of their own: rows are found by their codes and returned with exact distances.
 
-use bytes::Bytes;
 use serde_json::json;
 
 use super::json::{ask, everything, schema, upsert_json};
 use super::tools::view;
 use super::vectors::distance;
 use super::*;
-use crate::engine::Compaction;
-use crate::format::joined;
+use crate::engine::{Compaction, VectorIndexOptions};
 use crate::lsm::Policy;
 use crate::query::reply::Row;
-use crate::read::joined_index;
-use crate::vector::ivf::{Assignment, DEFAULT_MISS_RATE};
+use crate::vector::ivf::DEFAULT_MISS_RATE;
 
 const DIMS: u64 = 64;
 const ROWS: u64 = 3_000;
@@ -84,7 +81,7 @@ async fn recall(
 }
 
 #[tokio::test]
-async fn vector_index_keeps_its_recall_through_updates_deletes_and_compaction() {
+async fn segment_clusters_keep_their_recall_through_updates_deletes_and_compaction() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     for part in 0..3 {
@@ -165,7 +162,7 @@ async fn hot_codes_become_resident_if_they_fit_and_results_are_unchanged() {
 }
 
 #[tokio::test]
-async fn compaction_outputs_keep_their_recall_before_and_after_they_are_joined() {
+async fn compaction_outputs_share_their_code_space_and_keep_their_recall() {
     let compaction = Compaction {
         enabled: false,
         policy: Policy {
@@ -176,6 +173,11 @@ async fn compaction_outputs_keep_their_recall_before_and_after_they_are_joined()
     };
     let options = EngineOptions {
         compaction,
+        // An index across the segments would answer instead of their clusters.
+        vector_index: VectorIndexOptions {
+            min_rows: u64::MAX,
+            ..VectorIndexOptions::default()
+        },
         ..EngineOptions::default()
     };
     let engine = engine_with(memory(), 1, options);
@@ -200,37 +202,19 @@ async fn compaction_outputs_keep_their_recall_before_and_after_they_are_joined()
     let is_shared = clusters.iter().all(|one| one.space.mean() == space.mean());
     assert!(is_shared, "{counts:?}");
 
-    let is_joined = || {
-        let mut segments = view.segments.iter();
-        segments.all(|reader| joined_index(reader, attribute).is_some())
-    };
     let near = |id: u64| numbers(vector(id, 7).into_iter().map(|x| x as f64));
     let of_one_segment = crate::filter::parse(&json!(["id", "Lt", 2_000])).expect("a filter");
     // Filters matching all, many and few rows cover both cluster probes and per-row code lookups.
     let filters = [
         (everything(), 8_997),
         (tools::from(50).filter.expect("a filter"), 4_497),
+        (tools::from(97).filter.expect("a filter"), 270),
+        (of_one_segment, 1_999),
     ];
-    let filters = [
-        &filters[..],
-        &[
-            (tools::from(97).filter.expect("a filter"), 270),
-            // Rows of one segment alone are searched by its own clusters.
-            (of_one_segment, 1_999),
-        ],
-    ]
-    .concat();
-    for expects_joined in [false, true] {
-        assert_eq!(is_joined(), expects_joined);
-        for (filter, matching) in &filters {
-            let vectors = (0..9_000).step_by(300).map(near);
-            let recall = recall(&engine, vectors, filter, *matching).await;
-            assert!(
-                recall >= 0.97,
-                "joined: {expects_joined}, {matching}: {recall}"
-            );
-        }
-        join(&engine).await;
+    for (filter, matching) in &filters {
+        let vectors = (0..9_000).step_by(300).map(near);
+        let recall = recall(&engine, vectors, filter, *matching).await;
+        assert!(recall >= 0.97, "{matching}: {recall}");
     }
     // Rows without a vector do not offset deleted ones, and a repeated filter does not reuse stale matches.
     let has = async |id: u64, filter: &Filter| {
@@ -298,103 +282,6 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
         }
         engine.evict(&name()).await.expect("evicted");
         assert!(reader.resident_vectors(attribute).is_none());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn broad_filter_gets_a_partial_index_only_if_correlated_with_the_vectors() {
-    let world = World {
-        compute: Arc::new(ComputePool::inline()),
-        ..world_on(memory(), 1)
-    };
-    let engine = Engine::new(world, EngineOptions::default());
-    let (mut batch, groups) = (batch(0..9_000, 0), |id| {
-        [("random", id as i64 % 50), ("clump", mixed(id) % 50)]
-    });
-    for (document, id) in batch.upserts.iter_mut().zip(0..) {
-        document
-            .attributes
-            .extend(groups(id).map(|(name, group)| (name.into(), RawValue::Int(group))));
-    }
-    tools::write(&engine, batch).await;
-    tools::flush(&engine).await;
-    join(&engine).await;
-    let near = |id| numbers(vector(id, 7).into_iter().map(|x| x as f64));
-    for (at, is_indexed) in [false, true].into_iter().enumerate() {
-        let ids: Vec<u64> = (0..9_000).filter(|id| groups(*id)[at].1 < 20).collect();
-        let filter = crate::filter::parse(&json!([groups(0)[at].0, "Lt", 20])).expect("a filter");
-        let spare = engine.shared.cache.spare_bytes();
-        for _ in 0..3 {
-            let recall = recall(&engine, (0..30).map(near), &filter, ids.len()).await;
-            assert!(recall >= 0.97, "{recall}");
-            crate::runtime::clock::sleep_ms(1).await;
-        }
-        assert_eq!(engine.shared.cache.spare_bytes() < spare, is_indexed);
-        tools::write(&engine, delete(&[ids[9] as i64])).await;
-        let found = ask(&engine, nearest(near(ids[9]), false, filter)).await;
-        assert!(found.iter().all(|row| row.id != DocId::Uint(ids[9])));
-    }
-}
-
-/// Searches until all segments are joined, which happens in the background once their codes are cached.
-async fn join(engine: &Engine) {
-    let view = view(engine).await;
-    let attribute = view.schema.vectors()[0].1.id;
-    let near = || numbers(vector(5, 7).into_iter().map(|x| x as f64));
-    for _ in 0..30_000 {
-        let mut segments = view.segments.iter();
-        if segments.all(|reader| joined_index(reader, attribute).is_some()) {
-            return;
-        }
-        ask(engine, nearest(near(), false, everything())).await;
-        crate::runtime::clock::sleep_ms(1).await;
-    }
-    panic!("never joined");
-}
-
-#[tokio::test]
-async fn stored_joined_clusters_are_reused_after_a_restart_or_rebuilt_if_corrupt() {
-    let bucket = memory();
-    let engine = engine_on(Arc::clone(&bucket), 1);
-    for start in [0, 3_000] {
-        tools::write(&engine, batch(start..start + ROWS, 0)).await;
-        tools::flush(&engine).await;
-    }
-    join(&engine).await;
-    // It is written once the joined codes are in use.
-    let written = async |wanted: Option<&Bytes>| {
-        for _ in 0..30_000 {
-            let all = bucket.list(path::NAMESPACES, None, None).await;
-            let all = all.expect("a memory").into_iter().map(|object| object.key);
-            if let Some(key) = { all }.find(|key| key.contains("/joined/")) {
-                let found = bucket.get(&key).await.expect("a memory").into_bytes();
-                let found = found.expect("it was listed");
-                if wanted.is_none_or(|wanted| *wanted == found) {
-                    return (key, found);
-                }
-            }
-            crate::runtime::clock::sleep_ms(1).await;
-        }
-        panic!("never written");
-    };
-    let (key, found) = written(None).await;
-    drop(engine);
-
-    // Only the unassigned rows are clustered again.
-    let mut partly = joined::decode(&key, &found).expect("it is whole");
-    partly.assignment.clusters[..10].fill(Assignment::NONE);
-    let partly = Bytes::from(joined::encode(&partly));
-    let mut damaged = found.to_vec();
-    damaged[1_000] ^= 1;
-    for (put, left) in [(partly.clone(), partly), (damaged.into(), found)] {
-        bucket.put(&key, put).await.expect("a memory");
-        let engine = engine_on(Arc::clone(&bucket), 2);
-        join(&engine).await;
-        let vectors = (0..6_000).step_by(300).map(|id| vector(id, 7));
-        let vectors = vectors.map(|vector| numbers(vector.into_iter().map(|x| x as f64)));
-        let recall = recall(&engine, vectors, &everything(), 6_000).await;
-        assert!(recall >= 0.97, "{recall}");
-        written(Some(&left)).await;
     }
 }
 

@@ -144,7 +144,7 @@ async fn each_vector_attribute_is_searchable_in_the_tail_and_in_segments() {
 }
 
 #[tokio::test]
-async fn missing_malformed_and_newly_declared_vectors_are_refused() {
+async fn missing_and_malformed_vectors_are_refused() {
     let engine = engine_on(memory(), 1);
     engine
         .write(&name(), batch(0..3), None)
@@ -200,18 +200,6 @@ async fn missing_malformed_and_newly_declared_vectors_are_refused() {
         assert_eq!(error.kind(), ErrorKind::InvalidRequest, "{row}");
         assert!(error.message().contains(part), "{row}: {error}");
     }
-    let new = WriteBatch {
-        schema: Some(schema(&[("other", "[2]f32")])),
-        ..upsert_json(&json!([with("other", json!([1, 2]))]), None)
-    };
-    let error = engine
-        .write(&name(), new, None)
-        .await
-        .expect_err("a refusal");
-    assert!(
-        error.message().contains("vector attribute `other`"),
-        "{error}"
-    );
     let write = upsert_json(&json!([whole]), None);
     let written = engine.write(&name(), write, None).await;
     written.expect("a whole document");

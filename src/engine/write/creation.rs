@@ -25,12 +25,13 @@ pub(crate) fn check_first_write(
         return Err(not_found(name));
     }
     let (empty, now) = (NamespaceSchema::default(), shared.clock.now());
+    let format_level = shared.options.format_level;
     let bound = if batch.operations.is_none() {
-        bind(&empty, batch, now)?
+        bind(&empty, batch, now, format_level)?
     } else {
-        let net_write = fold(&empty, batch, now, |_| Ok(None))?;
+        let net_write = fold(&empty, batch, now, format_level, |_| Ok(None))?;
         match net_write.schema() {
-            Some(schema) => bind(schema, &net_write.batch, now)?,
+            Some(schema) => bind(schema, &net_write.batch, now, format_level)?,
             None => return Ok(Some(net_write.outcome)),
         }
     };
@@ -41,5 +42,5 @@ pub(crate) fn check_first_write(
     let quotas = shared.quotas.for_name(name);
     quotas.check_dimensions(&bound.schema)?;
     quotas.check_growth(Footprint::default(), footprint)?;
-    check_level(&bound.schema, shared.options.format_level).map(|()| None)
+    check_level(&bound.schema, format_level).map(|()| None)
 }

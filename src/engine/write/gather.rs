@@ -142,7 +142,7 @@ async fn add_matched(
     batch: &WriteBatch,
 ) -> Result<()> {
     // A request that fails to bind is rejected during evaluation.
-    let Ok(bound) = bind::bind(&log.state.schema, batch, inputs.now) else {
+    let Ok(bound) = bind::bind(&log.state.schema, batch, inputs.now, inputs.format_level) else {
         return Ok(());
     };
     if let Err(refusal_error) = check_unindexed_scan(view, &bound) {

@@ -166,7 +166,12 @@ impl<'a> Draft<'a> {
     fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
         let bound = match self.bound.take_if(|_| position == 0) {
             Some(bound) => bound,
-            None => bind::bind(&self.schema, batch, self.inputs.now)?,
+            None => bind::bind(
+                &self.schema,
+                batch,
+                self.inputs.now,
+                self.inputs.format_level,
+            )?,
         };
         let Some(outcome) = self.apply_bound(position, batch, bound)? else {
             return Ok(Disposition::Deferred);
@@ -181,12 +186,14 @@ impl<'a> Draft<'a> {
     }
 
     fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
-        let now = self.inputs.now;
-        let net_write = operations::fold(&self.schema, batch, now, |id| self.current(id))?;
+        let (now, format_level) = (self.inputs.now, self.inputs.format_level);
+        let net_write = operations::fold(&self.schema, batch, now, format_level, |id| {
+            self.current(id)
+        })?;
         let Some(schema) = net_write.schema() else {
             return Ok(self.unchanged(net_write.outcome));
         };
-        let mut bound = bind::bind(schema, &net_write.batch, now)?;
+        let mut bound = bind::bind(schema, &net_write.batch, now, format_level)?;
         bound.schema_changed = bound.schema != *self.schema;
         let Some(applied) = self.apply_bound(position, &net_write.batch, bound)? else {
             return Ok(Disposition::Deferred);
@@ -472,13 +479,18 @@ impl<'a> Draft<'a> {
 
 /// Checks that a node limited to `format_level` may commit a schema.
 pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result<()> {
-    match schema.level() {
-        needed if needed > format_level.max(1) => Err(Error::invalid(format!(
-            "expiry, soft deletes and objects need `wal.format_level` {needed}, found {format_level}: raise it once all \
-             servers on this store are upgraded"
-        ))),
-        _ => Ok(()),
+    let level = schema.level();
+    if level <= format_level.max(1) {
+        return Ok(());
     }
+    let features = if level == NamespaceSchema::OPTIONAL_VECTORS_LEVEL {
+        "optional vectors"
+    } else {
+        "expiry, soft deletes and objects"
+    };
+    Err(Error::invalid(format!(
+        "{features} need `wal.format_level` {level}, found {format_level}: raise it once all servers on this store are upgraded"
+    )))
 }
 
 fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {

@@ -67,6 +67,7 @@ pub(crate) fn fold(
     current: &NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
+    format_level: u16,
     stored: impl Fn(&DocId) -> Result<Option<RecordBatch>>,
 ) -> Result<NetWrite> {
     let operations = write.operations.as_deref().unwrap_or_default();
@@ -77,7 +78,7 @@ pub(crate) fn fold(
         )));
     }
     let mut folder = Folder {
-        validator: Validator::new(current, write, now)?,
+        validator: Validator::new(current, write, now, format_level)?,
         changes: BTreeMap::new(),
         now,
     };

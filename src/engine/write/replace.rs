@@ -80,6 +80,9 @@ pub(crate) async fn replace(
         {
             growth.count(allowance.exists(&log.tail, id)?, *is_upsert);
         }
+        if schema.vectors().len() > base_view.schema.vectors().len() {
+            allowance.quotas.check_dimensions(&schema)?;
+        }
         allowance.admit(allowance.footprint, growth, &schema)?;
         let (attempt, due) = guard
             .append(Some(batch), entry.clone(), effects.clone(), body.clone())

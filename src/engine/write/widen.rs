@@ -15,6 +15,7 @@ pub(crate) fn required_change(
     document: &Document,
     is_patch: bool,
     now: Timestamp,
+    format_level: u16,
 ) -> SchemaSpec {
     let mut spec = SchemaSpec::default();
     for path in fractions(document) {
@@ -29,10 +30,11 @@ pub(crate) fn required_change(
         return spec;
     }
     let wider_schema = apply_change(schema, &spec);
-    let validation = Validator::new(&wider_schema, write, now).and_then(|mut validator| {
-        let id = raw::lenient_id(schema.id_kind, &document.id)?;
-        validator.validate(&id, document.attributes.clone(), is_patch)
-    });
+    let validation =
+        Validator::new(&wider_schema, write, now, format_level).and_then(|mut validator| {
+            let id = raw::lenient_id(schema.id_kind, &document.id)?;
+            validator.validate(&id, document.attributes.clone(), is_patch)
+        });
     validation.map_or_else(|_| SchemaSpec::default(), |_| spec)
 }
 

@@ -11,7 +11,7 @@ use crate::format::backup::{BACKUPS, Backup, BackupManifest};
 use crate::format::record::{self, Genesis, Hint, Marker, NameRecord, StoreRecord};
 use crate::format::segment::Footer;
 use crate::format::usage::{self, UsageRecord};
-use crate::format::{deletions, dirty, manifest, path, wal};
+use crate::format::{deletions, dirty, manifest, path, vector_index, wal};
 use crate::store::Bucket;
 
 /// Size of the first read from the end of an index file.
@@ -132,6 +132,10 @@ fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
     }
     if key.ends_with(".dvs") {
         return describe_deletions(key, bytes);
+    }
+    if key.ends_with(".vix") {
+        let kind = vector_index::identify(key, bytes)?;
+        return Ok(json!({"vector_index_file": kind, "bytes": bytes.len()}));
     }
     if key.contains("/wal/") {
         return describe_slot(key, bytes);

@@ -172,6 +172,8 @@ pub(super) const KEYS: &[Key] = keys![
     compaction.dead_percent,
     compaction.dead_rows,
     compaction.bytes_per_second: Bytes,
+    vector_index.min_rows,
+    vector_index.build_bytes: Bytes as build_memory,
     gc.enabled,
     gc.interval_ms: Milliseconds as interval,
     gc.claim_grace_ms: Milliseconds as claim_grace,

@@ -26,7 +26,7 @@ pub use sections::{
     AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
     ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
     QuerySettings, RemoteSettings, RetentionSettings, ServerSettings, StorageSettings,
-    TailSettings, WalSettings,
+    TailSettings, VectorIndexSettings, WalSettings,
 };
 pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Price, Secret};
 
@@ -69,6 +69,8 @@ pub struct Settings {
     pub remote: RemoteSettings,
     /// Segment merging.
     pub compaction: CompactionSettings,
+    /// Vector indexes across segments.
+    pub vector_index: VectorIndexSettings,
     /// Garbage collection.
     pub gc: GcSettings,
     /// Background maintenance.

@@ -170,7 +170,7 @@ impl Default for ComputeSettings {
 pub struct WalSettings {
     /// Policy for skipping the anchor check. Default `auto`: only on stores that report their clock.
     pub freshness: Freshness,
-    /// Format level to write. Default 5, the newest; lower it while older servers share the store.
+    /// Format level to write. Default 6, the newest; lower it while older servers share the store.
     pub format_level: u16,
 }
 
@@ -178,7 +178,7 @@ impl Default for WalSettings {
     fn default() -> Self {
         Self {
             freshness: Freshness::default(),
-            format_level: 5,
+            format_level: 6,
         }
     }
 }
@@ -356,6 +356,24 @@ impl Default for CompactionSettings {
             dead_percent: limits::COMPACTION_DEAD_PERCENT,
             dead_rows: limits::COMPACTION_DEAD_ROWS,
             bytes_per_second: 0,
+        }
+    }
+}
+
+/// `[vector_index]`: vector indexes across segments. Nodes with `compaction.enabled` build them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct VectorIndexSettings {
+    /// Minimum rows of an index. Default 8,192: fewer are searched about as fast segment by segment.
+    pub min_rows: u64,
+    /// Working memory of a build, bytes; more rows get several indexes. Default 512 MiB, for 4.8 million rows.
+    pub build_bytes: u64,
+}
+
+impl Default for VectorIndexSettings {
+    fn default() -> Self {
+        Self {
+            min_rows: limits::VECTOR_INDEX_ROWS_MIN,
+            build_bytes: limits::VECTOR_INDEX_BUILD_BYTES,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     AuthSettings, CacheSettings, CompactionSettings, RemoteSettings, ServerSettings, Settings,
-    StorageSettings, TailSettings,
+    StorageSettings, TailSettings, VectorIndexSettings,
 };
 use crate::types::limits;
 
@@ -18,15 +18,16 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut problems);
     check_bodies(&settings.server, &mut problems);
     check_storage(&settings.storage, &mut problems);
-    if !matches!(settings.wal.format_level, 2..=5) {
+    if !matches!(settings.wal.format_level, 2..=6) {
         problems.push(format!(
-            "`wal.format_level` is unknown: expected 2 to 5, found {}",
+            "`wal.format_level` is unknown: expected 2 to 6, found {}",
             settings.wal.format_level
         ));
     }
     check_tail(&settings.tail, &mut problems);
     check_compaction(&settings.compaction, &mut problems);
     check_pace(&settings.compaction, &mut problems);
+    check_vector_index(&settings.vector_index, &mut problems);
     check_cache(&settings.cache, &mut problems);
     check_remote(&settings.remote, &mut problems);
     let compute = &settings.compute;
@@ -276,6 +277,20 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
         if value < min || value > max {
             problems.push(format!(
                 "`compaction.{name}` is out of range: expected {min} to {max}, found {value}"
+            ));
+        }
+    }
+}
+
+fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
+    let ranges = [
+        ("min_rows", index.min_rows, 1, 100_000),
+        ("build_bytes", index.build_bytes, 64 << 20, 64 << 30),
+    ];
+    for (name, value, min, max) in ranges {
+        if !(min..=max).contains(&value) {
+            problems.push(format!(
+                "`vector_index.{name}` is out of range: expected {min} to {max}, found {value}"
             ));
         }
     }

@@ -161,6 +161,12 @@ pub const COMPACTION_DEAD_PERCENT: u64 = 20;
 pub const COMPACTION_DEAD_ROWS: u64 = 1_000;
 /// Lowest allowed merge rate limit, in bytes per second: other nodes would presume a slower worker dead.
 pub const COMPACTION_RATE_MIN: u64 = 4 << 20;
+/// Default minimum rows of a vector index across segments.
+pub const VECTOR_INDEX_ROWS_MIN: u64 = 8_192;
+/// Default working memory of the build of a vector index, bytes.
+pub const VECTOR_INDEX_BUILD_BYTES: u64 = 512 << 20;
+/// Time for which the segments must stay unchanged before a vector index is built, milliseconds.
+pub const VECTOR_INDEX_QUIET_MS: u64 = 3_000;
 /// Retention period of historical states.
 pub const HISTORY_MS: u64 = 60 * 60 * 1_000;
 /// Maximum number of manifests retained for history: the state lists each one.

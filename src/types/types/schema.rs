@@ -73,6 +73,16 @@ pub struct AttributeSchema {
     /// Full-text search settings, if enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_text: Option<FullText>,
+    /// Whether a write may leave out this dense vector, which was added after the first write. False for other types.
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub optional: bool,
+}
+
+impl AttributeSchema {
+    /// Whether it is a dense vector that every written document must have.
+    pub fn is_required(&self) -> bool {
+        self.kind.is_vector() && !self.optional
+    }
 }
 
 /// Whether an option is off, and thus omitted when serialising.
@@ -101,9 +111,14 @@ impl NamespaceSchema {
     /// The format level that introduced system attributes and nesting.
     pub const LEVEL: u16 = 4;
 
-    /// The format level that a reader must support: an older one would return hidden documents.
+    /// The format level that introduced optional vectors.
+    pub const OPTIONAL_VECTORS_LEVEL: u16 = 6;
+
+    /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
-        if self.nesting.is_empty() && self.system_attributes().next().is_none() {
+        if self.attributes.values().any(|attribute| attribute.optional) {
+            Self::OPTIONAL_VECTORS_LEVEL
+        } else if self.nesting.is_empty() && self.system_attributes().next().is_none() {
             1
         } else {
             Self::LEVEL
@@ -173,6 +188,7 @@ impl NamespaceSchema {
             glob: false,
             fuzzy: false,
             full_text: None,
+            optional: false,
         };
         schema.attributes.insert("$seq".to_owned(), seq);
         schema
@@ -210,6 +226,7 @@ impl NamespaceSchema {
                 glob: false,
                 fuzzy: false,
                 full_text: None,
+                optional: false,
             },
         );
         id

@@ -1,4 +1,4 @@
-//! Deterministic sampling and shuffling.
+//! Deterministic sampling.
 
 /// A seeded splitmix64 generator.
 #[derive(Debug)]
@@ -30,14 +30,5 @@ impl SplitMix64 {
                 (start + self.next_below(bound(part + 1) - start)) as u32
             })
             .collect()
-    }
-
-    /// Shuffles the numbers below `end`.
-    pub(crate) fn permutation(&mut self, end: usize) -> Vec<u32> {
-        let mut numbers: Vec<u32> = (0..end as u32).collect();
-        for last in (1..end).rev() {
-            numbers.swap(last, self.next_below(last + 1));
-        }
-        numbers
     }
 }

@@ -47,7 +47,8 @@ pub trait RangeExecutor {
 }
 
 /// Processes the whole range as one part.
-pub(super) struct SerialExecutor;
+#[derive(Debug)]
+pub struct SerialExecutor;
 
 impl RangeExecutor for SerialExecutor {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
@@ -56,7 +57,7 @@ impl RangeExecutor for SerialExecutor {
 }
 
 /// Builds an index of `rows` rows, running each step on `parts`; `read` writes the `dims` components of a row. Reuses the
-/// centroids of `shared`, an index in the same space, so that both can be searched as one.
+/// centroids of `shared`, an index in the same space, which saves training.
 ///
 /// Working memory: an eighth of the rows as `f32` (at most 256 MiB), then 64 MiB of rows at a time, plus 8 bytes per row.
 pub fn build(
@@ -167,13 +168,13 @@ pub fn cluster_count(rows: usize) -> usize {
 }
 
 /// Draws the training sample.
-pub(super) fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
+fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
     let most = SAMPLE_BYTES_MAX / (4 * dims);
     SplitMix64::new(seed).stratified_sample((cluster_count(rows) * SAMPLE_ROWS).min(most), rows)
 }
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.
-pub(super) fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tree {
+fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tree {
     let longest = outliers::remove(&mut sample, dims);
     Tree::train(&sample, dims, clusters, seed).up_to(longest)
 }

@@ -1,10 +1,8 @@
-//! Cluster ranking by distance from a query, using either a scan of the centroid codes or the centroid graph.
+//! Cluster ranking by distance from a query, by a scan of the centroid codes.
 
 use super::clusters::Clusters;
-use super::graph::{Graph, Walk};
 use super::index::Cluster;
 use super::scan::ClusterBytes;
-use super::stop::StopRule;
 use crate::clustering::cutoff::{SortKey, partition};
 use crate::kernel::{self, distance_squared, ones};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, step};
@@ -18,16 +16,10 @@ const SPREADS_TOWARDS: f32 = 0.35;
 /// Error bound of a centroid's estimated distance, in standard deviations. Swapping a cluster for a slightly farther one is
 /// harmless.
 const DEVIATIONS: f32 = 0.6;
-/// Clusters found, beyond which a tapered search drops that error bound: the clusters at its limit rarely hold a neighbour.
-const CAUTIOUS_MAX: usize = 48;
 
 /// Number of centroid blocks scanned in order of distance.
 const BLOCKS_SORTED: usize = 32;
 
-/// Minimum beam width of a graph walk.
-const BEAM_MIN: usize = 8;
-/// Centroids that a scan ranks in the time that a walk takes to expand one node.
-const CENTROIDS_PER_NODE: usize = 256;
 /// Maximum error of a centroid's estimated distance, relative to that of its row codes, for skipping the exact distance.
 const ERROR_SHARE: f32 = 0.3;
 
@@ -46,42 +38,14 @@ pub struct ClusterProbe {
     pub(super) bound: f32,
 }
 
-/// Limits for one round of cluster selection.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
-    /// Maximum number of clusters.
-    pub(super) most: usize,
-    /// Exclusive upper bound on their distance.
-    pub(super) distance: f32,
-    /// Maximum number of centroid blocks to scan, nearest first.
-    pub(super) blocks: usize,
-    /// A stop rule that lowers `distance` rank by rank, and the distance of the k-th nearest row.
-    pub(super) stop: Option<(StopRule, f32)>,
-}
-
-impl Limits {
-    /// Limits only the number of clusters.
-    pub(super) fn most(most: usize) -> Self {
-        Self {
-            most,
-            distance: f32::INFINITY,
-            blocks: usize::MAX,
-            stop: None,
-        }
-    }
-}
-
 /// The state of one query's ranking.
 #[derive(Debug)]
 pub(super) struct Ranking {
-    /// Bitmap of the clusters already selected or excluded.
+    /// Bitmap of the clusters already selected.
     taken: Vec<u64>,
     n_taken: usize,
     /// Squared distance of the query from the mean of each block of centroids; empty before the first scan.
     means: Vec<f32>,
-    walk: Option<Walk>,
-    /// Largest cluster count for which a walk beats a scan.
-    walk_max: usize,
 }
 
 impl Ranking {
@@ -90,10 +54,6 @@ impl Ranking {
             taken: vec![0; clusters.len().div_ceil(BLOCK_ROWS)],
             n_taken: 0,
             means: Vec::new(),
-            walk: None,
-            walk_max: clusters
-                .graph()
-                .map_or(0, |_| clusters.len() / CENTROIDS_PER_NODE),
         }
     }
 
@@ -107,81 +67,15 @@ impl Ranking {
         self.n_taken += 1;
     }
 
-    /// Excludes a bitmap of clusters before the first round.
-    pub(super) fn exclude(&mut self, clusters: &[u64]) {
-        self.taken.copy_from_slice(clusters);
-    }
-
-    /// Returns the maximum size of the next round, given the distance `limit` by rank. A walk resumes for free, and rows found
-    /// in the meantime may end it early.
-    pub(super) fn step(&self, limit: impl Fn(usize) -> f32) -> usize {
-        let needs_scan =
-            |walk: &Walk| walk.count_below(limit(self.walk_max.max(1))) > self.walk_max / 2;
-        if self.walk.as_ref().is_some_and(needs_scan) {
-            return usize::MAX;
-        }
-        match self.walk_max.saturating_sub(self.n_taken) {
-            0 => usize::MAX,
-            left => left.min(2 * self.n_taken),
-        }
-    }
-
-    /// Returns the nearest remaining clusters within `limits`, nearest first, labelled with `index`.
+    /// Returns the `most` nearest remaining clusters, nearest first, labelled with `index`.
     pub(super) fn next(
         &mut self,
         query: &CodeQuery,
         clusters: &Clusters,
         index: u32,
-        limits: Limits,
+        most: usize,
     ) -> Vec<ClusterProbe> {
         let scorer = Scorer::new(query, clusters, index);
-        if let Some(graph) = clusters
-            .graph()
-            .filter(|_| self.n_taken + limits.most <= self.walk_max)
-        {
-            match self.walk(graph, &scorer, limits) {
-                Some(near) => return near,
-                None => self.walk_max = 0,
-            }
-        }
-        self.scan(&scorer, limits)
-    }
-
-    /// Finds clusters through the graph; `None` if excluded ones fill the beam, or the walk runs out of nodes.
-    fn walk(
-        &mut self,
-        graph: &Graph,
-        scorer: &Scorer<'_>,
-        limits: Limits,
-    ) -> Option<Vec<ClusterProbe>> {
-        let query = scorer.query;
-        let walk = self.walk.get_or_insert_with(|| Walk::new(graph, query));
-        let beam = (self.n_taken + limits.most).max(BEAM_MIN);
-        let nodes = walk.nearest(graph, query, beam, limits.distance).iter();
-        let nodes = nodes.take_while(|node| node.distance() < limits.distance);
-        let is_exhaustive = limits.distance.is_finite() && nodes.clone().count() < beam;
-        let nodes = nodes.filter(|node| {
-            self.taken[node.number() as usize / 64] >> (node.number() % 64) & 1 == 0
-        });
-        nodes
-            .clone()
-            .for_each(|node| scorer.clusters.prefetch(node.number()));
-        let mut near = Vec::with_capacity(limits.most);
-        near.extend(
-            nodes
-                .take(limits.most)
-                .map(|node| scorer.near(*node, graph.code(node.number()))),
-        );
-        let is_enough =
-            near.len() == limits.most || self.n_taken == 0 && 2 * near.len() > limits.most;
-        (is_exhaustive || is_enough).then_some(near)
-    }
-
-    /// Finds clusters by scanning the centroid codes.
-    fn scan(&mut self, scorer: &Scorer<'_>, limits: Limits) -> Vec<ClusterProbe> {
-        let Scorer {
-            query, clusters, ..
-        } = *scorer;
         let (dims, nested) = (query.placed().len(), &clusters.nested);
         let (block_bytes, row_bytes) = (
             scan_bytes(BLOCK_ROWS, dims),
@@ -200,24 +94,20 @@ impl Ranking {
             SortKey::new(estimate.distance - estimate.rounding - lead, cluster as u32)
         };
         let (mut nearest, mut queue) = (
-            NearestClusters::new(limits, self.n_taken),
+            NearestClusters::new(most),
             Vec::with_capacity(2 * BLOCK_ROWS),
         );
         let codes =
             |block: &SortKey| &nested.scan[block.number() as usize * block_bytes..][..block_bytes];
-        let mut blocks = self.blocks(limits).into_iter().peekable();
+        let mut blocks = self.blocks().into_iter().peekable();
         while let Some(block) = blocks.next() {
             if let Some(next) = blocks.peek() {
                 ClusterBytes::prefetch(codes(next));
             }
             let at = block.number() as usize;
             let reached = nearest.threshold + scorer.lead(nested.spreads[at]);
-            let survivors = query.survivors_within(
-                nearest.deviations(),
-                codes(&block),
-                block.distance(),
-                reached,
-            );
+            let survivors =
+                query.survivors_within(DEVIATIONS, codes(&block), block.distance(), reached);
             for bit in ones(survivors & !self.taken[at]) {
                 kernel::prefetch(code(at * BLOCK_ROWS + bit));
                 queue.push(at * BLOCK_ROWS + bit);
@@ -237,8 +127,8 @@ impl Ranking {
             .collect()
     }
 
-    /// Lists the centroid blocks to scan. Without a fixed distance limit, the nearest go first to tighten the threshold.
-    fn blocks(&self, limits: Limits) -> Vec<SortKey> {
+    /// Lists the centroid blocks to scan. The nearest go first to tighten the threshold.
+    fn blocks(&self) -> Vec<SortKey> {
         let blocks = self
             .means
             .iter()
@@ -246,14 +136,11 @@ impl Ranking {
             .map(|(mean, block)| SortKey::new(*mean, block));
         let is_open = |block: &SortKey| self.taken[block.number() as usize] != u64::MAX;
         let mut blocks: Vec<SortKey> = blocks.filter(is_open).collect();
-        if limits.distance.is_infinite() || limits.stop.is_some() {
-            let sorted = blocks.len().min(BLOCKS_SORTED).min(limits.blocks);
-            if sorted < blocks.len() {
-                blocks.select_nth_unstable(sorted);
-            }
-            blocks[..sorted].sort_unstable();
+        let sorted = blocks.len().min(BLOCKS_SORTED);
+        if sorted < blocks.len() {
+            blocks.select_nth_unstable(sorted);
         }
-        blocks.truncate(limits.blocks);
+        blocks[..sorted].sort_unstable();
         blocks
     }
 }
@@ -264,36 +151,14 @@ struct NearestClusters {
     /// Exclusive upper bound on the distance of a selected cluster.
     threshold: f32,
     kept: Vec<SortKey>,
-    stop: Option<(StopRule, f32)>,
-    /// Number of clusters selected in earlier rounds.
-    n_taken: usize,
-    /// Length of `kept` when the stop rule was last applied.
-    n_checked: usize,
 }
 
 impl NearestClusters {
-    fn new(limits: Limits, n_taken: usize) -> Self {
-        let Limits {
-            most,
-            distance,
-            stop,
-            ..
-        } = limits;
+    fn new(most: usize) -> Self {
         Self {
             most,
-            threshold: distance,
+            threshold: f32::INFINITY,
             kept: Vec::with_capacity(most + most / 2 + 2 * BLOCK_ROWS),
-            stop,
-            n_taken,
-            n_checked: 0,
-        }
-    }
-
-    /// The error bound for the scan codes of further centroids.
-    fn deviations(&self) -> f32 {
-        match self.stop.is_some() && self.kept.len() > CAUTIOUS_MAX {
-            true => 0.0,
-            false => DEVIATIONS,
         }
     }
 
@@ -306,24 +171,6 @@ impl NearestClusters {
         if 2 * self.kept.len() > 3 * self.most {
             self.prune();
         }
-        if self.kept.len() > self.n_checked + self.n_checked / 4 + BLOCK_ROWS / 2 {
-            self.apply_stop_rule();
-        }
-    }
-
-    /// Lowers the threshold: a cluster farther than most of `kept` ranks after them, so the limit for that rank applies.
-    fn apply_stop_rule(&mut self) {
-        if let Some((stop, farthest)) = self.stop {
-            let rank = 2 * self.kept.len() / 3;
-            let distance = self.kept.select_nth_unstable(rank).1.distance();
-            self.threshold = self
-                .threshold
-                .min(distance.max(stop.limit(self.n_taken + rank + 1, farthest)));
-            let bound = SortKey::new(self.threshold, u32::MAX);
-            let n_near = partition(&mut self.kept[rank..], |cluster| cluster <= bound);
-            self.kept.truncate(rank + n_near);
-        }
-        self.n_checked = self.kept.len();
     }
 
     fn prune(&mut self) {

@@ -2,11 +2,9 @@
 
 use std::ops::Range;
 
-use super::graph::Graph;
 use super::index::Cluster;
-use super::reach::{Reach, Taper};
+use super::reach::Reach;
 use super::search::DEFAULT_MISS_RATE;
-use super::stop::{self, StopRule};
 use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scaled_to, scan_bytes};
@@ -16,11 +14,6 @@ use crate::types::DistanceMetric;
 const ROWS_FEW: u32 = 32;
 /// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
 const MISSED_BY_CLUSTERS: f64 = 0.7;
-
-/// Minimum cluster count for a graph; below it a scan is faster than a walk.
-const GRAPH_CLUSTERS_MIN: usize = 4_096;
-/// Clusters for each one that an average search probes, below which most walks would end in a scan anyway.
-const GRAPH_PROBED_ONE_IN: usize = 64;
 
 /// Centroids and their codes, which are searched the same way as rows.
 #[derive(Debug)]
@@ -34,12 +27,9 @@ pub struct Clusters {
     origin: Option<Vec<f32>>,
     /// Under dot product: the largest row norm, ignoring a few outliers.
     length: f32,
-    /// The mean squared distance of rows from their centroids.
-    spread_squared: f32,
     /// `[n, dims]`
     centroids: Vec<f32>,
     pub(super) nested: CentroidCodes,
-    graph: Option<Graph>,
 }
 
 /// A cluster and the offsets of its codes, stored together to save a cache miss.
@@ -146,32 +136,12 @@ impl Clusters {
             length: origin
                 .as_ref()
                 .map_or(0.0, |origin| longest(origin, &centroids, &clusters)),
-            spread_squared: spread_squared(&clusters),
             extents,
             rows: rows as usize,
             origin,
             nested: CentroidCodes::new(space, &centroids, &clusters),
-            graph: None,
             centroids,
         }
-    }
-
-    pub(super) fn set_reach(&mut self, reach: Reach) {
-        self.reach = reach;
-    }
-
-    /// Builds the centroid graph if there are enough centroids to benefit. Skipped under dot product, which a proximity graph
-    /// cannot navigate.
-    pub(super) fn build_graph(&mut self, space: &Space) {
-        let is_selective =
-            GRAPH_PROBED_ONE_IN * self.clusters_near(10.0, DEFAULT_MISS_RATE) <= self.len();
-        if self.len() >= GRAPH_CLUSTERS_MIN && is_selective && self.origin.is_none() {
-            self.graph = Graph::build(space, &self.centroids);
-        }
-    }
-
-    pub(super) fn graph(&self) -> Option<&Graph> {
-        self.graph.as_ref()
     }
 
     /// Number of clusters.
@@ -265,12 +235,8 @@ impl Clusters {
     /// Like [`Self::clusters_near`], for the nearest `most` of `matching` rows, which are a subset of the unfiltered
     /// neighbours.
     pub fn clusters_near_matching(&self, most: usize, matching: usize, missed: f64) -> usize {
-        self.clusters_near(self.neighbours(most, matching), missed)
-    }
-
-    /// Estimates the number of unfiltered neighbours that contain the nearest `most` matches.
-    fn neighbours(&self, most: usize, matching: usize) -> f64 {
-        most as f64 * self.rows() as f64 / matching.max(1) as f64
+        let neighbours = most as f64 * self.rows() as f64 / matching.max(1) as f64;
+        self.clusters_near(neighbours, missed)
     }
 
     /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
@@ -287,39 +253,6 @@ impl Clusters {
         clusters.max(1).min(self.len())
     }
 
-    /// The stop rule for the nearest `most` matches at a miss rate of `missed`. `None` if uncalibrated, and under dot product,
-    /// where margins are meaningless.
-    pub(super) fn stop_rule(
-        &self,
-        most: usize,
-        matching: usize,
-        missed: f64,
-        taper: Taper,
-    ) -> Option<StopRule> {
-        if self.origin.is_some() {
-            return None;
-        }
-        let rule = |neighbours| {
-            self.reach.stop_rule(
-                neighbours,
-                missed * MISSED_BY_CLUSTERS,
-                taper,
-                self.spread_squared,
-            )
-        };
-        let mut among_all = rule(self.neighbours(most, matching))?;
-        if matching < self.rows {
-            // If the filter is correlated with the vectors, the neighbours of a match also match.
-            among_all.margin = among_all.margin.max(rule(most as f64)?.margin);
-        }
-        Some(among_all)
-    }
-
-    /// The [`stop::margin`] of a centroid.
-    pub(super) fn margin_of(&self, distance: f32, farthest: f32) -> f32 {
-        stop::margin(distance, farthest, self.spread_squared)
-    }
-
     /// Rescales `vector` for a search of `all` indexes.
     ///
     /// Under dot product the query norm does not affect the ranking, and codes are most accurate when it is close to that of
@@ -329,26 +262,9 @@ impl Clusters {
         scaled_to(longest, vector)
     }
 
-    /// Like [`Self::query`], for a placed vector.
-    pub(super) fn make_query(&self, placed: &mut [f32]) {
-        let Some(origin) = &self.origin else {
-            return;
-        };
-        let mut length = [0.0];
-        kernel::active().l2_squared(origin, placed, &mut length);
-        let length = length[0].sqrt();
-        if self.length > 0.0 && length > 0.0 {
-            let scale = self.length / length;
-            let components = placed.iter_mut().zip(origin);
-            components.for_each(|(x, origin)| *x = origin + scale * (*x - origin));
-        }
-    }
-
     /// Approximate memory usage in bytes, mostly centroids and their codes.
     pub fn memory_bytes(&self) -> usize {
-        self.centroids.len() * 11 / 2
-            + self.len() * 96
-            + self.graph().map_or(0, Graph::memory_bytes)
+        self.centroids.len() * 11 / 2 + self.len() * 96
     }
 
     /// The centroids, `[n, dims]`.
@@ -381,14 +297,6 @@ impl Clusters {
     pub(super) fn origin(&self) -> Option<&[f32]> {
         self.origin.as_deref()
     }
-}
-
-fn spread_squared(clusters: &[Cluster]) -> f32 {
-    let rows: f64 = clusters.iter().map(|cluster| f64::from(cluster.rows)).sum();
-    let squares = clusters
-        .iter()
-        .map(|cluster| f64::from(cluster.rows) * f64::from(cluster.spread).powi(2));
-    (squares.sum::<f64>() / rows.max(1.0)) as f32
 }
 
 /// Estimates the largest row norm, ignoring a few outliers.

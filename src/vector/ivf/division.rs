@@ -12,7 +12,7 @@ use crate::kernel;
 use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster};
 
 /// Larger clusters are split.
-pub(super) const CLUSTER_ROWS_MAX: usize = 4 * CLUSTER_ROWS;
+const CLUSTER_ROWS_MAX: usize = 4 * CLUSTER_ROWS;
 /// Maximum bytes of placed rows buffered for encoding; larger clusters are split.
 const PLACED_BYTES_MAX: usize = 32 << 20;
 

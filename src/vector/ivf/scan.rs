@@ -3,12 +3,8 @@
 //! Selected rows wait in a queue while their codes are prefetched. They are refined in batches, all estimates first and all
 //! comparisons after them, so that no mispredicted branch waits for a product.
 
-use std::fmt;
-use std::ops::Range;
-
 use super::choose::ClusterProbe;
 use super::shortlist::Shortlist;
-use super::slot_filter::SlotFilter;
 use crate::kernel::{ones, prefetch};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
 
@@ -16,8 +12,6 @@ use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
 const BATCH_ROWS: usize = 16;
 /// Bytes of scan codes that are prefetched for a cluster; the processor's own prefetcher follows longer ones.
 const PREFETCHED_BYTES: usize = 3 << 10;
-/// Maximum matches per block to refine without a scan: their row codes are smaller than the block's scan codes.
-const PICKED_MAX: u32 = 4;
 /// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
 const SAMPLED: usize = 8;
 
@@ -37,39 +31,6 @@ impl ClusterBytes<'_> {
     #[inline]
     pub fn prefetch(scan: &[u8]) {
         prefetch(&scan[..scan.len().min(PREFETCHED_BYTES)]);
-    }
-}
-
-/// The row filter of a scan.
-#[derive(Clone, Copy)]
-pub enum ScanFilter<'a> {
-    /// Every row.
-    All,
-    /// Rows whose number satisfies a predicate.
-    Rows(&'a dyn Fn(u32) -> bool),
-    /// Rows whose slot is set in a bitmap.
-    Slots(&'a SlotFilter),
-}
-
-impl<'a> ScanFilter<'a> {
-    /// Returns the filter if it matches so few of `slots` that their scan codes can be skipped.
-    #[inline]
-    pub(super) fn sparse_in(self, slots: &Range<usize>) -> Option<&'a SlotFilter> {
-        let Self::Slots(filter) = self else {
-            return None;
-        };
-        let is_sparse = |first| filter.word(first, slots.end).count_ones() <= PICKED_MAX;
-        slots
-            .clone()
-            .step_by(BLOCK_ROWS)
-            .all(is_sparse)
-            .then_some(filter)
-    }
-}
-
-impl fmt::Debug for ScanFilter<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ScanFilter").finish_non_exhaustive()
     }
 }
 
@@ -142,33 +103,27 @@ impl<'a> Scan<'a> {
         self.results.shortlist.threshold()
     }
 
-    /// Scans the cluster at `slots`; returns the approximate bytes read.
+    /// Scans a cluster of `n_rows` rows for the `matching` ones, or for all if `None`.
     #[inline]
     pub(super) fn cluster(
         &mut self,
         near: &ClusterProbe,
-        slots: Range<usize>,
+        n_rows: usize,
         bytes: &ClusterBytes<'a>,
-        matching: ScanFilter<'_>,
-    ) -> usize {
-        if let Some(filter) = matching.sparse_in(&slots) {
-            return self.pick(near, slots, bytes, filter) * self.row_bytes;
-        }
+        matching: Option<&dyn Fn(u32) -> bool>,
+    ) {
         let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
         for (block, first) in bytes
             .scan
             .chunks_exact(block_bytes)
-            .zip((0..slots.len()).step_by(BLOCK_ROWS))
+            .zip((0..n_rows).step_by(BLOCK_ROWS))
         {
             let survivors = self
                 .query
                 .survivors(block, near.centroid_distance, self.threshold());
             let matches = match matching {
-                ScanFilter::All => survivors,
-                ScanFilter::Slots(filter) => {
-                    survivors & filter.word(slots.start + first, slots.end)
-                }
-                ScanFilter::Rows(test) => ones(survivors).fold(0, |matches, bit| {
+                None => survivors,
+                Some(test) => ones(survivors).fold(0, |matches, bit| {
                     let row = bytes.rows.as_chunks().0.get(first + bit);
                     matches
                         | u64::from(row.is_some_and(|row| test(u32::from_le_bytes(*row)))) << bit
@@ -186,33 +141,6 @@ impl<'a> Scan<'a> {
             }
             self.advance(waiting);
         }
-        bytes.scan.len()
-    }
-
-    /// Refines the matches of a cluster without a scan; returns the number of rows refined.
-    fn pick(
-        &mut self,
-        near: &ClusterProbe,
-        slots: Range<usize>,
-        bytes: &ClusterBytes<'a>,
-        filter: &SlotFilter,
-    ) -> usize {
-        let waiting = self.queue.len();
-        // Sample one arbitrary row to represent the whole cluster.
-        self.enqueue(
-            near,
-            bytes,
-            slots.start % slots.len().max(1),
-            slots.len() as u32,
-        );
-        for first in (0..slots.len()).step_by(64) {
-            for bit in ones(filter.word(slots.start + first, slots.end)) {
-                self.enqueue(near, bytes, first + bit, 0);
-            }
-        }
-        let n_rows = self.queue.len() - waiting;
-        self.advance(waiting.saturating_sub(BATCH_ROWS));
-        n_rows
     }
 
     /// Refines the rows that are still queued.

@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use super::choose::{ClusterProbe, Limits, Ranking};
+use super::choose::{ClusterProbe, Ranking};
 use super::clusters::{Clusters, RowSlot};
-use super::reach::{Taper, fewest_in_memory, most_in_memory};
-use super::scan::{ClusterBytes, Results, Scan, ScanFilter};
+use super::scan::{ClusterBytes, Results, Scan};
 use super::shortlist::ShortlistEntry;
-use super::slot_filter::SlotFilter;
-use super::stop::StopRule;
 use crate::kernel;
 use crate::rabitq::CodeQuery;
 
@@ -100,23 +97,11 @@ pub struct Search {
     /// Number of matching rows across all indexes.
     matching: usize,
     results: Results,
-    /// The stop rule of a search in memory; without one, a fixed number of clusters is probed.
-    stop: Option<StopRule>,
-    /// Number of clusters selected in earlier rounds. The stop rule applies from the second round on.
-    n_probed: usize,
-    /// Whether clusters without a match are skipped.
-    skips_empty: bool,
     work: SearchWork,
 }
 
 /// Clusters that are prefetched ahead of the one being scanned.
 const AHEAD_CLUSTERS: usize = 3;
-
-/// Clusters that share one evaluation of the stop rule.
-const CLUSTERS_PER_LIMIT: usize = 4;
-
-/// Centroid blocks scanned in the first round; they almost always contain the nearest clusters.
-const BLOCKS_FIRST: usize = 12;
 
 #[derive(Debug)]
 struct Progress {
@@ -149,23 +134,7 @@ impl Search {
             indexes: progress.collect(),
             matching,
             results: Results::new(wanted.min(matching)),
-            stop: None,
-            n_probed: 0,
-            skips_empty: false,
             work: SearchWork::default(),
-        }
-    }
-
-    /// Starts a search of one index in memory, which stops early where it can.
-    pub(super) fn in_memory(index: SearchTarget, wanted: usize, taper: Taper) -> Self {
-        Self {
-            stop: index.clusters.stop_rule(
-                wanted.min(index.matching),
-                index.matching,
-                index.missed,
-                taper,
-            ),
-            ..Self::new(vec![index], wanted)
         }
     }
 
@@ -205,12 +174,7 @@ impl Search {
                     .saturating_sub(n_selected)
                     .max(n_selected / 2),
             );
-            near.extend(ranking.next(
-                &searched.query,
-                &searched.clusters,
-                index as u32,
-                Limits::most(most),
-            ));
+            near.extend(ranking.next(&searched.query, &searched.clusters, index as u32, most));
         }
         near.sort_by(|a, b| a.distance.total_cmp(&b.distance));
         let mut place = 0;
@@ -221,82 +185,10 @@ impl Search {
             *owed -= usize::from(is_owed);
             is_owed || place <= most
         });
-        self.mark_selected(&near);
-        (!near.is_empty()).then_some(near)
-    }
-
-    /// Selects the next clusters of a single in-memory index. [`Self::clusters`] selects them all at once instead, because a
-    /// store serves many requests as fast as one.
-    ///
-    /// Queries differ in how many probes they need. The results of a small first round bound the distance of the rest.
-    pub fn clusters_in_memory(&mut self) -> Option<Vec<ClusterProbe>> {
-        if self.indexes[0].is_done {
-            return None;
-        }
-        let Some(stop) = self.stop else {
-            return self.clusters();
-        };
-        let wanted = self.wanted(0).for_all;
-        let Progress {
-            searched,
-            ranking,
-            is_done,
-        } = &mut self.indexes[0];
-        let (clusters, shortlist) = (&searched.clusters, &self.results.shortlist);
-        let n_selected = ranking.n_taken();
-        self.n_probed = n_selected;
-        let limits = if n_selected == 0 {
-            Limits {
-                blocks: BLOCKS_FIRST,
-                ..Limits::most(fewest_in_memory(wanted))
-            }
-        } else {
-            let most = most_in_memory(if self.skips_empty {
-                wanted.max(n_selected)
-            } else {
-                wanted
-            });
-            let left = most.min(clusters.len()).saturating_sub(n_selected);
-            let distance = stop.limit(n_selected + 1, shortlist.threshold());
-            Limits {
-                distance,
-                stop: (stop.taper > 0.0).then_some((stop, shortlist.threshold())),
-                ..Limits::most(
-                    left.min(ranking.step(|rank| stop.limit(rank, shortlist.threshold()))),
-                )
-            }
-        };
-        if limits.most == 0 {
-            return None;
-        }
-        let near = ranking.next(&searched.query, clusters, 0, limits);
-        *is_done = n_selected > 0 && near.len() < limits.most;
-        self.mark_selected(&near);
-        (!near.is_empty()).then_some(near)
-    }
-
-    /// Makes an in-memory search skip clusters without a match, if the filter is correlated with the vectors.
-    ///
-    /// The query may then be far from all matches, so only the margin, not a probe count, can end the search.
-    pub(super) fn skip_empty_clusters(&mut self, filter: &SlotFilter) {
-        let Progress {
-            searched, ranking, ..
-        } = &mut self.indexes[0];
-        let (clusters, wanted) = (&searched.clusters, self.results.shortlist.wanted());
-        let density = searched.matching as f64 / filter.candidate_rows.max(1) as f64;
-        let matching = (density * clusters.rows() as f64) as usize;
-        if filter.is_correlated()
-            && let Some(stop) = clusters.stop_rule(wanted, matching, searched.missed, Taper::Flat)
-        {
-            ranking.exclude(&filter.empty);
-            (self.stop, self.skips_empty) = (Some(stop), true);
-        }
-    }
-
-    fn mark_selected(&mut self, near: &[ClusterProbe]) {
-        for near in near {
+        for near in &near {
             self.indexes[near.index as usize].ranking.take(near.cluster);
         }
+        (!near.is_empty()).then_some(near)
     }
 
     /// Estimates the number of clusters to probe in an index from the results so far.
@@ -357,59 +249,47 @@ impl Search {
         bytes: &ClusterBytes,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        self.scan_clusters(
-            std::slice::from_ref(near),
-            |_| *bytes,
-            matching.map_or(ScanFilter::All, ScanFilter::Rows),
-        );
+        self.scan_clusters(std::slice::from_ref(near), |_| *bytes, matching);
     }
 
-    /// Like [`Self::scan_cluster`] for several clusters of one index, skipping those that cannot improve the results. Returns the bytes
-    /// scanned.
-    pub fn scan_clusters<'a>(
+    /// Like [`Self::scan_cluster`] for several clusters of one index, skipping those that cannot improve the results.
+    pub(super) fn scan_clusters<'a>(
         &mut self,
         near: &[ClusterProbe],
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
-        matching: ScanFilter<'_>,
-    ) -> usize {
+        matching: Option<&dyn Fn(u32) -> bool>,
+    ) {
         let Some(index) = near.first().map(|near| near.index) else {
-            return 0;
+            return;
         };
         let SearchTarget {
             clusters, query, ..
         } = &self.indexes[index as usize].searched;
         let mut scan = Scan::new(query, index, clusters.row_bytes(), &mut self.results);
         let prefetch = |near: &ClusterProbe| {
-            let cluster = near.cluster as usize;
-            if matching.sparse_in(&clusters.slots(cluster)).is_none() {
-                ClusterBytes::prefetch(bytes(cluster).scan);
-            }
-            if let ScanFilter::Rows(_) = matching {
-                kernel::prefetch(bytes(cluster).rows);
+            let bytes = bytes(near.cluster as usize);
+            ClusterBytes::prefetch(bytes.scan);
+            if matching.is_some() {
+                kernel::prefetch(bytes.rows);
             }
         };
         let mut ahead = near.iter();
         ahead.by_ref().take(AHEAD_CLUSTERS).for_each(prefetch);
-        let stop = self.stop.filter(|_| self.n_probed > 0);
-        let (mut n_bytes, mut limit) = (0, f32::INFINITY);
-        for (at, near) in near.iter().enumerate() {
+        for near in near {
             let threshold = scan.threshold();
-            if let Some(stop) = stop.filter(|_| at.is_multiple_of(CLUSTERS_PER_LIMIT)) {
-                limit = stop.limit(self.n_probed + at + 1, threshold);
-            }
-            let is_worth = |near: &&ClusterProbe| near.bound < threshold && near.distance <= limit;
+            let is_worth = |near: &&ClusterProbe| near.bound < threshold;
             if let Some(ahead) = ahead.next().filter(is_worth) {
                 prefetch(ahead);
             }
             if is_worth(&near) {
                 let cluster = near.cluster as usize;
+                let n_rows = clusters.slots(cluster).len();
                 self.work.clusters += 1;
-                self.work.codes += clusters.slots(cluster).len() as u64;
-                n_bytes += scan.cluster(near, clusters.slots(cluster), &bytes(cluster), matching);
+                self.work.codes += n_rows as u64;
+                scan.cluster(near, n_rows, &bytes(cluster), matching);
             }
         }
         scan.finish();
-        n_bytes
     }
 
     /// Scores the given rows of one cluster by their row codes alone; `codes` covers the whole cluster. The caller must score

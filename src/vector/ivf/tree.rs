@@ -23,8 +23,6 @@ const ASSIGNED_AT_ONCE: usize = 4_096;
 pub struct Tree {
     dims: usize,
     centroids: Vec<f32>,
-    /// Each centroid's position in the input.
-    places: Vec<u32>,
     parents: Points,
     /// The tolerance for searching a parent, in half squared distances.
     within: f32,
@@ -72,7 +70,7 @@ impl Tree {
     }
 
     /// Groups centroids, `[n, dims]`, under parents, which reorders them.
-    pub(super) fn over(centroids: &[f32], dims: usize, seed: u64) -> Self {
+    fn over(centroids: &[f32], dims: usize, seed: u64) -> Self {
         let n_parents = ((centroids.len() / dims) as f64).sqrt().round() as usize;
         let parents = kmeans::centroids(centroids, dims, n_parents, seed, kmeans::ITERATIONS);
         let parents = Points::new(parents.chunks_exact(dims), dims);
@@ -102,7 +100,6 @@ impl Tree {
             within: (PARENTS_WITHIN * mean).max(0.0) as f32,
             children: children.collect(),
             centroids: ordered,
-            places: members.concat(),
             longest: f32::INFINITY,
             is_shared: false,
         }
@@ -113,19 +110,9 @@ impl Tree {
         Self { longest, ..self }
     }
 
-    /// Whether a row is within the outlier threshold.
-    pub(super) fn is_ordinary(&self, row: &[f32]) -> bool {
-        outliers::squared_lengths(row, self.dims).all(|square| square <= self.longest)
-    }
-
     /// The centroids, siblings together: `[n, dims]`.
     pub fn centroids(&self) -> &[f32] {
         &self.centroids
-    }
-
-    /// A centroid's position in the input.
-    pub(super) fn place(&self, cluster: usize) -> usize {
-        self.places[cluster] as usize
     }
 
     /// Number of clusters.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::block::block_bytes;
 use super::centroids::{Centroids, group_biases};
-use super::stop::{CALIBRATED_MISS_RATES, Patience};
+use super::stop::{self, CALIBRATED_MISS_RATES, Patience};
 use crate::error::{Error, Result};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
@@ -49,6 +49,14 @@ impl Directory {
     /// Bytes of all leaves.
     pub fn leaf_bytes(&self) -> u64 {
         self.range(self.outlier_leaf()).end
+    }
+
+    /// Estimates the leaves that a search probes to pass `neighbours` rows: those that it returns, and the nearer ones that its
+    /// filter rejects.
+    pub fn typical_probes(&self, neighbours: f64, miss_rate: f64) -> usize {
+        let patience = self.patience.for_miss_rate(miss_rate.max(f64::EPSILON));
+        let probes = stop::typical_probes(patience, neighbours as f32);
+        (probes.ceil() as usize).clamp(1, self.leaves())
     }
 
     /// The mean number of leaves that hold a row, counting padding, within the limits of a build.

@@ -16,6 +16,12 @@ const GROWTH_PER_HALVING: f64 = 2.5;
 /// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
 const NEIGHBOUR_EXPONENT: f32 = 0.4;
 
+/// Maximum leaves of a round, which a caller holds at once.
+const MAX_ROUND_LEAVES: usize = 512;
+/// The leaves that a typical search probes, over its patience, and their growth with the number of neighbours.
+const TYPICAL_PROBES_PER_PATIENCE: f32 = 7.0;
+const TYPICAL_PROBES_EXPONENT: f32 = 0.6;
+
 /// The number of best rows that the rule looks at in a search for `k`.
 pub(super) const fn witnesses(k: usize) -> usize {
     2 * k + 20
@@ -23,7 +29,7 @@ pub(super) const fn witnesses(k: usize) -> usize {
 
 /// The number of leaves after the round that follows `n_probed` leaves.
 pub(super) fn next_round_end(n_probed: usize) -> usize {
-    n_probed + (n_probed / 6).max(4)
+    n_probed + (n_probed / 6).clamp(4, MAX_ROUND_LEAVES)
 }
 
 /// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
@@ -65,6 +71,12 @@ impl Patience {
             .map_or(GROWTH_PER_HALVING, |next| f64::from(*next) / patience);
         (patience * growth.powf(halvings - index as f64)) as f32
     }
+}
+
+/// The number of leaves that a typical search for `neighbours` rows probes.
+pub(super) fn typical_probes(patience: f32, neighbours: f32) -> f32 {
+    let growth = (neighbours / CALIBRATED_K as f32).max(1.0);
+    TYPICAL_PROBES_PER_PATIENCE * patience * growth.powf(TYPICAL_PROBES_EXPONENT)
 }
 
 /// The factor on the patience for another number of `neighbours`, which includes the nearer rows that a filter rejects.

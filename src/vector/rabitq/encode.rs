@@ -83,64 +83,19 @@ pub fn encode_cluster(
     let dims = space.padded_dims();
     assert_eq!(centroid.len(), dims, "a centroid has padded dimensions");
     assert_eq!(placed.len() % dims, 0, "rows have padded dimensions");
-    encode(centroid, placed, bits, scan, codes, |_, placed, _| {
-        (space.distance_offset(placed), 0.0)
-    });
-}
-
-/// Parameters for requantizing a row that was encoded around another centroid.
-#[derive(Debug, Clone, Copy)]
-pub struct CodedRow {
-    /// Distance from the new centroid.
-    pub distance: f32,
-    /// Quantization step of the original code.
-    pub step: f32,
-}
-
-/// Appends the scan blocks and row codes of a requantized cluster. `placed` holds the decoded vectors, `[rows, padded_dims]`.
-pub fn encode_coded(
-    centroid: &[f32],
-    placed: &[f32],
-    rows: &[CodedRow],
-    bits: RowCodeBits,
-    scan: &mut Vec<u8>,
-    codes: &mut Vec<u8>,
-) {
-    encode(
-        centroid,
-        placed,
-        bits,
-        scan,
-        codes,
-        |row, _, norm_squared| (rows[row].distance - norm_squared, rows[row].step),
-    );
-}
-
-/// Encodes a cluster. `row_parameters` maps a row's number, placed vector and squared residual norm to its offset from the squared
-/// euclidean distance and its minimum quantization step.
-fn encode(
-    centroid: &[f32],
-    placed: &[f32],
-    bits: RowCodeBits,
-    scan: &mut Vec<u8>,
-    codes: &mut Vec<u8>,
-    row_parameters: impl Fn(usize, &[f32], f32) -> (f32, f32),
-) {
-    let dims = centroid.len();
     let mut encoder = Encoder::new(centroid);
     codes.reserve(placed.len() / dims * bits.row_bytes(dims));
-    for (block, rows) in placed.chunks(BLOCK_ROWS * dims).enumerate() {
+    for rows in placed.chunks(BLOCK_ROWS * dims) {
         let (planes, factors) = push_block(dims, scan);
         for (row, placed) in rows.chunks_exact(dims).enumerate() {
             kernel::vectorized(
                 #[inline(always)]
                 || {
                     encoder.load_row(placed);
-                    let row_idx = block * BLOCK_ROWS + row;
-                    let (offset, step_min) = row_parameters(row_idx, placed, encoder.norm_squared);
+                    let offset = space.distance_offset(placed);
                     encoder.write_signs(row, planes);
                     encoder.scan_factors(offset).write(row, factors);
-                    encoder.append_row_code(bits, offset, step_min, codes);
+                    encoder.append_row_code(bits, offset, codes);
                 },
             );
         }
@@ -187,10 +142,9 @@ pub fn step(code: &[u8]) -> f32 {
     0.5 * multiply.abs()
 }
 
-/// Decodes a row code into `residual`, `[padded_dims]`, and returns `add`: the row's distance from a point `q` is
-/// `|q - c|^2 - 2 r.q + add`.
-pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
-    let (levels, add, multiply) = split_row_code(code);
+/// Decodes a row code into `residual`, `[padded_dims]`.
+pub(super) fn decode(code: &[u8], residual: &mut [f32]) {
+    let (levels, _, multiply) = split_row_code(code);
     let factor = -0.5 * multiply;
     if levels.len() == residual.len() {
         for (component, level) in residual.iter_mut().zip(levels) {
@@ -218,7 +172,6 @@ pub fn decode(code: &[u8], residual: &mut [f32]) -> f32 {
             }
         }
     }
-    add
 }
 
 /// A row encoder with reusable buffers.
@@ -305,15 +258,9 @@ impl<'a> Encoder<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn append_row_code(
-        &mut self,
-        bits: RowCodeBits,
-        offset: f32,
-        step_min: f32,
-        codes: &mut Vec<u8>,
-    ) {
+    pub(super) fn append_row_code(&mut self, bits: RowCodeBits, offset: f32, codes: &mut Vec<u8>) {
         let levels = bits.levels_per_sign();
-        self.round_to_grid(levels, bits.step(), step_min);
+        self.round_to_grid(levels, bits.step());
         let code = |point: f32| nearest_bits(point + (levels - 0.5));
         match bits {
             RowCodeBits::Eight => codes.extend(self.grid.iter().map(|point| code(*point) as u8)),
@@ -347,14 +294,10 @@ impl<'a> Encoder<'a> {
     ///
     /// The optimal scale needs an exhaustive search (Gao et al. 2025); this one is within a few percent of its error in a
     /// fraction of the time.
-    ///
-    /// The step is at least `step_min`: error bounds derive from the step, and a requantized row is no more accurate than its
-    /// original code.
     #[inline(always)]
-    fn round_to_grid(&mut self, levels: f32, step: f32, step_min: f32) {
+    fn round_to_grid(&mut self, levels: f32, step: f32) {
         let deviation = (self.norm_squared / self.residual.len() as f32).sqrt();
         let max_magnitude = max_abs(&self.residual).min(deviation * step * levels);
-        let max_magnitude = max_magnitude.max(step_min * levels);
         let scale = if max_magnitude > 0.0 {
             levels / max_magnitude
         } else {

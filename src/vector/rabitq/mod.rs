@@ -21,7 +21,7 @@ mod round;
 mod single;
 mod space;
 
-pub use encode::{CodedRow, RowCodeBits, decode, encode_cluster, encode_coded, scan_bytes, step};
+pub use encode::{RowCodeBits, encode_cluster, scan_bytes, step};
 pub use query::{CodeQuery, Estimate, ROUNDING};
 pub use space::Space;
 

@@ -15,9 +15,6 @@ const DEFAULT_DEVIATIONS: f32 = 1.9;
 /// Standard deviation of a component's quantization error, in steps: `1 / sqrt(12)`, plus an allowance for clipping.
 const GRID_DEVIATION: f32 = 0.32;
 
-/// The same for a requantized code, where the variances of both roundings add up.
-const REQUANTIZED_DEVIATION: f32 = 0.42;
-
 /// Maximum rounding error of an `f32` sum, relative to its terms. It matters when large terms cancel, as for rows a million
 /// times as long as the query.
 pub const ROUNDING: f32 = 1.0 / (1 << 20) as f32;
@@ -49,7 +46,6 @@ pub struct CodeQuery {
     placed: Box<[f32]>,
     kernels: &'static Kernels,
     deviations: f32,
-    grid_deviation: f32,
     lookup_tables: LookupTables,
     /// Converts a sum of table entries to the query's dot product with the bits, minus its mean over all codes.
     lookup_scale: f32,
@@ -93,7 +89,6 @@ impl CodeQuery {
         Self {
             kernels,
             deviations: DEFAULT_DEVIATIONS,
-            grid_deviation: GRID_DEVIATION,
             lookup_tables: kernels.lookup_tables(&tables),
             lookup_scale,
             lookup_offset: -lookup_scale * mean_sum,
@@ -110,15 +105,6 @@ impl CodeQuery {
     #[must_use]
     pub fn with_deviations(self, deviations: f32) -> Self {
         Self { deviations, ..self }
-    }
-
-    /// Allows for the larger error of requantized row codes.
-    #[must_use]
-    pub fn for_requantized(self) -> Self {
-        Self {
-            grid_deviation: REQUANTIZED_DEVIATION,
-            ..self
-        }
     }
 
     /// The error bound of an estimate, in standard deviations.
@@ -226,7 +212,7 @@ impl CodeQuery {
             f64::from(multiply) * centred_sum + f64::from(add) + f64::from(centroid_distance);
         Estimate {
             distance: distance as f32,
-            deviation: self.grid_deviation * multiply.abs() * centroid_distance.sqrt(),
+            deviation: GRID_DEVIATION * multiply.abs() * centroid_distance.sqrt(),
             rounding: ROUNDING * (add.abs() + centroid_distance),
         }
     }

@@ -79,7 +79,7 @@ pub(crate) fn scan_error(block: &[u8], row: usize) -> f32 {
 pub(crate) fn snap(centre: &[f32], point: &mut [f32], bits: RowCodeBits, codes: &mut Vec<u8>) {
     let (start, mut encoder) = (codes.len(), Encoder::new(centre));
     encoder.load_row(point);
-    encoder.append_row_code(bits, 0.0, 0.0, codes);
+    encoder.append_row_code(bits, 0.0, codes);
     decode(&codes[start..], point);
     let add = encoder.dot(point, point) + 2.0 * encoder.dot(point, centre);
     let factors = codes.len() - ROW_FACTOR_BYTES;

@@ -45,20 +45,9 @@ impl Space {
         space
     }
 
-    /// Whether the spaces differ at most in their mean, so that [`Self::shift_from`] translates between them.
-    pub fn is_parallel(&self, other: &Self) -> bool {
-        (self.metric, self.seed, self.dims()) == (other.metric, other.seed, other.dims())
-    }
-
     /// The placed zero vector, `[padded_dims]`.
     pub fn origin(&self) -> &[f32] {
         &self.origin
-    }
-
-    /// The translation to add to vectors placed in a parallel space, `[padded_dims]`.
-    pub fn shift_from(&self, other: &Self) -> Vec<f32> {
-        let origins = self.origin.iter().zip(&other.origin);
-        origins.map(|(target, source)| target - source).collect()
     }
 
     /// The metric.

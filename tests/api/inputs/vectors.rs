@@ -149,7 +149,7 @@ async fn vector_conversion_is_refused_for_missing_uneven_or_non_numeric_lists() 
         &app,
         QUERY,
         query.to_string(),
-        &["found []int", "declare", "of a new namespace"],
+        &["found []int", "to convert its lists to vectors"],
     )
     .await;
 }

@@ -37,7 +37,8 @@ async fn merge_refuses_what_a_write_would_and_changes_nothing() {
         cases.push((objects.clone(), plain, part));
     }
     for (ours, theirs, part) in cases {
-        let rig = Rig::new();
+        // At this level a namespace's first vector is required, however late it comes.
+        let rig = Rig::with(|options| options.format_level = 5);
         branched(&rig, upsert(json!([{"id": 1}]))).await;
         let seq = rig.write(ours).await["seq"].take();
         rig.write_to("b", theirs).await;
@@ -104,7 +105,8 @@ async fn empty_list_merges_with_a_list_of_objects_on_either_side() {
 
 #[tokio::test]
 async fn patched_document_that_predates_the_vector_attribute_merges() {
-    let rig = Rig::new();
+    // At this level a namespace's first vector is required, however late it comes.
+    let rig = Rig::with(|options| options.format_level = 5);
     branched(&rig, upsert(json!([{"id": 1, "n": 1}]))).await;
     rig.write(
         json!({"upsert_rows": [{"id": 2, "vector": [1, 2]}], "distance_metric": "cosine_distance"}),

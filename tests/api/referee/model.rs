@@ -33,6 +33,8 @@ pub(super) struct Model {
     pub(super) id_kind: Option<Scalar>,
     pub(super) attributes: BTreeMap<String, Attribute>,
     pub(super) metric: Option<String>,
+    /// The vectors of the first write, which every upsert must have.
+    pub(super) required_vectors: Vec<String>,
     pub(super) docs: BTreeMap<Id, Doc>,
 }
 

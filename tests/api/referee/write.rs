@@ -88,6 +88,7 @@ impl Model {
         if !self.exists && upserts.is_none() {
             return Err(ABSENT);
         }
+        let is_first_write = !self.exists;
         self.exists = true;
         if let Some(kind) = field("schema").and_then(|schema| schema.get("id")) {
             self.declare(&json!({"id": kind}))?;
@@ -121,10 +122,12 @@ impl Model {
             }
             Ok(())
         })?;
-        let vectors = self.vectors();
+        if is_first_write {
+            self.required_vectors = self.vectors();
+        }
         for (_, row) in upsert_rows {
             let missing = |name: &String| row.get(name).is_none_or(Value::is_null);
-            if vectors.iter().any(missing) {
+            if self.required_vectors.iter().any(missing) {
                 return Err(SEMANTICS);
             }
         }
@@ -282,7 +285,6 @@ impl Model {
         metric: Option<&Value>,
         bring: impl FnOnce(&mut Self) -> Result<(), ErrorStatus>,
     ) -> Result<(), ErrorStatus> {
-        let before = self.vectors();
         let mut metrics = match schema {
             Some(schema) => self.declare(schema)?,
             None => BTreeSet::new(),
@@ -295,14 +297,13 @@ impl Model {
             metrics.insert(metric.to_owned());
         }
         bring(self)?;
-        let after = self.vectors();
-        let grew = !before.is_empty() && after.len() > before.len();
-        if grew || metrics.len() > 1 || after.is_empty() && !metrics.is_empty() {
+        let vectors = self.vectors();
+        if metrics.len() > 1 || vectors.is_empty() && !metrics.is_empty() {
             return Err(SEMANTICS);
         }
         match (&self.metric, metrics.pop_first()) {
             (Some(fixed), Some(metric)) if *fixed != metric => return Err(SEMANTICS),
-            (None, None) if !after.is_empty() => return Err(SEMANTICS),
+            (None, None) if !vectors.is_empty() => return Err(SEMANTICS),
             (None, metric) => self.metric = metric,
             (Some(_), _) => {}
         }

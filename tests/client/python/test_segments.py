@@ -331,10 +331,12 @@ def other_parquet_readers_decode_every_type(fixture: Fixture) -> None:
         if kind == "datetime":
             shown = moment + datetime.timedelta(milliseconds=n * 86_400_123)
             return shown.isoformat(timespec="milliseconds") + "Z", shown
+        if kind == "uint":
+            # Stored as a signed integer of the same bits.
+            return chance.choice([(2**64 - 1, -1), (2**63, -(2**63)), (n, n)])
         made = {
             "string": lambda: chance.choice(["", "naïve", "日本語", "\x00 \t\n", "😀" * 40]) + str(n),
             "int": lambda: chance.choice([-(2**63), 2**63 - 1, -n, n]),
-            "uint": lambda: chance.choice([2**64 - 1, n]),
             "float": lambda: chance.choice([0.1, -1e300, 5e-324, float(n)]),
             "bool": lambda: chance.random() < 0.5,
             "[]string": lambda: [f"é{k}" for k in range(n % 4)],

@@ -135,8 +135,6 @@ def invalid_vector_values_and_schema_changes_are_bad_requests(fixture: Fixture) 
     raises(bad, lambda: write(half=None), "`half`")
     raises(bad, lambda: write(more="x" * 4_097), "4096")
     raises(bad, lambda: ns.write(patch_rows=[{"id": 1, "byte": [0] * 16}]), "patched")
-    more = {"type": "[2]f32", "ann": True}
-    raises(bad, lambda: ns.write(upsert_rows=[row], schema={"w": more}), "`w` cannot be added")
     other = {"type": "[40]f32", "ann": True}
     raises(bad, lambda: ns.update_schema(schema={"half": other}), "type cannot change")
     raises(bad, lambda: ns.update_schema(schema={"half": {"drop": True}}), "cannot be dropped")

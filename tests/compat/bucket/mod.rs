@@ -5,12 +5,15 @@
 //! `ELACSYM_TEST_FLIPS=all`.
 
 mod history;
+mod indexed;
 mod story;
 mod world;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use elacsym::format::frame::NEWEST_LEVEL;
+use elacsym::lsm::vector_index;
 use serde_json::{Value, json};
 
 use crate::objects::{KINDS, Objects, kind_of, read_all, write_all};
@@ -18,7 +21,7 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 7] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7"];
+const VERSIONS: [&str; 8] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8"];
 
 struct Golden {
     objects: Objects,
@@ -40,12 +43,17 @@ fn folder() -> PathBuf {
 }
 
 impl Golden {
-    /// Writes the story with this version.
-    async fn make() -> Self {
+    /// Writes the story with this version, at a format level of 5 or more.
+    async fn make(level: u16) -> Self {
+        let (mut steps, mut questions) = (story::steps(), story::questions());
+        if level >= vector_index::LEVEL {
+            steps.extend(indexed::steps());
+            questions.extend(indexed::questions());
+        }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;
-        let server = Server::on(&bucket, 7).await;
-        for step in story::steps() {
+        let server = Server::with(&bucket, 7, |options| options.format_level = level).await;
+        for step in steps {
             let (status, answer) = server.send(&step).await;
             assert_eq!(status, 200, "{step:?}: {answer}");
         }
@@ -53,7 +61,7 @@ impl Golden {
         let objects = bucket.objects();
         let server = Server::on(&bucket, 8).await;
         let mut asked = Vec::new();
-        for step in story::questions() {
+        for step in questions {
             let (status, answer) = server.send(&step).await;
             let expected = if step.path.contains("/gone/") {
                 404
@@ -89,7 +97,7 @@ impl Golden {
     fn read(version: &str) -> Self {
         let folder = folder();
         let text = super::goldens::read(&format!("{}/{version}.json", folder.display()), || {
-            let made = block(Self::make());
+            let made = block(Self::make(NEWEST_LEVEL));
             write_all(&folder.join(version), &made.objects);
             made.text()
         });
@@ -320,6 +328,53 @@ fn bucket_of_each_version_answers_the_same_after_compaction_and_gc() {
     }
 }
 
+#[test]
+fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
+    for version in VERSIONS.into_iter().filter(|version| *version >= "v8") {
+        let golden = Golden::read(version);
+        let files = golden.objects.keys().filter(|key| kind_of(key) == "vix");
+        assert_eq!(files.count(), 3, "{version}: leaves, directory, row map");
+        let bucket = Folder::of(&golden.objects);
+        block(async {
+            let server = Server::on(&bucket, 70).await;
+            let query = indexed::nearest(10, 4);
+            assert!(server.probes_vector_index(&query).await, "{version}");
+            server.finish().await;
+        });
+    }
+}
+
+#[test]
+fn golden_bucket_gains_a_vector_index_and_answers_as_before() {
+    let nearest = json!({"rank_by": ["vector", "ANN", story::place(12)], "limit": 5});
+    let nearest = story::query(story::PLACES, nearest);
+    for version in VERSIONS.into_iter().filter(|version| *version >= "v2") {
+        let mut golden = Golden::read(version);
+        golden
+            .asked
+            .retain(|asked| asked["path"] == nearest.path.as_str());
+        assert!(!golden.asked.is_empty(), "{version}");
+        let bucket = Folder::of(&golden.objects);
+        block(async {
+            let server =
+                Server::with(&bucket, 80, |options| options.vector_index.min_rows = 100).await;
+            assert!(!server.probes_vector_index(&nearest).await, "{version}");
+            let (status, answer) = server.send(&story::compact(story::PLACES)).await;
+            assert_eq!(status, 200, "{version}: {answer}");
+            assert!(server.probes_vector_index(&nearest).await, "{version}");
+            server.finish().await;
+            for (_, expected, found) in golden.ask(&bucket).await {
+                assert_eq!(
+                    (found.0, of_documents(found.1)),
+                    (expected.0, of_documents(expected.1)),
+                    "{version}"
+                );
+            }
+            assert_eq!(bucket.faults().await, Vec::<String>::new(), "{version}");
+        });
+    }
+}
+
 /// Strips the fields that describe the log, which a merge advances.
 fn of_documents(mut answer: Value) -> Value {
     if let Some(fields) = answer.as_object_mut() {
@@ -373,7 +428,12 @@ fn flipped_byte_in_a_golden_bucket_is_reported_or_harmless() {
 
 #[test]
 fn new_bucket_is_reproducible_and_answers_like_the_newest_golden() {
-    let (first, second) = block(async { (Golden::make().await, Golden::make().await) });
+    let (first, second) = block(async {
+        (
+            Golden::make(NEWEST_LEVEL).await,
+            Golden::make(NEWEST_LEVEL).await,
+        )
+    });
     let differing = first
         .objects
         .iter()
@@ -388,4 +448,12 @@ fn new_bucket_is_reproducible_and_answers_like_the_newest_golden() {
     let newest = Golden::read(VERSIONS[VERSIONS.len() - 1]);
     let bucket = Folder::of(&first.objects);
     block(newest.answers_as_written(&bucket, "made now"));
+}
+
+#[test]
+fn new_bucket_of_level_5_has_no_vector_index_and_answers_like_its_golden() {
+    let made = block(Golden::make(5));
+    assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
+    let bucket = Folder::of(&made.objects);
+    block(Golden::read("v7").answers_as_written(&bucket, "made now at level 5"));
 }

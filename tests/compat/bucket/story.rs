@@ -206,12 +206,12 @@ fn many() -> Vec<Step> {
 }
 
 /// Enough vectors to build an index.
-const PLACES: &str = "places";
+pub(super) const PLACES: &str = "places";
 const PLACES_ROWS: u64 = 130;
 const PLACES_DIMS: u64 = 1_024;
 
 /// Five rows surround each point, far from all others, so approximate search finds exactly those.
-fn place(row: u64) -> Value {
+pub(super) fn place(row: u64) -> Value {
     let number = |dim: u64| match dim {
         0 => row / 5 * 7_919 % 1_009 + row % 5,
         1..16 => row / 5 * (dim + 7) * 7_919 % 1_009,

@@ -7,7 +7,7 @@ use axum::http::Request;
 use bytes::Bytes;
 use elacsym::config::{ServerSettings, Settings};
 use elacsym::engine::fsck::{self, Finding};
-use elacsym::engine::{Compaction, Engine, EngineOptions, World};
+use elacsym::engine::{Compaction, Engine, EngineOptions, VectorIndexOptions, World};
 use elacsym::format::path;
 use elacsym::format::record::{self, StoreRecord};
 use elacsym::http::{App, router};
@@ -22,6 +22,7 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
+use super::indexed;
 use super::story::Step;
 use crate::objects::{Objects, read_all, write_all};
 
@@ -93,6 +94,14 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) async fn on(folder: &Folder, seed: u64) -> Self {
+        Self::with(folder, seed, |_| {}).await
+    }
+
+    pub(super) async fn with(
+        folder: &Folder,
+        seed: u64,
+        change: impl FnOnce(&mut EngineOptions),
+    ) -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp(BEGIN_MS)));
         let compute = Arc::new(ComputePool::new(1).expect("threads start"));
         let metrics = Arc::new(Metrics::new().expect("metric names are unique"));
@@ -105,7 +114,7 @@ impl Server {
             compute: Arc::clone(&compute),
             metrics: Arc::clone(&metrics),
         };
-        let options = EngineOptions {
+        let mut options = EngineOptions {
             // Small blocks, so that a short log has many and is truncated.
             rotation: Rotation {
                 slots_max: 4,
@@ -118,8 +127,13 @@ impl Server {
                 enabled: false,
                 ..Compaction::default()
             },
+            vector_index: VectorIndexOptions {
+                min_rows: indexed::MIN_ROWS,
+                ..VectorIndexOptions::default()
+            },
             ..EngineOptions::default()
         };
+        change(&mut options);
         let engine = Engine::new(world, options);
         let app = router(App {
             engine: engine.clone(),
@@ -151,6 +165,19 @@ impl Server {
         let answer = serde_json::from_slice(&bytes.to_bytes()).unwrap_or(Value::Null);
         self.clock.advance_ms(STEP_MS);
         (status, lasting(answer))
+    }
+
+    /// Whether the plan of a query probes a vector index.
+    pub(super) async fn probes_vector_index(&self, query: &Step) -> bool {
+        let path = query.path.replace("/query", "/explain_query");
+        let (status, plan) = self
+            .send(&Step {
+                path,
+                ..query.clone()
+            })
+            .await;
+        assert_eq!(status, 200, "{plan}");
+        plan.to_string().contains("leaves are probed")
     }
 
     /// Disables background work, so that corruption is not repaired.

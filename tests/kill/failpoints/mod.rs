@@ -9,6 +9,7 @@ mod flush;
 mod stage;
 mod table;
 mod torn;
+mod vector_index;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};

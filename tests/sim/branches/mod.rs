@@ -51,7 +51,7 @@ struct Simulation {
     counter: i64,
 }
 
-fn options(world: &World) -> NodeOptions {
+pub(crate) fn options(world: &World) -> NodeOptions {
     world.choose(|random| {
         // A short grace lets the reaper and the collector attack work in progress.
         let grace_ms = [100, HOUR_MS][random.below(2) as usize];
@@ -126,9 +126,9 @@ pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
 }
 
 /// A violation, or the failure of a request on a calm network.
-type Verdict<T = ()> = Result<T, String>;
+pub(crate) type Verdict<T = ()> = Result<T, String>;
 
-fn must<T>(what: &str, result: elacsym_engine::error::Result<T>) -> Verdict<T> {
+pub(crate) fn must<T>(what: &str, result: elacsym_engine::error::Result<T>) -> Verdict<T> {
     result.map_err(|error| format!("{what}: {}", error.chain()))
 }
 

@@ -13,8 +13,10 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::clusters::VectorIndex;
+use super::dialect::Dialect;
 use super::ids::{IdBlock, IdDirectory, IdRead, RowIdRead};
 use super::metadata;
+use super::parts::Parts;
 use super::sums::BlockSums;
 use super::vectors::VectorPages;
 use crate::error::Result;
@@ -117,14 +119,15 @@ impl FooterDraft {
         self.head.sections.insert(name, span);
     }
 
-    /// Seals the footer and returns it with a reference to it at `offset` in the index file.
-    pub(super) fn seal(&self, offset: u64) -> Result<(Vec<u8>, FooterRef)> {
+    /// Seals the footer and returns it with a reference to it at `offset` in the index file. Its format level is that of the
+    /// Parquet file's `dialect`.
+    pub(super) fn seal(&self, offset: u64, dialect: Dialect) -> Result<(Vec<u8>, FooterRef)> {
         let head = json::encode(&self.head)?;
         let mut payload = Vec::with_capacity(4 + head.len() + self.parts.len());
         payload.extend_from_slice(&(head.len() as u32).to_le_bytes());
         payload.extend_from_slice(&head);
         payload.extend_from_slice(&self.parts);
-        let footer = frame::seal(ObjectKind::Footer, &payload);
+        let footer = frame::seal_at(ObjectKind::Footer, dialect.level(), &payload);
         let footer_ref = FooterRef {
             offset,
             bytes: footer.len() as u64,
@@ -195,7 +198,7 @@ impl Footer {
     ///
     /// Errors: `Corrupted` naming `key`; `Unavailable` for an unknown format.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self> {
-        let payload = frame::open(key, ObjectKind::Footer, bytes)?;
+        let (level, payload) = frame::open_any(key, ObjectKind::Footer, bytes)?;
         let mut cursor = Cursor::new(key, payload);
         let head_bytes = cursor.u32()? as usize;
         let head: Head = json::decode(key, "head of the footer", cursor.bytes(head_bytes)?)?;
@@ -211,6 +214,7 @@ impl Footer {
         let ids = section(key, &head.sections, names::IDS)?;
         let tail = parts.get(names::PARQUET)?;
         let parquet = metadata::decode(key, head.parquet_bytes, Bytes::copy_from_slice(tail))?;
+        frame::check_level(key, level, Dialect::of(parquet.schema()).level())?;
         let (id_field, columns) = metadata::columns(key, &parquet, &head)?;
         let index_bytes = head.sections.values().map(|span| span.1).max().unwrap_or(0);
         Ok(Self {
@@ -570,31 +574,5 @@ fn section(key: &str, sections: &BTreeMap<String, Span>, name: &str) -> Result<R
             "a range",
             format_args!("{other:?}"),
         )),
-    }
-}
-
-/// The binary parts that follow the head.
-struct Parts<'a> {
-    key: &'a str,
-    spans: &'a BTreeMap<String, Span>,
-    bytes: &'a [u8],
-}
-
-impl<'a> Parts<'a> {
-    fn get(&self, name: &str) -> Result<&'a [u8]> {
-        let span = self.spans.get(name);
-        let part = span.and_then(|(start, end)| {
-            let (start, end) = (usize::try_from(*start).ok()?, usize::try_from(*end).ok()?);
-            self.bytes.get(start..end)
-        });
-        part.ok_or_else(|| {
-            let expected = format!("a range of {} bytes", self.bytes.len());
-            corrupt(
-                self.key,
-                &format!("part `{name}`"),
-                expected,
-                format_args!("{span:?}"),
-            )
-        })
     }
 }

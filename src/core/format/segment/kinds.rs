@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use arrow_schema::DataType;
 use parquet::arrow::arrow_reader::ArrowReaderMetadata;
 
+use super::dialect::{Dialect, recorded_type};
 use super::metadata::field_id;
-use super::parquet::file_type;
 use crate::error::Result;
 use crate::format::frame::corrupt;
-use crate::rows::layout;
 use crate::types::{AttrId, AttributeType, IdKind, NamespaceSchema, ScalarType, VectorElement};
 
 const SCALAR_TYPES: [ScalarType; 7] = [
@@ -24,9 +23,9 @@ const SCALAR_TYPES: [ScalarType; 7] = [
 
 /// Finds the kind of the ids and the type of each attribute's column.
 ///
-/// An attribute takes its type from `schema` unless the column contradicts it, as with lists that were always empty and so
-/// untyped. A dropped attribute may be mistaken for a type with the same storage, but is never queried. Errors: `Corrupted`
-/// naming `key` if a column is not valid in a segment.
+/// A column that records no type takes it from `schema` unless the column contradicts it, as with lists that were always empty
+/// and so untyped. A dropped attribute may then be mistaken for a type with the same storage, but is never queried. Errors:
+/// `Corrupted` naming `key` if a column is not valid in a segment.
 pub(super) fn infer_column_types(
     key: &str,
     parquet: &ArrowReaderMetadata,
@@ -35,10 +34,16 @@ pub(super) fn infer_column_types(
     let invalid = |expected: &str, found: &dyn std::fmt::Display| {
         corrupt(key, "columns of the Parquet file", expected, found)
     };
+    let dialect = Dialect::of(parquet.schema());
     let mut fields = parquet.schema().fields().iter();
-    let id = fields.next().filter(|field| field_id(field) == Some(0));
+    let id = fields
+        .next()
+        .filter(|field| field_id(field) == Some(dialect.id_field_id()));
     let id_kind = id
-        .and_then(|field| layout::id_kind_of(field.data_type()))
+        .and_then(|field| {
+            let mut id_kinds = [IdKind::Uint, IdKind::Uuid, IdKind::String].into_iter();
+            id_kinds.find(|kind| dialect.id_type(*kind) == *field.data_type())
+        })
         .ok_or_else(|| invalid("ids first", &"others"))?;
     let mut kinds = BTreeMap::new();
     for field in fields {
@@ -48,8 +53,11 @@ pub(super) fn infer_column_types(
             .map(AttrId)
             .ok_or_else(|| invalid("numbered attributes", field.name()))?;
         let declared = schema.by_id(attr).map(|attribute| attribute.kind);
-        let kind = infer_type(field.data_type(), declared)
-            .ok_or_else(|| invalid("the type of an attribute", field.data_type()))?;
+        let kind = match dialect {
+            Dialect::Arrow => infer_type(field.data_type(), declared),
+            Dialect::Iceberg => recorded_type(field),
+        };
+        let kind = kind.ok_or_else(|| invalid("the type of an attribute", field.data_type()))?;
         kinds.insert(attr, kind);
     }
     Ok((id_kind, kinds))
@@ -79,7 +87,12 @@ fn infer_type(stored_type: &DataType, declared: Option<AttributeType>) -> Option
         .chain(scalars)
         .chain(arrays)
         .chain(vectors);
-    candidates.find(|kind| file_type(&layout::attribute_type(*kind)) == *stored_type)
+    candidates.find(|kind| file_type(*kind) == *stored_type)
+}
+
+/// The type of a column of [`Dialect::Arrow`], which is the same for every attribute number.
+fn file_type(kind: AttributeType) -> DataType {
+    Dialect::Arrow.column_type(AttrId(0), kind)
 }
 
 #[cfg(test)]
@@ -100,14 +113,14 @@ mod tests {
         let scalars = SCALAR_TYPES.into_iter().map(AttributeType::Scalar);
         let arrays = SCALAR_TYPES.into_iter().map(AttributeType::Array);
         for kind in scalars.chain(arrays).chain(vectors).chain(others) {
-            let stored_type = file_type(&layout::attribute_type(kind));
+            let stored_type = file_type(kind);
             assert_eq!(infer_type(&stored_type, Some(kind)), Some(kind));
             let unknown = infer_type(&stored_type, None).expect("it is stored so");
-            let stored = file_type(&layout::attribute_type(unknown));
+            let stored = file_type(unknown);
             assert_eq!(stored, stored_type, "{kind} taken for {unknown}");
         }
         // A list whose element type was inferred after the segment was written.
-        let empty = file_type(&layout::attribute_type(AttributeType::ArrayUnknown));
+        let empty = file_type(AttributeType::ArrayUnknown);
         let declared = Some(AttributeType::Array(ScalarType::String));
         assert_eq!(
             infer_type(&empty, declared),

@@ -48,6 +48,12 @@ impl MergePart {
         self.origins.len() as u64
     }
 
+    /// The input and the row in it of each output row.
+    pub fn origins(&self) -> impl Iterator<Item = (usize, u32)> {
+        let origins = self.origins.iter();
+        origins.map(|origin| (usize::from(origin.input), origin.row))
+    }
+
     /// The sorted rows taken from each of the `inputs` inputs.
     pub fn taken(&self, inputs: usize) -> Vec<Vec<u32>> {
         let mut rows_by_input = vec![Vec::new(); inputs];

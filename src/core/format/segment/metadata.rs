@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow_schema::FieldRef;
+use arrow_schema::{Field, FieldRef};
 use bytes::Bytes;
 use parquet::DecodeResult;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
@@ -14,8 +14,8 @@ use parquet::file::metadata::{
 };
 use parquet::file::page_index::offset_index::PageLocation;
 
+use super::dialect::{self, Dialect};
 use super::footer::{Column, Head};
-use super::parquet::file_type;
 use crate::error::Result;
 use crate::format::frame::corrupt;
 use crate::rows::layout;
@@ -30,11 +30,9 @@ pub(super) struct PageExtent {
 
 /// The offset of a Parquet file's trailing metadata: the page indexes and the footer.
 ///
-/// Errors: `Corrupted` if the file is not valid Parquet.
-pub(super) fn tail_start(key: &str, file: &Bytes) -> Result<u64> {
-    let metadata = decode(key, file.len() as u64, file.clone())?;
+/// Errors: `Corrupted` if the file has no page index.
+pub(super) fn tail_start(key: &str, metadata: &ParquetMetaData) -> Result<u64> {
     let columns = metadata
-        .metadata()
         .row_groups()
         .iter()
         .flat_map(|group| group.columns());
@@ -81,8 +79,7 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
             {
                 return Err(corrupt(key, "page index", "pages in order", "others"));
             }
-            ArrowReaderMetadata::try_new(Arc::new(metadata), ArrowReaderOptions::new())
-                .map_err(decode_error)
+            with_file_schema(Arc::new(metadata)).map_err(decode_error)
         }
         DecodeResult::NeedsData(ranges) => Err(corrupt(
             key,
@@ -92,6 +89,18 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
         )),
         DecodeResult::Finished => Err(corrupt(key, "Parquet metadata", "some", "none")),
     }
+}
+
+/// Adds the schema with which the file was encoded.
+fn with_file_schema(
+    metadata: Arc<ParquetMetaData>,
+) -> std::result::Result<ArrowReaderMetadata, ParquetError> {
+    let embedded = ArrowReaderMetadata::try_new(Arc::clone(&metadata), ArrowReaderOptions::new())?;
+    if Dialect::of(embedded.schema()) == Dialect::Arrow {
+        return Ok(embedded);
+    }
+    let schema = Arc::new(dialect::with_fixed_size_lists(embedded.schema()));
+    ArrowReaderMetadata::try_new(metadata, ArrowReaderOptions::new().with_schema(schema))
 }
 
 /// Whether the pages lie within their column chunk and cover all rows, and the chunk lies within the file. The page reader
@@ -133,12 +142,17 @@ pub(super) fn columns(
         return Err(corrupt(key, "rows of the Parquet file", head.rows, rows));
     }
     let fields = parquet.schema().fields();
-    let id_type = layout::id_type(head.id_kind);
+    let dialect = Dialect::of(parquet.schema());
+    let id_type = dialect.id_type(head.id_kind);
     let id = fields.first().filter(|field| {
-        field_id(field) == Some(0) && *field.data_type() == id_type && !field.is_nullable()
+        field_id(field) == Some(dialect.id_field_id())
+            && *field.data_type() == id_type
+            && !field.is_nullable()
     });
     let invalid = |what: &str| corrupt(key, "columns of the Parquet file", what, "others");
-    let id_field = id.ok_or_else(|| invalid("ids first"))?;
+    if id.is_none() {
+        return Err(invalid("ids first"));
+    }
     if fields.len() != head.columns.len() + 1 {
         return Err(invalid("one for each attribute"));
     }
@@ -155,9 +169,11 @@ pub(super) fn columns(
             glob: false,
             fuzzy: false,
             full_text: None,
+            optional: false,
         });
-        let matches_head = field_id(field) == Some(u64::from(attr.0) + 1)
-            && *field.data_type() == file_type(memory_field.data_type())
+        let matches_head = field_id(field) == Some(dialect::column_id(*attr))
+            && *field.data_type() == dialect.column_type(*attr, column.kind)
+            && dialect::recorded_type(field).is_none_or(|kind| kind == column.kind)
             && seen.insert(*attr);
         if !matches_head {
             return Err(invalid(&format!(
@@ -173,7 +189,8 @@ pub(super) fn columns(
             field: Arc::new(memory_field),
         });
     }
-    let id_field = id_field.as_ref().clone().with_name(layout::ID_COLUMN);
+    let id_field = Field::new(layout::ID_COLUMN, layout::id_type(head.id_kind), false)
+        .with_metadata(dialect::id_metadata(0));
     Ok((Arc::new(id_field), columns))
 }
 

@@ -10,6 +10,7 @@
 mod check;
 mod clusters;
 pub mod columns;
+mod dialect;
 mod footer;
 mod ids;
 mod kinds;
@@ -17,6 +18,7 @@ mod layout;
 mod merge;
 mod metadata;
 mod parquet;
+mod parts;
 mod reindex;
 mod row_groups;
 mod schedule;
@@ -29,6 +31,7 @@ mod tests;
 mod vectors;
 mod verify;
 
+pub use self::parquet::restore_unsigned;
 pub use check::FileCheck;
 pub use clusters::{SharedClusters, VectorClusters, VectorIndex, is_indexed};
 pub use columns::{ColumnRead, ColumnStep, ROW_COLUMN};
@@ -38,7 +41,7 @@ pub use layout::{Layout, Region};
 pub use merge::{MergePart, MergeSource, plan_merge};
 pub use reindex::{RebuiltIndex, reindex, verify_object};
 pub use schedule::Schedule;
-pub use seal::{SealedSegment, SegmentDraft, object_ref, seal, seal_with_clusters};
+pub use seal::{SealedSegment, SegmentDraft, object_ref, seal, seal_at_level, seal_with_clusters};
 pub use sums::{BlockSums, SUM_BLOCK_BYTES};
 pub use vectors::{VectorPage, VectorPages};
 

@@ -5,23 +5,25 @@
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
-use arrow_array::types::{Float16Type, Float32Type, Int8Type};
+use arrow_array::types::{Float16Type, Float32Type, Int8Type, Int64Type, UInt64Type};
 use arrow_array::{
     Array, ArrayRef, FixedSizeBinaryArray, FixedSizeListArray, Float16Array, Float32Array,
-    Int8Array, ListArray, RecordBatch,
+    Int8Array, Int64Array, ListArray, RecordBatch, UInt64Array,
 };
 use arrow_buffer::{Buffer, NullBuffer, ScalarBuffer};
-use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
-use parquet::arrow::ArrowWriter;
+use arrow_schema::{DataType, Field, FieldRef};
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::arrow::{ArrowWriter, add_encoded_arrow_schema_to_metadata};
 use parquet::basic::{Compression, Encoding, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnPath;
 
+use super::dialect::{Dialect, ELEMENT_FIELD, recorded_type, with_plain_lists};
 use super::row_groups;
 use crate::error::{Error, Result};
 use crate::rows::{self, layout, sparse};
-use crate::types::{AttributeType, NamespaceSchema, VectorElement};
+use crate::types::{AttributeType, NamespaceSchema, ScalarType, VectorElement};
 
 /// Rows per page; a point read decodes a whole page for each row.
 const PAGE_ROWS: usize = 1_024;
@@ -35,20 +37,26 @@ const VECTOR_PAGE_BYTES_MAX: usize = 16 << 20;
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
 /// A good trade-off between size and speed.
 const ZSTD_LEVEL: i32 = 3;
-/// The name that the Parquet specification gives to the elements of a list.
-const ELEMENT_FIELD: &str = "element";
-/// The names that the Parquet specification gives to the parts of a map.
-const MAP_NAMES: sparse::MapNames = ["key_value", "key", "value"];
 
 /// Writes chunks of aligned rows as one Parquet file.
-pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<Vec<u8>> {
-    let stored_schema = file_schema(schema)?;
-    let properties = properties(schema)?;
+pub(super) fn write(
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    dialect: Dialect,
+) -> Result<Vec<u8>> {
+    let stored_schema = Arc::new(dialect.file_schema(schema)?);
+    let mut properties = properties(schema)?;
+    if dialect == Dialect::Iceberg {
+        add_encoded_arrow_schema_to_metadata(&with_plain_lists(&stored_schema), &mut properties);
+    }
+    let options = ArrowWriterOptions::new()
+        .with_properties(properties)
+        .with_skip_arrow_metadata(dialect == Dialect::Iceberg);
     // The file is at most about as large as the rows. Unused capacity is never faulted in, whereas growth reallocates
     // repeatedly.
     let capacity = chunks.iter().map(rows::memory_bytes).sum();
     let file = Vec::with_capacity(capacity);
-    let writer = ArrowWriter::try_new(file, Arc::clone(&stored_schema), Some(properties))
+    let writer = ArrowWriter::try_new_with_options(file, Arc::clone(&stored_schema), options)
         .map_err(write_error)?;
     let batches = chunks.iter().map(|chunk| {
         let columns = chunk.columns().iter().zip(stored_schema.fields());
@@ -62,45 +70,6 @@ pub(super) fn write(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<
 
 fn write_error(error: ParquetError) -> Error {
     Error::internal("cannot write a segment").with_source(error)
-}
-
-/// The file's schema: attributes by name, the id as `id`, and the same field ids as in memory.
-fn file_schema(schema: &NamespaceSchema) -> Result<SchemaRef> {
-    let in_memory = layout::arrow_schema(schema);
-    let names = layout::attributes_in_order(schema);
-    let names = std::iter::once(layout::ID_COLUMN).chain(names.iter().map(|(name, _)| *name));
-    let fields: Vec<FieldRef> = in_memory
-        .fields()
-        .iter()
-        .zip(names)
-        .map(|(field, name)| {
-            Arc::new(
-                Field::new(name, file_type(field.data_type()), field.is_nullable())
-                    .with_metadata(field.metadata().clone()),
-            )
-        })
-        .collect();
-    if schema.next_attr_id > i32::MAX as u32 {
-        return Err(Error::internal(format!(
-            "attribute numbers up to {}: a field id of Parquet has 31 bits",
-            schema.next_attr_id
-        )));
-    }
-    Ok(Arc::new(Schema::new(fields)))
-}
-
-pub(super) fn file_type(in_memory: &DataType) -> DataType {
-    let element = |item: &FieldRef| Arc::new(item.as_ref().clone().with_name(ELEMENT_FIELD));
-    match in_memory {
-        DataType::List(item) => DataType::List(element(item)),
-        // Parquet would store each 8-bit integer in four bytes.
-        DataType::FixedSizeList(item, dims) if *item.data_type() == DataType::Int8 => {
-            DataType::FixedSizeBinary(*dims)
-        }
-        DataType::FixedSizeList(item, dims) => DataType::FixedSizeList(element(item), *dims),
-        DataType::Map(..) => sparse::map_type(MAP_NAMES),
-        other => other.clone(),
-    }
 }
 
 fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
@@ -136,7 +105,7 @@ fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
     Ok(properties.build())
 }
 
-/// Renames a column's element to match `field`, without copying values.
+/// Gives a column the element names and the signedness of `field`, without copying values.
 ///
 /// The child array of a vector column has no nulls, however the reader padded it. Errors: `Corrupted` on a type mismatch.
 pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
@@ -151,7 +120,8 @@ pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
     match field.data_type() {
         DataType::List(item) => {
             let list = column.as_list_opt::<i32>().ok_or_else(type_mismatch)?;
-            let (offsets, values) = (list.offsets().clone(), Arc::clone(list.values()));
+            let offsets = list.offsets().clone();
+            let values = with_signedness(list.values(), item.data_type());
             ListArray::try_new(Arc::clone(item), offsets, values, list.nulls().cloned())
                 .map(|list| Arc::new(list) as ArrayRef)
                 .map_err(|error| type_mismatch().with_source(error))
@@ -171,8 +141,44 @@ pub(super) fn with_field(column: &ArrayRef, field: &Field) -> Result<ArrayRef> {
                 .map(|list| Arc::new(list) as ArrayRef)
                 .map_err(|error| type_mismatch().with_source(error))
         }
-        other if other == column.data_type() => Ok(Arc::clone(column)),
-        _ => Err(type_mismatch()),
+        other => {
+            let column = with_signedness(column, other);
+            if column.data_type() == other {
+                Ok(column)
+            } else {
+                Err(type_mismatch())
+            }
+        }
+    }
+}
+
+/// Reinterprets the bits of 64-bit integers if `target` has the other signedness; returns any other array unchanged.
+fn with_signedness(array: &ArrayRef, target: &DataType) -> ArrayRef {
+    match (array.data_type(), target) {
+        (DataType::UInt64, DataType::Int64) => {
+            let bits = array.as_primitive::<UInt64Type>().values().inner().clone();
+            Arc::new(Int64Array::new(bits.into(), array.nulls().cloned()))
+        }
+        (DataType::Int64, DataType::UInt64) => {
+            let bits = array.as_primitive::<Int64Type>().values().inner().clone();
+            Arc::new(UInt64Array::new(bits.into(), array.nulls().cloned()))
+        }
+        _ => Arc::clone(array),
+    }
+}
+
+/// Restores the unsigned integers of a column that a plain Parquet reader took from a segment, where they may be stored as
+/// signed. Returns any other column unchanged.
+pub fn restore_unsigned(column: &ArrayRef, field: &Field) -> ArrayRef {
+    match recorded_type(field) {
+        Some(
+            kind @ (AttributeType::Scalar(ScalarType::Uint)
+            | AttributeType::Array(ScalarType::Uint)),
+        ) => {
+            let unsigned = Field::new(field.name(), layout::attribute_type(kind), true);
+            with_field(column, &unsigned).unwrap_or_else(|_| Arc::clone(column))
+        }
+        _ => Arc::clone(column),
     }
 }
 

@@ -121,6 +121,7 @@ fn segment_schema(
             glob: false,
             fuzzy: false,
             full_text: current.and_then(|current| current.full_text),
+            optional: false,
         };
         (
             name.map_or_else(|| layout::column_name(*attr), str::to_owned),

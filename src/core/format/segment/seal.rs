@@ -8,6 +8,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::clusters::{self, SharedClusters};
+use super::dialect::Dialect;
 use super::footer::{
     ColumnHead, FooterDraft, Head, RowOrder, names, section_name, text_section_name,
 };
@@ -16,6 +17,7 @@ use super::vectors::{Page, VectorPages};
 use super::verify::{PLACEHOLDER_KEY, TextSums, mismatch, slice_file, verify, verify_documents};
 use super::{ids, metadata, parquet, schedule, sort, stats};
 use crate::error::{Error, Result};
+use crate::format::frame;
 use crate::index::{self, TextSection};
 use crate::rows::{self, layout};
 use crate::text::Analyzer;
@@ -65,7 +67,7 @@ pub fn object_ref(path: String, bytes: &[u8]) -> ObjectRef {
     }
 }
 
-/// Seals rows into a segment: at least one row, ids unique, in any order.
+/// Seals rows into a segment of the base format level: at least one row, ids unique, in any order.
 ///
 /// The output is decoded and compared with the rows, vectors byte for byte at the ranges in the footer. Takes about three times
 /// the rows' memory. Errors: `Internal` for duplicate ids, no rows, too many rows or failed verification; `Corrupted` if a
@@ -80,12 +82,24 @@ pub fn seal_with_clusters(
     schema: &NamespaceSchema,
     shared: &SharedClusters,
 ) -> Result<SealedSegment> {
+    seal_at_level(batches, schema, shared, frame::LEVEL)
+}
+
+/// Like [`seal_with_clusters`], in the newest format that `format_level` allows. From level 6, Iceberg readers can read the
+/// Parquet file.
+pub fn seal_at_level(
+    batches: &[RecordBatch],
+    schema: &NamespaceSchema,
+    shared: &SharedClusters,
+    format_level: u16,
+) -> Result<SealedSegment> {
     let chunks = sort::sort_by_id(batches, schema)?;
+    let write = || write_documents(&chunks, schema, format_level);
     let build = || clusters::build_vector_indexes(&chunks, schema, shared);
     let (codes, documents) = if schema.vectors().is_empty() {
-        (build(), write_documents(&chunks, schema))
+        (build(), write())
     } else {
-        clusters::in_parallel(&build, || write_documents(&chunks, schema))
+        clusters::in_parallel(&build, write)
     };
     finish(documents?, &chunks, schema, codes)
 }
@@ -111,6 +125,16 @@ impl SegmentDraft {
 
     /// Seals the rows as written at `seq`, which is stored if `schema` has a column for it. Errors: as [`seal`].
     pub fn seal(self, schema: &NamespaceSchema, seq: WalSeq) -> Result<SealedSegment> {
+        self.seal_at_level(schema, seq, frame::LEVEL)
+    }
+
+    /// Like [`Self::seal`], in the newest format that `format_level` allows.
+    pub fn seal_at_level(
+        self,
+        schema: &NamespaceSchema,
+        seq: WalSeq,
+        format_level: u16,
+    ) -> Result<SealedSegment> {
         let stamp = |chunk: &RecordBatch| {
             rows::align(
                 &rows::with_seqs(chunk, vec![seq.0; chunk.num_rows()])?,
@@ -119,7 +143,7 @@ impl SegmentDraft {
         };
         let chunks: Vec<RecordBatch> = self.chunks.iter().map(stamp).collect::<Result<_>>()?;
         finish(
-            write_documents(&chunks, schema)?,
+            write_documents(&chunks, schema, format_level)?,
             &chunks,
             schema,
             self.codes,
@@ -149,8 +173,13 @@ fn finish(
 }
 
 /// Writes the documents of a segment and reads them back.
-fn write_documents(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Result<(Bytes, Head)> {
-    let file = Bytes::from(parquet::write(chunks, schema)?);
+fn write_documents(
+    chunks: &[RecordBatch],
+    schema: &NamespaceSchema,
+    format_level: u16,
+) -> Result<(Bytes, Head)> {
+    let dialect = Dialect::at_level(format_level);
+    let file = Bytes::from(parquet::write(chunks, schema, dialect)?);
     let head = build_head(&file, chunks, schema)?;
     verify_documents(&file, head.clone(), chunks, schema)?;
     Ok((file, head))
@@ -182,7 +211,9 @@ pub(super) fn derive(
         head,
         parts: Vec::new(),
     };
-    let tail = metadata::tail_start(PLACEHOLDER_KEY, file)?;
+    let parquet_metadata = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
+    let dialect = Dialect::of(parquet_metadata.schema());
+    let tail = metadata::tail_start(PLACEHOLDER_KEY, parquet_metadata.metadata())?;
     draft.part(
         names::PARQUET.to_owned(),
         slice_file(file, tail..file.len() as u64)?,
@@ -244,7 +275,7 @@ pub(super) fn derive(
         names::INDEX_SUMS.to_owned(),
         &BlockSums::of(&index).encode(),
     );
-    let (footer, mut footer_ref) = draft.seal(index.len() as u64)?;
+    let (footer, mut footer_ref) = draft.seal(index.len() as u64, dialect)?;
     footer_ref.lead = lead as u64;
     index.extend_from_slice(&footer);
     let index = Bytes::from(index);

@@ -19,7 +19,7 @@ use crate::types::{AttrId, VectorElement, limits};
 /// Encodes vectors raw, so that they need no decompression, and the other columns as one Arrow stream.
 pub(super) fn push_rows(out: &mut Vec<u8>, rows: &RecordBatch) -> Result<()> {
     let schema = rows.schema();
-    // A vector column with nulls stays in the Arrow stream; this is rare and short-lived.
+    // A vector column with nulls stays in the Arrow stream.
     let is_raw = |column: &ArrayRef| {
         matches!(column.data_type(), DataType::FixedSizeList(..)) && column.null_count() == 0
     };

@@ -253,3 +253,45 @@ fn selectivity_estimate_is_close_to_the_true_share() {
         assert!(guess.bytes <= sample.file.len() as u64);
     }
 }
+
+#[test]
+fn ranges_over_sorted_columns_match_row_scan() {
+    let mut n_checked = 0;
+    for ((seed, kind), spread) in (1..)
+        .zip(kinds())
+        .flat_map(|case| SPREADS.map(|spread| (case, spread)))
+    {
+        let (sample, n_rows) = (Sample::new(kind, spread, 1_100, seed), 1_100);
+        let lookup = |_| IndexCoverage::By(Arc::clone(&sample.index));
+        let leaves = sample.leaves(&mut TestRng(seed));
+        let (mut column, mut seeded) = (None, TestRng(seed));
+        for leaf in &leaves {
+            let other_leaf = &leaves[seeded.below(leaves.len() as u64) as usize];
+            let both = BoundFilter::And(vec![leaf.clone(), other_leaf.clone()]);
+            let (ranges, rest) = crate::index::split_ranges(&both, &lookup);
+            let Some(range) = ranges.first() else {
+                continue;
+            };
+            let column = column.get_or_insert_with(|| {
+                let values = crate::index::ColumnRead::new(range).resume(&mut sample.pages());
+                Arc::new(crate::index::SortedColumn::new(values.unwrap().unwrap()))
+            });
+            // Twice, so that one of them is not the narrowest.
+            let ranges = vec![(range.clone(), Arc::clone(column)); 2];
+            let range_filter = crate::index::RangeFilter::new(ranges).unwrap();
+            for stride in [1, 50] {
+                let mut rows = RowMask::from_fn(n_rows, |row| row % stride == 0);
+                let mut expected = filter::eval(&both, &sample.whole);
+                expected.and(&rows);
+                rest.iter()
+                    .for_each(|rest| rows.and(&filter::eval(rest, &sample.whole)));
+                assert!(
+                    range_filter.narrow(&rows) == expected,
+                    "{kind} {spread:?}: {both:?}"
+                );
+                n_checked += 1;
+            }
+        }
+    }
+    assert!(n_checked > 500, "{n_checked}");
+}

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::{RULES, STEP_RULES, check};
 use crate::lsm::entry::{ClaimKind, Id16};
+use crate::lsm::segment::{IndexedRows, RowNumbers};
 use crate::lsm::state::{Block, Lifecycle};
 use crate::lsm::tests::{deletion, flush, segment, step};
+use crate::lsm::vector_index::tests::index;
 use crate::lsm::{ApplyOutcome, Entry, Rotation, Segment, State};
 use crate::types::{AttrId, WalSeq};
 
@@ -62,6 +64,17 @@ fn segment_mut(state: &mut State, at: usize) -> &mut Segment {
     Arc::make_mut(&mut state.segments[at])
 }
 
+/// Adds indexes of ten numbers to a segment of ten rows, each by its name, its covered rows and its first number.
+fn cover(state: &mut State, indexes: &[(&str, u64, u32)]) {
+    for (name, rows, first) in indexes {
+        segment_mut(state, 1).vector_indexes.push(IndexedRows {
+            index: index(name, 10),
+            rows: *rows,
+            numbering: RowNumbers::From(*first),
+        });
+    }
+}
+
 fn violations_of(rule: &str) -> &'static [Violation] {
     match rule {
         "flushed_seq does not pass seq" => &[|state| state.flushed_seq = state.seq.next()],
@@ -94,6 +107,11 @@ fn violations_of(rule: &str) -> &'static [Violation] {
         "unindexed attributes of a segment are in order" => &[
             |state| segment_mut(state, 1).unindexed = vec![AttrId(2), AttrId(1)],
             |state| segment_mut(state, 1).unindexed = vec![AttrId(1), AttrId(1)],
+        ],
+        "vector indexes cover no more rows than a segment has" => &[
+            |state| cover(state, &[("a", 9, 0)]),
+            |state| cover(state, &[("a", 10, 1)]),
+            |state| cover(state, &[("a", 10, 0), ("b", 10, 0)]),
         ],
         "merge claims name disjoint sets of live segments" => &[
             |state| state.claims.clear(),

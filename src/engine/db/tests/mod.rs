@@ -5,6 +5,7 @@ mod batch;
 mod feed;
 mod history;
 mod idempotency;
+mod optional_vectors;
 mod reads;
 
 use std::fmt::Debug;

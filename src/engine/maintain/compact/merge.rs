@@ -19,6 +19,7 @@ use crate::maintain::collect::consider_collection;
 use crate::maintain::manifests::put_manifest;
 use crate::maintain::truncate::clean_log;
 use crate::maintain::upload::upload_segment;
+use crate::maintain::vector_index::MovedRows;
 use crate::namespace::{Namespace, View, with_segment_context};
 use crate::runtime::FailPoint;
 use crate::runtime::clock::sleep_ms;
@@ -60,11 +61,18 @@ pub(super) async fn run_claimed_compaction(
     let mut moved_bytes = 0;
     let planned_outputs = plan_outputs(namespace, &inputs).await?;
     let read_bytes_per_part = read / (planned_outputs.len() as u64).max(1);
+    let input_segments: Vec<Arc<Segment>> = inputs
+        .iter()
+        .map(|input| Arc::clone(&input.segment))
+        .collect();
+    let mut moved_rows = MovedRows::read(namespace, claim, &input_segments).await?;
     for part in planned_outputs {
         ensure_active(namespace, claim)?;
         let sealed_segment = merge_part(namespace, &inputs, &part, view).await?;
         let n = outputs.len() as u32;
-        let segment = upload_segment(namespace, claim, n, sealed_segment, FailPoint::K2).await?;
+        let mut segment =
+            upload_segment(namespace, claim, n, sealed_segment, FailPoint::K2).await?;
+        segment.vector_indexes = moved_rows.store(&part).await?;
         moved_bytes += read_bytes_per_part + segment.parquet.bytes + segment.index.bytes;
         throttle(namespace, began_ms, moved_bytes).await?;
         outputs.push(Output { segment, part });
@@ -180,7 +188,8 @@ async fn merge_part(
     }
     let rows = part.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
-    let seal = move || codec::seal_with_clusters(&batches, &schema, &shared);
+    let format_level = namespace.shared.options.format_level;
+    let seal = move || codec::seal_at_level(&batches, &schema, &shared, format_level);
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     if sealed_segment.rows == rows {
         Ok(sealed_segment)

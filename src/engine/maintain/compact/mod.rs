@@ -1,6 +1,6 @@
 //! Compaction: merges segments and removes deleted rows.
 //!
-//! Owns: when this node merges (`mod.rs`), the claim (`claim.rs`), reading, merging and uploading (`merge.rs`), the commit
+//! Owns: when this node merges (`mod.rs`), reading, merging and uploading (`merge.rs`), the commit
 //! (`commit.rs`). Must not know: which segments are worth it (`lsm::pick`), the order of rows (`format::segment`).
 //!
 //! The steps are claim, read, seal, upload, commit. The claim reserves its inputs, so no two workers merge the same
@@ -8,34 +8,33 @@
 //! flush added some, the commit is retried with those rows deleted in the outputs. Inputs stay in the bucket for open views
 //! and historical states. A failure leaves them unchanged.
 
-mod claim;
 mod commit;
 mod merge;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures::FutureExt;
 
-use self::claim::{CompactionClaim, claim_compaction};
 use self::merge::run_claimed_compaction;
 use super::claims::abort_claim;
 use super::flush::flush;
 use super::job::spawn_job;
+use super::segment_claims::{
+    SegmentClaim, claim_segments, exclude_unreadable, unreadable_segments,
+};
 use super::suspects::consider_repair;
-use crate::error::{Code, Error, ErrorKind, Result};
-use crate::lsm::SegmentId;
+use super::vector_index::build_due_indexes;
+use crate::error::{Code, Error, Result};
 use crate::lsm::entry::ClaimKind;
-use crate::lsm::pick::Reason;
+use crate::lsm::pick::{self, Reason};
 use crate::lsm::state::Lifecycle;
-use crate::namespace::{CompactionScope, Namespace, RecentMerges, View, is_missing, segment_in};
+use crate::lsm::{Job, State};
+use crate::namespace::{CompactionScope, Namespace, RecentMerges, View};
 use crate::telemetry::Span;
 
 /// Minimum poll interval while another node has claimed the segments, in milliseconds.
 const POLL_MS: u64 = 1_000;
-/// Time for which an unreadable segment is excluded from merges, in milliseconds.
-const UNREADABLE_EXCLUSION_MS: u64 = 10 * 60 * 1_000;
 /// Maximum merges per manual compaction. Each more than halves the segments.
 const MANUAL_COMPACTIONS_MAX: usize = 1_000;
 
@@ -177,7 +176,7 @@ fn record_compaction_failure(namespace: &Namespace, error: &Error) {
     tracing::warn!(namespace = %namespace.name, error = %error.chain(), "merge failed");
 }
 
-/// Runs the due merges, or a full compaction, and waits for completion.
+/// Runs the due merges, or a full compaction, then builds the vector indexes that are due, and waits for completion.
 ///
 /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object. No documents are lost. Cancel
 /// safe when run on its own task: a started merge continues.
@@ -195,6 +194,8 @@ pub(crate) async fn compact(
         // Flush first, so that rows deleted or replaced in the tail are removed too.
         flush(namespace).await?;
     }
+    // A build on this node would hold segments that are to be merged.
+    let _no_build = namespace.vector_builder.running.lock().await;
     let segments_before = namespace.current_view().await?.state.segments.len() as u64;
     let (mut reason, mut removed_rows) = (None, 0);
     for _ in 0..MANUAL_COMPACTIONS_MAX {
@@ -225,6 +226,7 @@ pub(crate) async fn compact(
             }
         }
     }
+    build_due_indexes(namespace, &namespace.shared.shutdown).await?;
     let now = namespace.shared.clock.monotonic_ms();
     let recent_merges = namespace.compactor.take_automatic(now);
     Ok(CompactionReport {
@@ -245,10 +247,19 @@ async fn compact_next(
 ) -> Result<CompactionOutcome> {
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();
-    let (claim, view, job) = match claim_compaction(namespace, scope).await? {
-        CompactionClaim::Ours(claim, view, job) => (claim, view, job),
-        CompactionClaim::Nothing => return Ok(CompactionOutcome::Nothing),
-        CompactionClaim::Busy => return Ok(CompactionOutcome::Busy),
+    let skipped_segments = unreadable_segments(namespace);
+    let pick = |state: &State| {
+        let policy = namespace.compaction_policy(state);
+        match scope {
+            CompactionScope::Due => pick::pick(state, &policy, &skipped_segments),
+            CompactionScope::Small => pick::pick_small(state, &policy, &skipped_segments),
+            CompactionScope::All => pick::pick_all(state, &policy, &skipped_segments),
+        }
+    };
+    let (claim, view, job) = match claim_segments(namespace, pick, |job: &Job| &job.inputs).await? {
+        SegmentClaim::Ours(claim, view, job) => (claim, view, job),
+        SegmentClaim::Nothing => return Ok(CompactionOutcome::Nothing),
+        SegmentClaim::Busy => return Ok(CompactionOutcome::Busy),
     };
     let links = namespace
         .segment_spans
@@ -284,31 +295,6 @@ async fn compact_next(
         reason: job.reason,
         removed: removed_rows,
     })
-}
-
-/// Excludes an unreadable segment from upcoming merges.
-fn exclude_unreadable(namespace: &Namespace, error: &Error, view: &View) {
-    let shared = &namespace.shared;
-    let is_unreadable = error.kind() == ErrorKind::Corrupted || is_missing(error);
-    if let Some(segment) = segment_in(error, view).filter(|_| is_unreadable) {
-        let until_ms = shared
-            .clock
-            .monotonic_ms()
-            .saturating_add(UNREADABLE_EXCLUSION_MS);
-        namespace
-            .compactor
-            .damaged_segments
-            .lock()
-            .insert(segment, until_ms);
-    }
-}
-
-/// Segments currently excluded as unreadable.
-fn unreadable_segments(namespace: &Namespace) -> BTreeSet<SegmentId> {
-    let now = namespace.shared.clock.monotonic_ms();
-    let mut damaged_segments = namespace.compactor.damaged_segments.lock();
-    damaged_segments.retain(|_, until| *until > now);
-    damaged_segments.keys().copied().collect()
 }
 
 /// The error for a discarded merge.

@@ -51,6 +51,11 @@ pub(crate) enum CompactionScope {
 }
 
 impl Compactor {
+    /// Whether a `CompactionPause` guard exists.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.pauses.load(Ordering::Acquire) > 0
+    }
+
     /// Makes a previously unreadable segment eligible for merges again.
     pub(crate) fn forget_damaged(&self, segment: SegmentId) {
         self.damaged_segments.lock().remove(&segment);
@@ -80,7 +85,7 @@ impl Namespace {
     /// The merge that this node should start automatically.
     pub(crate) fn due_compaction(&self, view: &View) -> Option<CompactionScope> {
         let due_compaction = view.due_compaction(&self.shared.options.compaction);
-        due_compaction.filter(|_| self.compactor.pauses.load(Ordering::Acquire) == 0)
+        due_compaction.filter(|_| !self.compactor.is_paused())
     }
 
     /// Recomputes the merge debt of a view and updates the gauge.

@@ -5,6 +5,7 @@ mod claims;
 mod merges;
 mod suspects;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
@@ -42,6 +43,16 @@ pub(crate) struct Builder {
     pub(crate) job: BackgroundJob,
     pub(crate) claims: Mutex<Claims>,
     pub(crate) suspects: Suspects,
+}
+
+/// This node's state of a namespace's vector indexes.
+#[derive(Debug, Default)]
+pub(crate) struct VectorBuilder {
+    pub(crate) job: BackgroundJob,
+    /// Held while this node builds an index, or compacts on request.
+    pub(crate) running: AsyncMutex<()>,
+    /// The keys of the files that reads found corrupt or missing.
+    pub(crate) damaged_files: Mutex<BTreeSet<String>>,
 }
 
 /// This node's garbage collection state for a namespace.

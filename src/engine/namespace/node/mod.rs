@@ -14,7 +14,7 @@ mod writable;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{self, StreamExt};
+use futures::future::{self, BoxFuture, FutureExt};
 use tokio::sync::Semaphore;
 
 use self::admission::Admission;
@@ -28,6 +28,7 @@ use self::writable::WriteHealth;
 use super::dirty::DirtyNotes;
 use super::options::EngineOptions;
 use super::past::PastViews;
+use super::prefetch::Prefetch;
 use super::results::ResultCache;
 use crate::error::{Error, Result};
 use crate::format::{corrupt, path};
@@ -36,7 +37,7 @@ use crate::runtime::MemoryBudget;
 use crate::runtime::compute::ComputePool;
 use crate::runtime::shutdown::Shutdown;
 use crate::runtime::tasks::Tasks;
-use crate::segment::{SegmentReader, missing};
+use crate::segment::{IndexStorage, SegmentReader, missing};
 use crate::store::cache::{BlockCache, CacheLimits, Disk};
 use crate::store::{Bucket, GetOutcome, read_verified};
 use crate::telemetry::Span;
@@ -108,6 +109,8 @@ pub(crate) struct NodeState {
     pub(crate) memory_indexes: Arc<MemoryIndexes>,
     /// The node-wide index build permit.
     pub(crate) index_builds: Semaphore,
+    /// The node-wide permit to build a vector index.
+    pub(crate) vector_index_builds: Semaphore,
     /// The node-wide merge permit.
     pub(crate) compactions: Semaphore,
     /// The node-wide garbage collection permit.
@@ -164,6 +167,7 @@ impl NodeState {
             memory_indexes,
             index_builds: Semaphore::new(1),
             past: PastViews::new(options.node_tail_bytes / PAST_VIEWS_BUDGET_DIVISOR),
+            vector_index_builds: Semaphore::new(1),
             compactions: Semaphore::new(1),
             collections: Semaphore::new(1),
             recall_sample: Arc::default(),
@@ -193,16 +197,36 @@ impl NodeState {
         )
     }
 
-    /// Prefetches the footers of up to `SEGMENTS_AHEAD_MAX` segments. Errors are left to later reads. Cancel safe.
-    pub(crate) async fn open_segments(&self, state: &State) {
-        let segments = state.segments.iter().take(SEGMENTS_AHEAD_MAX);
-        let readers = segments.map(|segment| self.reader(segment));
-        let readers: Vec<SegmentReader> = readers.collect();
-        stream::iter(readers)
-            .for_each_concurrent(SEGMENT_CONCURRENCY, async |reader| {
-                drop(reader.footer().await)
-            })
-            .await;
+    /// The means to read vector indexes.
+    pub(crate) fn index_storage(&self) -> IndexStorage {
+        IndexStorage {
+            bucket: Arc::clone(&self.bucket),
+            cache: Arc::clone(&self.cache),
+            compute: Arc::clone(&self.compute),
+        }
+    }
+
+    /// Prefetches the footers of up to `SEGMENTS_AHEAD_MAX` segments, and the vector indexes that a query will search. Errors are
+    /// left to later reads. Cancel safe.
+    pub(crate) async fn open_segments(&self, state: &State, prefetch: &Prefetch) {
+        let mut reads: Vec<BoxFuture<'static, ()>> = Vec::new();
+        for reader in self.index_storage().readers(state, &[]) {
+            if prefetch
+                .vector_attributes
+                .contains(&reader.index().attribute)
+            {
+                reads.push(async move { drop(reader.open().await) }.boxed());
+            }
+        }
+        for segment in state.segments.iter().take(SEGMENTS_AHEAD_MAX) {
+            let reader = self.reader(segment);
+            reads.push(if prefetch.needs_lead(segment) {
+                async move { drop(reader.footer().await) }.boxed()
+            } else {
+                async move { drop(reader.footer_alone().await) }.boxed()
+            });
+        }
+        future::join_all(reads).await;
     }
 
     /// Reads and decodes a small referenced object, rereading it once if corrupt.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use futures::TryStreamExt;
 use parking_lot::Mutex;
 
 use super::NodeState;
 use crate::error::Result;
 use crate::namespace::view::View;
-use crate::segment::SegmentFile;
+use crate::segment::{SegmentFile, VectorIndexReader};
+use crate::store::cache::Admission;
 use crate::types::NamespaceName;
 
 /// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
@@ -34,7 +36,7 @@ pub struct WarmProgress {
 /// A warm-up pass over the files of a namespace.
 #[derive(Debug)]
 struct Pass {
-    /// Hashes of the segments' index files, which change with flushes and merges.
+    /// Hashes of the index files, which change with flushes, merges and builds.
     segments: Vec<u128>,
     bytes_total: u64,
     bytes_ready: AtomicU64,
@@ -95,7 +97,11 @@ impl Passes {
         now_ms: u64,
     ) -> (Arc<Pass>, bool) {
         let segments = view.state.segments.iter();
-        let hashes: Vec<u128> = segments.map(|segment| segment.index.hash).collect();
+        let indexes = view.vector_indexes.iter();
+        let hashes: Vec<u128> = segments
+            .map(|segment| segment.index.hash)
+            .chain(indexes.map(|reader| reader.index().directory.hash))
+            .collect();
         let mut by_name = self.by_name.lock();
         by_name.retain(|_, pass| {
             let age_ms = now_ms.saturating_sub(pass.at_ms.load(Ordering::Relaxed));
@@ -112,6 +118,9 @@ impl Passes {
             let index = segment.index.bytes.saturating_sub(segment.footer.bytes);
             index.saturating_add(segment.parquet.bytes)
         });
+        let indexes = view.vector_indexes.iter();
+        let leaf_files = indexes.flat_map(|reader| &reader.index().leaves);
+        let bytes = bytes.chain(leaf_files.map(|file| file.bytes));
         let pass = Arc::new(Pass {
             done: AtomicBool::new(hashes.is_empty()),
             segments: hashes,
@@ -152,13 +161,43 @@ impl NodeState {
         for segment in &view.state.segments {
             self.cache.evict(&segment.index);
             self.cache.evict(&segment.parquet);
+            segment
+                .vector_index_files()
+                .for_each(|file| self.cache.evict(file));
         }
         self.warmup_passes.by_name.lock().remove(name);
     }
 
-    /// Reads the files of a view: all indexes, then documents, as far as there is room.
+    /// Reads the leaves of a vector index, as far as there is room.
+    async fn load_leaves(&self, reader: &VectorIndexReader, pass: &Pass) -> Result<()> {
+        let Some(leaves) = reader.open().await?.leaves else {
+            return Ok(());
+        };
+        let mut bytes_ready = pass.bytes_ready.load(Ordering::Relaxed);
+        let mut runs = leaves.runs(
+            pass.bytes_total.saturating_sub(bytes_ready),
+            Admission::Keep,
+        );
+        while let Some(run) = runs.try_next().await?
+            && !self.shutdown.is_triggered()
+        {
+            bytes_ready += run.iter().map(|(_, leaf)| leaf.len() as u64).sum::<u64>();
+            pass.bytes_ready
+                .store(bytes_ready.min(pass.bytes_total), Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Reads the files of a view: vector indexes, the indexes of segments, then documents, as far as there is room.
     async fn load_files(&self, view: &View, pass: &Pass) -> Result<()> {
         let _permit = self.warmup_passes.acquire().await;
+        for reader in view.vector_indexes.iter() {
+            match self.load_leaves(reader, pass).await {
+                // The next query reports it for repair, and reads the segments instead.
+                Err(error) if reader.is_damaged_by(&error) => {}
+                outcome => outcome?,
+            }
+        }
         for file in [SegmentFile::Index, SegmentFile::Documents] {
             for segment in view.segments.iter() {
                 let bytes_ready = pass.bytes_ready.load(Ordering::Relaxed);

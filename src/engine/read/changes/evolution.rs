@@ -90,6 +90,7 @@ pub(in crate::read) fn complete_schema(
                 glob: earlier.glob || later.glob,
                 fuzzy: earlier.fuzzy || later.fuzzy,
                 full_text: earlier.full_text.or(later.full_text),
+                optional: earlier.optional || later.optional,
             },
             // Values of another type are not missing ones, except that a list was never found by a vector search.
             Some(earlier) if earlier.kind.is_vector() || !later.kind.is_vector() => continue,

@@ -5,17 +5,21 @@
 
 mod model;
 mod trace;
+mod vector_index;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use self::model::SegmentModel;
 use self::trace::{Stage, Trace};
+use self::vector_index::IndexReads;
 use super::bind::{BoundSubquery, PreparedSubquery, bind_all};
 use super::scan::policy;
+use super::vector::inputs::NearestQuery;
+use super::vector::plan::{VectorPlan, usable_indexes};
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
-use crate::namespace::{Namespace, Repetition, View, not_found};
+use crate::namespace::{Namespace, Prefetch, Repetition, View, not_found};
 use crate::query::BoundRank;
 use crate::query::request::{Consistency, QueryRequest};
 use crate::segment::SegmentReader;
@@ -78,9 +82,11 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
     }
     let subqueries = bind_all(request, &policy::visible_schema(request, &view.schema))?;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
+    let prefetch = Prefetch::for_request(request, &view.schema);
     let replay = |is_cold| {
-        Replay::run(&view, &subqueries, |reader| {
-            Trace::new(reader, &view.schema, is_remote, is_cold)
+        let index_reads = IndexReads::new(is_remote, is_cold);
+        Replay::run(&view, &subqueries, index_reads, |reader| {
+            Trace::new(reader, &view.schema, &prefetch, is_remote, is_cold)
         })
     };
     let cold = replay(true);
@@ -137,6 +143,11 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
     })
 }
 
+/// The distance between the segments that are modelled.
+fn sample_step(view: &View) -> usize {
+    view.segments.len().div_ceil(SEGMENTS_MAX).max(1)
+}
+
 fn live_rows(view: &View) -> u64 {
     view.tail.live_rows
         + view
@@ -178,6 +189,7 @@ fn with_opening(cost: StoreCost, view: &View) -> StoreCost {
 #[derive(Debug, Default)]
 struct Replay {
     cost: StoreCost,
+    index_reads: IndexReads,
     work: SearchWork,
     /// Rows that are scored or aggregated one by one, vectors aside.
     scanned_rows: u64,
@@ -188,17 +200,18 @@ impl Replay {
     fn run<'a>(
         view: &'a View,
         subqueries: &[PreparedSubquery<'_>],
+        index_reads: IndexReads,
         trace: impl Fn(&'a SegmentReader) -> Trace<'a>,
     ) -> Self {
-        let sample = view
-            .segments
-            .iter()
-            .step_by(view.segments.len().div_ceil(SEGMENTS_MAX).max(1));
+        let sample = view.segments.iter().step_by(sample_step(view));
         let mut models: Vec<SegmentModel<'_>> = sample
             .map(|reader| SegmentModel::new(trace(reader), &view.schema))
             .collect();
         let scale = view.segments.len() as f64 / models.len().max(1) as f64;
-        let mut replay = Self::default();
+        let mut replay = Self {
+            index_reads,
+            ..Self::default()
+        };
         for prepared in subqueries {
             if let Some(translation) = &prepared.translation {
                 models
@@ -220,14 +233,42 @@ impl Replay {
         let stages: BTreeSet<Stage> = models
             .iter()
             .flat_map(|model| &model.trace.stages)
+            .chain(&replay.index_reads.stages)
             .copied()
             .collect();
         replay.cost = StoreCost {
-            requests: scaled_sum(|trace| trace.requests),
-            bytes: scaled_sum(|trace| trace.bytes),
+            requests: scaled_sum(|trace| trace.requests) + replay.index_reads.requests,
+            bytes: scaled_sum(|trace| trace.bytes) + replay.index_reads.bytes,
             waves: stages.len() as u64,
         };
         replay
+    }
+
+    /// Plans the vector search of a subquery, if it has one, and adds its probes of vector indexes.
+    fn probe_indexes(
+        &mut self,
+        view: &View,
+        subquery: &BoundSubquery,
+        matching_rows: &[f64],
+    ) -> VectorPlan {
+        let nearest = match subquery {
+            BoundSubquery::Rows(query) => NearestQuery::from_query(query),
+            _ => None,
+        };
+        let Some(nearest) = nearest else {
+            return VectorPlan::default();
+        };
+        let indexes = usable_indexes(&view.vector_indexes, nearest);
+        let segment_matches =
+            |position: usize| matching_rows[position / sample_step(view)] as usize;
+        let plan = VectorPlan::predicted(&indexes, nearest.k, segment_matches);
+        for probe in &plan.probes {
+            let work = self
+                .index_reads
+                .probe(indexes[probe.index], probe.neighbours);
+            self.work.add(work);
+        }
+        plan
     }
 
     fn add(
@@ -249,7 +290,12 @@ impl Replay {
         };
         let tail_matches = selectivity * view.tail.live_rows as f64;
         let total_matching = (segment_matches + tail_matches).max(1.0);
-        for (model, matching_rows) in models.iter_mut().zip(matching_rows) {
+        let plan = self.probe_indexes(view, subquery, &matching_rows);
+        let positions = (0..).step_by(sample_step(view));
+        for ((model, matching_rows), position) in
+            models.iter_mut().zip(matching_rows).zip(positions)
+        {
+            model.indexed_matches = plan.indexed_matches(position) as f64;
             self.work
                 .add(model.run(subquery, matching_rows, total_matching));
         }

@@ -10,8 +10,7 @@ use crate::query::{BoundQuery, BoundRank, BoundTotals};
 use crate::read::bind::BoundSubquery;
 use crate::read::fetch;
 use crate::read::scan::filter::is_sparse;
-use crate::read::vector::segments::{Strategy, strategy_for};
-use crate::read::warm::joined_index::joined_index;
+use crate::read::vector::plan::Strategy;
 use crate::segment::{VECTOR_WINDOW_BYTES, is_id_leaf};
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork, cluster_count};
@@ -29,6 +28,9 @@ const CODE_PIECE_BYTES: f64 = 65_536.0;
 const PROBE_FACTOR: f64 = 2.0;
 /// Candidates that are reranked for each wanted row.
 const RERANK_FACTOR: f64 = 1.6;
+/// The same in a vector index, which has only 1-bit codes, and its candidates besides.
+const INDEX_RERANK_FACTOR: f64 = 9.0;
+const INDEX_RERANK_ROWS: f64 = 80.0;
 /// Words up to this length are taken to be common; the shares of rows that common and other words occur in.
 const COMMON_WORD_LETTERS: usize = 3;
 const COMMON_WORD_SHARE: f64 = 0.3;
@@ -39,12 +41,15 @@ pub(super) struct SegmentModel<'a> {
     pub(super) trace: Trace<'a>,
     schema: &'a NamespaceSchema,
     rows: f64,
+    /// The matches of the current subquery that vector indexes cover.
+    pub(super) indexed_matches: f64,
 }
 
 impl<'a> SegmentModel<'a> {
     pub(super) fn new(trace: Trace<'a>, schema: &'a NamespaceSchema) -> Self {
         Self {
             rows: trace.reader.segment().rows as f64,
+            indexed_matches: 0.0,
             trace,
             schema,
         }
@@ -366,7 +371,14 @@ impl<'a> SegmentModel<'a> {
     ) -> SearchWork {
         let (reader, column) = (self.trace.reader, Region::Column(Some(attr)));
         let (scan, codes) = (Region::ScanCodes(attr), Region::RowCodes(attr));
-        let has_index = !is_exact && self.trace.layout.bytes(scan) > 0;
+        let index_candidates = self.indexed_matches
+            * ((INDEX_RERANK_ROWS + INDEX_RERANK_FACTOR * k) / total_matching).min(1.0);
+        let matching = match self.indexed_matches {
+            0.0 => matching,
+            indexed_matches => (matching - indexed_matches).floor().max(0.0),
+        };
+        let is_covered = self.indexed_matches > 0.0 && matching == 0.0;
+        let has_index = !is_exact && !is_covered && self.trace.layout.bytes(scan) > 0;
         let local_k = (k * matching / total_matching).max(1.0);
         let (n_clusters, n_probes) = match reader.cached_clusters(attr) {
             Some(cached) => (
@@ -389,8 +401,8 @@ impl<'a> SegmentModel<'a> {
             }
         };
         let mut work = SearchWork::default();
-        let strategy =
-            has_index.then(|| strategy_for(n_clusters, n_probes, matching as usize, k as usize));
+        let strategy = has_index
+            .then(|| Strategy::for_sizes(n_clusters, n_probes, matching as usize, k as usize));
         if has_index {
             let centroids = self.trace.region_reads(Region::Centroids(attr));
             self.trace.read(Stage::Directory, Unit::Pieces, centroids);
@@ -406,7 +418,7 @@ impl<'a> SegmentModel<'a> {
                     ),
                 };
                 (work.clusters, work.codes) = (probed as u64, scored as u64);
-                if !(self.trace.is_warm() && joined_index(reader, attr).is_some()) {
+                if !(self.trace.is_warm() && reader.resident_codes(attr).is_whole()) {
                     let piece = |region| {
                         (self.trace.layout.bytes(region) as f64 / n_clusters as f64)
                             .max(CODE_PIECE_BYTES / 2.0)
@@ -422,6 +434,7 @@ impl<'a> SegmentModel<'a> {
                 (RERANK_FACTOR * k * matching / total_matching).min(matching)
             }
         };
+        let compared_rows = compared_rows + index_candidates;
         work.vectors = compared_rows.ceil() as u64;
         if !is_sparse(work.vectors as usize, self.rows as usize) || compared_rows > DRAWS_MAX {
             for (_, chunk) in self.trace.region_reads(column) {

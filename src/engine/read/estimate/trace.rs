@@ -6,6 +6,7 @@ use std::ops::Range;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::format::segment::{Layout, Region};
+use crate::namespace::Prefetch;
 use crate::segment::{CachedSegment, SegmentReader};
 use crate::store::cache::coalesce::{RequestLimits, coalesce};
 use crate::types::NamespaceSchema;
@@ -65,6 +66,7 @@ impl<'a> Trace<'a> {
     pub(super) fn new(
         reader: &'a SegmentReader,
         schema: &NamespaceSchema,
+        prefetch: &Prefetch,
         is_remote: bool,
         is_cold: bool,
     ) -> Self {
@@ -80,11 +82,13 @@ impl<'a> Trace<'a> {
             metadata,
             is_cold,
             is_on_disk,
-            lead: needs_footer.then_some(if is_remote {
-                segment.footer.lead.min(segment.footer.offset)
-            } else {
-                0
-            }),
+            lead: needs_footer.then_some(
+                if is_remote && (!is_cold || prefetch.needs_lead(segment)) {
+                    segment.footer.lead.min(segment.footer.offset)
+                } else {
+                    0
+                },
+            ),
             blocks: BTreeSet::new(),
             pieces: BTreeSet::new(),
             stages: BTreeSet::new(),

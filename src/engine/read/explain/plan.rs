@@ -13,7 +13,8 @@ use crate::read::bind::{BoundSubquery, PreparedSubquery};
 use crate::read::scan::plan::{FilterUse, choose};
 use crate::read::scan::prune::prune_segments;
 use crate::read::source::{Part, Source};
-use crate::read::vector::segments::{Strategy, strategy};
+use crate::read::vector::inputs::NearestQuery;
+use crate::read::vector::plan::{Strategy, VectorPlan, usable_indexes};
 use crate::types::WalSeq;
 
 /// Maximum segments that a plan lists individually.
@@ -74,11 +75,12 @@ pub(in crate::read) async fn describe(
             1,
             format_args!("tail: {tail} rows scanned in memory"),
         );
+        let vector_plan = describe_vector_indexes(&mut text, source, &parts, bound).await?;
         for (part, verdict) in parts.iter().take(SEGMENTS_LISTED_MAX) {
             let segment = part.reader.segment();
             let description = async {
                 let filter_text = describe_filter(part, *verdict, bound).await?;
-                let search_text = describe_vector_search(part, bound).await?;
+                let search_text = describe_vector_search(part, bound, &vector_plan).await?;
                 Ok(format!("{filter_text}{search_text}"))
             };
             let description = description
@@ -138,39 +140,93 @@ async fn describe_filter(part: &Part, verdict: Verdict, bound: &BoundSubquery) -
     Ok(format!("{}: {}", choice.plan.name(), choice.costs))
 }
 
-/// Describes a segment's vector search strategy; empty unless the search is approximate.
-async fn describe_vector_search(part: &Part, bound: &BoundSubquery) -> Result<String> {
-    let BoundSubquery::Rows(query) = bound else {
-        return Ok(String::new());
-    };
-    let BoundRank::Vector {
-        attribute,
-        metric,
-        exact: false,
-        ..
-    } = query.rank
-    else {
-        return Ok(String::new());
-    };
-    let clusters = part.reader.clusters(attribute, metric).await;
-    let Some(index) = part.or_fall_back(clusters)?.flatten() else {
-        return Ok("; no clusters: its vectors are compared".to_owned());
-    };
-    let clusters = &index.clusters;
-    match strategy(&index, part.live.count(), query.wanted()) {
-        Strategy::ExactScan => {
-            return Ok("; so few rows that their vectors are compared".to_owned());
+/// The vector search of a subquery; `None` unless it is approximate.
+fn approximate_search(bound: &BoundSubquery) -> Option<NearestQuery<'_>> {
+    match bound {
+        BoundSubquery::Rows(query) => {
+            NearestQuery::from_query(query).filter(|nearest| !nearest.exact)
         }
-        Strategy::CodesByRow => {
-            return Ok("; so few rows that the code of each is looked up".to_owned());
-        }
-        Strategy::ProbeClusters => {}
+        _ => None,
     }
-    let n_probes = clusters.clusters_near(query.wanted() as f64, part.miss_rate(attribute));
-    Ok(format!(
-        "; {n_probes} of {} clusters are probed if all rows match",
-        clusters.len()
-    ))
+}
+
+/// Describes the vector indexes that a search probes if all live rows match, and returns that plan.
+async fn describe_vector_indexes(
+    text: &mut String,
+    source: &Source,
+    parts: &[(Part, Verdict)],
+    bound: &BoundSubquery,
+) -> Result<VectorPlan> {
+    let Some(nearest) = approximate_search(bound) else {
+        return Ok(VectorPlan::default());
+    };
+    let indexes = usable_indexes(&source.vector_indexes, nearest);
+    let plan = VectorPlan::predicted(&indexes, nearest.k, |position| {
+        let part = parts.iter().find(|(part, _)| part.number == position);
+        part.map_or(0, |(part, _)| part.live.count())
+    });
+    for probe in &plan.probes {
+        let reader = indexes[probe.index];
+        let probes = match reader.open().await.map(|index| index.leaves) {
+            Ok(None) => "no row has a vector".to_owned(),
+            Ok(Some(leaves)) => format!(
+                "about {} of {} leaves are probed if all rows match",
+                leaves
+                    .directory()
+                    .typical_probes(probe.neighbours, source.miss_rate),
+                leaves.directory().leaves()
+            ),
+            Err(error) if reader.is_damaged_by(&error) => {
+                source.unreadable.record_vector_index(error);
+                "unreadable: its segments are searched by themselves".to_owned()
+            }
+            Err(error) => return Err(error),
+        };
+        let (rows, n_segments) = (reader.index().live_rows, reader.members().len());
+        write_line(
+            text,
+            1,
+            format_args!("vector index: {rows} rows in {n_segments} segments, {probes}"),
+        );
+    }
+    Ok(plan)
+}
+
+/// Describes a segment's vector search strategy; empty unless the search is approximate.
+async fn describe_vector_search(
+    part: &Part,
+    bound: &BoundSubquery,
+    plan: &VectorPlan,
+) -> Result<String> {
+    let Some(nearest) = approximate_search(bound) else {
+        return Ok(String::new());
+    };
+    let (n_rows, n_indexed) = (part.live.count(), plan.indexed_matches(part.number));
+    if n_indexed == n_rows {
+        return Ok("; its rows are found in the vector index, unless few match".to_owned());
+    }
+    let clusters = part
+        .reader
+        .clusters(nearest.attribute, nearest.metric)
+        .await;
+    let strategy = match part.or_fall_back(clusters)?.flatten() {
+        None => "no clusters: its vectors are compared".to_owned(),
+        Some(index) => match Strategy::choose(&index, n_rows - n_indexed, nearest.k) {
+            Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
+            Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
+            Strategy::ProbeClusters => format!(
+                "{} of {} clusters are probed if all rows match",
+                (index.clusters).clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
+                index.clusters.len()
+            ),
+        },
+    };
+    Ok(match n_indexed {
+        0 => format!("; {strategy}"),
+        _ => format!(
+            "; {n_indexed} rows are found in the vector index, and for the others: {strategy}"
+        ),
+    })
 }
 
 fn write_line(text: &mut String, depth: usize, args: std::fmt::Arguments<'_>) {

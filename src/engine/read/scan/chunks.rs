@@ -14,13 +14,23 @@ pub(in crate::read) fn split_among_threads(
     tail: &TailView,
     n_threads: usize,
 ) -> Vec<std::ops::Range<usize>> {
-    let n_rows: usize = tail.chunks.iter().map(|chunk| chunk.len()).sum();
+    split_by_cost(tail, n_threads, Chunk::len)
+}
+
+/// Splits the chunks into ranges of about equal cost, one per thread. The unit of `cost` is a row that is scanned in full.
+pub(super) fn split_by_cost(
+    tail: &TailView,
+    n_threads: usize,
+    cost: impl Fn(&Chunk) -> usize,
+) -> Vec<std::ops::Range<usize>> {
+    let costs: Vec<usize> = tail.chunks.iter().map(|chunk| cost(chunk)).collect();
+    let n_rows: usize = costs.iter().sum();
     let n_parts = (n_rows / THREAD_ROWS_MIN).clamp(1, n_threads.max(1));
     let rows_per_part = n_rows.div_ceil(n_parts).max(1);
     let mut parts = Vec::with_capacity(n_parts);
     let (mut start, mut rows) = (0, 0);
-    for (chunk, next) in tail.chunks.iter().zip(1..) {
-        rows += chunk.len();
+    for (chunk_cost, next) in costs.into_iter().zip(1..) {
+        rows += chunk_cost;
         if rows >= rows_per_part {
             parts.push(start..next);
             (start, rows) = (next, 0);

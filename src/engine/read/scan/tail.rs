@@ -1,32 +1,55 @@
-//! Exact, parallel scan of the tail's chunks on the compute pool.
+//! Parallel scan of the tail's chunks on the compute pool.
+//!
+//! Scans are exact, except that an `ANN` search of a large tail skips the rows that their codes rule out. Its distances are exact too.
 
 use std::sync::Arc;
 
 use super::by_text;
-use super::chunks::{matching_in_chunk, split_among_threads};
+use super::chunks::{matching_in_chunk, split_by_cost};
 use super::filter::is_sparse;
 use super::top::SortedRow;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
-use crate::lsm::Chunk;
+use crate::lsm::{Chunk, TailView};
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::read::source::{RowAddress, Source};
-use crate::rows;
-use crate::types::{AttrId, DistanceMetric, DocId};
+use crate::rows::{self, VectorColumn};
+use crate::types::{AttrId, DistanceMetric, DocId, limits};
 use crate::vector::ivf::SearchWork;
-use crate::vector::{PreparedQuery, TopK};
+use crate::vector::{FlatCandidate, FlatCodes, FlatQuery, PreparedQuery, TopK, kernel};
+
 /// Rows whose vectors are converted together, sized to stay in the CPU cache.
 const BLOCK_ROWS: usize = 256;
+/// Chunks with fewer rows or dimensions are scanned about as fast without codes.
+const CODED_ROWS_MIN: usize = 128;
+const CODED_DIMS_MIN: usize = 32;
+/// Vector components in such chunks from which a tail gets codes: 512 KiB as `f32`. With any element type, that is too much for
+/// `run_sized` to run inline, so codes are never made on the event loop.
+const CODED_TAIL_COMPONENTS_MIN: usize = 128 << 10;
+/// The search of a chunk that makes its codes. They cost several exact scans, which a short-lived chunk would not repay.
+const ENCODING_SEARCH: u64 = 4;
+/// Rows that are searched by codes in the time of one exact distance.
+const CODED_ROWS_PER_EXACT_ROW: usize = 16;
 
 /// Scans the tail of a source. Errors: `Corrupted` if rows do not fit their schema.
 pub(in crate::read) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<TailTop> {
-    let parts = split_among_threads(&source.tail, source.compute.n_threads());
+    let coded_attribute = coded_attribute(&source.tail, query);
+    // Codes do not make a filter cheaper.
+    let cheap_attribute = coded_attribute.filter(|_| query.is_cheap_per_row());
+    let parts = split_by_cost(&source.tail, source.compute.n_threads(), |chunk| {
+        if cheap_attribute.is_some_and(|attribute| chunk.codes::<FlatCodes>(attribute).is_some()) {
+            chunk.len() / CODED_ROWS_PER_EXACT_ROW
+        } else {
+            chunk.len()
+        }
+    });
+    let uses_codes = coded_attribute.is_some();
     let mut jobs: Vec<_> = parts
         .into_iter()
         .map(|part| {
             let (source, query) = (source.clone(), Arc::clone(query));
-            move || scan_part(&source, &query, part)
+            move || scan_part(&source, &query, part, uses_codes)
         })
         .collect();
     if jobs.len() == 1
@@ -47,6 +70,30 @@ pub(in crate::read) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> R
     partials.try_fold(first_partial, |merged, partial| {
         partial.map(|partial| merged.merge(partial))
     })
+}
+
+/// The attribute that a query searches by codes; `None` if the query is not `ANN` or the tail is small.
+fn coded_attribute(tail: &TailView, query: &BoundQuery) -> Option<AttrId> {
+    let BoundRank::Vector {
+        attribute,
+        exact: false,
+        ..
+    } = &query.rank
+    else {
+        return None;
+    };
+    let n_components: usize = tail
+        .chunks
+        .iter()
+        .filter_map(|chunk| rows::vectors(chunk.rows(), *attribute))
+        .filter(is_worth_codes)
+        .map(|vectors| vectors.len() * vectors.dims())
+        .sum();
+    (n_components >= CODED_TAIL_COMPONENTS_MIN).then_some(*attribute)
+}
+
+fn is_worth_codes(vectors: &VectorColumn<'_>) -> bool {
+    vectors.len() >= CODED_ROWS_MIN && vectors.dims() >= CODED_DIMS_MIN
 }
 
 /// The best rows of some chunks.
@@ -77,7 +124,12 @@ impl TailTop {
     }
 }
 
-fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) -> Result<TailTop> {
+fn scan_part(
+    source: &Source,
+    query: &BoundQuery,
+    part: std::ops::Range<usize>,
+    uses_codes: bool,
+) -> Result<TailTop> {
     let chunks = &source.tail.chunks;
     match &query.rank {
         BoundRank::Vector {
@@ -86,13 +138,13 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
             vector,
             ..
         } => {
-            let mut scan = VectorScan::new(*attribute, *metric, vector, query.wanted());
+            let mut scan = VectorScan::new(source, *attribute, *metric, vector, query.wanted());
             for chunk in part {
                 let candidate = &chunks[chunk];
                 let mask = matching_in_chunk(candidate, source, query.filter.as_ref())?;
-                scan.chunk(source, chunk, candidate, &mask)?;
+                scan.chunk(chunk, &mask, uses_codes)?;
             }
-            Ok(TailTop::Nearest(scan.best))
+            Ok(TailTop::Nearest(scan.finish()))
         }
         BoundRank::Order(order) if order.is_by_text_alone() => Ok(TailTop::Ordered {
             best: by_text::top_in_tail(source, query, part, order)?,
@@ -128,36 +180,52 @@ fn scan_part(source: &Source, query: &BoundQuery, part: std::ops::Range<usize>) 
     }
 }
 
-/// Exact nearest rows.
-struct VectorScan {
+/// A search for the nearest rows of some chunks.
+struct VectorScan<'a> {
+    source: &'a Source,
     attribute: AttrId,
     query: PreparedQuery,
+    /// Prepared at the first chunk with codes; `None` within if codes cannot serve this query.
+    flat_query: Option<Option<FlatQuery>>,
     best: TopK<(DocId, RowAddress), f64>,
+    /// By chunk, the rows that only their error bound let pass. They wait for the final threshold, which rules out most.
+    deferred: Vec<(usize, VectorColumn<'a>, Vec<FlatCandidate>)>,
+    n_encoded_rows: usize,
+    work: SearchWork,
     distances: Vec<f32>,
     /// Vectors of other widths as f32.
     scratch: Vec<f32>,
 }
 
-impl VectorScan {
-    fn new(attribute: AttrId, metric: DistanceMetric, vector: &[f32], k: usize) -> Self {
+impl<'a> VectorScan<'a> {
+    fn new(
+        source: &'a Source,
+        attribute: AttrId,
+        metric: DistanceMetric,
+        vector: &[f32],
+        k: usize,
+    ) -> Self {
         Self {
+            source,
             attribute,
             query: PreparedQuery::new(metric, vector),
+            flat_query: None,
             best: TopK::new(k),
+            deferred: Vec::new(),
+            n_encoded_rows: 0,
+            work: SearchWork::default(),
             distances: Vec::new(),
             scratch: Vec::new(),
         }
     }
 
-    fn chunk(
-        &mut self,
-        source: &Source,
-        position: usize,
-        chunk: &Chunk,
-        mask: &RowMask,
-    ) -> Result<()> {
-        let matches = mask.count();
-        source.count_work(SearchWork::exact(matches));
+    fn chunk_at(&self, position: usize) -> &'a Chunk {
+        &self.source.tail.chunks[position]
+    }
+
+    /// Searches the rows of `mask` in the chunk at `position`.
+    fn chunk(&mut self, position: usize, mask: &RowMask, uses_codes: bool) -> Result<()> {
+        let (chunk, matches) = (self.chunk_at(position), mask.count());
         if matches == 0 {
             return Ok(());
         }
@@ -165,7 +233,6 @@ impl VectorScan {
         let Some(vectors) = rows::vectors(chunk.rows(), self.attribute) else {
             return Ok(());
         };
-        let null_rows = rows::vector_nulls(chunk.rows(), self.attribute);
         let dims = self.query.dims();
         if vectors.dims() != dims || vectors.len() != chunk.len() {
             return Err(Error::corrupted(format!(
@@ -175,9 +242,75 @@ impl VectorScan {
                 vectors.dims()
             )));
         }
-        let has_few_matches = is_sparse(matches, chunk.len());
+        if uses_codes
+            && matches > self.best.k()
+            && is_worth_codes(&vectors)
+            && let Some(codes) = self.codes(chunk, vectors)
+        {
+            // Taken out, because the scan changes the rest of `self`.
+            let flat_query = self.flat_query.take().unwrap_or_else(|| {
+                FlatQuery::new(&codes, self.query.query(), self.source.miss_rate)
+            });
+            match &flat_query {
+                Some(flat_query) => self.scan_codes(position, vectors, mask, flat_query, &codes),
+                None => self.scan_vectors(position, vectors, mask),
+            }
+            self.flat_query = Some(flat_query);
+        } else {
+            self.scan_vectors(position, vectors, mask);
+        }
+        Ok(())
+    }
+
+    /// Returns the codes of a chunk, and makes them if this search is the one to. An attempt that yields none is not repeated.
+    fn codes(&mut self, chunk: &Chunk, vectors: VectorColumn<'_>) -> Option<Arc<FlatCodes>> {
+        let (attribute, metric) = (self.attribute, self.query.metric());
+        // The limit on rows spreads the encoding of a long tail over several queries.
+        if chunk.codes::<FlatCodes>(attribute).is_none()
+            && self.n_encoded_rows < limits::CHUNK_ROWS_MAX
+            && chunk.count_search(attribute) == ENCODING_SEARCH
+        {
+            self.n_encoded_rows += chunk.len();
+            let null_rows = rows::vector_nulls(chunk.rows(), attribute);
+            let codes = FlatCodes::new(metric, vectors.dims(), vectors.len(), |row, vector| {
+                vectors.read(row, vector);
+                null_rows.is_none_or(|nulls| nulls.is_valid(row))
+            })?;
+            let bytes = codes.memory_bytes() as u64;
+            chunk.keep_codes(attribute, codes, bytes);
+        }
+        let codes = chunk.codes::<FlatCodes>(attribute)?;
+        (codes.metric() == metric).then_some(codes)
+    }
+
+    fn scan_codes(
+        &mut self,
+        position: usize,
+        vectors: VectorColumn<'a>,
+        mask: &RowMask,
+        flat_query: &FlatQuery,
+        codes: &FlatCodes,
+    ) {
+        self.work.codes += mask.count() as u64;
+        let (mut deferred, mut threshold) = (Vec::new(), self.best.threshold());
+        flat_query.scan(codes, mask.words(), threshold, |candidate| {
+            if candidate.estimate <= threshold {
+                self.rerank(position, vectors, candidate.row);
+                threshold = self.best.threshold();
+            } else {
+                deferred.push(candidate);
+            }
+            threshold
+        });
+        self.deferred.push((position, vectors, deferred));
+    }
+
+    fn scan_vectors(&mut self, position: usize, vectors: VectorColumn<'_>, mask: &RowMask) {
+        self.work.vectors += mask.count() as u64;
+        let null_rows = rows::vector_nulls(self.chunk_at(position).rows(), self.attribute);
+        let has_few_matches = is_sparse(mask.count(), vectors.len());
         if !has_few_matches {
-            self.distances.resize(chunk.len(), 0.0);
+            self.distances.resize(vectors.len(), 0.0);
             let blocks = self.distances.chunks_mut(BLOCK_ROWS);
             for (start, distances) in (0..).step_by(BLOCK_ROWS).zip(blocks) {
                 let block = vectors.rows(start..start + distances.len(), &mut self.scratch);
@@ -197,16 +330,43 @@ impl VectorScan {
                 let vector = vectors.rows(row..row + 1, &mut self.scratch);
                 self.query.finite(self.distances[row], vector)
             };
-            // A tie on distance may still win on id.
-            if distance <= self.best.threshold() {
-                let id = rows::id_at(rows::id_column(chunk.rows()), row);
-                let address = RowAddress::Tail {
-                    chunk: position,
-                    row,
-                };
-                self.best.push(distance, (id, address));
+            self.offer(position, row, distance);
+        }
+    }
+
+    fn rerank(&mut self, position: usize, vectors: VectorColumn<'_>, row: usize) {
+        self.work.vectors += 1;
+        let vector = vectors.rows(row..row + 1, &mut self.scratch);
+        let distance = self.query.finite_distance(vector);
+        self.offer(position, row, distance);
+    }
+
+    #[inline]
+    fn offer(&mut self, position: usize, row: usize, distance: f64) {
+        // A tie on distance may still win on id.
+        if distance <= self.best.threshold() {
+            let id = rows::id_at(rows::id_column(self.chunk_at(position).rows()), row);
+            let address = RowAddress::Tail {
+                chunk: position,
+                row,
+            };
+            self.best.push(distance, (id, address));
+        }
+    }
+
+    /// Reranks the deferred rows that may still be among the nearest, and returns the nearest.
+    fn finish(mut self) -> TopK<(DocId, RowAddress), f64> {
+        for (position, vectors, mut candidates) in std::mem::take(&mut self.deferred) {
+            let threshold = self.best.threshold();
+            candidates.retain(|candidate| candidate.lower_bound <= threshold);
+            for (at, candidate) in candidates.iter().enumerate() {
+                if let Some(next) = candidates.get(at + 1) {
+                    kernel::prefetch::<u8>(&vectors.bytes(next.row..next.row + 1));
+                }
+                self.rerank(position, vectors, candidate.row);
             }
         }
-        Ok(())
+        self.source.count_work(self.work);
+        self.best
     }
 }

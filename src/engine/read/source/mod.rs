@@ -14,20 +14,20 @@ use parking_lot::Mutex;
 
 use self::part::add_work;
 use super::index_fallback::UnreadableIndexes;
-use super::warm::queue::WarmupQueue;
+use super::warmup::WarmupQueue;
 use crate::filter::RowMask;
 use crate::lsm::TailView;
 use crate::namespace::{NodeState, RecallFloor, View, Visibility};
 use crate::query::plan::Plan;
 use crate::runtime::ComputePool;
-use crate::segment::SegmentReader;
+use crate::segment::{SegmentReader, VectorIndexReader};
 use crate::store::cache::{BlockCache, Purpose, ScanShare};
 use crate::types::NamespaceSchema;
 use crate::types::system::Cutoffs;
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
 pub(super) use self::address::{PartId, RowAddress};
-pub(super) use self::part::{Part, divide_cache_budget};
+pub(super) use self::part::{DeferredRanges, Part, divide_cache_budget, find_part};
 pub(super) use self::tail_rows::TailRows;
 pub(super) use self::texts::{Clause, ScoreColumns, Texts};
 
@@ -43,6 +43,7 @@ pub(crate) struct Source {
     /// Whether a row security policy applies, so that the response must not describe segments.
     pub(super) is_restricted: bool,
     pub(crate) segments: Arc<[SegmentReader]>,
+    pub(crate) vector_indexes: Arc<[VectorIndexReader]>,
     /// The visible rows of each segment.
     pub(crate) live: Arc<[Arc<RowMask>]>,
     pub(crate) compute: Arc<ComputePool>,
@@ -76,6 +77,7 @@ impl Source {
             tail_rows: None,
             is_restricted: false,
             segments: Arc::clone(&view.segments),
+            vector_indexes: Arc::clone(&view.vector_indexes),
             live: visibility.segments,
             compute: Arc::clone(&shared.compute),
             cache: Arc::clone(&shared.cache),
@@ -127,6 +129,7 @@ impl Source {
                 number,
                 reader: reader.clone(),
                 live: Arc::clone(live),
+                deferred: None,
                 scan: Purpose::Scan(ScanShare::new(self.scan_bytes)),
                 plan: self.plan,
                 miss_rate: self.miss_rate,

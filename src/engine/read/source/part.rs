@@ -7,10 +7,11 @@ use parking_lot::Mutex;
 use super::texts::Texts;
 use crate::error::Result;
 use crate::filter::RowMask;
+use crate::index::RangeFilter;
 use crate::namespace::RecallFloor;
 use crate::query::plan::Plan;
 use crate::read::index_fallback::UnreadableIndexes;
-use crate::read::warm::queue::WarmupQueue;
+use crate::read::warmup::WarmupQueue;
 use crate::runtime::ComputePool;
 use crate::segment::SegmentReader;
 use crate::store::cache::{Purpose, ScanShare};
@@ -25,6 +26,8 @@ pub(in crate::read) struct Part {
     pub(in crate::read) reader: SegmentReader,
     /// The rows to scan: initially the live rows, later narrowed by the filter.
     pub(in crate::read) live: Arc<RowMask>,
+    /// The part of a vector search's filter that `live` does not reflect yet.
+    pub(in crate::read) deferred: Option<Arc<DeferredRanges>>,
     pub(in crate::read) scan: Purpose,
     /// The requested plan, used if applicable.
     pub(in crate::read) plan: Option<Plan>,
@@ -36,6 +39,14 @@ pub(in crate::read) struct Part {
     pub(in crate::read) texts: Option<Arc<Texts>>,
     pub(super) work: Option<Arc<Mutex<SearchWork>>>,
     pub(in crate::read) compute: Arc<ComputePool>,
+}
+
+/// Ranges that are tested only on the rows that a search comes near.
+#[derive(Debug)]
+pub(in crate::read) struct DeferredRanges {
+    pub(in crate::read) filter: RangeFilter,
+    /// The estimated share of the segment's live rows that lie in them.
+    pub(in crate::read) share: f64,
 }
 
 /// Adds `work` to the total, if one is kept.
@@ -70,6 +81,12 @@ impl Part {
     pub(in crate::read) fn or_fall_back<T>(&self, read: Result<T>) -> Result<Option<T>> {
         self.unreadable.or_fall_back(self.reader.segment(), read)
     }
+}
+
+/// Finds the segment with this number among `parts`, which are ascending.
+pub(in crate::read) fn find_part(parts: &[Part], number: usize) -> Option<&Part> {
+    let position = parts.binary_search_by_key(&number, |part| part.number);
+    parts.get(position.ok()?)
 }
 
 /// Divides a scan's cache budget among its segments in proportion to their sizes.

@@ -5,30 +5,34 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::TryStreamExt;
 
-use super::inputs::{ClusteredPart, NearestQuery};
+use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::namespace::with_segment_context;
 use crate::read::scan::filter::is_sparse;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::Part;
+use crate::read::source::{Part, find_part};
+use crate::read::warmup::WarmupJob;
 use crate::segment::{ResidentVectors, VectorPiece};
-use crate::vector::ivf::{Candidate, SearchWork};
+use crate::vector::ivf::SearchWork;
 use crate::vector::{PreparedQuery, TopK};
 
-/// Maximum rows of a segment that are read individually.
-pub(in crate::read) const ROWS_LOOKED_UP_MAX: usize = 2_048;
 /// Maximum bytes of resident vectors that are re-ranked on the calling task: a few hundred microseconds.
 const RERANKED_IN_PLACE_BYTES: usize = 4 << 20;
 /// Vectors that are prefetched ahead of the one being compared.
 const AHEAD_ROWS: usize = 4;
 
+/// A row that codes have selected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CandidateRow {
+    /// The number of its segment.
+    pub(super) segment: usize,
+    pub(super) row: u32,
+}
+
 /// Runs an exact scan over the matching rows of a segment.
-pub(in crate::read) async fn compare_part(
-    part: &Part,
-    wanted: NearestQuery<'_>,
-) -> Result<SegmentTop> {
-    let best = part.span().scope(compare_all(part, wanted)).await;
+pub(super) async fn compare_part(part: &Part, nearest: NearestQuery<'_>) -> Result<SegmentTop> {
+    let best = part.span().scope(compare_all(part, nearest)).await;
     Ok(SegmentTop::Nearest {
         number: part.number,
         best: best
@@ -39,19 +43,19 @@ pub(in crate::read) async fn compare_part(
 }
 
 /// The nearest of all matching rows, by distance, then row.
-async fn compare_all(part: &Part, wanted: NearestQuery<'_>) -> Result<TopK<u32, f64>> {
-    let (mask, k) = (&part.live, wanted.count);
-    let query = PreparedQuery::new(wanted.metric, wanted.vector);
+async fn compare_all(part: &Part, nearest: NearestQuery<'_>) -> Result<TopK<u32, f64>> {
+    let (mask, k) = (&part.live, nearest.k);
+    let query = PreparedQuery::new(nearest.metric, nearest.vector);
     let n_rows = mask.count();
     part.count_work(SearchWork::exact(n_rows));
     if n_rows <= ROWS_LOOKED_UP_MAX && is_sparse(n_rows, mask.len()) {
         // A segment's row count fits in a u32.
         let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
-        return compare_rows(part, &query, wanted, &rows).await;
+        return compare_rows(part, &query, nearest, &rows).await;
     }
     let mut best = TopK::new(k);
     let rows = Arc::clone(mask);
-    let each = move |pieces: &[VectorPiece]| {
+    let scan_window = move |pieces: &[VectorPiece]| {
         let mut best = TopK::new(k);
         for piece in pieces {
             nearest_of(&query, piece, &rows, &mut best);
@@ -60,11 +64,11 @@ async fn compare_all(part: &Part, wanted: NearestQuery<'_>) -> Result<TopK<u32, 
     };
     let reader = &part.reader;
     let windows = reader.vectors(
-        wanted.attribute,
-        wanted.vector.len(),
+        nearest.attribute,
+        nearest.vector.len(),
         mask,
         &part.scan,
-        each,
+        scan_window,
     );
     let mut windows = windows.await?;
     while let Some(window) = windows.try_next().await? {
@@ -83,78 +87,83 @@ fn nearest_of(
     let vectors = piece.vectors();
     let n_vectors = vectors.len() / dims.max(1);
     let rows = piece.rows().filter(|row| mask.contains(*row as usize));
-    let wanted: Vec<(u32, usize)> = rows
+    let positions: Vec<(u32, usize)> = rows
         .filter_map(|row| Some((row, piece.at(row)?)))
-        .filter(|(_, at)| *at < n_vectors)
+        .filter(|(_, position)| *position < n_vectors)
         .collect();
-    let vector = |at: usize| &vectors[at * dims..(at + 1) * dims];
+    let vector = |position: usize| &vectors[position * dims..(position + 1) * dims];
     let mut offer = |row: u32, distance: f64| {
         // A tie on distance may still win on row number.
         if distance <= best.threshold() {
             best.push(distance, row);
         }
     };
-    if is_sparse(wanted.len(), n_vectors) {
-        for (row, at) in wanted {
-            offer(row, query.finite_distance(vector(at)));
+    if is_sparse(positions.len(), n_vectors) {
+        for (row, position) in positions {
+            offer(row, query.finite_distance(vector(position)));
         }
         return;
     }
     let mut distances = vec![0.0; n_vectors];
     query.distances(&vectors[..n_vectors * dims], &mut distances);
-    for (row, at) in wanted {
-        offer(row, query.finite(distances[at], vector(at)));
+    for (row, position) in positions {
+        offer(row, query.finite(distances[position], vector(position)));
     }
 }
 
-/// Re-ranks the candidates by their full vectors.
-pub(in crate::read) async fn rerank(
-    indexed: &[ClusteredPart],
-    mut chosen: Vec<Candidate>,
-    wanted: NearestQuery<'_>,
+/// Re-ranks distinct candidates, all in `parts`, by their full vectors.
+pub(super) async fn rerank(
+    parts: &[Part],
+    mut candidates: Vec<CandidateRow>,
+    nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
-    chosen.sort_unstable_by_key(|candidate| {
-        u64::from(candidate.index) << 32 | u64::from(candidate.row)
-    });
-    let rows: Vec<u32> = chosen.iter().map(|candidate| candidate.row).collect();
-    let (mut resident, mut absent, mut rest) =
-        (Vec::with_capacity(indexed.len()), Vec::new(), &rows[..]);
-    for candidates in chosen.chunk_by(|a, b| a.index == b.index) {
-        let (part, rows) = (
-            &indexed[candidates[0].index as usize].part,
-            rest.split_off(..candidates.len()).unwrap_or_default(),
-        );
+    candidates.sort_unstable();
+    let all_rows: Vec<u32> = candidates.iter().map(|candidate| candidate.row).collect();
+    let (mut in_memory, mut to_fetch, mut later_rows) = (Vec::new(), Vec::new(), &all_rows[..]);
+    for same_segment in candidates.chunk_by(|a, b| a.segment == b.segment) {
+        let rows = later_rows
+            .split_off(..same_segment.len())
+            .unwrap_or_default();
+        let Some(part) = find_part(parts, same_segment[0].segment) else {
+            continue;
+        };
         part.count_work(SearchWork::exact(rows.len()));
-        let vectors = part.reader.resident_vectors(wanted.attribute);
-        match vectors
-            .filter(|vectors| chosen.len() * vectors.row_bytes() <= RERANKED_IN_PLACE_BYTES)
-        {
-            Some(vectors) => {
+        match part.reader.resident_vectors(nearest.attribute) {
+            Some(vectors) if candidates.len() * vectors.row_bytes() <= RERANKED_IN_PLACE_BYTES => {
                 rows.iter()
                     .take(AHEAD_ROWS)
                     .for_each(|row| vectors.prefetch(*row));
-                resident.push((part, rows, vectors));
+                in_memory.push((part, rows, vectors));
             }
-            None => absent.push((part, rows)),
+            Some(_) => to_fetch.push((part, rows)),
+            None => {
+                if let Some(load) = part.reader.record_vector_reads(rows.len()) {
+                    let job = WarmupJob::Rows(part.reader.clone(), nearest.attribute, load);
+                    part.warmup.schedule(job);
+                }
+                to_fetch.push((part, rows));
+            }
         }
     }
-    let query = &PreparedQuery::new(wanted.metric, wanted.vector);
-    let scanned = |part: &Part, best| SegmentTop::Nearest {
+    let query = &PreparedQuery::new(nearest.metric, nearest.vector);
+    let segment_top = |part: &Part, best| SegmentTop::Nearest {
         number: part.number,
         best,
         by_codes: true,
     };
-    let resident = resident
+    let mut tops: Vec<SegmentTop> = in_memory
         .into_iter()
-        .map(|(part, rows, vectors)| scanned(part, compare_resident(part, &vectors, query, rows)));
-    let mut found: Vec<SegmentTop> = resident.collect();
-    let absent = absent.into_iter().map(|(part, rows)| async move {
-        let best = compare_rows(part, query, wanted, rows).await;
+        .map(|(part, rows, vectors)| {
+            segment_top(part, compare_resident(part, &vectors, query, rows))
+        })
+        .collect();
+    let fetches = to_fetch.into_iter().map(|(part, rows)| async move {
+        let best = compare_rows(part, query, nearest, rows).await;
         let best = best.map_err(|error| with_segment_context(error, part.reader.segment()));
-        best.map(|best| scanned(part, best.into_sorted()))
+        best.map(|best| segment_top(part, best.into_sorted()))
     });
-    found.extend(future::try_join_all(absent).await?);
-    Ok(found)
+    tops.extend(future::try_join_all(fetches).await?);
+    Ok(tops)
 }
 
 /// Computes the distances of some rows, of which the first [`AHEAD_ROWS`] are prefetched.
@@ -186,17 +195,17 @@ fn compare_resident(
 async fn compare_rows(
     part: &Part,
     query: &PreparedQuery,
-    wanted: NearestQuery<'_>,
+    nearest: NearestQuery<'_>,
     rows: &[u32],
 ) -> Result<TopK<u32, f64>> {
-    let (reader, attribute) = (&part.reader, wanted.attribute);
+    let (reader, attribute) = (&part.reader, nearest.attribute);
     let vectors = reader.row_vectors(attribute, rows);
     let (vectors, ()) = future::join(vectors, reader.prefetch_ids(rows)).await;
     let vectors = match part.or_fall_back(vectors)? {
         Some(vectors) => vectors,
         None => reader.row_vectors_by_blocks(attribute, rows).await?,
     };
-    let (n_bytes, query, count) = (vectors.bytes(), query.clone(), wanted.count);
+    let (n_bytes, query, count) = (vectors.bytes(), query.clone(), nearest.k);
     let compare = move || {
         let mut best = TopK::new(count);
         vectors.for_each(|row, vector| {

@@ -1,9 +1,13 @@
-//! Nearest-neighbour search in segments: exact, by each segment's clusters, or in a joined index.
+//! Nearest-neighbour search in segments: in the vector indexes that span them, by each segment's clusters, or exact.
 //!
-//! Owns: the choice among these, and when to schedule a warm-up. Must not know: the tail. Read `segments.rs` first, then `joined.rs`.
+//! Owns: the choice among these, and when to schedule a warm-up. Must not know: the tail. Read `plan.rs` first, then `search.rs`.
+//!
+//! Codes only select candidates. These are re-ranked by their full vectors, so every returned distance is exact.
 
 mod exact;
+mod filter;
 pub(super) mod inputs;
-mod joined;
-mod joining;
-pub(super) mod segments;
+pub(super) mod leaves;
+pub(super) mod plan;
+pub(super) mod search;
+mod segments;

@@ -1,6 +1,4 @@
-//! Nearest-neighbour search over segments: by clustered codes if a segment has them, otherwise by exact scan.
-//!
-//! Codes only select candidates. These are re-ranked by their full vectors, so every returned distance is exact.
+//! Nearest-neighbour search in each segment by itself: by its own clusters if it has them, otherwise by exact scan.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,283 +6,197 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::exact::{ROWS_LOOKED_UP_MAX, compare_part, rerank};
-use super::inputs::{ClusteredPart, INLINE_SCAN_BYTES, NearestQuery};
-use super::{joined, joining};
+use super::exact::{CandidateRow, compare_part, rerank};
+use super::inputs::{INLINE_SCAN_BYTES, NearestQuery};
+use super::plan::Strategy;
 use crate::error::Result;
-use crate::filter::Verdict;
 use crate::format::segment::VectorClusters;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
-use crate::query::bind::BoundQuery;
-use crate::read::scan::filter::matching_part;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::Part;
-use crate::read::warm::queue::{Index, WarmupJob};
-use crate::segment::{ClusterCodes, Codes};
+use crate::read::warmup::WarmupJob;
+use crate::segment::{ClusterCodes, Codes, ResidentCodes};
 use crate::telemetry::Span;
 use crate::types::AttrId;
 use crate::vector::ivf::{
-    ClusterBytes, ClusterProbe, Clusters, DEFAULT_MISS_RATE, RowSlot, Search, SearchTarget,
-    deviations,
+    ClusterBytes, ClusterProbe, Clusters, RowSlot, Search, SearchTarget, deviations,
 };
 use crate::vector::rabitq::CodeQuery;
 
 /// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
-const CODES_AT_ONCE_BYTES: u64 = 16 << 20;
+const FETCHED_CODES_BYTES_MAX: u64 = 16 << 20;
 
-/// Finds the nearest rows in segments. Errors: from the readers, naming the segment. Cancel safe.
-pub(in crate::read) async fn scan(
-    parts: Vec<(Part, Verdict)>,
-    query: &BoundQuery,
-    wanted: NearestQuery<'_>,
-) -> Result<Vec<SegmentTop>> {
-    let (mut indexed, mut compared) = (Vec::with_capacity(parts.len()), Vec::new());
-    for (part, clusters) in open_all(parts, query, wanted).await? {
-        let matching = part.live.count();
-        match clusters {
-            None => compared.push(part),
-            Some(clusters) => indexed.push(ClusteredPart {
-                codes: part.reader.resident_codes(wanted.attribute),
-                part,
+/// A segment whose matching rows are to be searched by their codes.
+#[derive(Debug, Clone)]
+struct ClusteredPart {
+    part: Part,
+    clusters: Arc<VectorClusters>,
+    /// The segment's codes, if fully resident.
+    codes: Arc<ResidentCodes>,
+    strategy: Strategy,
+}
+
+/// Finds the nearest rows in segments, which are ascending. Errors: from the readers, naming the segment. Cancel safe.
+pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
+    let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
+    for (part, clusters) in parts.iter().zip(open_all(&parts, nearest).await?) {
+        let strategy = clusters
+            .as_ref()
+            .map(|clusters| Strategy::choose(clusters, part.live.count(), nearest.k));
+        match clusters.zip(strategy) {
+            None | Some((_, Strategy::ExactScan)) => by_vectors.push(part.clone()),
+            Some((clusters, strategy)) => by_codes.push(ClusteredPart {
+                codes: part.reader.resident_codes(nearest.attribute),
+                part: part.clone(),
                 clusters,
-                matching,
-                is_joined: false,
+                strategy,
             }),
         }
     }
-    let mut joined = joined::take(&mut indexed, wanted.attribute);
-    joining::schedule_join(&indexed, &joined, wanted.attribute);
-    joined::put_back(&mut joined, &mut indexed);
-    if indexed.is_empty() && compared.is_empty() {
-        return joined::search(joined, wanted).await;
-    }
-    // Boxed: this future is large and would be moved with every search.
-    let unjoined = Box::pin(search_unjoined(indexed, compared, wanted));
-    let (mut found, of_joined) =
-        future::try_join(unjoined, Box::pin(joined::search(joined, wanted))).await?;
-    found.extend(of_joined);
-    Ok(found)
-}
-
-/// Searches segments that are not joined: by their own codes, or by comparing all vectors.
-async fn search_unjoined(
-    indexed: Vec<ClusteredPart>,
-    mut compared: Vec<Part>,
-    wanted: NearestQuery<'_>,
-) -> Result<Vec<SegmentTop>> {
-    let (mut by_codes, mut by_row) = (Vec::new(), Vec::new());
-    for one in indexed {
-        match strategy(&one.clusters, one.matching, wanted.count) {
-            // Joined codes beat an exact scan however few rows match; per-segment codes do not.
-            Strategy::ExactScan => compared.push(one.part),
-            Strategy::CodesByRow => {
-                by_row.push(one.part.number);
-                by_codes.push(one);
-            }
-            Strategy::ProbeClusters => by_codes.push(one),
-        }
-    }
-    let compared =
-        stream::iter(compared).map(|part| async move { compare_part(&part, wanted).await });
-    let compared = compared
+    let exact_scans = stream::iter(by_vectors)
+        .map(|part| async move { compare_part(&part, nearest).await })
         .buffered(SEGMENT_CONCURRENCY)
         .try_collect::<Vec<SegmentTop>>();
-    let (mut compared, found) =
-        future::try_join(compared, search_readable(by_codes, &by_row, wanted)).await?;
-    compared.extend(found);
-    Ok(compared)
+    let (mut tops, tops_by_codes) =
+        future::try_join(exact_scans, search_readable(&parts, by_codes, nearest)).await?;
+    tops.extend(tops_by_codes);
+    Ok(tops)
 }
 
-/// The strategy for finding the nearest matching rows in a clustered segment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::read) enum Strategy {
-    /// Compare full vectors: so few rows match that codes would save nothing.
-    ExactScan,
-    /// Score the code of each matching row.
-    CodesByRow,
-    /// Scan the codes of the clusters near the query.
-    ProbeClusters,
-}
-
-/// Chooses the strategy for finding the `wanted` nearest of `matching` rows.
-pub(in crate::read) fn strategy(
-    clusters: &VectorClusters,
-    matching: usize,
-    wanted: usize,
-) -> Strategy {
-    let clusters = &clusters.clusters;
-    strategy_for(
-        clusters.len(),
-        clusters.clusters_near_matching(wanted, matching, DEFAULT_MISS_RATE),
-        matching,
-        wanted,
-    )
-}
-
-/// Like [`strategy`], for an index of `n_clusters` of which a search would probe `n_near`.
-pub(in crate::read) fn strategy_for(
-    n_clusters: usize,
-    n_near: usize,
-    matching: usize,
-    wanted: usize,
-) -> Strategy {
-    let few = wanted.max(2 * n_clusters).min(ROWS_LOOKED_UP_MAX);
-    match Clusters::is_few_for(n_near, matching, wanted) {
-        true if matching <= few => Strategy::ExactScan,
-        true => Strategy::CodesByRow,
-        false => Strategy::ProbeClusters,
-    }
-}
-
-/// Opens segments concurrently, preserving order. No future is created for a segment that needs no I/O.
+/// Opens the clusters of each segment, concurrently. No future is created if none needs I/O.
 async fn open_all(
-    parts: Vec<(Part, Verdict)>,
-    query: &BoundQuery,
-    wanted: NearestQuery<'_>,
-) -> Result<Vec<(Part, Option<Arc<VectorClusters>>)>> {
-    let (mut opened, mut cold) = (Vec::with_capacity(parts.len()), Vec::new());
-    for (part, verdict) in parts {
-        let is_plain = verdict == Verdict::Always && !wanted.exact;
-        match is_plain
-            .then(|| part.reader.cached_clusters(wanted.attribute))
-            .flatten()
-        {
-            Some(clusters) => opened.push((part, Some(clusters))),
-            None => cold.push((part, verdict)),
-        }
+    parts: &[Part],
+    nearest: NearestQuery<'_>,
+) -> Result<Vec<Option<Arc<VectorClusters>>>> {
+    if nearest.exact {
+        return Ok(vec![None; parts.len()]);
     }
-    if !cold.is_empty() {
-        let cold =
-            stream::iter(cold).map(|(part, verdict)| Box::pin(open(part, verdict, query, wanted)));
-        opened.extend(
-            cold.buffered(SEGMENT_CONCURRENCY)
-                .try_collect::<Vec<_>>()
-                .await?,
-        );
-        opened.sort_unstable_by_key(|(part, _)| part.number);
+    let cached_clusters: Vec<_> = parts
+        .iter()
+        .map(|part| part.reader.cached_clusters(nearest.attribute))
+        .collect();
+    if cached_clusters.iter().all(Option::is_some) {
+        return Ok(cached_clusters);
     }
-    Ok(opened)
+    let openings = stream::iter(0..parts.len()).map(|position| open(&parts[position], nearest));
+    Box::pin(openings.buffered(SEGMENT_CONCURRENCY).try_collect()).await
 }
 
-/// Applies the filter to a segment and opens its clusters.
-async fn open(
-    part: Part,
-    verdict: Verdict,
-    query: &BoundQuery,
-    wanted: NearestQuery<'_>,
-) -> Result<(Part, Option<Arc<VectorClusters>>)> {
-    let (segment, span) = (Arc::clone(part.reader.segment()), part.span());
-    let opened = async {
-        let part = matching_part(part, verdict, query).await?;
-        if wanted.exact || part.live.count() == 0 {
-            return Ok((part, None));
-        }
-        let clusters = part.reader.clusters(wanted.attribute, wanted.metric).await;
-        let clusters = part.or_fall_back(clusters)?.flatten();
-        Ok((part, clusters))
-    };
-    span.scope(opened)
-        .await
-        .map_err(|error| with_segment_context(error, &segment))
+/// Opens the clusters of a segment; `None` if it has none, or they are unreadable.
+async fn open(part: &Part, nearest: NearestQuery<'_>) -> Result<Option<Arc<VectorClusters>>> {
+    let clusters = part.reader.clusters(nearest.attribute, nearest.metric);
+    let clusters = part.or_fall_back(part.span().scope(clusters).await);
+    let clusters = clusters.map_err(|error| with_segment_context(error, part.reader.segment()))?;
+    Ok(clusters.flatten())
 }
 
 /// Searches segments by their codes, falling back to an exact scan for a segment whose codes are unreadable.
 async fn search_readable(
+    parts: &[Part],
     mut indexed: Vec<ClusteredPart>,
-    by_row: &[usize],
-    wanted: NearestQuery<'_>,
+    nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
-    let mut found = Vec::new();
+    let mut tops = Vec::new();
     while !indexed.is_empty() {
-        let all: Arc<[ClusteredPart]> = indexed.into();
+        let segments: Arc<[ClusteredPart]> = indexed.into();
         let span = Span::child("search.clusters");
         let error = match span
-            .number("elacsym.segments", all.len())
-            .scope(search(&all, by_row, wanted))
+            .number("elacsym.segments", segments.len())
+            .scope(search_by_codes(parts, &segments, nearest))
             .await
         {
-            Ok(more) => {
-                found.extend(more);
+            Ok(tops_by_codes) => {
+                tops.extend(tops_by_codes);
                 break;
             }
             Err(error) => error,
         };
-        let is_of = |one: &&ClusteredPart| {
-            let path = one.part.reader.segment().index.path.as_str();
+        let is_damaged = |segment: &&ClusteredPart| {
+            let path = segment.part.reader.segment().index.path.as_str();
             error.object() == Some(path)
         };
-        let Some(unread) = all.iter().find(is_of).map(|one| one.part.clone()) else {
+        let Some(damaged_part) = segments
+            .iter()
+            .find(is_damaged)
+            .map(|segment| segment.part.clone())
+        else {
             return Err(error);
         };
-        unread.or_fall_back::<()>(Err(error))?;
-        found.push(compare_part(&unread, wanted).await?);
-        let others = all.iter().filter(|one| one.part.number != unread.number);
-        indexed = others.cloned().collect();
+        damaged_part.or_fall_back::<()>(Err(error))?;
+        tops.push(compare_part(&damaged_part, nearest).await?);
+        let intact_segments = segments
+            .iter()
+            .filter(|segment| segment.part.number != damaged_part.number);
+        indexed = intact_segments.cloned().collect();
     }
-    Ok(found)
+    Ok(tops)
 }
 
-/// Selects candidates by their codes and re-ranks them. `by_row` has the numbers of the segments to score row by row.
-async fn search(
+/// Selects candidates by their codes and re-ranks them.
+async fn search_by_codes(
+    parts: &[Part],
     indexed: &Arc<[ClusteredPart]>,
-    by_row: &[usize],
-    wanted: NearestQuery<'_>,
+    nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
-    let clusters = indexed.iter().map(|one| &*one.clusters.clusters);
-    let vector = Clusters::query(clusters, wanted.vector);
-    let searched = indexed.iter().map(|one| {
-        let missed = one.part.miss_rate(wanted.attribute);
-        let query = CodeQuery::new(&one.clusters.space, &vector);
+    let clusters = indexed.iter().map(|segment| &*segment.clusters.clusters);
+    let vector = Clusters::query(clusters, nearest.vector);
+    let targets = indexed.iter().map(|segment| {
+        let miss_rate = segment.part.miss_rate(nearest.attribute);
+        let query = CodeQuery::new(&segment.clusters.space, &vector);
         SearchTarget {
-            clusters: Arc::clone(&one.clusters.clusters),
-            query: Arc::new(query.with_deviations(deviations(missed))),
-            matching: one.matching,
-            missed,
+            clusters: Arc::clone(&segment.clusters.clusters),
+            query: Arc::new(query.with_deviations(deviations(miss_rate))),
+            matching: segment.part.live.count(),
+            missed: miss_rate,
         }
     });
-    let mut search = Search::new(searched.collect(), wanted.count);
+    let mut search = Search::new(targets.collect(), nearest.k);
     // Bytes of codes read per segment.
-    let mut read = vec![0; indexed.len()];
-    for (index, one) in (0..).zip(indexed.iter()) {
-        if by_row.contains(&one.part.number) {
-            read[index as usize] = score_rows(&mut search, index, one, wanted.attribute)
+    let mut read_bytes = vec![0; indexed.len()];
+    for (index, segment) in (0..).zip(indexed.iter()) {
+        if segment.strategy == Strategy::CodesByRow {
+            read_bytes[index as usize] = score_rows(&mut search, index, segment, nearest.attribute)
                 .await
-                .map_err(|error| with_segment_context(error, one.part.reader.segment()))?;
+                .map_err(|error| with_segment_context(error, segment.part.reader.segment()))?;
         }
     }
-    while let Some(near) = search.clusters() {
-        let mut sizes = Vec::with_capacity(near.len());
-        for near in &near {
+    while let Some(probes) = search.clusters() {
+        let mut sizes = Vec::with_capacity(probes.len());
+        for probes in &probes {
             let (clusters, cluster) = (
-                &indexed[near.index as usize].clusters,
-                near.cluster as usize,
+                &indexed[probes.index as usize].clusters,
+                probes.cluster as usize,
             );
             let size = length(&clusters.scan_codes(cluster)) + length(&clusters.row_codes(cluster));
-            read[near.index as usize] += size;
+            read_bytes[probes.index as usize] += size;
             sizes.push(size);
         }
-        let (mut near, mut sizes) = (&near[..], &sizes[..]);
-        while !near.is_empty() {
-            let (next, later) = near.split_at(at_once(sizes));
-            search = probe_clusters(indexed, search, next).await?;
-            (near, sizes) = (later, &sizes[next.len()..]);
+        let (mut probes, mut sizes) = (&probes[..], &sizes[..]);
+        while !probes.is_empty() {
+            let (batch, later) = probes.split_at(batch_length(sizes));
+            search = probe_clusters(indexed, search, batch).await?;
+            (probes, sizes) = (later, &sizes[batch.len()..]);
         }
     }
-    note_read(indexed, &read, wanted.attribute);
+    record_reads(indexed, &read_bytes, nearest.attribute);
     indexed[0].part.count_work(search.work());
-    rerank(indexed, search.finish(), wanted).await
+    let candidates = search.finish().into_iter().map(|candidate| CandidateRow {
+        segment: indexed[candidate.index as usize].part.number,
+        row: candidate.row,
+    });
+    let candidates = candidates.collect();
+    rerank(parts, candidates, nearest).await
 }
 
 /// Records the bytes of codes read per segment, and schedules hot segments for loading.
-fn note_read(indexed: &[ClusteredPart], read: &[u64], attribute: AttrId) {
-    for (one, n_bytes) in indexed.iter().zip(read) {
-        let (part, clusters) = (&one.part, &one.clusters);
-        if one.codes.is_whole() {
+fn record_reads(indexed: &[ClusteredPart], read_bytes: &[u64], attribute: AttrId) {
+    for (segment, n_bytes) in indexed.iter().zip(read_bytes) {
+        let (part, clusters) = (&segment.part, &segment.clusters);
+        if segment.codes.is_whole() {
             part.reader.count_codes(*n_bytes);
-            one.codes.note_searched(*n_bytes);
-        } else if !one.is_joined && one.codes.note_fetched(*n_bytes, clusters) {
-            let index = Index::new(&part.reader, attribute, clusters);
-            part.warmup.schedule(WarmupJob::Load(index));
+        } else if segment.codes.note_fetched(*n_bytes, clusters) {
+            let job = WarmupJob::Codes(part.reader.clone(), attribute, Arc::clone(clusters));
+            part.warmup.schedule(job);
         }
     }
 }
@@ -293,52 +205,52 @@ fn note_read(indexed: &[ClusteredPart], read: &[u64], attribute: AttrId) {
 async fn score_rows(
     search: &mut Search,
     index: u32,
-    indexed: &ClusteredPart,
+    segment: &ClusteredPart,
     attribute: AttrId,
 ) -> Result<u64> {
-    let (reader, clusters) = (&indexed.part.reader, &indexed.clusters);
+    let (reader, clusters) = (&segment.part.reader, &segment.clusters);
     let slots = reader.slots(attribute, clusters).await?;
     // A segment's row count fits in a u32.
-    let rows = indexed.part.live.iter().map(|row| row as u32);
-    let mut places: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
+    let rows = segment.part.live.iter().map(|row| row as u32);
+    let mut row_slots: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
     let mut members = Vec::new();
     clusters
         .clusters
-        .by_cluster(&mut places, |cluster, places| {
-            members.push((cluster, places.len()));
+        .by_cluster(&mut row_slots, |cluster, row_slots| {
+            members.push((cluster, row_slots.len()));
         });
     let sizes = members.iter();
     let sizes = sizes.map(|(cluster, _)| length(&clusters.row_codes(*cluster)));
     let sizes: Vec<u64> = sizes.collect();
-    let read = sizes.iter().sum();
-    let (mut rest, mut members, mut sizes) = (&places[..], &members[..], &sizes[..]);
+    let read_bytes = sizes.iter().sum();
+    let (mut later_slots, mut members, mut sizes) = (&row_slots[..], &members[..], &sizes[..]);
     while !members.is_empty() {
-        let (next, later) = members.split_at(at_once(sizes));
-        (members, sizes) = (later, &sizes[next.len()..]);
-        let wanted: Vec<usize> = next.iter().map(|(cluster, _)| *cluster).collect();
-        let fetched = match indexed.codes.is_whole() {
+        let (batch, later) = members.split_at(batch_length(sizes));
+        (members, sizes) = (later, &sizes[batch.len()..]);
+        let cluster_numbers: Vec<usize> = batch.iter().map(|(cluster, _)| *cluster).collect();
+        let fetched = match segment.codes.is_whole() {
             true => Vec::new(),
-            false => reader.row_codes(clusters, &wanted).await?,
+            false => reader.row_codes(clusters, &cluster_numbers).await?,
         };
-        for (at, (cluster, count)) in next.iter().enumerate() {
-            let places;
-            (places, rest) = rest.split_at(*count);
-            let resident = indexed.codes.of(clusters, *cluster).map(|codes| codes.rows);
-            let codes = resident.or(fetched.get(at).map(|codes| &codes[..]));
-            search.score_rows(index, *cluster, places, codes.unwrap_or_default());
+        for (position, (cluster, count)) in batch.iter().enumerate() {
+            let row_slots;
+            (row_slots, later_slots) = later_slots.split_at(*count);
+            let resident = segment.codes.of(clusters, *cluster).map(|codes| codes.rows);
+            let codes = resident.or(fetched.get(position).map(|codes| &codes[..]));
+            search.score_rows(index, *cluster, row_slots, codes.unwrap_or_default());
         }
         // Reading resident codes never yields, and there may be a hundred thousand rows.
         tokio::task::yield_now().await;
     }
-    Ok(read)
+    Ok(read_bytes)
 }
 
 /// The number of clusters to fetch together, given the sizes of their codes; at least one.
-fn at_once(sizes: &[u64]) -> usize {
+fn batch_length(sizes: &[u64]) -> usize {
     let mut n_bytes = 0;
     let fits = |size: &&u64| {
         n_bytes += **size;
-        n_bytes <= CODES_AT_ONCE_BYTES
+        n_bytes <= FETCHED_CODES_BYTES_MAX
     };
     sizes.iter().take_while(fits).count().max(1)
 }
@@ -356,84 +268,87 @@ async fn probe_clusters(
     let near = near.iter().filter(|near| search.may_improve(near));
     let near: Vec<ClusterProbe> = near.copied().collect();
     let is_absent = |near: &&ClusterProbe| !indexed[near.index as usize].codes.is_whole();
-    let absent: Vec<ClusterProbe> = near.iter().filter(is_absent).copied().collect();
-    let fetched = match absent.is_empty() {
+    let absent_probes: Vec<ClusterProbe> = near.iter().filter(is_absent).copied().collect();
+    let fetched_codes = match absent_probes.is_empty() {
         true => Vec::new(),
-        false => fetch(indexed, &absent).await?,
+        false => fetch(indexed, &absent_probes).await?,
     };
-    let all = Arc::clone(indexed);
-    let scanned = near.iter().map(|near| {
+    let segments = Arc::clone(indexed);
+    let scan_sizes = near.iter().map(|near| {
         let clusters = &indexed[near.index as usize].clusters;
         length(&clusters.scan_codes(near.cluster as usize))
     });
-    let n_bytes: u64 = scanned.sum();
-    let look = move || {
-        let mut fetched = fetched.iter();
+    let n_bytes: u64 = scan_sizes.sum();
+    let scan_clusters = move || {
+        let mut fetched_codes = fetched_codes.iter();
         let codes = near.iter().map(|near| {
-            let one = &all[near.index as usize];
-            let resident = one.codes.of(&one.clusters, near.cluster as usize);
-            resident.or_else(|| fetched.next().map(ClusterCodes::as_codes))
+            let segment = &segments[near.index as usize];
+            let resident = segment.codes.of(&segment.clusters, near.cluster as usize);
+            resident.or_else(|| fetched_codes.next().map(ClusterCodes::as_codes))
         });
         let codes: Vec<Option<Codes<'_>>> = codes.collect();
-        let mut next = codes.iter().skip(1);
+        let mut next_codes = codes.iter().skip(1);
         for (near, codes) in near.iter().zip(&codes) {
-            if let Some(Some(codes)) = next.next() {
+            if let Some(Some(codes)) = next_codes.next() {
                 ClusterBytes::prefetch(codes.scan);
             }
             if let Some(codes) = codes {
-                probe_cluster(&mut search, &all[near.index as usize], near, *codes);
+                probe_cluster(&mut search, &segments[near.index as usize], near, *codes);
             }
         }
         search
     };
     let compute = &indexed[0].part.compute;
     match n_bytes <= INLINE_SCAN_BYTES {
-        true => compute.run_sized(0, look).await,
-        false => compute.run(look).await,
+        true => compute.run_sized(0, scan_clusters).await,
+        false => compute.run(scan_clusters).await,
     }
 }
 
 /// Fetches the codes of clusters, in their order.
 async fn fetch(indexed: &[ClusteredPart], near: &[ClusterProbe]) -> Result<Vec<ClusterCodes>> {
-    let of_each = indexed.iter().enumerate().map(|(index, one)| async move {
-        let clusters = near.iter().filter(|near| near.index as usize == index);
-        let clusters: Vec<usize> = clusters.map(|near| near.cluster as usize).collect();
-        if clusters.is_empty() {
-            return Ok(Vec::new());
-        }
-        let reader = &one.part.reader;
-        let codes = reader.cluster_codes(&one.clusters, &clusters).await;
-        codes.map_err(|error| with_segment_context(error, reader.segment()))
-    });
-    let mut of_each: Vec<_> = future::try_join_all(of_each)
+    let segment_codes = indexed
+        .iter()
+        .enumerate()
+        .map(|(index, segment)| async move {
+            let clusters = near.iter().filter(|near| near.index as usize == index);
+            let clusters: Vec<usize> = clusters.map(|near| near.cluster as usize).collect();
+            if clusters.is_empty() {
+                return Ok(Vec::new());
+            }
+            let reader = &segment.part.reader;
+            let codes = reader.cluster_codes(&segment.clusters, &clusters).await;
+            codes.map_err(|error| with_segment_context(error, reader.segment()))
+        });
+    let mut segment_codes: Vec<_> = future::try_join_all(segment_codes)
         .await?
         .into_iter()
         .map(Vec::into_iter)
         .collect();
     Ok(near
         .iter()
-        .filter_map(|near| of_each[near.index as usize].next())
+        .filter_map(|near| segment_codes[near.index as usize].next())
         .collect())
 }
 
 fn probe_cluster(
     search: &mut Search,
-    indexed: &ClusteredPart,
-    near: &ClusterProbe,
+    segment: &ClusteredPart,
+    probe: &ClusterProbe,
     codes: Codes<'_>,
 ) {
-    if !search.may_improve(near) {
+    if !search.may_improve(probe) {
         return;
     }
-    let (scan, rows) = indexed.clusters.split(near.cluster as usize, codes.scan);
+    let (scan, rows) = segment.clusters.split(probe.cluster as usize, codes.scan);
     let bytes = ClusterBytes {
         rows,
         scan,
         codes: codes.rows,
     };
-    let live = &indexed.part.live;
-    let all = indexed.matching == live.len();
+    let live = &segment.part.live;
+    let has_all_rows = live.count() == live.len();
     let matches = |row| live.contains(row as usize);
     let matches: &dyn Fn(u32) -> bool = &matches;
-    search.scan_cluster(near, &bytes, (!all).then_some(matches));
+    search.scan_cluster(probe, &bytes, (!has_all_rows).then_some(matches));
 }

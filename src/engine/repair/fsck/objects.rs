@@ -1,4 +1,4 @@
-//! Verifies segment files and deletion bitmaps against their references, in chunks.
+//! Verifies the files of segments and vector indexes, and deletion bitmaps against their references, in chunks.
 
 use super::survey::StateScan;
 use super::{Checker, Finding, Verdict, is_object_error};
@@ -49,6 +49,10 @@ impl Checker<'_> {
                 documents,
                 &mut missing_files,
             );
+        }
+        for (file, named_by) in references.vector_index_files() {
+            let verdict = self.check_file(file, None).await?;
+            self.report_verdict(scan, file, named_by, verdict, &mut missing_files);
         }
         for bitmap in references.bitmaps() {
             self.check_bitmap(scan, bitmap, &mut missing_files).await?;

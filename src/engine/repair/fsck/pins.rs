@@ -46,10 +46,11 @@ impl Checker<'_> {
         };
         // A state read after the pin needs no object that was released from it.
         let fresh_scan = self.stable_scan(id).await?;
-        let mut files = fresh_scan
-            .needed_references
+        let references = &fresh_scan.needed_references;
+        let mut files = references
             .segments()
-            .flat_map(|(segment, _)| segment.objects());
+            .flat_map(|(segment, _)| segment.objects())
+            .chain(references.vector_index_files().map(|(file, _)| file));
         let is_pinned = |key: &String| {
             path::namespace_of(key) == id
                 || pin.as_ref().is_some_and(|pin| pin.objects.contains(key))

@@ -306,6 +306,7 @@ impl Checker<'_> {
                     Entry::Flush { .. }
                         | Entry::Compact { .. }
                         | Entry::IndexBuild { .. }
+                        | Entry::VectorIndex { .. }
                         | Entry::Restore { .. }
                 )
                 && let Err(error) = scan.references.add_state(&key, &state)

@@ -10,6 +10,7 @@ mod normalize;
 mod rows;
 mod schema;
 mod validator;
+mod vectors;
 
 use arrow_array::RecordBatch;
 
@@ -19,6 +20,7 @@ pub(super) use schema::integers_to_widen;
 pub use schema::{bind_schema, lists_to_cast};
 pub(super) use validator::Validator;
 
+use self::vectors::NewVectors;
 use crate::error::{Error, Fact, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows::{Cast, PatchedAttribute, raw};
@@ -70,11 +72,17 @@ pub struct BoundPatches {
     pub given: Vec<PatchedAttribute>,
 }
 
-/// Binds a write to the schema of its namespace. Lifetimes start at `now`. On error, no part of the write may be applied.
+/// Binds a write to the schema of its namespace. Lifetimes start at `now`, and `format_level` decides whether new vectors
+/// are optional. On error, no part of the write may be applied.
 ///
 /// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
 /// what was expected and found, and the row by index and id.
-pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Result<BoundWrite> {
+pub fn bind(
+    current: &NamespaceSchema,
+    write: &WriteBatch,
+    now: Timestamp,
+    format_level: u16,
+) -> Result<BoundWrite> {
     check_parts(write)?;
     let mut new_schema = schema::declare(current, write.schema.as_ref(), write.casts_lists)?;
     let normalized = normalize::write(&mut new_schema, write, now)?;
@@ -97,7 +105,8 @@ pub fn bind(current: &NamespaceSchema, write: &WriteBatch, now: Timestamp) -> Re
         }
     }
     let metric = write.metric_for(&new_schema);
-    schema::finalize(current, &mut new_schema, write.schema.as_ref(), metric)?;
+    NewVectors::new(current, format_level).admit(current, &mut new_schema)?;
+    schema::finalize(&mut new_schema, write.schema.as_ref(), metric)?;
     let condition = |condition: &Option<Condition>, first: Option<&Document>| {
         let condition = condition.as_ref();
         condition

@@ -22,6 +22,7 @@ struct ColumnTarget {
     position: usize,
     kind: AttributeType,
     filterable: bool,
+    is_required: bool,
 }
 
 /// The reason a value cannot be stored.
@@ -86,14 +87,15 @@ pub(super) fn build_rows(
                 position,
                 kind: attribute.kind,
                 filterable: attribute.filterable,
+                is_required: attribute.is_required(),
             };
             (name, target)
         })
         .collect();
-    let vectors: Vec<(&str, usize)> = schema
+    let required_vectors: Vec<(&str, usize)> = schema
         .vectors()
         .into_iter()
-        .filter(|_| set_rows.is_none())
+        .filter(|(_, attribute)| set_rows.is_none() && attribute.is_required())
         .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
         .collect();
     // Before the columns are allocated: sparse rows take thousands of times the size of their request.
@@ -133,7 +135,7 @@ pub(super) fn build_rows(
                     }
                 })?;
         }
-        for (name, position) in &vectors {
+        for (name, position) in &required_vectors {
             let is_missing = rows
                 .column(*position)
                 .is_none_or(|column| column.len() == row);
@@ -163,7 +165,7 @@ fn push(
     scratch: &mut Vec<f32>,
 ) -> Result<usize, Refusal> {
     if *value == RawValue::Null {
-        if target.kind.is_vector() {
+        if target.is_required {
             return Err(no_vector(target.kind).into());
         }
         column.push_null();

@@ -1,6 +1,7 @@
 //! A request's schema declarations: attributes, their options, the id kind and the metric.
 
 use super::nested;
+use super::vectors::NewVectors;
 use crate::error::{Error, Result};
 use crate::filter::BoundFilter;
 use crate::rows::cast::{Cast, widened};
@@ -12,15 +13,17 @@ use crate::types::{
 
 /// Binds schema declarations alone, as a schema update without documents does.
 ///
-/// Errors: `InvalidRequest` for a change of type, dimensions, id kind or metric, for new vectors in a
-/// namespace that has some, for vectors without a metric and a metric without vectors.
+/// Errors: `InvalidRequest` for a change of type, dimensions, id kind or metric, for new vectors that
+/// `format_level` does not allow, for vectors without a metric and a metric without vectors.
 pub fn bind_schema(
     current: &NamespaceSchema,
     spec: &SchemaSpec,
     metric: Option<DistanceMetric>,
+    format_level: u16,
 ) -> Result<NamespaceSchema> {
     let mut new_schema = declare(current, Some(spec), false)?;
-    finalize(current, &mut new_schema, Some(spec), metric)?;
+    NewVectors::new(current, format_level).admit(current, &mut new_schema)?;
+    finalize(&mut new_schema, Some(spec), metric)?;
     Ok(new_schema)
 }
 
@@ -133,7 +136,7 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
         .find(|(vector, _)| is_dropped(vector))
     {
         return Err(Error::invalid(format!(
-            "vector attribute `{name}` cannot be dropped: the first write with vectors fixed them"
+            "vector attribute `{name}` cannot be dropped: write the documents to a namespace without it"
         )));
     }
     new_schema.attributes.retain(|other, _| !is_dropped(other));
@@ -254,14 +257,12 @@ fn check_text_options(name: &str, spec: &AttributeSpec) -> Result<()> {
     }
 }
 
-/// Validates the vectors and sets the metric once all of the request's attributes are in the schema.
+/// Checks the paths and sets the metric once all of the request's attributes are in the schema.
 pub(super) fn finalize(
-    current: &NamespaceSchema,
     new_schema: &mut NamespaceSchema,
     spec: Option<&SchemaSpec>,
     metric: Option<DistanceMetric>,
 ) -> Result<()> {
-    check_vectors_fixed(current, new_schema)?;
     nested::check_paths(new_schema)?;
     let mut requested_metric = metric;
     let declared_attributes = spec.into_iter().flat_map(|spec| &spec.attributes);
@@ -301,23 +302,5 @@ pub(super) fn finalize(
         (None, None) => Err(Error::invalid(
             "`distance_metric` is required on the first write that brings a vector",
         )),
-    }
-}
-
-/// Checks that no vector attribute is added after the first write with vectors.
-fn check_vectors_fixed(current: &NamespaceSchema, new_schema: &NamespaceSchema) -> Result<()> {
-    if current.vectors().is_empty() {
-        return Ok(());
-    }
-    let new_vector = new_schema.vectors().into_iter().find(|(name, _)| {
-        current
-            .get(name)
-            .is_none_or(|stored| !stored.kind.is_vector())
-    });
-    match new_vector {
-        None => Ok(()),
-        Some((name, _)) => Err(Error::invalid(format!(
-            "vector attribute `{name}` cannot be added: the first write with vectors fixed them"
-        ))),
     }
 }

@@ -1,8 +1,9 @@
 mod limits;
+mod optional_vectors;
 
 use std::sync::Arc;
 
-use super::{BoundWrite, bind_schema};
+use super::BoundWrite;
 use crate::error::{ErrorKind, Result};
 use crate::filter::raw;
 use crate::rows::{RowsBuilder, concat, row_bytes, take_rows, value_at, vector_nulls, vectors};
@@ -11,8 +12,18 @@ use crate::types::{
     AttributeType, DistanceMetric, DocId, IdKind, NamespaceSchema, Timestamp, Value,
 };
 
+const FORMAT_LEVEL: u16 = NamespaceSchema::OPTIONAL_VECTORS_LEVEL;
+
 fn bind(schema: &NamespaceSchema, write: &WriteBatch) -> Result<BoundWrite> {
-    super::bind(schema, write, Timestamp(0))
+    super::bind(schema, write, Timestamp(0), FORMAT_LEVEL)
+}
+
+fn bind_schema(
+    schema: &NamespaceSchema,
+    spec: &SchemaSpec,
+    metric: Option<DistanceMetric>,
+) -> Result<NamespaceSchema> {
+    super::bind_schema(schema, spec, metric, FORMAT_LEVEL)
 }
 
 fn spec(attributes: &[(&str, &str)]) -> SchemaSpec {
@@ -320,7 +331,7 @@ fn empty_write_condition_without_upserts_and_duplicate_id_are_refused() {
 }
 
 #[test]
-fn metric_and_vectors_are_fixed_by_first_vector_write() {
+fn metric_and_dimensions_are_fixed_by_first_vector_write() {
     let empty = NamespaceSchema::default();
     let first = r#"[{"id":1,"vector":[1]}]"#;
     let error = bind(&empty, &write(json(first), &[])).expect_err("no metric");
@@ -344,13 +355,6 @@ fn metric_and_vectors_are_fixed_by_first_vector_write() {
         error
             .message()
             .contains("expected cosine_distance, found dot_product"),
-        "{error}"
-    );
-    let error = bind_schema(&schema, &spec(&[("w", "[3]f32")]), None).expect_err("a new vector");
-    assert!(
-        error
-            .message()
-            .contains("vector attribute `w` cannot be added"),
         "{error}"
     );
     let error = bind_schema(&schema, &spec(&[("vector", "[2]f32")]), None).expect_err("other dims");

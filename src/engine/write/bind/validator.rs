@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::infer::{self, Integers};
 use super::normalize::Normalizer;
+use super::vectors::NewVectors;
 use super::{rows, schema};
 use crate::error::Result;
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
@@ -19,6 +20,7 @@ pub(crate) struct Validator<'a> {
     write: &'a WriteBatch,
     integers: Integers,
     normalizer: Normalizer,
+    new_vectors: NewVectors,
 }
 
 impl<'a> Validator<'a> {
@@ -27,14 +29,18 @@ impl<'a> Validator<'a> {
         current: &NamespaceSchema,
         write: &'a WriteBatch,
         now: Timestamp,
+        format_level: u16,
     ) -> Result<Self> {
         let mut new_schema = schema::declare(current, write.schema.as_ref(), false)?;
-        finalize(current, &mut new_schema, write)?;
+        let new_vectors = NewVectors::new(current, format_level);
+        new_vectors.admit(current, &mut new_schema)?;
+        finalize(&mut new_schema, write)?;
         Ok(Self {
             schema: new_schema,
             write,
             integers: Integers::default(),
             normalizer: Normalizer::new(write.ttl_seconds, now)?,
+            new_vectors,
         })
     }
 
@@ -54,7 +60,8 @@ impl<'a> Validator<'a> {
             attributes,
         }];
         infer::infer(&mut new_schema, DOCUMENT_LABEL, &documents, &mut integers)?;
-        finalize(&self.schema, &mut new_schema, self.write)?;
+        self.new_vectors.admit(&self.schema, &mut new_schema)?;
+        finalize(&mut new_schema, self.write)?;
         let mut set_rows = is_patch.then(BTreeMap::new);
         rows::build_rows(
             &new_schema,
@@ -69,14 +76,10 @@ impl<'a> Validator<'a> {
     }
 }
 
-fn finalize(
-    current: &NamespaceSchema,
-    new_schema: &mut NamespaceSchema,
-    write: &WriteBatch,
-) -> Result<()> {
+fn finalize(new_schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<()> {
     // The first vector may come with a later document.
     let metric = write
         .metric_for(new_schema)
         .filter(|_| !new_schema.vectors().is_empty());
-    schema::finalize(current, new_schema, write.schema.as_ref(), metric)
+    schema::finalize(new_schema, write.schema.as_ref(), metric)
 }

@@ -101,9 +101,10 @@ impl RunBuffer {
         }
         let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));
         let now = self.shared.clock.now();
+        let format_level = self.shared.options.format_level;
         let bind_batch = move || {
             allocator::purge();
-            bind::bind(&schema, &documents, now)
+            bind::bind(&schema, &documents, now, format_level)
         };
         let bound = self.shared.compute.run(bind_batch).await??;
         if bound.schema_changed {

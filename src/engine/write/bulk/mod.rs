@@ -93,9 +93,10 @@ async fn upload_and_commit(
 ) -> Result<Arc<State>> {
     let claim = view.seq;
     let schema = namespace.shared.options.stored_schema(&view.schema);
+    let format_level = namespace.shared.options.format_level;
     let seal = move || {
         allocator::purge();
-        draft.seal(&schema, claim.next())
+        draft.seal_at_level(&schema, claim.next(), format_level)
     };
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
     let entry = Entry::Flush {

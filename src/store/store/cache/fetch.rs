@@ -69,7 +69,10 @@ pub(super) async fn ranges(
         return Ok(Vec::new());
     };
     let _permit = permit(inner, file).await?;
-    let _memory = inner.in_flight.reserve(last.end - first.start).await?;
+    let _memory = inner
+        .in_flight
+        .reserve_clamped(last.end - first.start)
+        .await?;
     let body = body(inner, file, first.start..last.end).await?;
     let slice_range = |range: &Range<u64>| {
         let body_offset = |offset: u64| ((offset - first.start) as usize).min(body.len());

@@ -54,6 +54,7 @@ pub use decoded::Shortcuts;
 pub use disk::{Disk, StoredPart};
 #[cfg(feature = "disk-cache")]
 pub use folder::CacheFolder;
+pub use pieces::SummedPiece;
 pub use share::{Purpose, ScanShare};
 
 /// An immutable, content-addressed segment file.
@@ -392,7 +393,7 @@ impl BlockCache {
         self.0.lend_memory_to_codes();
     }
 
-    /// Caches full vectors or a partial index in spare code memory, until codes need it.
+    /// Caches full vectors in spare code memory, until codes need it.
     pub fn keep_in_spare<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert_with(Priority::Low, key, value, bytes);
         self.0.lend_memory_to_codes();

@@ -8,13 +8,84 @@ use futures::future::{join_all, try_join, try_join_all};
 
 use super::coalesce::{RequestLimits, coalesce};
 use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
-use crate::error::Result;
+use crate::error::{Error, Fact, Result};
 use crate::store::count;
 
 /// Pieces extracted concurrently. There may be thousands, each reading whole blocks from disk.
 const EXTRACT_CONCURRENCY: usize = 32;
 
+/// A piece with a checksum of its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SummedPiece {
+    /// The bytes in the file; not empty.
+    pub range: Range<u64>,
+    /// The crc32c of those bytes.
+    pub checksum: u32,
+}
+
 impl BlockCache {
+    /// Reads ascending pieces of a file that needs no block checksums. Pieces at most `gap_bytes` apart share a request. Fetched
+    /// pieces are cached on disk, and with [`Admission::Keep`] in memory.
+    ///
+    /// Errors: `Corrupted` if a piece fails its checksum twice; otherwise as [`BlockCache::read`]. Cancel safe.
+    pub async fn read_summed(
+        &self,
+        file: &CachedFile,
+        summed: &[SummedPiece],
+        gap_bytes: u64,
+        admission: Admission,
+    ) -> Result<Vec<Bytes>> {
+        let ranges: Vec<Range<u64>> = summed.iter().map(|piece| piece.range.clone()).collect();
+        let (mut pieces, misses) = self.cached_pieces(file, &ranges).await;
+        let n_hits = pieces.len() - misses.len();
+        self.0.metrics.observe_read(n_hits, 0, misses.len());
+        let missing_ranges: Vec<Range<u64>> =
+            misses.iter().map(|index| ranges[*index].clone()).collect();
+        let limits = RequestLimits {
+            gap_bytes,
+            ..RequestLimits::CACHE
+        };
+        let requests = coalesce(&missing_ranges, limits)
+            .into_iter()
+            .map(|request| fetch::ranges(&self.0, file, &missing_ranges[request]));
+        let responses = try_join_all(requests).await?;
+        for (index, mut piece) in misses.into_iter().zip(responses.into_iter().flatten()) {
+            if crc32c::crc32c(&piece) != summed[index].checksum {
+                piece = self.refetch(file, &summed[index]).await?;
+            }
+            pieces[index] = Some(match admission {
+                Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
+                Admission::Bypass => {
+                    self.0.disk.put(key(file, &ranges[index]), &piece);
+                    piece
+                }
+            });
+        }
+        Ok(pieces.into_iter().flatten().collect())
+    }
+
+    /// Reads a piece that failed its checksum again, since corruption may happen in transit.
+    async fn refetch(&self, file: &CachedFile, piece: &SummedPiece) -> Result<Bytes> {
+        self.0.metrics.refetched_blocks_total.inc();
+        let range = std::slice::from_ref(&piece.range);
+        let bytes = fetch::ranges(&self.0, file, range).await?;
+        let bytes = bytes.into_iter().next().unwrap_or_default();
+        let checksum = crc32c::crc32c(&bytes);
+        if checksum == piece.checksum {
+            return Ok(bytes);
+        }
+        self.0.metrics.corrupt_blocks_total.inc();
+        let [expected, found] = [piece.checksum, checksum].map(|sum| format!("crc32c {sum:08x}"));
+        Err(Error::corrupted(format!(
+            "object `{}` is damaged at offset {}: expected {expected}, found {found}",
+            file.path, piece.range.start
+        ))
+        .with_fact(Fact::Object(file.path.to_string()))
+        .with_fact(Fact::Offset(piece.range.start))
+        .with_fact(Fact::Expected(expected))
+        .with_fact(Fact::Found(found)))
+    }
+
     /// Fetches and verifies ranges like [`BlockCache::read`], but [`Admission::Keep`] caches the ranges instead of their blocks.
     ///
     /// Errors and cancel safety: as [`BlockCache::read`].

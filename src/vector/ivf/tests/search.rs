@@ -7,15 +7,12 @@ use super::clumps;
 use crate::PreparedQuery;
 use crate::ivf::build::{RangeExecutor, build, space};
 use crate::ivf::{
-    Candidate, ClusterBytes, Clusters, DEFAULT_MISS_RATE, Index, JointIndex, RowSlot, Search,
-    SearchTarget, Slots, deviations,
+    Candidate, ClusterBytes, Clusters, DEFAULT_MISS_RATE, Index, RowSlot, Search, SearchTarget,
+    Slots, deviations,
 };
 use crate::kernel::tests::Numbers;
 use crate::rabitq::{CodeQuery, RowCodeBits, Space};
 use crate::types::DistanceMetric::{self, Cosine, DotProduct, EuclideanSquared};
-
-mod joined;
-mod pick;
 
 struct TestIndex {
     space: Space,
@@ -29,19 +26,10 @@ fn read_from(vectors: &[f32], dims: usize) -> impl Fn(u32, &mut [f32]) + Copy {
 }
 
 fn make(metric: DistanceMetric, vectors: &[f32], dims: usize) -> TestIndex {
-    make_sharing(None, metric, vectors, dims)
+    make_with(RowCodeBits::Eight, None, metric, vectors, dims)
 }
 
-/// Builds an index that reuses the centroids of `other`.
-fn make_sharing(
-    other: Option<&TestIndex>,
-    metric: DistanceMetric,
-    vectors: &[f32],
-    dims: usize,
-) -> TestIndex {
-    make_with(RowCodeBits::Eight, other, metric, vectors, dims)
-}
-
+/// Builds an index that reuses the centroids of `other`, if there is one.
 fn make_with(
     bits: RowCodeBits,
     other: Option<&TestIndex>,
@@ -282,6 +270,32 @@ fn search_across_indexes_with_different_means_keeps_recall() {
     }
 }
 
+/// A sentinel value or broken embedding must not reduce recall for the other rows.
+#[test]
+fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
+    let Sample {
+        vectors,
+        queries,
+        made: whole,
+    } = sample(EuclideanSquared);
+    let half = vectors.chunks_exact(DIMS).step_by(2).flatten();
+    let mut half: Vec<f32> = half.copied().collect();
+    half[..DIMS].iter_mut().for_each(|x| *x *= 1e6);
+    let made = make_with(
+        RowCodeBits::Four,
+        Some(whole),
+        EuclideanSquared,
+        &half,
+        DIMS,
+    );
+    let recalls = queries
+        .chunks_exact(DIMS)
+        .take(20)
+        .map(|query| recall(&made, &half, query, 10, None));
+    let mean = recalls.sum::<f64>() / 20.0;
+    assert!(mean > 0.9, "{mean}");
+}
+
 /// A few rows from every clump form one wide cluster, whose centroid is far from any query.
 #[test]
 fn search_across_indexes_finds_rows_of_a_single_wide_cluster() {
@@ -436,15 +450,5 @@ proptest! {
             prop_assert_eq!(seen, (0..rows as u32).collect::<Vec<_>>());
             prop_assert!(found.is_sorted_by(|a, b| a.distance <= b.distance));
         }
-        // Joined with itself, the index has each row twice.
-        let joint = JointIndex::new(&made.space, RowCodeBits::Eight, &[&made, &made], None).expect("few rows");
-        let mut joined = Vec::new();
-        for cluster in 0..joint.clusters().len() {
-            let rows = joint.bytes(cluster).rows.as_chunks().0;
-            joined.extend(rows.iter().map(|row| joint.row(u32::from_le_bytes(*row))));
-        }
-        joined.sort_unstable();
-        let both = (0..2).flat_map(|index| (0..rows as u32).map(move |row| (index, row)));
-        prop_assert_eq!(joined, both.collect::<Vec<_>>());
     }
 }

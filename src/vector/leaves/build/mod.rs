@@ -60,6 +60,19 @@ pub enum Progress {
     Done(Box<Directory>),
 }
 
+impl Progress {
+    /// The directory, once leaves are being written.
+    pub fn directory(&self) -> Option<&Directory> {
+        match self {
+            Self::Done(directory) => Some(directory),
+            Self::NextPass(builder) => match &*builder.pass {
+                Pass::Encode(_, plan, _) => Some(&plan.directory),
+                _ => None,
+            },
+        }
+    }
+}
+
 #[derive(Debug)]
 enum Pass {
     Sample(Sample),

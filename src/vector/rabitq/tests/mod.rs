@@ -1,6 +1,5 @@
 //! Black-box tests of the quantization guarantees.
 
-mod coded;
 mod edges;
 mod errors;
 mod grid;

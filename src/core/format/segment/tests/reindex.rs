@@ -32,6 +32,7 @@ fn named(sealed: &SealedSegment) -> Segment {
         stats: sealed.stats.clone(),
         unindexed: sealed.unindexed.clone(),
         texts: None,
+        vector_indexes: Vec::new(),
         deletions: Deletions::default(),
     }
 }
@@ -74,6 +75,19 @@ fn rebuilt_index_equals_a_fresh_one_under_the_new_schema() {
             assert_eq!(made.stats, wanted.stats);
             assert_eq!(made.unindexed, wanted.unindexed);
         }
+    }
+}
+
+#[test]
+fn rebuilt_index_keeps_the_level_and_the_types_of_the_parquet_file() {
+    for kind in kinds() {
+        let sample = sample_at_level(kind, &all_types(), 65, 1, 6);
+        let rebuilt = again(&sample.sealed, &sample.schema).unwrap();
+        assert!(rebuilt.index == sample.sealed.index, "{kind:?}");
+        // Like `$seq`, dropped attributes are not in the schema.
+        let rebuilt = again(&sample.sealed, &schema(kind, &[])).unwrap();
+        let footer = Footer::find("i", &rebuilt.index).unwrap().unwrap();
+        assert_eq!(footer.columns(), sample.footer.columns());
     }
 }
 

@@ -1,0 +1,93 @@
+//! The Parquet files of format level 6, as other readers see them.
+
+use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use ::parquet::basic::ConvertedType;
+use ::parquet::file::statistics::Statistics;
+use ::parquet::schema::types::Type;
+use arrow_array::cast::AsArray;
+use arrow_array::types::{Int64Type, UInt64Type};
+use arrow_schema::DataType;
+
+use super::*;
+use crate::error::Code;
+use crate::format::frame::{self, ObjectKind};
+
+/// Appends the field ids of a field and its descendants, except the repeated groups within lists and maps.
+fn collect_field_ids(field: &Type, field_ids: &mut Vec<i32>) {
+    assert!(field.get_basic_info().has_id(), "{}", field.name());
+    assert_ne!(
+        field.get_basic_info().converted_type(),
+        ConvertedType::UINT_64
+    );
+    field_ids.push(field.get_basic_info().id());
+    if field.is_group() {
+        for child in field.get_fields()[0].get_fields() {
+            collect_field_ids(child, field_ids);
+        }
+    }
+}
+
+#[test]
+fn every_field_has_its_own_id_and_none_is_unsigned_or_a_fixed_size_list() {
+    let sample = sample_at_level(IdKind::Uint, &all_types(), 20, 1, 6);
+    let reader = ParquetRecordBatchReaderBuilder::try_new(sample.sealed.parquet).unwrap();
+    let mut field_ids = Vec::new();
+    for column in reader.parquet_schema().root_schema().get_fields() {
+        collect_field_ids(column, &mut field_ids);
+    }
+    field_ids.sort_unstable();
+    assert!(field_ids.is_sorted_by(|a, b| a < b), "{field_ids:?}");
+    for field in reader.schema().fields() {
+        assert!(
+            !matches!(field.data_type(), DataType::FixedSizeList(..)),
+            "{field:?}"
+        );
+    }
+}
+
+#[test]
+fn ids_from_2_to_the_63_show_as_negative_within_their_statistics_and_keep_their_order() {
+    let ids = [7, 1 << 63, u64::MAX];
+    let schema = schema(IdKind::Uint, &[]);
+    let mut builder = RowsBuilder::new(&schema, ids.len());
+    for id in ids.into_iter().rev() {
+        builder.push_row(DocId::Uint(id), &[]).unwrap();
+    }
+    let batches = [builder.finish().unwrap().1];
+    let sealed = seal_at_level(&batches, &schema, &SharedClusters::default(), 6).unwrap();
+
+    let reader = ParquetRecordBatchReaderBuilder::try_new(sealed.parquet.clone()).unwrap();
+    let Some(Statistics::Int64(bounds)) = reader.metadata().row_group(0).column(0).statistics()
+    else {
+        panic!("no statistics of the ids");
+    };
+    assert_eq!(
+        (bounds.min_opt(), bounds.max_opt()),
+        (Some(&i64::MIN), Some(&7))
+    );
+    let foreign = reader.build().unwrap().next().unwrap().unwrap();
+    assert_eq!(
+        foreign.column(0).as_primitive::<Int64Type>().values()[..],
+        [7, i64::MIN, -1]
+    );
+    let restored = restore_unsigned(foreign.column(0), foreign.schema_ref().field(0));
+    assert_eq!(restored.as_primitive::<UInt64Type>().values()[..], ids);
+
+    let footer = Footer::open("idx", &sealed.footer, footer_bytes(&sealed)).unwrap();
+    let mut read = ColumnRead::new(&footer, &[], true, None).unwrap();
+    let own = joined(&read_all(&mut read, &sealed.parquet).unwrap());
+    assert_eq!(own.column(0).as_primitive::<UInt64Type>().values()[..], ids);
+}
+
+#[test]
+fn footer_has_the_level_of_its_parquet_file_and_is_refused_at_another() {
+    for (format_level, footer_level, other_level) in [(5, 1, 6), (6, 6, 1)] {
+        let sample = sample_at_level(IdKind::String, &[], 3, 1, format_level);
+        let footer = footer_bytes(&sample.sealed);
+        let (level, payload) = frame::open_any("idx", ObjectKind::Footer, footer).unwrap();
+        assert_eq!(level, footer_level);
+        let relabelled = frame::seal_at(ObjectKind::Footer, other_level, payload);
+        let error = Footer::decode("idx", &relabelled).unwrap_err();
+        assert_eq!(error.code(), Code::UnknownFormat);
+    }
+}

@@ -1,0 +1,284 @@
+//! The files of a vector index that spans segments: its directory, and the maps from its row numbers to the rows of a segment.
+//!
+//! Format: `docs/format/vector-index.md`.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+
+use super::deletions;
+use super::frame::{self, Cursor, ObjectKind, corrupt};
+use crate::error::{Fact, Result};
+use crate::lsm::vector_index::LEVEL;
+use crate::lsm::{IndexedRows, VectorIndex};
+use crate::types::DistanceMetric;
+use crate::vector::leaves::Directory;
+
+/// Collects the checksums of the leaves as they are written, and encodes the directory file.
+#[derive(Debug, Default)]
+pub struct DirectoryWriter {
+    checksums: Vec<u32>,
+    written_bytes: u64,
+}
+
+impl DirectoryWriter {
+    /// Adds the next run of whole leaves.
+    pub fn add_leaves(&mut self, directory: &Directory, run: &[u8]) {
+        for leaf in self.checksums.len()..directory.leaves() {
+            // Leaves are numbered by `u32`.
+            let range = directory.range(leaf as u32);
+            let offset = |position: u64| (position - self.written_bytes) as usize;
+            let Some(bytes) = run.get(offset(range.start)..offset(range.end)) else {
+                break;
+            };
+            self.checksums.push(crc32c::crc32c(bytes));
+        }
+        self.written_bytes += run.len() as u64;
+    }
+
+    /// Encodes the file. `directory` is `None` if no row has a vector.
+    pub fn finish(self, directory: Option<&Directory>) -> Vec<u8> {
+        let mut payload = (self.checksums.len() as u32).to_le_bytes().to_vec();
+        payload.extend(self.checksums.into_iter().flat_map(u32::to_le_bytes));
+        payload.extend(directory.map(Directory::to_bytes).unwrap_or_default());
+        frame::seal_at(ObjectKind::VectorDirectory, LEVEL, &payload)
+    }
+}
+
+/// The decoded directory file.
+#[derive(Debug)]
+pub struct LeafDirectory {
+    /// The centroids and the sizes of the leaves.
+    pub directory: Arc<Directory>,
+    /// The crc32c of each leaf.
+    checksums: Vec<u32>,
+    /// The offset of each file of leaves within all leaves.
+    file_starts: Vec<u64>,
+}
+
+/// The place of a leaf.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LeafLocation {
+    /// The position of its file in [`VectorIndex::leaves`].
+    pub file: usize,
+    /// The bytes in that file.
+    pub range: Range<u64>,
+    /// The crc32c of those bytes.
+    pub checksum: u32,
+}
+
+impl LeafDirectory {
+    /// Decodes the directory file of `index`; `None` if no row has a vector.
+    ///
+    /// Errors: `Corrupted` naming the file; `Unavailable` for an unknown format.
+    pub fn decode(
+        index: &VectorIndex,
+        metric: DistanceMetric,
+        dims: usize,
+        bytes: &[u8],
+    ) -> Result<Option<Self>> {
+        let key = index.key();
+        let payload = open(key, ObjectKind::VectorDirectory, bytes)?;
+        let mut cursor = Cursor::new(key, payload);
+        let n_leaves = cursor.u32()? as usize;
+        if n_leaves == 0 && cursor.is_empty() && index.leaves.is_empty() {
+            return Ok(None);
+        }
+        let checksums = cursor.bytes(n_leaves.saturating_mul(4))?;
+        let rest = payload.get(4 + checksums.len()..).unwrap_or_default();
+        let directory = Directory::from_bytes(metric, dims, rest).map_err(|error| {
+            let error = error.within(&format!("object `{key}`"));
+            error.with_fact(Fact::Object(key.into()))
+        })?;
+        if directory.leaves() != n_leaves {
+            return Err(corrupt(key, "leaves", n_leaves, directory.leaves()));
+        }
+        let (mut file_starts, mut leaf_bytes) = (Vec::new(), 0_u64);
+        for file in &index.leaves {
+            file_starts.push(leaf_bytes);
+            leaf_bytes = leaf_bytes.saturating_add(file.bytes);
+        }
+        if directory.leaf_bytes() != leaf_bytes {
+            return Err(corrupt(
+                key,
+                "bytes of leaves",
+                leaf_bytes,
+                directory.leaf_bytes(),
+            ));
+        }
+        let checksums = checksums.as_chunks().0.iter();
+        Ok(Some(Self {
+            directory: Arc::new(directory),
+            checksums: checksums.map(|sum| u32::from_le_bytes(*sum)).collect(),
+            file_starts,
+        }))
+    }
+
+    /// Locates a leaf; `None` if it is empty or there is no such leaf.
+    pub fn locate(&self, leaf: u32) -> Option<LeafLocation> {
+        let checksum = *self.checksums.get(leaf as usize)?;
+        let range = Some(self.directory.range(leaf)).filter(|range| !range.is_empty())?;
+        let files_before = self
+            .file_starts
+            .partition_point(|start| *start <= range.start);
+        let file = files_before.checked_sub(1)?;
+        let start = self.file_starts.get(file)?;
+        Some(LeafLocation {
+            file,
+            range: range.start - start..range.end - start,
+            checksum,
+        })
+    }
+}
+
+/// A row of a segment, and its number in an index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NumberedRow {
+    /// The number in the index.
+    pub number: u32,
+    /// The row of the segment.
+    pub row: u32,
+}
+
+/// Encodes a row map. No number or row may repeat.
+///
+/// A compaction keeps the order of each input's rows, so there are no more runs than the index once had segments.
+pub fn encode_row_map(mut rows: Vec<NumberedRow>) -> Vec<u8> {
+    rows.sort_unstable();
+    let mut payload = Vec::new();
+    for run in rows.chunk_by(|a, b| a.row < b.row) {
+        let numbers: RoaringBitmap = run.iter().map(|entry| entry.number).collect();
+        let rows: RoaringBitmap = run.iter().map(|entry| entry.row).collect();
+        for mut bitmap in [numbers, rows] {
+            bitmap.optimize();
+            let bytes = deletions::encode(&bitmap);
+            payload.extend((bytes.len() as u32).to_le_bytes());
+            payload.extend(bytes);
+        }
+    }
+    frame::seal_at(ObjectKind::RowMap, LEVEL, &payload)
+}
+
+/// Decodes the row map of a segment of `segment_rows` rows, ascending by number.
+///
+/// Errors: `Corrupted` naming the file; `Unavailable` for an unknown format.
+pub fn decode_row_map(
+    key: &str,
+    bytes: &[u8],
+    indexed: &IndexedRows,
+    segment_rows: u64,
+) -> Result<Vec<NumberedRow>> {
+    let mut cursor = Cursor::new(key, open(key, ObjectKind::RowMap, bytes)?);
+    let (mut entries, mut all_rows) = (Vec::<NumberedRow>::new(), RoaringBitmap::new());
+    while !cursor.is_empty() {
+        let mut next_bitmap = |what: &str, end: u64| {
+            let length = cursor.u32()? as usize;
+            let bitmap = deletions::parse(key, cursor.bytes(length)?)?;
+            match bitmap.max() {
+                Some(max) if u64::from(max) >= end => {
+                    Err(corrupt(key, what, format_args!("below {end}"), max))
+                }
+                _ => Ok(bitmap),
+            }
+        };
+        let numbers = next_bitmap("row number", indexed.index.numbers.into())?;
+        let rows = next_bitmap("row", segment_rows)?;
+        let is_ascending = entries.last().map(|last| last.number) < numbers.min();
+        if numbers.len() != rows.len() || !is_ascending || !all_rows.is_disjoint(&rows) {
+            return Err(corrupt(
+                key,
+                "run",
+                "one new row for each new number",
+                "others",
+            ));
+        }
+        let pairs = numbers.iter().zip(&rows);
+        entries.extend(pairs.map(|(number, row)| NumberedRow { number, row }));
+        all_rows |= rows;
+    }
+    if all_rows.len() != indexed.rows {
+        return Err(corrupt(key, "rows", indexed.rows, all_rows.len()));
+    }
+    Ok(entries)
+}
+
+/// Names the kind of a file of a vector index, and verifies it unless it holds leaves, whose checksums are in the directory.
+///
+/// Errors: `Corrupted`; `Unavailable` for an unknown format.
+pub fn identify(key: &str, bytes: &[u8]) -> Result<&'static str> {
+    if !bytes.starts_with(&frame::MAGIC) {
+        Ok("leaves")
+    } else if frame::is_complete(ObjectKind::RowMap, bytes) {
+        open(key, ObjectKind::RowMap, bytes).map(|_| "row map")
+    } else {
+        open(key, ObjectKind::VectorDirectory, bytes).map(|_| "directory")
+    }
+}
+
+fn open<'a>(key: &str, kind: ObjectKind, bytes: &'a [u8]) -> Result<&'a [u8]> {
+    let (level, payload) = frame::open_any(key, kind, bytes)?;
+    frame::check_level(key, level, LEVEL)?;
+    Ok(payload)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lsm::RowNumbers;
+    use crate::types::{AttrId, ObjectRef};
+
+    fn indexed(numbers: u32, rows: u64) -> IndexedRows {
+        let file = ObjectRef {
+            path: "map".to_owned(),
+            bytes: 1,
+            hash: 1,
+        };
+        IndexedRows {
+            index: Arc::new(VectorIndex {
+                attribute: AttrId(0),
+                numbers,
+                live_rows: rows,
+                directory: file.clone(),
+                leaves: Vec::new(),
+            }),
+            rows,
+            numbering: RowNumbers::Mapped(file),
+        }
+    }
+
+    fn entries(pairs: impl IntoIterator<Item = (u32, u32)>) -> Vec<NumberedRow> {
+        let pairs = pairs.into_iter();
+        pairs
+            .map(|(number, row)| NumberedRow { number, row })
+            .collect()
+    }
+
+    #[test]
+    fn row_map_of_interleaved_inputs_round_trips_in_a_few_bits_a_row() {
+        let mut rows = entries((0..60_000).map(|row| (row % 3 * 30_000 + row / 3, row)));
+        let bytes = encode_row_map(rows.clone());
+        assert!(bytes.len() < 60_000 / 2, "{}", bytes.len());
+        rows.sort_unstable();
+        let decoded = decode_row_map("map", &bytes, &indexed(90_000, 60_000), 60_000);
+        assert_eq!(decoded.expect("intact"), rows);
+    }
+
+    #[test]
+    fn row_map_that_disagrees_with_its_segment_or_index_is_corrupt() {
+        for (pairs, numbers, count, segment_rows) in [
+            (vec![(0, 0), (5, 1)], 5, 2, 2),
+            (vec![(0, 0), (1, 2)], 5, 2, 2),
+            (vec![(0, 0), (1, 1)], 5, 1, 2),
+            (vec![(0, 1), (1, 1)], 5, 1, 2),
+        ] {
+            let bytes = encode_row_map(entries(pairs.clone()));
+            let decoded = decode_row_map("map", &bytes, &indexed(numbers, count), segment_rows);
+            assert_eq!(
+                decoded.expect_err("refused").object(),
+                Some("map"),
+                "{pairs:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The policy of vector indexes: picks the next one to build or to drop.
+//!
+//! The indexes of an attribute form tiers. Rows without an index get one, which absorbs every index that is at most ten times as
+//! large as the tiers below it. So most rows lie in one index, which is trained again whenever a tenth of them is new.
+
+use std::sync::Arc;
+
+use super::segment::{Segment, SegmentId, VectorIndex};
+use super::state::State;
+use crate::types::AttrId;
+
+/// The ratio of sizes up to which an index is rebuilt together with the smaller ones.
+const TIER_RATIO: u64 = 10;
+/// The share of an index's rows, in percent, that must still be live. Searches scan the others in vain.
+const LIVE_PERCENT_MIN: u64 = 75;
+
+/// The sizes of vector indexes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IndexSizes {
+    /// Minimum rows of a new index.
+    pub min_rows: u64,
+    /// Maximum rows of an index, unless one segment has more.
+    pub max_rows: u64,
+}
+
+/// A planned build. It covers every row of its inputs that no remaining index covers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexJob {
+    /// The vector attribute.
+    pub attribute: AttrId,
+    /// The segments to read, ascending.
+    pub inputs: Vec<SegmentId>,
+    /// The directory keys of the indexes to replace.
+    pub replaced: Vec<String>,
+}
+
+/// An index, or the rows without one.
+#[derive(Debug, Default)]
+struct Tier<'a> {
+    index: Option<&'a VectorIndex>,
+    segments: Vec<SegmentId>,
+    live_rows: u64,
+}
+
+impl<'a> Tier<'a> {
+    fn of_index(state: &State, index: &'a VectorIndex) -> Self {
+        let mut tier = Self {
+            index: Some(index),
+            ..Self::default()
+        };
+        for segment in &state.segments {
+            let mut indexes = segment.vector_indexes.iter();
+            if let Some(indexed) = indexes.find(|indexed| indexed.index.key() == index.key()) {
+                tier.segments.push(segment.id);
+                tier.live_rows += live_share(segment, indexed.rows);
+            }
+        }
+        tier
+    }
+
+    fn is_worn(&self) -> bool {
+        self.index.is_some_and(|index| {
+            self.live_rows.saturating_mul(100) < index.live_rows.saturating_mul(LIVE_PERCENT_MIN)
+        })
+    }
+}
+
+/// The expected number of live rows among `rows` of a segment.
+fn live_share(segment: &Segment, rows: u64) -> u64 {
+    rows.saturating_mul(segment.live_rows()) / segment.rows.max(1)
+}
+
+/// Finds an index whose attribute is gone, or that is worn and too small to be built again.
+pub fn pick_obsolete(state: &State, sizes: IndexSizes) -> Option<&Arc<VectorIndex>> {
+    state.vector_indexes().into_iter().find(|index| {
+        let tier = Tier::of_index(state, index);
+        state.schema.by_id(index.attribute).is_none()
+            || (tier.is_worn() && tier.live_rows < sizes.min_rows)
+    })
+}
+
+/// Picks the next build, if any, among the segments that pass `is_available`.
+pub fn pick_build(
+    state: &State,
+    sizes: IndexSizes,
+    is_available: impl Fn(SegmentId) -> bool,
+) -> Option<IndexJob> {
+    let mut attributes = state.schema.vectors().into_iter();
+    attributes.find_map(|(_, attribute)| pick_for(state, attribute.id, sizes, &is_available))
+}
+
+fn pick_for(
+    state: &State,
+    attribute: AttrId,
+    sizes: IndexSizes,
+    is_available: &dyn Fn(SegmentId) -> bool,
+) -> Option<IndexJob> {
+    let mut unindexed = Tier::default();
+    for segment in &state.segments {
+        let rows = live_share(segment, segment.rows_without_index(attribute));
+        let fits =
+            unindexed.live_rows < sizes.min_rows || unindexed.live_rows + rows <= sizes.max_rows;
+        if rows > 0 && fits && is_available(segment.id) {
+            unindexed.segments.push(segment.id);
+            unindexed.live_rows += rows;
+        }
+    }
+    let indexes = state.vector_indexes().into_iter();
+    let mut tiers: Vec<Tier<'_>> = indexes
+        .filter(|index| index.attribute == attribute)
+        .map(|index| Tier::of_index(state, index))
+        .filter(|tier| tier.segments.iter().all(|id| is_available(*id)))
+        .collect();
+    tiers.sort_by_key(|tier| tier.live_rows);
+    let mut n_merged = usize::from(unindexed.live_rows >= sizes.min_rows);
+    tiers.insert(0, unindexed);
+    let mut rows_below = 0_u64;
+    for (position, tier) in tiers.iter().enumerate() {
+        let is_close = tier.live_rows <= rows_below.saturating_mul(TIER_RATIO) && position > 0;
+        rows_below += tier.live_rows;
+        if (is_close || tier.is_worn()) && (sizes.min_rows..=sizes.max_rows).contains(&rows_below) {
+            n_merged = position + 1;
+        }
+    }
+    let merged_tiers = match n_merged {
+        // Together with the smaller ones it would be too large.
+        0 => std::slice::from_ref(tiers.iter().find(|tier| {
+            tier.is_worn() && (sizes.min_rows..=sizes.max_rows).contains(&tier.live_rows)
+        })?),
+        _ => &tiers[..n_merged],
+    };
+    let segments = merged_tiers.iter().flat_map(|tier| &tier.segments);
+    let mut inputs: Vec<SegmentId> = segments.copied().collect();
+    inputs.sort_unstable();
+    inputs.dedup();
+    let replaced = merged_tiers.iter().filter_map(|tier| tier.index);
+    Some(IndexJob {
+        attribute,
+        inputs,
+        replaced: replaced.map(|index| index.key().to_owned()).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lsm::tests::segment;
+    use crate::lsm::vector_index::tests::index;
+    use crate::lsm::{IndexedRows, Rotation, RowNumbers};
+    use crate::types::{AttributeType, NamespaceSchema, VectorElement};
+
+    const SIZES: IndexSizes = IndexSizes {
+        min_rows: 100,
+        max_rows: 50_000,
+    };
+
+    /// Rows, deleted rows, and the name of the index, or an empty one.
+    type Shape = (u32, u64, &'static str);
+
+    fn state(shapes: &[Shape]) -> State {
+        let mut schema = NamespaceSchema::default();
+        let (dims, element) = (2, VectorElement::F32);
+        let kind = AttributeType::Vector { dims, element };
+        schema.add("vector", kind, false).expect("legal");
+        let segments = (0..).zip(shapes).map(|(n, (rows, deleted, name))| {
+            let mut segment = segment(1, n);
+            (segment.rows, segment.deletions.rows) = (u64::from(*rows), *deleted);
+            segment
+                .vector_indexes
+                .extend((!name.is_empty()).then(|| IndexedRows {
+                    index: index(name, *rows),
+                    rows: u64::from(*rows),
+                    numbering: RowNumbers::From(0),
+                }));
+            Arc::new(segment)
+        });
+        State {
+            segments: segments.collect(),
+            schema: Arc::new(schema),
+            ..State::initial(Rotation::default())
+        }
+    }
+
+    /// The positions of the inputs, then the replaced indexes.
+    fn summary(job: Option<IndexJob>) -> String {
+        job.map_or_else(String::new, |job| {
+            let inputs: String = job.inputs.iter().map(|id| id.n.to_string()).collect();
+            inputs + &job.replaced.concat()
+        })
+    }
+
+    #[test]
+    fn new_rows_absorb_indexes_up_to_ten_times_their_size_within_the_limits() {
+        let cases: [(&[Shape], &str); 11] = [
+            (&[(60, 0, ""), (39, 0, "")], ""),
+            (&[(60, 0, ""), (40, 0, "")], "01"),
+            (&[(120, 30, "")], ""),
+            (&[(10_000, 0, "a"), (999, 0, "")], "1"),
+            (&[(10_000, 1_000, "a"), (1_000, 0, "")], "01a"),
+            (&[(10_000, 0, "a"), (500, 0, "b"), (50, 0, "")], "12b"),
+            (&[(10_000, 0, "a"), (950, 0, "b"), (50, 0, "")], "012ba"),
+            (&[(10_000, 2_500, "a")], ""),
+            (&[(10_000, 2_501, "a")], "0a"),
+            (&[(30_000, 0, ""), (30_000, 0, "")], "0"),
+            (&[(30_000, 0, "a"), (60_000, 20_000, "b")], "1b"),
+        ];
+        for (shapes, expected) in cases {
+            let job = pick_build(&state(shapes), SIZES, |_| true);
+            assert_eq!(summary(job), expected, "{shapes:?}");
+        }
+    }
+
+    #[test]
+    fn build_leaves_out_claimed_segments_and_their_indexes() {
+        let state = state(&[(1_000, 0, "a"), (500, 0, ""), (500, 0, "")]);
+        let without = |n| summary(pick_build(&state, SIZES, |id| id.n != n));
+        assert_eq!((without(0), without(1)), ("12".into(), "02a".into()));
+    }
+
+    #[test]
+    fn vector_index_is_obsolete_without_its_attribute_or_enough_live_rows() {
+        assert!(pick_obsolete(&state(&[(1_000, 900, "a")]), SIZES).is_none());
+        assert!(pick_obsolete(&state(&[(1_000, 901, "a")]), SIZES).is_some());
+        let without_attribute = State {
+            schema: Arc::default(),
+            ..state(&[(1_000, 0, "a")])
+        };
+        assert!(pick_obsolete(&without_attribute, SIZES).is_some());
+    }
+}

@@ -1,0 +1,286 @@
+//! The build of one vector index under a claim: numbers the rows, feeds their vectors to the builder, uploads and commits.
+
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+
+use super::files::{IndexFiles, NO_NUMBER};
+use crate::error::{Error, Result};
+use crate::filter::RowMask;
+use crate::format::vector_index::DirectoryWriter;
+use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
+use crate::lsm::vector_policy::IndexJob;
+use crate::lsm::{Entry, Segment, State, VectorIndex};
+use crate::maintain::commit::commit_claimed;
+use crate::namespace::{Namespace, View, with_segment_context};
+use crate::runtime::shutdown::Shutdown;
+use crate::segment::{SegmentReader, VectorPiece};
+use crate::store::cache::{Purpose, ScanShare};
+use crate::types::{AttrId, AttributeType, ObjectRef, WalSeq};
+use crate::vector::ivf::build::SerialExecutor;
+use crate::vector::leaves::{BuildOptions, Builder, Progress};
+
+/// A segment's share of the index.
+struct Member {
+    reader: SegmentReader,
+    /// The number of each row; `NO_NUMBER` for one that another index covers.
+    numbers: Vec<u32>,
+    /// The numbered rows that are not deleted.
+    live_rows: RowMask,
+    /// The number of those that have a vector.
+    n_vectors: usize,
+}
+
+/// A build in progress.
+struct Build<'a> {
+    namespace: &'a Namespace,
+    claim: WalSeq,
+    attribute: AttrId,
+    members: Vec<Arc<Member>>,
+    files: IndexFiles<'a>,
+}
+
+/// Builds and commits an index, unless `stop` is triggered first. Returns the resulting state, and the live rows that it covers.
+pub(super) async fn build_claimed(
+    namespace: &Arc<Namespace>,
+    claim: WalSeq,
+    view: &View,
+    job: &IndexJob,
+    stop: &Shutdown,
+) -> Result<(Arc<State>, u64)> {
+    let built = tokio::select! {
+        biased;
+        () = stop.triggered() => Err(discarded_error(namespace, "the server is shutting down")),
+        built = build(namespace, claim, view, job) => built,
+    }?;
+    let live_rows = built.index.live_rows;
+    match commit_claimed(namespace, claim, Entry::VectorIndex { claim, built }).await? {
+        Ok(state) => Ok((state, live_rows)),
+        Err(reason) => Err(discarded_error(namespace, reason)),
+    }
+}
+
+async fn build(
+    namespace: &Namespace,
+    claim: WalSeq,
+    view: &View,
+    job: &IndexJob,
+) -> Result<BuiltVectorIndex> {
+    let schema = &view.state.schema;
+    let kind = schema.by_id(job.attribute).map(|attribute| attribute.kind);
+    let (Some(AttributeType::Vector { dims, .. }), Some(metric)) = (kind, schema.metric) else {
+        return Err(discarded_error(namespace, "its attribute is gone"));
+    };
+    let (mut members, mut n_numbers) = (Vec::new(), 0);
+    for id in &job.inputs {
+        let segment = view.state.segment(*id);
+        let segment = segment.ok_or_else(|| discarded_error(namespace, "a segment is gone"))?;
+        members.push(Arc::new(
+            open_member(namespace, segment, job, &mut n_numbers).await?,
+        ));
+    }
+    let options = BuildOptions {
+        metric,
+        dims: dims as usize,
+        // No more than there are numbers.
+        rows: members.iter().map(|member| member.n_vectors as u32).sum(),
+        seed: claim.0,
+        memory_bytes: namespace.shared.options.vector_index.build_memory(),
+    };
+    let mut build = Build {
+        namespace,
+        claim,
+        attribute: job.attribute,
+        members,
+        files: IndexFiles::new(namespace, claim),
+    };
+    let (directory, leaves) = build.write_index(options).await?;
+    let (mut index_members, mut live_rows) = (Vec::new(), 0);
+    for (id, member) in job.inputs.iter().zip(&build.members) {
+        live_rows += member.live_rows.count() as u64;
+        if let Some((rows, numbering)) = build.files.store_numbers(member.numbers.clone()).await? {
+            index_members.push(IndexMember {
+                segment: *id,
+                rows,
+                numbering,
+            });
+        }
+    }
+    Ok(BuiltVectorIndex {
+        index: Arc::new(VectorIndex {
+            attribute: job.attribute,
+            numbers: n_numbers,
+            live_rows,
+            directory,
+            leaves,
+        }),
+        members: index_members,
+        replaced: job.replaced.clone(),
+    })
+}
+
+/// Numbers the rows of a segment that no remaining index covers, from `next_number` on.
+///
+/// Committed deletions hold in every state that will have the index, so their rows need no entry. Deletions in the tail do not.
+async fn open_member(
+    namespace: &Namespace,
+    segment: &Arc<Segment>,
+    job: &IndexJob,
+    next_number: &mut u32,
+) -> Result<Member> {
+    let (shared, attribute) = (&namespace.shared, job.attribute);
+    // A segment's row count fits in a u32.
+    let n_rows = segment.rows as u32;
+    let mut covered_rows = RowMask::all(n_rows as usize);
+    for indexed in &segment.vector_indexes {
+        let is_replaced = job.replaced.iter().any(|key| key == indexed.index.key());
+        if indexed.index.attribute == attribute && !is_replaced {
+            let other_rows = shared
+                .index_storage()
+                .member_rows(indexed, segment.rows)
+                .await?;
+            other_rows.for_each(n_rows, |entry| covered_rows.set(entry.row as usize, false));
+        }
+    }
+    let first_number = *next_number;
+    *next_number = first_number
+        .checked_add(covered_rows.count() as u32)
+        .ok_or_else(|| discarded_error(namespace, "its segments have more than 2^32 rows"))?;
+    let reader = shared.reader(segment).in_background();
+    let in_segment = |error| with_segment_context(error, segment);
+    let deleted_rows = namespace
+        .read_deletions(segment)
+        .await
+        .map_err(in_segment)?;
+    let footer = reader.footer().await.map_err(in_segment)?;
+    let number_rows = move || {
+        let mut numbers = vec![NO_NUMBER; n_rows as usize];
+        for (row, number) in covered_rows.iter().zip(first_number..) {
+            numbers[row] = number;
+        }
+        let mut live_rows = covered_rows;
+        deleted_rows
+            .iter()
+            .for_each(|row| live_rows.set(row as usize, false));
+        let pages = footer.vector_pages(attribute);
+        let has_vector =
+            |row: &usize| pages.is_some_and(|pages| pages.value_of(*row as u32).is_some());
+        let n_vectors = live_rows.iter().filter(has_vector).count();
+        Member {
+            reader,
+            numbers,
+            live_rows,
+            n_vectors,
+        }
+    };
+    shared.compute.run_background(number_rows).await
+}
+
+impl Build<'_> {
+    /// Runs the builder's passes. Returns the uploaded directory and leaves.
+    async fn write_index(&mut self, options: BuildOptions) -> Result<(ObjectRef, Vec<ObjectRef>)> {
+        let (mut writer, mut leaves) = (DirectoryWriter::default(), Vec::new());
+        if options.rows == 0 {
+            return Ok((self.files.upload(writer.finish(None)).await?, leaves));
+        }
+        let mut builder = Builder::new(options);
+        loop {
+            for member in &self.members {
+                let outcome = self.push_member(builder, member, options.dims).await;
+                builder = outcome
+                    .map_err(|error| with_segment_context(error, member.reader.segment()))?;
+            }
+            let end_pass = move || {
+                let (run, progress) = builder.end_pass();
+                if let Some(directory) = progress.directory() {
+                    writer.add_leaves(directory, &run);
+                }
+                (run, progress, writer)
+            };
+            let (run, progress);
+            (run, progress, writer) = self
+                .namespace
+                .shared
+                .compute
+                .run_background(end_pass)
+                .await?;
+            if !run.is_empty() {
+                leaves.push(self.files.upload(run).await?);
+            }
+            match progress {
+                Progress::NextPass(next) => builder = next,
+                Progress::Done(directory) => {
+                    let bytes = writer.finish(Some(&directory));
+                    return Ok((self.files.upload(bytes).await?, leaves));
+                }
+            }
+        }
+    }
+
+    /// Pushes the vectors of a member, one short job for each window so that flushes get their turn.
+    async fn push_member(
+        &self,
+        mut builder: Builder,
+        member: &Arc<Member>,
+        dims: usize,
+    ) -> Result<Builder> {
+        let window_member = Arc::clone(member);
+        let extract = move |pieces: &[VectorPiece]| Ok(window_member.extract(pieces, dims));
+        let uncached = Purpose::Scan(ScanShare::new(0));
+        let windows =
+            (member.reader).vectors(self.attribute, dims, &member.live_rows, &uncached, extract);
+        let mut windows = windows.await?;
+        while let Some((numbers, vectors)) = windows.try_next().await? {
+            self.renew_claim()?;
+            let push = move || {
+                builder.push(&numbers, &vectors, &SerialExecutor);
+                builder
+            };
+            builder = self.namespace.shared.compute.run_background(push).await?;
+        }
+        Ok(builder)
+    }
+
+    /// Fails if the claim was revoked. Otherwise keeps this node's own merges from taking it for expired.
+    fn renew_claim(&self) -> Result<()> {
+        let namespace = self.namespace;
+        if !namespace.view().state.claims.contains_key(&self.claim) {
+            return Err(discarded_error(namespace, "its claim was revoked"));
+        }
+        let now = namespace.shared.clock.monotonic_ms();
+        let mut claims = namespace.compactor.claims.lock();
+        claims.first_seen_by_claim.insert(self.claim, Some(now));
+        Ok(())
+    }
+}
+
+impl Member {
+    /// The numbers and the vectors of the live rows on some pages.
+    fn extract(&self, pieces: &[VectorPiece], dims: usize) -> (Vec<u32>, Vec<f32>) {
+        let (mut numbers, mut vectors) = (Vec::new(), Vec::new());
+        for piece in pieces {
+            let page_vectors = piece.vectors();
+            vectors.reserve(page_vectors.len());
+            for row in piece
+                .rows()
+                .filter(|row| self.live_rows.contains(*row as usize))
+            {
+                let vector = piece
+                    .at(row)
+                    .and_then(|position| page_vectors.get(position * dims..(position + 1) * dims));
+                if let Some(vector) = vector {
+                    numbers.push(self.numbers[row as usize]);
+                    vectors.extend_from_slice(vector);
+                }
+            }
+        }
+        (numbers, vectors)
+    }
+}
+
+fn discarded_error(namespace: &Namespace, reason: &str) -> Error {
+    Error::unavailable(format!(
+        "vector index build of namespace `{}` was discarded: {reason}",
+        namespace.name
+    ))
+}

@@ -1,0 +1,88 @@
+//! Uploads of the files of vector indexes, numbered under one claim.
+
+use bytes::Bytes;
+
+use crate::error::{Error, Result};
+use crate::format::path::{self, SegmentFile};
+use crate::format::segment::object_ref;
+use crate::format::vector_index::{NumberedRow, encode_row_map};
+use crate::lsm::RowNumbers;
+use crate::maintain::upload::put_new;
+use crate::namespace::Namespace;
+use crate::runtime::{FailPoint, failpoint};
+use crate::types::{ObjectRef, WalSeq};
+
+/// The entry of a table by row for a row that has no number in the index.
+pub(super) const NO_NUMBER: u32 = u32::MAX;
+
+/// The files that one claim uploads.
+pub(super) struct IndexFiles<'a> {
+    namespace: &'a Namespace,
+    claim: WalSeq,
+    n_files: u32,
+}
+
+impl<'a> IndexFiles<'a> {
+    pub(super) fn new(namespace: &'a Namespace, claim: WalSeq) -> Self {
+        Self {
+            namespace,
+            claim,
+            n_files: 0,
+        }
+    }
+
+    pub(super) async fn upload(&mut self, bytes: Vec<u8>) -> Result<ObjectRef> {
+        let (namespace, bytes) = (self.namespace, Bytes::from(bytes));
+        let key = path::segment_file(
+            namespace.id(),
+            self.claim,
+            self.n_files,
+            SegmentFile::VectorIndex,
+        );
+        self.n_files += 1;
+        let describe = move || (object_ref(key, &bytes), bytes);
+        let (file, bytes) = namespace.shared.compute.run_background(describe).await?;
+        let upload_failpoint = failpoint::reach(FailPoint::K2);
+        if upload_failpoint.before().await.is_some() {
+            return Err(Error::unavailable("failpoint of an upload"));
+        }
+        put_new(namespace, &file.path, bytes).await?;
+        match upload_failpoint.after().await {
+            Some(_) => Err(Error::outcome_unknown("failpoint of an upload")),
+            None => Ok(file),
+        }
+    }
+
+    /// Stores the numbers of a segment's rows, given by row. Returns how many rows have one, and their numbering; `None` if no row
+    /// has one. Only rows that are not numbered consecutively need a file.
+    pub(super) async fn store_numbers(
+        &mut self,
+        numbers: Vec<u32>,
+    ) -> Result<Option<(u64, RowNumbers)>> {
+        let is_consecutive = numbers
+            .windows(2)
+            .all(|pair| pair[0].checked_add(1) == Some(pair[1]));
+        let n_numbered = numbers
+            .iter()
+            .filter(|number| **number != NO_NUMBER)
+            .count();
+        if n_numbered == 0 {
+            return Ok(None);
+        }
+        let numbering = if is_consecutive && n_numbered == numbers.len() {
+            RowNumbers::From(numbers[0])
+        } else {
+            let encode = move || {
+                let rows = numbers.into_iter().zip(0..);
+                let rows = rows.filter(|(number, _)| *number != NO_NUMBER);
+                encode_row_map(
+                    rows.map(|(number, row)| NumberedRow { number, row })
+                        .collect(),
+                )
+            };
+            let bytes = self.namespace.shared.compute.run_background(encode).await?;
+            RowNumbers::Mapped(self.upload(bytes).await?)
+        };
+        Ok(Some((n_numbered as u64, numbering)))
+    }
+}

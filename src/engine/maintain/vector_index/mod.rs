@@ -1,0 +1,224 @@
+//! Vector indexes across segments: builds them in the background, and drops damaged and obsolete ones.
+//!
+//! Owns: when this node builds (`mod.rs`), the build (`build.rs`), the rows that a merge moves (`moved_rows.rs`). Must not know:
+//! which rows are worth an index (`lsm::vector_policy`), what leaves hold.
+//!
+//! The steps are claim, read the vectors several times, upload, commit. The claim reserves the segments like that of a merge, so
+//! one server builds while the others go on flushing and merging new segments. A failure leaves only unreferenced files.
+
+mod build;
+mod files;
+mod moved_rows;
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use self::build::build_claimed;
+use super::claims::abort_claim;
+use super::collect::consider_collection;
+use super::commit::commit_with;
+use super::index_build::busy_retry_ms;
+use super::job::spawn_job;
+use super::manifests::put_manifest;
+use super::segment_claims::{
+    SegmentClaim, claim_segments, exclude_unreadable, unreadable_segments,
+};
+use super::suspects::consider_repair;
+use crate::error::{Code, Error, Result};
+use crate::lsm::entry::ClaimKind;
+use crate::lsm::state::Lifecycle;
+use crate::lsm::vector_policy::{self, IndexJob};
+use crate::lsm::{Entry, SegmentId, State};
+use crate::namespace::{Namespace, View};
+use crate::runtime::clock::sleep_ms;
+use crate::runtime::shutdown::Shutdown;
+
+pub(super) use self::moved_rows::MovedRows;
+
+/// Quiet periods that a build waits for at most, so that steady writes do not put it off forever.
+const QUIET_WAITS_MAX: u32 = 20;
+/// Maximum builds of one manual request.
+const MANUAL_BUILDS_MAX: usize = 1_000;
+
+/// Starts the job if an index is due to be built or dropped, unless it is running.
+pub(super) fn consider_vector_index(namespace: &Arc<Namespace>, view: &View) {
+    if is_due(namespace, view) {
+        spawn_job(
+            namespace,
+            |this| &this.vector_builder.job,
+            |this| step(this).boxed(),
+        );
+    }
+}
+
+fn is_due(namespace: &Namespace, view: &View) -> bool {
+    let shared = &namespace.shared;
+    view.state.life == Lifecycle::Live
+        && (view.needs_vector_index(&shared.options)
+            || !namespace.vector_builder.damaged_files.lock().is_empty())
+        && !shared.shutdown.is_triggered()
+}
+
+/// Drops damaged indexes and runs one build. Returns `true` if more is due.
+async fn step(namespace: &Arc<Namespace>) -> bool {
+    let (shared, job) = (&namespace.shared, &namespace.vector_builder.job);
+    match drop_damaged_and_build(namespace).await {
+        Ok(true) => job.backoff.record_success(),
+        // Whatever is still due is claimed or unreadable, so check again later.
+        Ok(false) => {
+            if is_due(namespace, &namespace.view()) {
+                let now = shared.clock.monotonic_ms();
+                job.backoff
+                    .delay_until(now.saturating_add(busy_retry_ms(namespace)));
+            }
+        }
+        Err(error) if error.code() == Code::NamespaceNotFound || shared.shutdown.is_triggered() => {
+            return job.end_step(false);
+        }
+        Err(error) => {
+            job.backoff.record_failure(shared.clock.monotonic_ms());
+            shared.metrics.index_build.failures_total.inc();
+            shared.report_damage(&error);
+            tracing::warn!(namespace = %namespace.name, error = %error.chain(), "vector index build failed");
+        }
+    }
+    job.end_step(is_due(namespace, &namespace.view()))
+}
+
+/// Returns whether an index was built.
+async fn drop_damaged_and_build(namespace: &Arc<Namespace>) -> Result<bool> {
+    let damaged_files = std::mem::take(&mut *namespace.vector_builder.damaged_files.lock());
+    for key in damaged_files {
+        drop_damaged_index(namespace, &key).await?;
+    }
+    if !namespace
+        .view()
+        .needs_vector_index(&namespace.shared.options)
+    {
+        return Ok(false);
+    }
+    tokio::select! {
+        biased;
+        () = namespace.shared.shutdown.triggered() => return Ok(false),
+        () = wait_until_quiet(namespace) => {}
+    }
+    let _running = namespace.vector_builder.running.lock().await;
+    build_next(namespace, &namespace.shared.shutdown).await
+}
+
+/// Waits until the segments stop changing: an index that is built in the middle of a load would soon be replaced.
+async fn wait_until_quiet(namespace: &Namespace) {
+    let segment_ids = |view: &View| -> Vec<SegmentId> {
+        let segments = view.state.segments.iter();
+        segments.map(|segment| segment.id).collect()
+    };
+    let mut n_waits = 0;
+    while n_waits < QUIET_WAITS_MAX {
+        let earlier_ids = segment_ids(&namespace.view());
+        sleep_ms(namespace.shared.options.vector_index.quiet_ms).await;
+        if namespace.compactor.is_paused() {
+            continue;
+        }
+        let view = namespace.view();
+        let is_merging =
+            !view.state.merging.is_empty() || namespace.due_compaction(&view).is_some();
+        if !is_merging && segment_ids(&view) == earlier_ids {
+            return;
+        }
+        n_waits += 1;
+    }
+}
+
+/// Runs all builds that are due and not claimed by others, until `stop` is triggered. The caller holds the lock of the namespace's builds.
+pub(super) async fn build_due_indexes(namespace: &Arc<Namespace>, stop: &Shutdown) -> Result<()> {
+    for _ in 0..MANUAL_BUILDS_MAX {
+        if !build_next(namespace, stop).boxed().await? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Drops obsolete indexes, and builds the next one. Returns whether there was one to build.
+async fn build_next(namespace: &Arc<Namespace>, stop: &Shutdown) -> Result<bool> {
+    let shared = &namespace.shared;
+    let Some(sizes) = shared.options.vector_index_sizes() else {
+        return Ok(false);
+    };
+    let obsolete_key = |state: &State| {
+        vector_policy::pick_obsolete(state, sizes).map(|index| index.key().to_owned())
+    };
+    while obsolete_key(&namespace.view().state).is_some() {
+        drop_index(namespace, obsolete_key).await?;
+    }
+    if vector_policy::pick_build(&namespace.view().state, sizes, |_| true).is_none() {
+        return Ok(false);
+    }
+    // One at a time on a node: each takes the configured memory.
+    let permit = shared.vector_index_builds.acquire().await.ok();
+    let Some(_permit) = permit.filter(|_| !stop.is_triggered()) else {
+        return Err(Error::unavailable("the server is shutting down"));
+    };
+    let skipped_segments = unreadable_segments(namespace);
+    let pick = |state: &State| {
+        let is_available = |id| !state.is_merging(id) && !skipped_segments.contains(&id);
+        vector_policy::pick_build(state, sizes, is_available)
+    };
+    let SegmentClaim::Ours(claim, view, job) =
+        claim_segments(namespace, pick, |job: &IndexJob| &job.inputs).await?
+    else {
+        return Ok(false);
+    };
+    let began_ms = shared.clock.monotonic_ms();
+    let (state, rows) = match build_claimed(namespace, claim, &view, &job, stop)
+        .boxed()
+        .await
+    {
+        Ok(outcome) => outcome,
+        Err(error) => {
+            exclude_unreadable(namespace, &error, &view);
+            consider_repair(namespace, &error);
+            abort_claim(namespace, ClaimKind::Compact, claim).await;
+            consider_collection(namespace);
+            return Err(error);
+        }
+    };
+    put_manifest(namespace, &state).await;
+    consider_collection(namespace);
+    let elapsed_ms = shared.clock.monotonic_ms().saturating_sub(began_ms);
+    let metrics = &shared.metrics.index_build;
+    metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
+    metrics.rows_total.inc_by(rows);
+    tracing::info!(namespace = %namespace.name, rows, elapsed_ms, "vector index built");
+    Ok(true)
+}
+
+/// Drops the index that has a file which was found corrupt or missing. Returns `false` if no index has it any more.
+pub(super) async fn drop_damaged_index(namespace: &Arc<Namespace>, file_key: &str) -> Result<bool> {
+    let index_key = |state: &State| {
+        let (index, _) = state.vector_index_file(file_key)?;
+        Some(index.key().to_owned())
+    };
+    let is_dropped = drop_index(namespace, index_key).await?;
+    if is_dropped {
+        namespace.shared.metrics.index_build.repairs_total.inc();
+        tracing::warn!(namespace = %namespace.name, object_key = %file_key, "dropped unreadable vector index, to be built again");
+    }
+    Ok(is_dropped)
+}
+
+/// Drops the index whose key `find` returns for the newest state, if any.
+async fn drop_index(
+    namespace: &Arc<Namespace>,
+    find: impl Fn(&State) -> Option<String> + Send + Sync,
+) -> Result<bool> {
+    let decide =
+        |state: &State, _| Ok(find(state).map(|directory| Entry::DropVectorIndex { directory }));
+    let is_dropped = commit_with(namespace, decide).boxed().await?.is_some();
+    if is_dropped {
+        put_manifest(namespace, &namespace.view().state).await;
+        consider_collection(namespace);
+    }
+    Ok(is_dropped)
+}

@@ -1,0 +1,111 @@
+//! Prices the probes of vector indexes in a plan.
+
+use std::collections::BTreeSet;
+
+use super::trace::Stage;
+use crate::lsm::RowNumbers;
+use crate::read::vector::leaves::{READ_AHEAD_BYTES_MAX, READ_AHEAD_FACTOR};
+use crate::segment::{REMOTE_GAP_BYTES, VectorIndexReader};
+use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
+
+/// Rows per leaf, and the leaves that hold each row, as long as the directory is unread.
+const LEAF_ROWS: f64 = 64.0;
+const ENTRIES_PER_ROW: f64 = 2.5;
+/// The growth of the probes with the number of neighbours, likewise.
+const PROBES_EXPONENT: f64 = 0.6;
+/// Probed leaves that share a request, as they lie close together.
+const LEAVES_PER_REQUEST: f64 = 2.0;
+/// Leaves that are looked up in the cache.
+const SAMPLED_LEAVES: usize = 64;
+
+/// The reads of the indexes that a request probes.
+#[derive(Debug, Default)]
+pub(super) struct IndexReads {
+    is_remote: bool,
+    is_cold: bool,
+    /// The keys of the indexes that an earlier subquery has opened.
+    opened_keys: BTreeSet<String>,
+    pub(super) stages: BTreeSet<Stage>,
+    pub(super) requests: u64,
+    pub(super) bytes: u64,
+}
+
+impl IndexReads {
+    /// Starts a count; with `is_cold`, the cache counts as empty.
+    pub(super) fn new(is_remote: bool, is_cold: bool) -> Self {
+        Self {
+            is_remote,
+            is_cold,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a search that passes `neighbours` rows, and returns its work.
+    pub(super) fn probe(&mut self, reader: &VectorIndexReader, neighbours: f64) -> SearchWork {
+        let (index, open_index) = (reader.index(), reader.cached());
+        if (self.is_cold || open_index.is_none()) && self.opened_keys.insert(index.key().to_owned())
+        {
+            // A cold open fetches them beside the footers.
+            self.count(Stage::Footer, 1.0, index.directory.bytes as f64);
+            for member in reader.members() {
+                if let RowNumbers::Mapped(row_map) = &member.indexed.numbering {
+                    self.count(Stage::Footer, 1.0, row_map.bytes as f64);
+                }
+            }
+        }
+        let leaves = open_index.and_then(|open_index| open_index.leaves);
+        let (n_leaves, n_probes) = match leaves.as_ref().map(|leaves| leaves.directory()) {
+            Some(directory) => (
+                directory.leaves() as f64,
+                directory.typical_probes(neighbours, DEFAULT_MISS_RATE) as f64,
+            ),
+            None => {
+                let n_leaves = (index.live_rows as f64 / LEAF_ROWS).max(1.0);
+                let growth = (neighbours / 10.0).max(1.0).powf(PROBES_EXPONENT);
+                (n_leaves, (n_leaves.sqrt() * growth).min(n_leaves))
+            }
+        };
+        let absent_share = match leaves.filter(|_| !self.is_cold) {
+            None => 1.0,
+            Some(_) if reader.resident_leaves().is_some() => 0.0,
+            Some(leaves) => {
+                let step = (n_leaves as usize).div_ceil(SAMPLED_LEAVES);
+                let sample = (0..n_leaves as u32).step_by(step);
+                let n_absent = sample
+                    .clone()
+                    .filter(|leaf| !leaves.is_cached(*leaf))
+                    .count();
+                n_absent as f64 / sample.count() as f64
+            }
+        };
+        let all_bytes: u64 = index.leaves.iter().map(|file| file.bytes).sum();
+        let leaf_bytes = (all_bytes as f64 / n_leaves).max(1.0);
+        let n_wanted = if self.is_remote {
+            let ahead = READ_AHEAD_FACTOR as f64 * n_probes;
+            ahead
+                .min(READ_AHEAD_BYTES_MAX as f64 / leaf_bytes)
+                .max(n_probes)
+        } else {
+            n_probes
+        };
+        let n_read = absent_share * n_wanted.min(n_leaves);
+        if n_read >= 1.0 {
+            let gap_bytes = if self.is_remote { REMOTE_GAP_BYTES } else { 0 };
+            // A leaf starts a request unless another one within the gap before it is read too.
+            let first_share = (1.0 - n_read / n_leaves).powf(1.0 + gap_bytes as f64 / leaf_bytes);
+            let n_requests = n_read * first_share / LEAVES_PER_REQUEST;
+            self.count(Stage::Ranking, n_requests.max(1.0), n_read * leaf_bytes);
+        }
+        SearchWork {
+            clusters: n_probes as u64,
+            codes: (ENTRIES_PER_ROW * index.live_rows as f64 * n_probes / n_leaves) as u64,
+            vectors: 0,
+        }
+    }
+
+    fn count(&mut self, stage: Stage, requests: f64, bytes: f64) {
+        self.stages.insert(stage);
+        self.requests += requests as u64;
+        self.bytes += bytes as u64;
+    }
+}

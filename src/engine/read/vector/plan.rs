@@ -1,0 +1,127 @@
+//! The plan of a nearest-neighbour search in segments, which the search runs, `explain_query` prints and the estimate prices. Pure.
+//!
+//! Matching rows are found in the vector indexes that span segments. Those that no index covers, and the few that a narrow filter
+//! leaves, are found in each segment by itself.
+
+use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
+use crate::format::segment::VectorClusters;
+use crate::segment::VectorIndexReader;
+use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
+
+/// An index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
+const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
+/// An index is probed if the matches are at least this many times the wanted rows.
+const PROBED_MATCHES_PER_RESULT: usize = 4;
+
+/// The vector indexes to probe, and the rows that they spare the segments.
+#[derive(Debug, Default)]
+pub(in crate::read) struct VectorPlan {
+    pub(in crate::read) probes: Vec<IndexProbe>,
+    /// For each segment, its matching rows in the probed indexes.
+    indexed_matches: Vec<usize>,
+}
+
+/// The search of one vector index.
+#[derive(Debug)]
+pub(in crate::read) struct IndexProbe {
+    /// The position among the indexes that the plan was given.
+    pub(in crate::read) index: usize,
+    /// The expected number of its rows up to the k-th nearest match, matching or not.
+    pub(in crate::read) neighbours: f64,
+}
+
+/// The indexes that can answer a search.
+pub(in crate::read) fn usable_indexes<'a>(
+    readers: &'a [VectorIndexReader],
+    nearest: NearestQuery<'_>,
+) -> Vec<&'a VectorIndexReader> {
+    let is_usable = |reader: &&VectorIndexReader| {
+        !nearest.exact && reader.serves(nearest.attribute, nearest.metric, nearest.vector.len())
+    };
+    readers.iter().filter(is_usable).collect()
+}
+
+impl VectorPlan {
+    /// Plans a search for `k` rows. `count_matches` counts the matching rows that an index covers in one of its members, given the
+    /// positions of both.
+    pub(in crate::read) fn new(
+        indexes: &[&VectorIndexReader],
+        k: usize,
+        count_matches: impl Fn(usize, usize) -> usize,
+    ) -> Self {
+        let mut plan = Self::default();
+        for (index, reader) in indexes.iter().enumerate() {
+            let members = 0..reader.members().len();
+            let counts: Vec<usize> = members.map(|member| count_matches(index, member)).collect();
+            let (matching, rows) = (counts.iter().sum::<usize>(), reader.index().live_rows);
+            if matching < k.max(1).saturating_mul(PROBED_MATCHES_PER_RESULT)
+                || (matching as u64) < rows / PROBED_SELECTIVITY_DIVISOR
+            {
+                continue;
+            }
+            let neighbours = k as f64 * rows as f64 / matching as f64;
+            plan.probes.push(IndexProbe { index, neighbours });
+            for (member, count) in reader.members().iter().zip(counts) {
+                if plan.indexed_matches.len() <= member.position {
+                    plan.indexed_matches.resize(member.position + 1, 0);
+                }
+                plan.indexed_matches[member.position] += count;
+            }
+        }
+        plan
+    }
+
+    /// Plans a search without reading an index, from the matches in the segment at each position. They are taken to be spread evenly
+    /// over its covered and its other rows.
+    pub(in crate::read) fn predicted(
+        indexes: &[&VectorIndexReader],
+        k: usize,
+        segment_matches: impl Fn(usize) -> usize,
+    ) -> Self {
+        Self::new(indexes, k, |index, member| {
+            let member = &indexes[index].members()[member];
+            (segment_matches(member.position) as u64 * member.indexed.rows / member.n_rows) as usize
+        })
+    }
+
+    /// The matching rows of the segment at `position` that the probed indexes cover.
+    pub(in crate::read) fn indexed_matches(&self, position: usize) -> usize {
+        self.indexed_matches.get(position).copied().unwrap_or(0)
+    }
+}
+
+/// The strategy for finding the nearest matching rows in one clustered segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::read) enum Strategy {
+    /// Compare full vectors: so few rows match that codes would save nothing.
+    ExactScan,
+    /// Score the code of each matching row.
+    CodesByRow,
+    /// Scan the codes of the clusters near the query.
+    ProbeClusters,
+}
+
+impl Strategy {
+    /// Chooses the strategy for finding the `k` nearest of `matching` rows.
+    pub(in crate::read) fn choose(clusters: &VectorClusters, matching: usize, k: usize) -> Self {
+        let clusters = &clusters.clusters;
+        let n_probes = clusters.clusters_near_matching(k, matching, DEFAULT_MISS_RATE);
+        Self::for_sizes(clusters.len(), n_probes, matching, k)
+    }
+
+    /// Like [`Self::choose`], for a segment of `n_clusters` of which a search would probe `n_probes`.
+    pub(in crate::read) fn for_sizes(
+        n_clusters: usize,
+        n_probes: usize,
+        matching: usize,
+        k: usize,
+    ) -> Self {
+        if !Clusters::is_few_for(n_probes, matching, k) {
+            Self::ProbeClusters
+        } else if matching <= k.max(2 * n_clusters).min(ROWS_LOOKED_UP_MAX) {
+            Self::ExactScan
+        } else {
+            Self::CodesByRow
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Runs a vector plan: filters the segments, probes the indexes, and searches the remaining rows segment by segment.
+
+use std::sync::Arc;
+
+use futures::future::{try_join, try_join_all};
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use super::filter::filter_part;
+use super::inputs::NearestQuery;
+use super::plan::{VectorPlan, usable_indexes};
+use super::{leaves, segments};
+use crate::error::Result;
+use crate::filter::Verdict;
+use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::query::bind::BoundQuery;
+use crate::read::scan::filter::matching_part;
+use crate::read::scan::top::SegmentTop;
+use crate::read::source::{Part, Source, find_part};
+use crate::segment::{OpenVectorIndex, VectorIndexReader};
+
+/// Finds the nearest rows in segments. A damaged vector index is left out, and reported for repair.
+///
+/// Errors: from the readers, naming the segment. Cancel safe.
+pub(in crate::read) async fn scan(
+    source: &Source,
+    parts: Vec<(Part, Verdict)>,
+    query: &BoundQuery,
+    nearest: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
+    if parts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let readers = usable_indexes(&source.vector_indexes, nearest);
+    let may_defer = !readers.is_empty();
+    let (parts, mut indexes) = try_join(
+        apply_filter(parts, query, may_defer),
+        open_indexes(source, readers),
+    )
+    .await?;
+    loop {
+        let error = match run_plan(&parts, &indexes, nearest).await {
+            Ok(tops) => return Ok(tops),
+            Err(error) => error,
+        };
+        let is_damaged = |index: &OpenVectorIndex| index.reader.is_damaged_by(&error);
+        let Some(position) = indexes.iter().position(is_damaged) else {
+            return Err(error);
+        };
+        indexes.remove(position);
+        source.unreadable.record_vector_index(error);
+    }
+}
+
+/// Narrows each segment to its matching rows, preserving order. Only a vector index can test deferred ranges cheaply.
+async fn apply_filter(
+    parts: Vec<(Part, Verdict)>,
+    query: &BoundQuery,
+    may_defer: bool,
+) -> Result<Vec<Part>> {
+    if parts.iter().all(|(_, verdict)| *verdict == Verdict::Always) {
+        return Ok(parts.into_iter().map(|(part, _)| part).collect());
+    }
+    let narrow = |(part, verdict): (Part, Verdict)| async move {
+        let (segment, span) = (Arc::clone(part.reader.segment()), part.span());
+        let narrowed = if may_defer {
+            span.scope(Box::pin(filter_part(part, verdict, query)))
+                .await
+        } else {
+            span.scope(Box::pin(matching_part(part, verdict, query)))
+                .await
+        };
+        narrowed.map_err(|error| with_segment_context(error, &segment))
+    };
+    let narrowed = stream::iter(parts)
+        .map(narrow)
+        .buffered(SEGMENT_CONCURRENCY);
+    Box::pin(narrowed.try_collect()).await
+}
+
+async fn open_indexes(
+    source: &Source,
+    readers: Vec<&VectorIndexReader>,
+) -> Result<Vec<OpenVectorIndex>> {
+    let cached_indexes = readers.iter().map(|reader| reader.cached());
+    if let Some(indexes) = cached_indexes.collect() {
+        return Ok(indexes);
+    }
+    let mut openings = Vec::new();
+    for reader in readers {
+        openings.push(Box::pin(open_unless_damaged(source, reader)));
+    }
+    Ok(try_join_all(openings)
+        .await?
+        .into_iter()
+        .flatten()
+        .collect())
+}
+
+async fn open_unless_damaged(
+    source: &Source,
+    reader: &VectorIndexReader,
+) -> Result<Option<OpenVectorIndex>> {
+    match reader.open().await {
+        Err(error) if reader.is_damaged_by(&error) => {
+            source.unreadable.record_vector_index(error);
+            Ok(None)
+        }
+        outcome => outcome.map(Some),
+    }
+}
+
+async fn run_plan(
+    parts: &[Part],
+    indexes: &[OpenVectorIndex],
+    nearest: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
+    let readers: Vec<&VectorIndexReader> = indexes.iter().map(|index| &index.reader).collect();
+    let plan = VectorPlan::new(&readers, nearest.k, |index, member| {
+        let part = find_part(parts, readers[index].members()[member].position);
+        part.map_or(0, |part| {
+            let share = part.deferred.as_ref().map_or(1.0, |ranges| ranges.share);
+            let n_covered = indexes[index].addresses.count_covered(member, &part.live);
+            (share * n_covered as f64) as usize
+        })
+    });
+    let remaining_parts: Vec<Part> = parts
+        .iter()
+        .filter_map(|part| without_probed_rows(part, &plan, indexes))
+        .collect();
+    let mut probes = Vec::with_capacity(plan.probes.len());
+    for probe in &plan.probes {
+        // Boxed: these futures are large and would be moved with every search.
+        let search = leaves::search(&indexes[probe.index], parts, probe.neighbours, nearest);
+        probes.push(Box::pin(search));
+    }
+    let in_segments = async {
+        if remaining_parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        Box::pin(segments::search(remaining_parts, nearest)).await
+    };
+    let (index_tops, mut tops) = try_join(try_join_all(probes), in_segments).await?;
+    tops.extend(index_tops.into_iter().flatten());
+    Ok(tops)
+}
+
+/// A segment with only the matching rows that no probed index covers; `None` if there are none.
+fn without_probed_rows(
+    part: &Part,
+    plan: &VectorPlan,
+    indexes: &[OpenVectorIndex],
+) -> Option<Part> {
+    if plan.indexed_matches(part.number) == part.live.count() {
+        return None;
+    }
+    let mut part = part.clone();
+    for index in plan.probes.iter().map(|probe| &indexes[probe.index]) {
+        let mut members = index.reader.members().iter();
+        if let Some(member) = members.position(|member| member.position == part.number) {
+            part.live = Arc::new(index.addresses.uncovered(member, &part.live));
+        }
+    }
+    if let Some(ranges) = part.deferred.take().filter(|_| part.live.count() > 0) {
+        part.live = Arc::new(ranges.filter.narrow(&part.live));
+    }
+    (part.live.count() > 0).then_some(part)
+}

@@ -1,0 +1,85 @@
+//! Background warm-up of frequently searched vectors: loads their codes, ids, full vectors and filtered columns into memory.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use crate::error::Result;
+use crate::format::path;
+use crate::format::segment::VectorClusters;
+use crate::index::NumberRange;
+use crate::namespace::Namespace;
+use crate::segment::{DueLoad, SegmentReader, VectorIndexReader};
+use crate::types::AttrId;
+
+/// Warm-up jobs scheduled by one read.
+#[derive(Debug, Default)]
+pub(crate) struct WarmupQueue(Mutex<Vec<WarmupJob>>);
+
+/// Data to load into memory.
+#[derive(Debug)]
+pub(super) enum WarmupJob {
+    /// The leaves of a vector index.
+    Leaves(VectorIndexReader, DueLoad),
+    /// The codes and the ids of one segment.
+    Codes(SegmentReader, AttrId, Arc<VectorClusters>),
+    /// The ids and the full vectors of one segment.
+    Rows(SegmentReader, AttrId, DueLoad),
+    /// The columns of one segment that these ranges test.
+    Columns(SegmentReader, Vec<NumberRange>, DueLoad),
+}
+
+impl WarmupQueue {
+    pub(super) fn schedule(&self, job: WarmupJob) {
+        self.0.lock().push(job);
+    }
+}
+
+/// Spawns the warm-up jobs that a read scheduled. Returns immediately.
+pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue) {
+    for job in std::mem::take(&mut *queue.0.lock()) {
+        let (tasks, namespace) = (&namespace.shared.tasks, Arc::clone(namespace));
+        tasks.spawn(async move {
+            let shared = &namespace.shared;
+            let _permit = shared.warmup_passes.acquire().await;
+            evict_replaced_codes(&namespace);
+            let outcome = tokio::select! {
+                biased;
+                () = shared.shutdown.triggered() => Ok(()),
+                outcome = run_warmup(job) => outcome,
+            };
+            if let Err(error) = outcome {
+                let error = error.chain();
+                tracing::warn!(namespace = %namespace.name, error, "vector index warm-up failed");
+            }
+        });
+    }
+}
+
+async fn run_warmup(job: WarmupJob) -> Result<()> {
+    match job {
+        WarmupJob::Leaves(reader, load) => reader.load_leaves(load).await,
+        WarmupJob::Codes(reader, attribute, clusters) => {
+            let reader = reader.in_background();
+            reader.load_codes(attribute, &clusters).await?;
+            reader.load_ids().await
+        }
+        WarmupJob::Columns(reader, ranges, load) => {
+            reader
+                .in_background()
+                .load_sorted_columns(&ranges, load)
+                .await
+        }
+        WarmupJob::Rows(reader, attribute, load) => {
+            reader.in_background().load_rows(attribute, load).await
+        }
+    }
+}
+
+/// Frees the memory of segments and indexes that have been replaced.
+fn evict_replaced_codes(namespace: &Namespace) {
+    let view = namespace.view();
+    let is_searched = |key: &str| view.state.objects().any(|file| key.starts_with(&file.path));
+    let prefix = path::segment_prefix(namespace.id());
+    namespace.shared.cache.evict_codes(&prefix, is_searched);
+}

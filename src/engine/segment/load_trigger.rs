@@ -1,0 +1,63 @@
+//! Decides when something that searches read piece by piece is worth loading whole.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+
+/// Maximum number of times that loads without a result double the threshold.
+const DOUBLINGS_MAX: u32 = 10;
+
+/// Counts piecemeal reads until they have cost about as much as a load.
+#[derive(Debug, Default)]
+pub(super) struct LoadTrigger {
+    amount: AtomicU64,
+    doublings: AtomicU32,
+    is_loading: AtomicBool,
+}
+
+/// The exclusive right to load. Dropping it starts the count again.
+#[derive(Debug)]
+pub struct DueLoad(Arc<LoadTrigger>);
+
+impl LoadTrigger {
+    /// Adds `amount`, and returns the load if the total has reached `threshold` and none is running.
+    pub(super) fn add(self: &Arc<Self>, amount: u64, threshold: u64) -> Option<DueLoad> {
+        let total = self.amount.fetch_add(amount, Ordering::Relaxed) + amount;
+        let is_due = total >> self.doublings.load(Ordering::Relaxed) >= threshold;
+        (is_due && !self.is_loading.swap(true, Ordering::AcqRel)).then(|| DueLoad(Arc::clone(self)))
+    }
+}
+
+impl DueLoad {
+    /// Ends the load. One that left nothing in memory is tried again less often.
+    pub(super) fn finish(self, is_resident: bool) {
+        let doublings = if is_resident {
+            0
+        } else {
+            DOUBLINGS_MAX.min(self.0.doublings.load(Ordering::Relaxed) + 1)
+        };
+        self.0.doublings.store(doublings, Ordering::Relaxed);
+    }
+}
+
+impl Drop for DueLoad {
+    fn drop(&mut self) {
+        self.0.amount.store(0, Ordering::Relaxed);
+        self.0.is_loading.store(false, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_load_is_due_at_the_threshold_which_doubles_while_nothing_fits() {
+        let trigger = Arc::<LoadTrigger>::default();
+        for (threshold, is_resident) in [(10, false), (20, false), (40, true), (10, true)] {
+            assert!(trigger.add(threshold - 1, 10).is_none());
+            let load = trigger.add(1, 10).expect("due");
+            assert!(trigger.add(1_000, 10).is_none());
+            load.finish(is_resident);
+        }
+    }
+}

@@ -1,0 +1,313 @@
+//! Reads of a vector index that spans segments: its directory, its leaves, and the addresses of its rows.
+//!
+//! Owns: their caching. Must not know: which leaves a search needs. Read `VectorIndexReader` first, then `leaves.rs`.
+
+mod addresses;
+mod leaves;
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::{try_join, try_join_all};
+use tokio::sync::Mutex;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::load_trigger::{DueLoad, LoadTrigger};
+use super::reader::missing;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::format::segment::verify_object;
+use crate::format::vector_index::{LeafDirectory, decode_row_map};
+use crate::lsm::{IndexedRows, RowNumbers, State, VectorIndex};
+use crate::runtime::ComputePool;
+use crate::store::cache::{BlockCache, Shortcuts};
+use crate::store::{Bucket, read_verified};
+use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
+
+pub use self::addresses::{Addresses, MemberRows};
+pub use self::leaves::{Leaves, REMOTE_GAP_BYTES, ResidentLeaves};
+
+/// The means to read the files of vector indexes.
+#[derive(Debug, Clone)]
+pub struct IndexStorage {
+    /// The store.
+    pub bucket: Arc<dyn Bucket>,
+    /// The cache.
+    pub cache: Arc<BlockCache>,
+    /// CPU threads.
+    pub compute: Arc<ComputePool>,
+}
+
+/// A segment that an index covers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexedSegment {
+    /// The position among the segments of the state.
+    pub position: usize,
+    /// All rows, covered or not.
+    pub n_rows: u64,
+    /// The covered ones.
+    pub indexed: IndexedRows,
+}
+
+/// Reads one vector index, as the segments of one state refer to it.
+#[derive(Clone)]
+pub struct VectorIndexReader(Arc<Inner>);
+
+struct Inner {
+    storage: IndexStorage,
+    index: Arc<VectorIndex>,
+    metric: DistanceMetric,
+    dims: usize,
+    members: Vec<IndexedSegment>,
+    /// The cache key of the addresses, which change with the members.
+    addresses_key: Arc<str>,
+    shortcuts: Shortcuts,
+    /// Held while the directory and the row maps are read.
+    opening: Mutex<()>,
+    load_trigger: Arc<LoadTrigger>,
+}
+
+/// The cached directory; `None` if no covered row has a vector.
+struct CachedDirectory(Option<Arc<Leaves>>);
+
+/// An index that is ready to be searched.
+#[derive(Debug, Clone)]
+pub struct OpenVectorIndex {
+    /// The reader that opened it.
+    pub reader: VectorIndexReader,
+    /// The leaves; `None` if no covered row has a vector.
+    pub leaves: Option<Arc<Leaves>>,
+    /// The rows of the members.
+    pub addresses: Arc<Addresses>,
+}
+
+impl IndexStorage {
+    /// Creates a reader for each vector index of a state, without IO. Unchanged ones are taken from `previous`.
+    pub fn readers(&self, state: &State, previous: &[VectorIndexReader]) -> Vec<VectorIndexReader> {
+        let reader = |index: &Arc<VectorIndex>| {
+            let AttributeType::Vector { dims, .. } = state.schema.by_id(index.attribute)?.kind
+            else {
+                return None;
+            };
+            let members = members_of(state, index);
+            if let Some(unchanged) = previous.iter().find(|old| old.members() == members) {
+                return Some(unchanged.clone());
+            }
+            let numberings = members
+                .iter()
+                .map(|member| (&member.indexed.numbering, member.n_rows));
+            let digest = xxh3_128(format!("{:?}", Vec::from_iter(numberings)).as_bytes());
+            Some(VectorIndexReader(Arc::new(Inner {
+                storage: self.clone(),
+                index: Arc::clone(index),
+                metric: state.schema.metric?,
+                dims: dims as usize,
+                members,
+                addresses_key: format!("{}#{digest:032x}", index.key()).into(),
+                shortcuts: Shortcuts::default(),
+                opening: Mutex::default(),
+                load_trigger: Arc::default(),
+            })))
+        };
+        state
+            .vector_indexes()
+            .into_iter()
+            .filter_map(reader)
+            .collect()
+    }
+
+    /// Reads the rows that an index covers in a segment of `n_rows` rows.
+    ///
+    /// Errors: `Corrupted` naming the row map; `Unavailable`, with code `object_missing` if it is gone. Cancel safe.
+    pub async fn member_rows(&self, indexed: &IndexedRows, n_rows: u64) -> Result<MemberRows> {
+        let file = match &indexed.numbering {
+            RowNumbers::From(first) => return Ok(MemberRows::From(*first)),
+            RowNumbers::Mapped(file) => file,
+        };
+        let (key, indexed) = (file.path.clone(), indexed.clone());
+        let bytes = self.read_file(file).await?;
+        let decode = move || decode_row_map(&key, &bytes, &indexed, n_rows);
+        self.compute.run(decode).await?.map(MemberRows::Listed)
+    }
+
+    /// Reads a whole file, from the disk cache if it is there, and verifies it against its reference.
+    async fn read_file(&self, file: &ObjectRef) -> Result<Bytes> {
+        let name = self.cache.name_of(file.hash);
+        if let Some(bytes) = self.cache.source(name, 0).await {
+            return Ok(bytes);
+        }
+        let verify = |bytes: Bytes| verify_object(file, &bytes).map(|()| bytes);
+        let read = read_verified(&file.path, || self.bucket.get(&file.path), verify).await?;
+        let bytes = read.found().ok_or_else(|| missing(&file.path))?;
+        self.cache.keep_source(name, 0, &bytes);
+        Ok(bytes)
+    }
+}
+
+fn members_of(state: &State, index: &VectorIndex) -> Vec<IndexedSegment> {
+    let segments = state.segments.iter().enumerate();
+    let members = segments.filter_map(|(position, segment)| {
+        let mut indexes = segment.vector_indexes.iter();
+        let indexed = indexes.find(|indexed| indexed.index.key() == index.key())?;
+        Some(IndexedSegment {
+            position,
+            n_rows: segment.rows,
+            indexed: indexed.clone(),
+        })
+    });
+    members.collect()
+}
+
+impl VectorIndexReader {
+    /// The index's metadata.
+    pub fn index(&self) -> &VectorIndex {
+        &self.0.index
+    }
+
+    /// The covered segments, in the order of the state.
+    pub fn members(&self) -> &[IndexedSegment] {
+        &self.0.members
+    }
+
+    /// Whether it can answer a search with a query vector of `dims` components.
+    pub fn serves(&self, attribute: AttrId, metric: DistanceMetric, dims: usize) -> bool {
+        (self.0.index.attribute, self.0.metric, self.0.dims) == (attribute, metric, dims)
+    }
+
+    /// Whether an error reports one of its files as corrupt or missing.
+    pub fn is_damaged_by(&self, error: &Error) -> bool {
+        let mut files = self
+            .0
+            .members
+            .iter()
+            .flat_map(|member| member.indexed.files());
+        (error.kind() == ErrorKind::Corrupted || error.code() == Code::ObjectMissing)
+            && files.any(|file| error.object() == Some(file.path.as_str()))
+    }
+
+    /// The open index, if that needs no read.
+    pub fn cached(&self) -> Option<OpenVectorIndex> {
+        Some(OpenVectorIndex {
+            leaves: self.cached_directory()?.0.clone(),
+            addresses: self.cached_addresses()?,
+            reader: self.clone(),
+        })
+    }
+
+    /// Opens the index, with one round of reads on a cache miss. Concurrent callers share them.
+    ///
+    /// Errors: `Corrupted` naming the file; `Unavailable`, with code `object_missing` if one is gone. Cancel safe.
+    pub async fn open(&self) -> Result<OpenVectorIndex> {
+        let _guard = self.0.opening.lock().await;
+        let (directory, addresses) = try_join(self.open_directory(), self.open_addresses()).await?;
+        Ok(OpenVectorIndex {
+            reader: self.clone(),
+            leaves: directory.0.clone(),
+            addresses,
+        })
+    }
+
+    /// Records that a search read `n_bytes` of leaves one by one. Returns their load once all of them would have cost no more.
+    pub fn record_leaf_reads(&self, n_bytes: u64) -> Option<DueLoad> {
+        let all_bytes = self.0.index.leaves.iter().map(|file| file.bytes).sum();
+        self.0.load_trigger.add(n_bytes, all_bytes)
+    }
+
+    /// Loads all leaves into contiguous memory, if they fit. Errors: as `open`. Cancel safe.
+    pub async fn load_leaves(&self, load: DueLoad) -> Result<()> {
+        let Some(leaves) = self.open().await?.leaves else {
+            return Ok(());
+        };
+        let IndexStorage { cache, compute, .. } = &self.0.storage;
+        let n_bytes = leaves.directory().leaf_bytes();
+        if n_bytes <= cache.codes_room_bytes() && self.resident_leaves().is_none() {
+            let resident = Arc::new(leaves.read_all(compute).await?);
+            cache.keep_codes(&self.leaves_key(), resident, n_bytes);
+        }
+        load.finish(self.resident_leaves().is_some());
+        Ok(())
+    }
+
+    /// All leaves, if they are resident.
+    pub fn resident_leaves(&self) -> Option<Arc<ResidentLeaves>> {
+        let cache = &self.0.storage.cache;
+        cache.codes((&self.0.shortcuts, 0), || self.leaves_key())
+    }
+
+    fn leaves_key(&self) -> Arc<str> {
+        format!("{}#leaves", self.0.index.key()).into()
+    }
+
+    fn cached_directory(&self) -> Option<Arc<CachedDirectory>> {
+        let cache = &self.0.storage.cache;
+        cache.decoded_by((&self.0.shortcuts, 0), || self.0.index.key().into())
+    }
+
+    fn cached_addresses(&self) -> Option<Arc<Addresses>> {
+        let cache = &self.0.storage.cache;
+        cache.decoded_by((&self.0.shortcuts, 0), || Arc::clone(&self.0.addresses_key))
+    }
+
+    async fn open_directory(&self) -> Result<Arc<CachedDirectory>> {
+        if let Some(cached) = self.cached_directory() {
+            return Ok(cached);
+        }
+        let Inner { storage, index, .. } = &*self.0;
+        let bytes = storage.read_file(&index.directory).await?;
+        let reader = self.clone();
+        let decode = move || {
+            let Inner {
+                index,
+                metric,
+                dims,
+                ..
+            } = &*reader.0;
+            LeafDirectory::decode(index, *metric, *dims, &bytes)
+        };
+        let directory = storage.compute.run(decode).await??;
+        let leaves = directory.map(|directory| {
+            Arc::new(Leaves::new(
+                &storage.cache,
+                storage.bucket.kind(),
+                index,
+                directory,
+            ))
+        });
+        let cached = Arc::new(CachedDirectory(leaves));
+        let key = index.key().into();
+        storage
+            .cache
+            .keep_decoded(&key, Arc::clone(&cached), index.directory.bytes);
+        Ok(cached)
+    }
+
+    async fn open_addresses(&self) -> Result<Arc<Addresses>> {
+        if let Some(cached) = self.cached_addresses() {
+            return Ok(cached);
+        }
+        let (storage, n_numbers) = (&self.0.storage, self.0.index.numbers);
+        let mut reads = Vec::new();
+        for member in self.members() {
+            reads.push(storage.member_rows(&member.indexed, member.n_rows));
+        }
+        let member_rows = try_join_all(reads).await?;
+        // A segment's row count fits in a u32.
+        let row_counts = self.members().iter().map(|member| member.n_rows as u32);
+        let members: Vec<(MemberRows, u32)> = member_rows.into_iter().zip(row_counts).collect();
+        let combine = move || Arc::new(Addresses::new(n_numbers, &members));
+        let addresses = storage.compute.run(combine).await?;
+        let (key, n_bytes) = (&self.0.addresses_key, addresses.memory_bytes());
+        storage
+            .cache
+            .keep_decoded(key, Arc::clone(&addresses), n_bytes);
+        Ok(addresses)
+    }
+}
+
+impl fmt::Debug for VectorIndexReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("VectorIndexReader")
+            .field("index", &self.0.index.key())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,116 @@
+//! Searches of a tail that is large enough for codes.
+
+use std::ops::Range;
+
+use serde_json::json;
+
+use super::json::{ask, everything, schema, upsert_json};
+use super::vectors::distance;
+use super::*;
+use crate::query::reply::{Reply, Row};
+use crate::query::request::QueryRequest;
+use crate::vector::ivf::SearchWork;
+
+const DIMS: u64 = 128;
+const ROWS: u64 = 1_200;
+
+/// Pseudo-random small integers, exact in every element type.
+fn vector(seed: u64) -> Vec<f64> {
+    let component = |dim: u64| {
+        let mixed = (seed * DIMS + dim + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        (mixed >> 58) as f64 - 25.0
+    };
+    (0..DIMS).map(component).collect()
+}
+
+async fn write(engine: &Engine, kind: &str, metric: DistanceMetric, ids: Range<u64>) {
+    let rows = ids.map(|id| json!({"id": id, "year": id, "vector": vector(id)}));
+    let batch = WriteBatch {
+        schema: Some(schema(&[("vector", kind)])),
+        ..upsert_json(&rows.collect(), Some(metric))
+    };
+    engine.write(&name(), batch, None).await.expect("a commit");
+}
+
+fn nearest(seed: u64, exact: bool, filter: Option<Filter>) -> Query {
+    Query {
+        rank_by: RankBy::Vector {
+            attribute: "vector".to_owned(),
+            vector: RawValue::Numbers {
+                values: vector(seed),
+                integers: true,
+            },
+            exact,
+        },
+        limit: 3,
+        filter: filter.or_else(|| exact.then(everything)),
+        ..all()
+    }
+}
+
+async fn work(engine: &Engine, query: Query) -> SearchWork {
+    let request = QueryRequest {
+        explain_rows: true,
+        ..QueryRequest::from(query)
+    };
+    let response = engine.query(&name(), &request).await.expect("a response");
+    Reply::from(response).rows[0].explained[0].profile.work
+}
+
+fn ranking(rows: &[Row]) -> Vec<(DocId, f64)> {
+    let entry = |row: &Row| (row.id.clone(), distance(row));
+    rows.iter().map(entry).collect()
+}
+
+#[tokio::test]
+async fn tail_searched_by_codes_returns_the_exact_ranking() {
+    for (kind, metric) in [
+        ("[128]f32", DistanceMetric::Cosine),
+        ("[128]f16", DistanceMetric::DotProduct),
+        ("[128]i8", DistanceMetric::EuclideanSquared),
+    ] {
+        let engine = engine_on(memory(), 1);
+        write(&engine, kind, metric, 0..ROWS / 2).await;
+        write(&engine, kind, metric, ROWS / 2..ROWS).await;
+        let later_rows = Filter::Compare {
+            attribute: "year".to_owned(),
+            op: CompareOp::Gt,
+            value: RawValue::Int(400),
+        };
+        for seed in 0..10 {
+            // The row that equals the query, and would be the nearest.
+            let deleted = engine.write(&name(), delete(&[seed as i64]), None).await;
+            deleted.expect("a commit");
+            let filter = (seed % 2 == 1).then(|| later_rows.clone());
+            let by_codes = ask(&engine, nearest(seed, false, filter.clone())).await;
+            let exact = ask(&engine, nearest(seed, true, filter)).await;
+            assert_eq!(ranking(&by_codes), ranking(&exact), "{kind}, query {seed}");
+        }
+        let work = work(&engine, nearest(ROWS, false, None)).await;
+        assert_eq!(work.codes, ROWS - 10, "{kind}");
+        assert!(work.vectors < ROWS * 2 / 3, "{kind}: {work:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_large_tail_searched_repeatedly_gets_codes_and_writes_keep_them() {
+    let (engine, metric) = (engine_on(memory(), 1), DistanceMetric::Cosine);
+    let n_codes = async |seed: u64, exact: bool| {
+        let query = nearest(seed, exact, None);
+        work(&engine, query).await.codes
+    };
+    write(&engine, "[128]f32", metric, 0..ROWS / 2).await;
+    for seed in 0..6 {
+        assert_eq!(n_codes(seed, false).await, 0, "a small tail");
+    }
+    write(&engine, "[128]f32", metric, ROWS / 2..ROWS).await;
+    for seed in 0..3 {
+        assert_eq!(n_codes(seed, false).await, 0, "search {seed}");
+    }
+    for id in ROWS..ROWS + 5 {
+        write(&engine, "[128]f32", metric, id..id + 1).await;
+        assert_eq!(n_codes(id, false).await, ROWS, "after row {id}");
+    }
+    assert_eq!(n_codes(0, true).await, 0, "an exact search");
+}

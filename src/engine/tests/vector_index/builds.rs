@@ -1,0 +1,150 @@
+//! Builds of the index: when they run, what compactions leave of them, and what a failed one leaves behind.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn vector_index_is_built_once_in_the_background_from_format_level_6_on() {
+    for (format_level, n_files) in [(5, 0), (6, 2)] {
+        let bucket = memory();
+        let options = EngineOptions {
+            format_level,
+            ..automatic()
+        };
+        let engine = server(&bucket, 1, options);
+        load(&engine, 900).await;
+        sleep_ms(SETTLED_MS).await;
+        assert_eq!(stored_files(&bucket).await.len(), n_files, "{format_level}");
+        // A request finds nothing more to build.
+        build(&engine).await;
+        let files = stored_files(&bucket).await;
+        assert_eq!(files.len(), n_files, "{format_level}");
+        assert_eq!(named_files(&*state(&engine).await), files);
+        assert_matches_exact(&engine, &format!("level {format_level}")).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_servers_on_one_bucket_build_one_vector_index() {
+    let bucket = memory();
+    load(&server(&bucket, 1, manual()), 900).await;
+    let servers = [2, 3].map(|seed| server(&bucket, seed, automatic()));
+    for engine in &servers {
+        let request = nearest(&vector(0, 1), false, &everything());
+        assert_eq!(ask(engine, request).await.len(), K);
+    }
+    assert!(stored_files(&bucket).await.is_empty());
+    sleep_ms(SETTLED_MS).await;
+    assert_eq!(stored_files(&bucket).await.len(), 2, "directory and leaves");
+    for engine in &servers {
+        let state = state(engine).await;
+        sole_index_key(&state);
+        assert!(state.claims.is_empty(), "{:?}", state.claims);
+        assert_matches_exact(engine, "built by either").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vector_index_survives_compactions_until_enough_new_rows_replace_it() {
+    let bucket = memory();
+    let engine = indexed(&bucket, ROWS).await;
+    let first_state = state(&engine).await;
+    let first_key = sole_index_key(&first_state);
+    let attribute = first_state.vector_indexes()[0].attribute;
+    assert!(row_map_keys(&first_state).is_empty());
+    let old_ids: Vec<u64> = (1..ROWS).step_by(120).collect();
+
+    let deleted_ids: Vec<i64> = (0..ROWS as i64).step_by(24).collect();
+    write(&engine, delete(&deleted_ids)).await;
+    merge(&engine).await;
+    let merged_state = state(&engine).await;
+    assert_eq!(sole_index_key(&merged_state), first_key);
+    assert_eq!(row_map_keys(&merged_state).len(), 1);
+    assert_matches_exact(&engine, "merged").await;
+    assert_finds_each(&engine, &old_ids, "merged").await;
+
+    // Too few rows for an index, which the merge puts between the indexed ones.
+    let mixed_ids: Vec<u64> = (0..60).map(|n| n * 24).collect();
+    add_segment(&engine, mixed_ids.iter().copied()).await;
+    merge(&engine).await;
+    let mixed_state = state(&engine).await;
+    assert_eq!(index_keys(&mixed_state), [first_key.as_str()]);
+    assert_eq!(mixed_state.segments.len(), 1);
+    assert_eq!(mixed_state.segments[0].rows_without_index(attribute), 60);
+    let ids = [old_ids, mixed_ids].concat();
+    assert_matches_exact(&engine, "mixed").await;
+    assert_finds_each(&engine, &ids, "mixed").await;
+
+    // Together with those, enough for an index, but less than a tenth of the first.
+    add_segment(&engine, ROWS..ROWS + 90).await;
+    build(&engine).await;
+    let tiered_state = state(&engine).await;
+    let indexes = tiered_state.vector_indexes();
+    assert_eq!(indexes.len(), 2);
+    assert_eq!(indexes[0].key(), first_key);
+    assert_eq!(indexes[1].live_rows, 150);
+    let ids = [ids, vec![ROWS, ROWS + 89]].concat();
+    let cold_engine = server(&bucket, 2, manual());
+    assert_matches_exact(&cold_engine, "two indexes").await;
+    assert_finds_each(&cold_engine, &ids, "two indexes").await;
+
+    add_segment(&engine, ROWS + 90..ROWS + 390).await;
+    build(&engine).await;
+    let rebuilt_state = state(&engine).await;
+    assert!(!index_keys(&tiered_state).contains(&sole_index_key(&rebuilt_state)));
+    assert_no_garbage(&engine, &bucket, "rebuilt").await;
+    assert_matches_exact(&cold_engine, "rebuilt").await;
+    assert_finds_each(&cold_engine, &ids, "rebuilt").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn little_build_memory_gives_several_indexes_or_several_files_of_leaves() {
+    let options = || {
+        let mut options = manual();
+        // Enough for an index of 438 rows, but a segment is never split.
+        options.vector_index.build_bytes = 48 << 10;
+        options
+    };
+    for is_merged in [false, true] {
+        let bucket = memory();
+        let engine = server(&bucket, 1, options());
+        load(&engine, ROWS).await;
+        let report = engine.compact(&name(), !is_merged).await;
+        report.expect("a build");
+        let state = state(&engine).await;
+        let indexes = state.vector_indexes();
+        assert_eq!(indexes.len(), if is_merged { 1 } else { 3 });
+        assert!(!is_merged || indexes[0].leaves.len() > 1, "{indexes:?}");
+        let cold_engine = server(&bucket, 2, options());
+        assert_matches_exact(&cold_engine, &format!("merged: {is_merged}")).await;
+        assert_eq!(cold_engine.shared.quarantine.objects(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn fault_at_each_create_of_a_vector_index_build_leaves_right_answers_and_no_garbage() {
+    let origin = memory();
+    let writer = server(&origin, 1, manual());
+    load(&writer, 450).await;
+    writer.finish().await;
+    let mut n_abandoned_files = 0;
+    // Creates: the claim, the leaves, the directory, the commit.
+    for nth in 1..=4 {
+        for fault in [CreateFault::Refuse, CreateFault::LoseAnswer] {
+            let case = format!("create {nth} {fault:?}");
+            let bucket = copied(&origin).await;
+            let faulty_bucket: Arc<dyn Bucket> =
+                Arc::new(FaultLayer::scripted(Arc::clone(&bucket), [(nth, fault)]));
+            let engine = server(&faulty_bucket, 2, manual());
+            let outcome = engine.compact(&name(), true).await;
+            let n_named_files = named_files(&*state(&engine).await).len();
+            assert!(outcome.is_err() || n_named_files == 2, "{case}");
+            n_abandoned_files += stored_files(&bucket).await.len() - n_named_files;
+            assert_matches_exact(&engine, &case).await;
+            build(&engine).await;
+            sole_index_key(&*state(&engine).await);
+            assert_no_garbage(&engine, &bucket, &case).await;
+            assert_finds_each(&server(&bucket, 3, manual()), &[0, 1, 449], &case).await;
+        }
+    }
+    assert!(n_abandoned_files > 0, "no build failed after an upload");
+}

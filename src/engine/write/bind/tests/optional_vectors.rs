@@ -1,0 +1,68 @@
+//! Vector attributes that are added after the first write.
+
+use super::{FORMAT_LEVEL, bind, bind_schema, json, spec, with_metric, write};
+use crate::error::ErrorKind;
+use crate::types::{DistanceMetric, NamespaceSchema, Timestamp};
+use crate::write::bind::bind as bind_at_level;
+use crate::write::group::check_level;
+
+fn schema_with_vector() -> NamespaceSchema {
+    let first = with_metric(write(json(r#"[{"id":1,"vector":[1]}]"#), &[]));
+    let bound = bind(&NamespaceSchema::default(), &first);
+    bound.expect("binds").schema
+}
+
+fn schema_without_vector() -> NamespaceSchema {
+    let first = write(json(r#"[{"id":1}]"#), &[]);
+    let bound = bind(&NamespaceSchema::default(), &first);
+    bound.expect("binds").schema
+}
+
+#[test]
+fn rows_may_lack_an_added_vector_but_not_one_of_the_first_write() {
+    let first = schema_with_vector();
+    let schema = bind_schema(&first, &spec(&[("w", "[2]f32")]), None).expect("binds");
+    assert_eq!((first.level(), schema.level()), (1, 6));
+    let rows = r#"[{"id":1,"vector":[1]},{"id":2,"vector":[1],"w":null}]"#;
+    let bound = bind(&schema, &write(json(rows), &[])).expect("binds");
+    assert!(!bound.schema_changed);
+    let error = bind(&schema, &write(json(r#"[{"id":1,"w":[1,2]}]"#), &[])).expect_err("no vector");
+    assert!(error.message().contains("attribute `vector`"), "{error}");
+}
+
+#[test]
+fn first_added_vector_needs_a_metric_and_sets_it() {
+    let (first, added) = (schema_without_vector(), spec(&[("w", "[2]f32")]));
+    let error = bind_schema(&first, &added, None).expect_err("no metric");
+    assert!(error.message().contains("is required"), "{error}");
+    let metric = Some(DistanceMetric::DotProduct);
+    let schema = bind_schema(&first, &added, metric).expect("binds");
+    assert_eq!((schema.metric, schema.level()), (metric, 6));
+}
+
+#[test]
+fn older_format_level_gets_no_optional_vector() {
+    let rows = json(r#"[{"id":2,"vector":[1],"w":[1,2]}]"#);
+    let request = with_metric(write(rows, &[("w", "[2]f32")]));
+    let bind_at =
+        |schema: NamespaceSchema, level: u16| bind_at_level(&schema, &request, Timestamp(0), level);
+    let bound = bind_at(schema_without_vector(), 5).expect("the first vectors");
+    assert_eq!(bound.schema.level(), 1);
+
+    let bound = bind_at(schema_with_vector(), FORMAT_LEVEL).expect("binds");
+    for error in [
+        bind_at(schema_with_vector(), 5).expect_err("a further vector"),
+        check_level(&bound.schema, 5).expect_err("a newer schema"),
+    ] {
+        let expected = "optional vectors need `wal.format_level` 6, found 5";
+        assert!(error.message().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn missing_vectors_count_towards_the_size_of_a_write() {
+    let rows = (0..13_000).map(|id| serde_json::json!({"id": id}));
+    let request = with_metric(write(rows.collect(), &[("w", "[10752]f32")]));
+    let error = bind(&schema_without_vector(), &request).expect_err("over 512 MiB as columns");
+    assert_eq!(error.kind(), ErrorKind::TooLarge, "{error}");
+}

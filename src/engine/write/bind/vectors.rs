@@ -1,0 +1,59 @@
+//! The rule for the vector attributes that a request adds.
+
+use crate::error::{Error, Result};
+use crate::types::NamespaceSchema;
+
+/// The treatment of new vector attributes in one request.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum NewVectors {
+    /// The first write of a namespace: they are required, and must all come at once.
+    FirstWrite,
+    /// A later write at this format level, which has no optional vectors: as in a first write.
+    OlderFormat(u16),
+    /// A later write: documents may lack them.
+    Optional,
+}
+
+impl NewVectors {
+    /// Chooses the rule from the schema before the request.
+    pub(super) fn new(current: &NamespaceSchema, format_level: u16) -> Self {
+        if current.id_kind.is_none() && current.attributes.is_empty() {
+            Self::FirstWrite
+        } else if format_level < NamespaceSchema::OPTIONAL_VECTORS_LEVEL {
+            Self::OlderFormat(format_level)
+        } else {
+            Self::Optional
+        }
+    }
+
+    /// Applies the rule to the vectors that `new_schema` has and `previous` lacks. Errors: `InvalidRequest`.
+    pub(super) fn admit(
+        self,
+        previous: &NamespaceSchema,
+        new_schema: &mut NamespaceSchema,
+    ) -> Result<()> {
+        for (name, attribute) in &mut new_schema.attributes {
+            let was_vector = || previous.get(name).is_some_and(|old| old.kind.is_vector());
+            if !attribute.kind.is_vector() || was_vector() {
+                continue;
+            }
+            match self {
+                Self::Optional => attribute.optional = true,
+                _ if previous.vectors().is_empty() => {}
+                Self::FirstWrite => {
+                    return Err(Error::invalid(format!(
+                        "vector attribute `{name}` cannot be added in the middle of a first write: declare it in `schema`"
+                    )));
+                }
+                Self::OlderFormat(format_level) => {
+                    return Err(Error::invalid(format!(
+                        "vector attribute `{name}` cannot be added: optional vectors need `wal.format_level` {}, found \
+                         {format_level}: raise it once all servers on this store are upgraded",
+                        NamespaceSchema::OPTIONAL_VECTORS_LEVEL
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! A kill at each step of the build of a vector index.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use elacsym::runtime::failpoint::VARIABLE;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::died;
+use crate::client::{Client, Values};
+use crate::kills::nothing_else_is_left;
+use crate::left::count;
+use crate::server::{Process, sleep};
+
+const NAMESPACE: &str = "vectors";
+const ROWS: u64 = 200;
+const LIMIT: usize = 5;
+/// Only a request builds, so that a failpoint's hits are those of one build.
+const SETTINGS: [&str; 3] = [
+    "compaction.enabled=false",
+    "vector_index.min_rows=64",
+    "flush.claim_patience_ms=50",
+];
+/// With one segment, this merges nothing and builds the index.
+const BUILD: &str = "compact?if_needed=true";
+/// The claim, the leaves, the directory and the commit.
+const STEPS: [(&str, u32); 4] = [("k1", 1), ("k2", 1), ("k2", 2), ("k3", 1)];
+/// Timeout, in `TICK`s, for the claim of the dead server to expire.
+const TICKS: u32 = 1_200;
+const TICK: Duration = Duration::from_millis(50);
+
+#[test]
+fn failpoint_at_each_step_of_a_vector_index_build_loses_no_row_and_leaves_no_garbage() {
+    thread::scope(|scope| {
+        for (point, hit) in STEPS {
+            scope.spawn(move || {
+                for action in ["die-before", "die-after"] {
+                    kill_and_recover(&format!("{point}={action}@{hit}"));
+                }
+            });
+        }
+    });
+}
+
+fn kill_and_recover(order: &str) {
+    let directory = TempDir::new().expect("a directory");
+    let mut armed =
+        Process::start_with(directory.path(), &[(VARIABLE, order)], &SETTINGS).serving();
+    let client = Client::new(&armed.url, NAMESPACE);
+    let mut values: Values = (0..ROWS).map(|id| (id, id % 7)).collect();
+    client.upsert(&Vec::from_iter(values.clone()));
+    assert_eq!(client.try_flush().expect("an answer").status, 200);
+    // The tail replaces and deletes the two nearest rows, which the index will still hold.
+    client.upsert(&[(0, 900)]);
+    client.write(&json!({"deletes": [1]}));
+    values.insert(0, 900);
+    values.remove(&1);
+    let answer = client.operate(BUILD);
+    assert!(answer.is_err(), "{order}: {answer:?}");
+    died(&mut armed.process);
+
+    let mut restarted = Process::start_with(directory.path(), &[], &SETTINGS).serving();
+    let client = Client::new(&restarted.url, NAMESPACE);
+    check_search(&client, &values, order);
+    assert_eq!(
+        searches_index(&client),
+        order == "k3=die-after@1",
+        "{order}"
+    );
+    let is_built = (0..TICKS).any(|_| {
+        let answer = client.operate(BUILD).expect("an answer");
+        assert!(matches!(answer.status, 200 | 503), "{order}: {answer:?}");
+        sleep(TICK);
+        searches_index(&client)
+    });
+    assert!(is_built, "{order}: no index is built after the restart");
+    check_search(&client, &values, order);
+    restarted.kill();
+    nothing_else_is_left(directory.path(), 1);
+    assert_eq!(count(&directory.path().join("data"), ".vix"), 2, "{order}");
+}
+
+fn search() -> Value {
+    json!({"rank_by": ["vector", "ANN", [0.0, 0.0, 0.5, -1.0]], "limit": LIMIT})
+}
+
+fn searches_index(client: &Client) -> bool {
+    client.explain(&search()).contains("leaves are probed")
+}
+
+/// Requires distinct live rows with their current distances, in order. An approximate search may miss a near one.
+fn check_search(client: &Client, values: &Values, order: &str) {
+    let body = client.query(&search()).expect("an answer").body;
+    let rows = body["rows"].as_array();
+    let (mut ids, mut distances) = (BTreeSet::new(), Vec::new());
+    for row in rows.unwrap_or_else(|| panic!("{order}: {body}")) {
+        let id = row["id"].as_u64().expect("an id");
+        let value = values.get(&id);
+        let value = value.unwrap_or_else(|| panic!("{order}: {id} was deleted"));
+        let distance = row["$dist"].as_f64().expect("a distance");
+        let error = distance - (id * id + value * value) as f64;
+        assert!(error.abs() < 0.01, "{order}: {body}");
+        assert!(ids.insert(id), "{order}: {body}");
+        distances.push(distance);
+    }
+    assert!(
+        ids.len() == LIMIT && distances.is_sorted(),
+        "{order}: {body}"
+    );
+}

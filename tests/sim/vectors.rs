@@ -1,0 +1,378 @@
+//! Vector searches beside a node that builds or moves a vector index and is killed, and beside writes, branches, restores and
+//! garbage collection.
+//!
+//! Only the keeper changes documents, one call at a time, so the expected contents are exact.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use elacsym_engine::engine::{Engine, EngineOptions};
+use elacsym_engine::error::{ErrorKind, Result};
+use elacsym_engine::query::reply::{Dist, Reply};
+use elacsym_engine::query::request::{Query, QueryRequest, RankBy};
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::StoreKind;
+use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
+use elacsym_engine::types::filter::{CompareOp, Filter};
+use elacsym_engine::types::{DistanceMetric, DocId, NamespaceName};
+use harness::node::{Node, NodeOptions};
+use harness::seeds::{Outcome, in_virtual_time};
+use harness::store::{Store, StoreDefect};
+use harness::trap::Trap;
+use harness::world::World;
+
+use crate::branches::{Verdict, must, options};
+
+/// The events of a returned row, and of one that an exact search could have returned.
+pub(crate) const ROW: &str = "row returned";
+pub(crate) const NEAREST_ROW: &str = "row among the nearest";
+/// Events that must occur in a default run.
+pub(crate) const EVENTS: [&str; 5] = [
+    "vector index searched",
+    "vector index file collected",
+    "kill",
+    "branch",
+    "restore",
+];
+
+const ROUNDS: u64 = 8;
+const IDS: u64 = 48;
+/// Time for all delayed requests to arrive, and for background builds to end, milliseconds.
+const SETTLE_MS: u64 = 120_000;
+const SNAPSHOT: &str = "first";
+const INDEX_FILE: &str = "create .vix";
+const SLOT: &str = "create /wal/";
+/// The writes of a victim, up to the fatal one.
+const TRAPS: [&[&str]; 5] = [
+    &[SLOT],
+    &[INDEX_FILE],
+    &[INDEX_FILE, INDEX_FILE],
+    &[INDEX_FILE, SLOT],
+    &[INDEX_FILE, "create /manifest/"],
+];
+
+/// The version of each document, which determines its vector.
+type Documents = BTreeMap<u64, i64>;
+
+struct Simulation {
+    world: Arc<World>,
+    store: Arc<Store>,
+    options: NodeOptions,
+    /// The node that is never killed.
+    keeper: Arc<Node>,
+    expected: BTreeMap<NamespaceName, Documents>,
+    snapshots: BTreeMap<NamespaceName, Documents>,
+}
+
+/// A search, and the distance of each row that it may return.
+struct Search {
+    query: Query,
+    limit: usize,
+    distances: BTreeMap<u64, f64>,
+}
+
+fn start_node(
+    world: &Arc<World>,
+    store: &Arc<Store>,
+    options: NodeOptions,
+    label: String,
+) -> Arc<Node> {
+    let adjust = |options: &mut EngineOptions| {
+        options.vector_index.min_rows = 4;
+        options.vector_index.quiet_ms = 50;
+    };
+    Node::start_with(world, store, options, None, label, adjust)
+}
+
+/// Small integers, so that distances are exact.
+fn vector_of(version: i64) -> [f64; 3] {
+    [11, 13, 17].map(|modulus| (version % modulus) as f64)
+}
+
+fn raw_vector(version: i64) -> RawValue {
+    RawValue::Numbers {
+        values: vector_of(version).to_vec(),
+        integers: false,
+    }
+}
+
+/// `None` for a call that was refused without effect, as it may be beside faults or the claim of a dead node.
+fn unless_unavailable<T>(what: &str, result: Result<T>) -> Verdict<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::Unavailable => Ok(None),
+        result => must(what, result).map(Some),
+    }
+}
+
+/// Runs one seed in virtual time.
+pub(crate) fn simulate(seed: u64, keep_trace: bool) -> Outcome {
+    in_virtual_time(async move {
+        let world = Arc::new(World::new(seed, keep_trace));
+        let kind = world.choose(|random| random.pick(&[StoreKind::Http, StoreKind::Local]));
+        let store = Arc::new(Store::new(kind, StoreDefect::None));
+        let mut options = options(&world);
+        options.compaction.enabled = seed % 2 == 1;
+        let mut simulation = Simulation {
+            keeper: start_node(&world, &store, options, "keeper".to_owned()),
+            world: Arc::clone(&world),
+            store,
+            options,
+            expected: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
+        };
+        if let Err(violation) = Box::pin(simulation.run()).await {
+            world.alarm(violation);
+        }
+        Outcome {
+            violations: world.alarms(),
+            trace_hash: world.trace_hash(),
+            trace: world.take_lines(),
+            counts: world.counts(),
+            virtual_ms: world.now_ms(),
+        }
+    })
+}
+
+impl Simulation {
+    async fn run(&mut self) -> Verdict {
+        let main = NamespaceName::parse("main").expect("a name");
+        self.write(&main, IDS).await?;
+        for round in 0..ROUNDS {
+            let names = Vec::from_iter(self.expected.keys().cloned());
+            let name = self.world.choose(|random| random.pick(&names));
+            Box::pin(self.compact_and_kill(&name, round)).await?;
+            Box::pin(self.branch_or_restore(&name, round)).await?;
+            self.collect(&name).await;
+            Box::pin(self.audit(round)).await?;
+        }
+        Ok(())
+    }
+
+    fn below(&self, bound: u64) -> u64 {
+        self.world.choose(|random| random.below(bound))
+    }
+
+    /// Upserts `n_rows` consecutive ids, deletes the next few, and usually flushes.
+    async fn write(&mut self, name: &NamespaceName, n_rows: u64) -> Verdict {
+        let (first, n_deletes) = (self.below(IDS), self.below(4).min(IDS - n_rows));
+        let mut batch = WriteBatch {
+            distance_metric: Some(DistanceMetric::EuclideanSquared),
+            ..WriteBatch::default()
+        };
+        let documents = self.expected.entry(name.clone()).or_default();
+        for position in 0..n_rows + n_deletes {
+            let id = (first + position) % IDS;
+            if position >= n_rows {
+                documents.remove(&id);
+                batch.deletes.push(RawValue::Uint(id));
+                continue;
+            }
+            let version = self.world.choose(|random| random.below(1_000)) as i64;
+            documents.insert(id, version);
+            batch.upserts.push(Document {
+                id: RawValue::Uint(id),
+                attributes: vec![
+                    ("vector".into(), raw_vector(version)),
+                    ("version".into(), RawValue::Int(version)),
+                ],
+            });
+        }
+        must("write", self.keeper.engine.write(name, batch, None).await)?;
+        if self.below(4) > 0 {
+            unless_unavailable("flush", self.keeper.engine.flush(name).await)?;
+        }
+        Ok(())
+    }
+
+    /// Lets a new node compact and build until it dies, while the keeper searches and collects.
+    async fn compact_and_kill(&mut self, name: &NamespaceName, round: u64) -> Verdict {
+        self.write(name, 1 + self.below(8)).await?;
+        let victim = start_node(
+            &self.world,
+            &self.store,
+            self.options,
+            format!("victim{round}"),
+        );
+        let trap = self.world.choose(|random| {
+            random.strikes(500).then(|| Trap {
+                node: victim.label.clone(),
+                writes: random.pick(&TRAPS).iter().copied().collect(),
+                is_sent: random.strikes(500),
+            })
+        });
+        let has_trap = trap.is_some();
+        *self.world.trap.lock() = trap;
+        let (is_stormy, if_needed) = (self.below(2) == 0, self.below(3) == 0);
+        self.world.set_stormy(is_stormy);
+        let compaction = async {
+            tokio::select! {
+                biased;
+                () = victim.gate.dead() => {}
+                _ = Box::pin(victim.engine.compact(name, if_needed)) => {}
+            }
+        };
+        let beside = async {
+            sleep_ms(self.below(300)).await;
+            // In a storm, the outcome of a write could stay unknown.
+            if !is_stormy {
+                self.write(name, 2).await?;
+            }
+            self.collect(name).await;
+            let search = self.draw_search(name);
+            let reply = self
+                .keeper
+                .engine
+                .query_one(name, search.query.clone())
+                .await;
+            unless_unavailable("search", reply)?.map_or(Ok(()), |reply| self.check(&search, &reply))
+        };
+        let ((), verdict) = futures::join!(compaction, Box::pin(beside));
+        self.world.set_stormy(false);
+        sleep_ms(SETTLE_MS).await;
+        if self.world.trap.lock().take().is_none() && has_trap {
+            self.world.count("kill");
+        }
+        victim.crash(&self.world);
+        sleep_ms(SETTLE_MS).await;
+        verdict
+    }
+
+    async fn branch_or_restore(&mut self, name: &NamespaceName, round: u64) -> Verdict {
+        let (engine, documents) = (self.keeper.engine.clone(), self.expected[name].clone());
+        match (self.below(4), self.snapshots.get(name).cloned()) {
+            (0, _) if self.expected.len() == 1 => {
+                let branch = NamespaceName::parse(&format!("branch{round}")).expect("a name");
+                if unless_unavailable("branch", engine.branch(&branch, name).await)?.is_some() {
+                    self.world.count("branch");
+                    self.expected.insert(branch, documents);
+                }
+            }
+            (1, None) => {
+                let outcome = engine.create_snapshot(name, SNAPSHOT).await;
+                if unless_unavailable("snapshot", outcome)?.is_some() {
+                    self.snapshots.insert(name.clone(), documents);
+                }
+            }
+            (1 | 2, Some(snapshot)) => {
+                let outcome = engine.restore_snapshot(name, SNAPSHOT, None).await;
+                if unless_unavailable("restore", outcome)?.is_some() {
+                    self.world.count("restore");
+                    self.expected.insert(name.clone(), snapshot);
+                }
+            }
+            // Also revokes the expired claims of dead nodes.
+            _ => {
+                unless_unavailable("compact", engine.compact(name, true).await)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn collect(&self, name: &NamespaceName) {
+        let n_files = self.store.n_keys(".vix");
+        // A pass that fails deletes less.
+        let _ = self.keeper.engine.collect(name, false).await;
+        if self.store.n_keys(".vix") < n_files {
+            self.world.count("vector index file collected");
+        }
+    }
+
+    /// Searches every namespace through the keeper and through a cold node.
+    async fn audit(&self, round: u64) -> Verdict {
+        let mut options = self.options;
+        options.compaction.enabled = false;
+        let cold = start_node(&self.world, &self.store, options, format!("cold{round}"));
+        for name in self.expected.keys() {
+            self.search(&self.keeper.engine, name).await?;
+            self.search(&cold.engine, name).await?;
+        }
+        // A search does without an index that has lost a file, so only the repair shows the loss.
+        sleep_ms(SETTLE_MS).await;
+        for node in [&self.keeper, &cold] {
+            if node.metrics.index_build.repairs_total.get() > 0 {
+                return Err(format!("{} had to repair an index", node.label));
+            }
+        }
+        cold.crash(&self.world);
+        Ok(())
+    }
+
+    async fn search(&self, engine: &Engine, name: &NamespaceName) -> Verdict {
+        let search = self.draw_search(name);
+        let reply = must("search", engine.query_one(name, search.query.clone()).await)?;
+        self.check(&search, &reply)?;
+        if search.query.filter.is_none() {
+            let request = QueryRequest {
+                explain: true,
+                ..search.query.into()
+            };
+            let plans = must("explain", engine.query(name, &request).await)?.found;
+            if format!("{plans:?}").contains("leaves are probed") {
+                self.world.count("vector index searched");
+            }
+        }
+        Ok(())
+    }
+
+    fn draw_search(&self, name: &NamespaceName) -> Search {
+        let (target, limit) = (self.below(1_000) as i64, 1 + self.below(5) as usize);
+        let min_version = self.world.choose(|random| random.pick(&[0, 0, 400, 950]));
+        let rank_by = RankBy::Vector {
+            attribute: "vector".to_owned(),
+            vector: raw_vector(target),
+            exact: false,
+        };
+        let filter = (min_version > 0).then(|| Filter::Compare {
+            attribute: "version".to_owned(),
+            op: CompareOp::Gte,
+            value: RawValue::Int(min_version),
+        });
+        let mut distances = BTreeMap::new();
+        for (id, version) in &self.expected[name] {
+            if *version >= min_version {
+                let components = vector_of(*version).into_iter().zip(vector_of(target));
+                distances.insert(*id, components.map(|(a, b)| (a - b) * (a - b)).sum::<f64>());
+            }
+        }
+        Search {
+            query: Query {
+                filter,
+                ..Query::new(rank_by, limit)
+            },
+            limit,
+            distances,
+        }
+    }
+
+    /// A near row may be missed, but the rows must be as many as possible, distinct, current and in order.
+    fn check(&self, search: &Search, reply: &Reply) -> Verdict {
+        let violation = || {
+            format!(
+                "{:?} among {:?}: {:?}",
+                search.query, search.distances, reply.rows
+            )
+        };
+        let mut nearest = Vec::from_iter(search.distances.values().copied());
+        nearest.sort_by(f64::total_cmp);
+        nearest.truncate(search.limit);
+        if reply.rows.len() != nearest.len() {
+            return Err(violation());
+        }
+        let (mut ids, mut last_distance) = (BTreeSet::new(), 0.0);
+        for row in &reply.rows {
+            let (DocId::Uint(id), Some(Dist::Distance(reported))) = (&row.id, &row.dist) else {
+                return Err(violation());
+            };
+            let distance = *search.distances.get(id).ok_or_else(violation)?;
+            if (reported - distance).abs() > 0.01 || distance < last_distance || !ids.insert(*id) {
+                return Err(violation());
+            }
+            last_distance = distance;
+            self.world.count(ROW);
+            if nearest.last().is_some_and(|farthest| distance <= *farthest) {
+                self.world.count(NEAREST_ROW);
+            }
+        }
+        Ok(())
+    }
+}
