@@ -30,14 +30,14 @@ const RECALL_MIN: f64 = 0.975;
 /// The most that any cold query may take.
 const PLAIN_MAX: Cost = Cost {
     round_trips: 5,
-    requests: 250,
+    requests: 110,
     bytes: 12 << 20,
 };
 /// The same with a filter that matches a tenth of the rows, and with attributes.
 const FILTERED_MAX: Cost = Cost {
     round_trips: 6,
-    requests: 300,
-    bytes: 16 << 20,
+    requests: 110,
+    bytes: 9 << 20,
 };
 
 #[derive(Debug, Default)]
