@@ -249,7 +249,7 @@ impl Finder {
             .list(path::DIRTY, start_after.as_deref(), Some(max_keys))
             .await?;
         if listing.len() >= max_keys {
-            self.cursor = listing.last().map(|last| last.key.clone());
+            self.cursor = listing.last().map(|last_hint| last_hint.key.clone());
         }
         let keys: BTreeSet<&str> = listing.iter().map(|listing| listing.key.as_str()).collect();
         let (start_after, end) = (start_after.as_deref(), self.cursor.as_deref());

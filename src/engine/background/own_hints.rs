@@ -12,7 +12,7 @@ type Notes = BTreeMap<NamespaceId, DirtyNote>;
 #[derive(Debug, Default)]
 pub(super) struct OwnHints {
     /// Not in the bucket yet.
-    pending: Notes,
+    pending_notes: Notes,
     /// Published hints by number, with their keys. A hint without notes can be deleted.
     published: BTreeMap<u64, (String, Notes)>,
     /// Hints created by this process.
@@ -32,25 +32,25 @@ pub(super) struct Draft {
 impl OwnHints {
     /// Adds a note. The namespace may already be in a hint for an earlier flush.
     pub(super) fn add_note(&mut self, id: NamespaceId, note: DirtyNote) {
-        if self.pending.len() < limits::DIRTY_NOTES_MAX {
-            self.pending.insert(id, note);
+        if self.pending_notes.len() < limits::DIRTY_NOTES_MAX {
+            self.pending_notes.insert(id, note);
         }
     }
 
     /// Whether a namespace has been noted.
     pub(super) fn contains(&self, id: NamespaceId) -> bool {
         let mut published = self.published.values();
-        self.pending.contains_key(&id) || published.any(|(_, notes)| notes.contains_key(&id))
+        self.pending_notes.contains_key(&id) || published.any(|(_, notes)| notes.contains_key(&id))
     }
 
     /// Whether any note is unpublished.
     pub(super) fn has_pending(&self) -> bool {
-        !self.pending.is_empty()
+        !self.pending_notes.is_empty()
     }
 
     /// Whether there is nothing to do until a commit adds unflushed rows.
     pub(super) fn is_empty(&self) -> bool {
-        self.pending.is_empty() && self.published.is_empty()
+        self.pending_notes.is_empty() && self.published.is_empty()
     }
 
     /// Removes notes that a flush made obsolete. Rows still unflushed get a new note, since the old hint overstates their age.
@@ -60,7 +60,7 @@ impl OwnHints {
             let tail = tails.get(id);
             tail.is_some_and(|tail| tail.flushed > note.flushed)
         };
-        self.pending.retain(|id, note| !is_obsolete(id, note));
+        self.pending_notes.retain(|id, note| !is_obsolete(id, note));
         for (_, notes) in self.published.values_mut() {
             let obsolete_ids: Vec<NamespaceId> = notes
                 .iter()
@@ -71,7 +71,7 @@ impl OwnHints {
                 notes.remove(&id);
                 let Some(tail) = tails.get(&id) else { continue };
                 if let Some(since_ms) = tail.waits_since_ms {
-                    self.pending.entry(id).or_insert_with(|| DirtyNote {
+                    self.pending_notes.entry(id).or_insert_with(|| DirtyNote {
                         name: tail.name.clone(),
                         since_ms: i64::try_from(since_ms).unwrap_or(i64::MAX),
                         flushed: tail.flushed,
@@ -83,12 +83,12 @@ impl OwnHints {
 
     /// Drafts the next hint if any note is pending. Includes the newest hint's notes if they fit, so that it replaces that hint.
     pub(super) fn draft(&self, now_ms: u64) -> Option<Draft> {
-        if self.pending.is_empty() {
+        if self.pending_notes.is_empty() {
             return None;
         }
         let max_namespaces = limits::DIRTY_NAMESPACES_MAX;
-        let pending = self.pending.iter().take(max_namespaces);
-        let mut notes: Notes = pending.map(|(id, note)| (*id, note.clone())).collect();
+        let pending_notes = self.pending_notes.iter().take(max_namespaces);
+        let mut notes: Notes = pending_notes.map(|(id, note)| (*id, note.clone())).collect();
         if let Some((_, (_, newest))) = self.published.last_key_value()
             && newest.len() + notes.len() <= max_namespaces
         {
@@ -119,7 +119,7 @@ impl OwnHints {
     /// Records that a hint was stored, and removes its namespaces from older hints.
     pub(super) fn record_stored(&mut self, draft: Draft, key: String) {
         for id in draft.notes.keys() {
-            self.pending.remove(id);
+            self.pending_notes.remove(id);
             for (_, notes) in self.published.values_mut() {
                 notes.remove(id);
             }

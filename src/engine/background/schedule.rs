@@ -44,7 +44,7 @@ struct HintedNamespace {
     namespace: NamespaceId,
     name: NamespaceName,
     due_ms: u64,
-    is_done: bool,
+    needs_no_flush: bool,
 }
 
 /// The backoff state of a namespace whose flush failed.
@@ -79,12 +79,12 @@ impl Schedule {
     /// Forgets hints that are missing from a listing of `(after, end]`. `None` means unbounded.
     pub(super) fn forget_unlisted(
         &mut self,
-        after: Option<&str>,
+        start_after: Option<&str>,
         end: Option<&str>,
         listed_keys: &BTreeSet<&str>,
     ) {
         self.hints
-            .retain(|key, _| !is_within(key, after, end) || listed_keys.contains(key.as_str()));
+            .retain(|key, _| !is_within(key, start_after, end) || listed_keys.contains(key.as_str()));
         self.recount();
     }
 
@@ -125,7 +125,7 @@ impl Schedule {
                 namespace: dirty.namespace,
                 name: dirty.name,
                 due_ms,
-                is_done: false,
+                needs_no_flush: false,
             }
         });
         let namespaces = namespaces.collect();
@@ -168,7 +168,7 @@ impl Schedule {
             age_ms, slack_ms, ..
         } = self.delays;
         let mut due_times: BTreeMap<NamespaceId, (u64, &NamespaceName)> = BTreeMap::new();
-        let hinted_tails = self.hinted_namespaces().filter(|tail| !tail.is_done);
+        let hinted_tails = self.hinted_namespaces().filter(|tail| !tail.needs_no_flush);
         let hinted_tails = hinted_tails.map(|tail| (tail.namespace, tail.due_ms, &tail.name));
         let local_tails = tails.iter().filter_map(|(id, tail)| {
             let after_ms = [age_ms, slack_ms, spread_ms];
@@ -256,7 +256,7 @@ impl Schedule {
                 let namespaces = namespaces
                     .iter_mut()
                     .filter(|hinted| hinted.namespace == id);
-                namespaces.for_each(|hinted| hinted.is_done = true);
+                namespaces.for_each(|hinted| hinted.needs_no_flush = true);
             }
         }
     }
@@ -275,7 +275,7 @@ impl Schedule {
     /// Returns a bounded number of hints that can be deleted.
     pub(super) fn deletable_hints(&self) -> Vec<String> {
         let is_finished = |state: &HintState| match state {
-            HintState::Read { namespaces, .. } => namespaces.iter().all(|hinted| hinted.is_done),
+            HintState::Read { namespaces, .. } => namespaces.iter().all(|hinted| hinted.needs_no_flush),
             HintState::Damaged { reads } => *reads >= FAILED_DECODES_MAX,
             HintState::Unknown => false,
         };
@@ -303,6 +303,6 @@ impl Schedule {
 }
 
 /// Whether a key is in `(after, end]`. `None` means unbounded.
-pub(super) fn is_within(key: &str, after: Option<&str>, end: Option<&str>) -> bool {
-    after.is_none_or(|after| key > after) && end.is_none_or(|end| key <= end)
+pub(super) fn is_within(key: &str, start_after: Option<&str>, end: Option<&str>) -> bool {
+    start_after.is_none_or(|start_after| key > start_after) && end.is_none_or(|end| key <= end)
 }

@@ -64,7 +64,7 @@ impl Sweep {
             let page = engine.list("", after.as_ref(), NAMES_PER_PAGE).await?;
             self.names = page.names.into();
             self.cursor = match page.next_after {
-                Some(last) => SweepCursor::After(Some(last)),
+                Some(last_name) => SweepCursor::After(Some(last_name)),
                 None => SweepCursor::Listed,
             };
         }

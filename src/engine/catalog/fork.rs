@@ -169,7 +169,7 @@ async fn pin(
         return Ok(true);
     }
     pins::create(&*source.shared.bucket, source.id(), branch, objects).await?;
-    let is_held = |state: &State| match state.life {
+    let is_pin_held = |state: &State| match state.life {
         Lifecycle::Live => Ok(snapshot
             .is_some_and(|snapshot| state.has_snapshot_of(snapshot.manifest))
             || state.covers(checkpoint)),
@@ -177,11 +177,11 @@ async fn pin(
     };
     let level = u32::from(checkpoint::LEVEL);
     if source.view().state.level >= level {
-        return is_held(&source.current_view().await?.state);
+        return is_pin_held(&source.current_view().await?.state);
     }
     // Older versions ignore pins, so they must stop collecting the source. The commit also proves its state current.
     let level_commit = maintain::commit_with(source, |state, _| {
-        Ok(is_held(state)?.then_some(Entry::SetLevel { level }))
+        Ok(is_pin_held(state)?.then_some(Entry::SetLevel { level }))
     });
     Ok(level_commit.await?.is_some())
 }

@@ -38,17 +38,17 @@ impl Catalog {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "name record of a dropped namespace was not written");
         }
-        let is_limited = self
+        let has_storage_quota = self
             .shared
             .quotas
             .for_name(name)
             .max_storage_bytes
             .is_some();
-        if is_limited && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await {
+        if has_storage_quota && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
         }
-        if purge || is_limited {
+        if purge || has_storage_quota {
             self.reap_soon();
         }
         Ok(())
@@ -80,9 +80,9 @@ impl Catalog {
         name: &NamespaceName,
         id: NamespaceId,
         next_record: u64,
-        since: Option<Timestamp>,
+        marker_time: Option<Timestamp>,
     ) -> Result<()> {
-        self.shared.mark_dropped(id, since).await?;
+        self.shared.mark_dropped(id, marker_time).await?;
         let drop_record = NameRecord::Dropped { namespace: id };
         name::put_record(&*self.shared.bucket, name, next_record, drop_record).await?;
         Ok(())
@@ -170,8 +170,8 @@ async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
 /// Drops an unnamed log if it is unchanged since `expected`. Returns whether it did.
 pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, expected: &State) -> Result<bool> {
     let drop_commit = maintain::commit_with(namespace, |state, batch| {
-        let is_same = state.seq == expected.seq && state.life == Lifecycle::Live;
-        Ok(is_same.then_some(Entry::Drop { batch }))
+        let is_state_unchanged = state.seq == expected.seq && state.life == Lifecycle::Live;
+        Ok(is_state_unchanged.then_some(Entry::Drop { batch }))
     });
     Ok(drop_commit.await?.is_some())
 }

@@ -46,8 +46,8 @@ pub(crate) enum NameBinding {
 ///
 /// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
 pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<NameBinding> {
-    let (newest, hint) = find_newest_record(bucket, name).await?;
-    read_binding(bucket, name, newest, hint.map(|hint| hint.namespace)).await
+    let (newest_record, hint) = find_newest_record(bucket, name).await?;
+    read_binding(bucket, name, newest_record, hint.map(|hint| hint.namespace)).await
 }
 
 /// Finds the number of a name's newest record, and its hint if that can be read. Errors: as `resolve`.
@@ -87,17 +87,17 @@ pub(crate) async fn find_newest_record(
     Ok((record_number, hint))
 }
 
-/// Resolves a name from its newest record. `hinted` is the incarnation in its hint. Errors: as `resolve`.
+/// Resolves a name from its newest record. `hinted_id` is the incarnation in its hint. Errors: as `resolve`.
 pub(crate) async fn read_binding(
     bucket: &dyn Bucket,
     name: &NamespaceName,
-    newest: u64,
-    hinted: Option<NamespaceId>,
+    newest_record: u64,
+    hinted_id: Option<NamespaceId>,
 ) -> Result<NameBinding> {
-    if newest.is_multiple_of(2) {
-        return Ok(NameBinding::Nothing { next: newest + 1 });
+    if newest_record.is_multiple_of(2) {
+        return Ok(NameBinding::Nothing { next: newest_record + 1 });
     }
-    let key = path::name_record(name, newest);
+    let key = path::name_record(name, newest_record);
     let read_result = read_verified(
         &key,
         || bucket.get(&key),
@@ -109,13 +109,13 @@ pub(crate) async fn read_binding(
     })?;
     match name_record {
         NameRecord::Created { namespace: id } | NameRecord::Restored { namespace: id } => {
-            if hinted.is_some_and(|hinted| hinted != id) {
+            if hinted_id.is_some_and(|hinted_id| hinted_id != id) {
                 // Either the hint is from an earlier incarnation, or the record belongs to another name.
                 check_birth_name(bucket, id, name, &key).await?;
             }
             Ok(NameBinding::Live {
                 id,
-                record: newest,
+                record: newest_record,
                 is_restore: matches!(name_record, NameRecord::Restored { .. }),
             })
         }
@@ -246,8 +246,8 @@ pub(crate) async fn list(
                 }
                 current_name = Some((name, 0));
             }
-            if let (NameKey::Record(k), Some((_, newest))) = (key, current_name.as_mut()) {
-                *newest = k;
+            if let (NameKey::Record(k), Some((_, newest_record))) = (key, current_name.as_mut()) {
+                *newest_record = k;
             }
         }
         if listing.len() < KEYS_PER_REQUEST {
@@ -261,10 +261,10 @@ pub(crate) async fn list(
 impl NamespacePage {
     /// Adds a fully listed name if it is live. Returns `true` if the page is full and more names follow.
     fn push_if_live(&mut self, name: Option<(NamespaceName, u64)>, limit: usize) -> bool {
-        let Some((name, newest)) = name else {
+        let Some((name, newest_record)) = name else {
             return false;
         };
-        if newest % 2 == 0 {
+        if newest_record % 2 == 0 {
             return false;
         }
         if self.names.len() >= limit {

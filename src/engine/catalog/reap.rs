@@ -129,8 +129,8 @@ impl Catalog {
                 }
             }
             match listing.last() {
-                Some(last) if listing.len() == MARKERS_PER_REQUEST => {
-                    start_after = Some(last.key.clone())
+                Some(last_marker) if listing.len() == MARKERS_PER_REQUEST => {
+                    start_after = Some(last_marker.key.clone())
                 }
                 _ => return Ok(report),
             }
@@ -165,7 +165,7 @@ impl Catalog {
                 return Ok(outcome);
             }
             // Any commit since the name was resolved, especially an undelete, defers the reap.
-            let reap = |newest: &State, _| Ok((newest.seq == state.seq).then_some(Entry::Reap));
+            let reap = |newest_state: &State, _| Ok((newest_state.seq == state.seq).then_some(Entry::Reap));
             if maintain::commit_with(&namespace, reap).await?.is_none() {
                 return Ok(ReapOutcome::Held);
             }
@@ -264,8 +264,8 @@ impl Catalog {
             return Ok(Some(ReapOutcome::Held));
         }
         let binding = name::resolve(&*self.shared.bucket, name).await?;
-        let is_named = matches!(binding, NameBinding::Live { id, .. } if id == namespace.id());
-        Ok(match (state.life, is_named) {
+        let is_bound_to_name = matches!(binding, NameBinding::Live { id, .. } if id == namespace.id());
+        Ok(match (state.life, is_bound_to_name) {
             (Lifecycle::Live, true) => Some(ReapOutcome::Alive(Arc::clone(namespace))),
             // No name will ever resolve to it, so drop it.
             (Lifecycle::Live, false) => {
@@ -336,8 +336,8 @@ pub(super) async fn list_markers(shared: &NodeState) -> Result<Vec<(Timestamp, N
             .map(|object| path::parse_dropped(&object.key));
         markers.extend(parsed_markers.filter_map(Result::ok));
         match listing.last() {
-            Some(last) if listing.len() == MARKERS_PER_REQUEST => {
-                start_after = Some(last.key.clone())
+            Some(last_marker) if listing.len() == MARKERS_PER_REQUEST => {
+                start_after = Some(last_marker.key.clone())
             }
             _ => return Ok(markers),
         }

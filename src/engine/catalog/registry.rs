@@ -153,10 +153,10 @@ impl Catalog {
     /// Closes a handle whose incarnation was dropped.
     pub(crate) fn forget(&self, namespace: &Arc<Namespace>) {
         let mut open = self.open.write();
-        let is_same = open
+        let is_same_handle = open
             .get(&namespace.name)
             .is_some_and(|registered| Arc::ptr_eq(registered, namespace));
-        if is_same {
+        if is_same_handle {
             open.remove(&namespace.name);
             self.shared.metrics.namespace.open_namespaces.dec();
         }

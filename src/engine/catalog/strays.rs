@@ -32,10 +32,10 @@ impl Catalog {
             // The birth record, the final manifest, and one more object if there is any.
             let listing = bucket.list(path::NAMESPACES, start_after.as_deref(), Some(3));
             let mut listing = listing.await?;
-            let Some(first) = listing.first() else {
+            let Some(first_object) = listing.first() else {
                 return Ok(n_strays);
             };
-            let id = path::namespace_of(&first.key);
+            let id = path::namespace_of(&first_object.key);
             start_after = Some(path::end_of(id));
             listing.retain(|object| path::namespace_of(&object.key) == id);
             if !marked_ids.contains(&id) && self.is_stray(id, &listing, dry_run).await? {
@@ -62,8 +62,8 @@ impl Catalog {
             let Some(name) = birth_name(&self.shared, branch).await? else {
                 continue;
             };
-            let is_named = matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id, .. } if id == branch);
-            if is_named {
+            let is_bound_to_name = matches!(name::resolve(bucket, &name).await?, NameBinding::Live { id, .. } if id == branch);
+            if is_bound_to_name {
                 continue;
             }
             let now = self.shared.store_time_or_own().await?;

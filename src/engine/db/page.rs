@@ -100,8 +100,8 @@ pub struct Group {
 impl Group {
     /// Returns the value of a `group_by` attribute, which is `Value::Null` for the documents without it.
     pub fn key(&self, attribute: &str) -> Option<&Value> {
-        let part = self.key.iter().find(|(name, _)| &**name == attribute);
-        part.map(|(_, value)| value)
+        let key_entry = self.key.iter().find(|(name, _)| &**name == attribute);
+        key_entry.map(|(_, value)| value)
     }
 
     /// Returns an aggregate of any type.

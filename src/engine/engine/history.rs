@@ -197,7 +197,7 @@ impl Engine {
         )
     }
 
-    /// Lists the last `limit` writes of a document. Reads the log from `since`, or all of it.
+    /// Lists the last `limit` writes of a document. Reads the log from `since_point`, or all of it.
     ///
     /// Errors: `NotFound`, `InvalidRequest`, `Gone`, `Unavailable`. Cancel safe.
     #[boxed]
@@ -205,12 +205,12 @@ impl Engine {
         &self,
         name: &NamespaceName,
         id: &RawValue,
-        since: Option<&Point>,
+        since_point: Option<&Point>,
         limit: usize,
     ) -> Result<Versions> {
         let _permit = self.shared.admission.acquire(name).await?;
         let namespace = self.open_live(name).await?;
-        let run = || history::versions(&namespace, id, since, limit);
+        let run = || history::versions(&namespace, id, since_point, limit);
         self.shared
             .inspect_damage(self.shared.with_memory_indexes(run).await)
     }

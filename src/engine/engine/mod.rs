@@ -131,15 +131,15 @@ impl Engine {
         self.catalog.retry(name, attempt).await
     }
 
-    /// Lists live namespaces in order, `limit` of them after `after`. Errors: `Unavailable`. Cancel safe.
+    /// Lists live namespaces in order, `limit` of them after `start_after`. Errors: `Unavailable`. Cancel safe.
     #[boxed]
     pub async fn list(
         &self,
         prefix: &str,
-        after: Option<&NamespaceName>,
+        start_after: Option<&NamespaceName>,
         limit: usize,
     ) -> Result<NamespacePage> {
-        let page = name::list(&*self.shared.bucket, prefix, after, limit).await;
+        let page = name::list(&*self.shared.bucket, prefix, start_after, limit).await;
         self.shared.inspect_damage(page)
     }
 

@@ -98,13 +98,13 @@ impl Operations {
         let mut operations = self.0.lock();
         if operations.len() >= TRACKED_OPERATIONS_MAX {
             let mut ended = operations.iter();
-            let Some(oldest) = ended.position(|operation| operation.has_ended().is_some()) else {
+            let Some(oldest_ended_index) = ended.position(|operation| operation.has_ended().is_some()) else {
                 return Err(Error::unavailable(format!(
                     "{TRACKED_OPERATIONS_MAX} operations are already running on this node"
                 ))
                 .with_retry_after_ms(5_000));
             };
-            operations.remove(oldest);
+            operations.remove(oldest_ended_index);
         }
         let (sender, receiver) = oneshot::channel();
         let ended = receiver.map(move |result| {

@@ -21,9 +21,9 @@ impl Progress {
     /// namespace.
     pub const POLL_MS: u64 = 250;
 
-    /// Returns whether documents may have expired since the `last` progress, which changes results without a commit.
-    pub fn has_new_expiry(self, last: Option<Self>) -> bool {
-        self.n_expired > 0 && last != Some(self)
+    /// Returns whether documents may have expired since `last_progress`, which changes results without a commit.
+    pub fn has_new_expiry(self, last_progress: Option<Self>) -> bool {
+        self.n_expired > 0 && last_progress != Some(self)
     }
 }
 

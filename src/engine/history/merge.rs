@@ -110,7 +110,7 @@ async fn check(
         let bases = Bases::from_state(source, branch, &newest_view.state)?;
         let dry_run_result = async {
             let mut pass = Pass::new(source, branch, request, bases.clone(), &newest_view).await?;
-            let is_same = |view: &mut Arc<View>| {
+            let matches_newest_view = |view: &mut Arc<View>| {
                 newest_view.first_unflushed().is_none()
                     && view.state.segments == newest_view.state.segments
                     && view.schema == newest_view.schema
@@ -118,7 +118,7 @@ async fn check(
             let unfinished_head = bases
                 .heads
                 .last()
-                .filter(|_| pass.states.pop_if(is_same).is_some());
+                .filter(|_| pass.states.pop_if(matches_newest_view).is_some());
             if unfinished_head.is_none() {
                 bases.check_head_limit(branch)?;
             }
@@ -179,14 +179,14 @@ async fn commit(
 }
 
 fn refuse_conflicts(request: &Merge, count: u64, ids: &[DocId]) -> Result<()> {
-    let Some(first) = ids
+    let Some(first_id) = ids
         .first()
         .filter(|_| request.on_conflict == OnConflict::Refuse)
     else {
         return Ok(());
     };
     let message = format!(
-        "both sides changed {count} of the documents, first `{first}`: set `on_conflict` to `theirs` or `ours`"
+        "both sides changed {count} of the documents, first `{first_id}`: set `on_conflict` to `theirs` or `ours`"
     );
     let id_texts: Vec<String> = ids
         .iter()
@@ -228,9 +228,9 @@ impl<'a> Pass<'a> {
         let mut changes = Changes::new(self.branch, &self.states).await?;
         let schema = Arc::clone(&self.states[self.states.len() - 1].schema);
         let (mut pending, mut bytes) = (Vec::new(), 0);
-        while let Some(next) = changes.next().await? {
+        while let Some(change_batch) = changes.next().await? {
             check_running(&self.source.shared)?;
-            for change in next {
+            for change in change_batch {
                 let largest_bytes = change.versions.iter().flatten().map(fields_bytes).max();
                 bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0))
                     * (self.states.len() - 1);

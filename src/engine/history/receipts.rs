@@ -47,16 +47,16 @@ pub(super) async fn void_receipts(
     void_commit.await.map(drop)
 }
 
-/// The positions up to `last` of the write entries that `author` and `range` select.
+/// The positions up to `last_seq` of the write entries that `author` and `range` select.
 async fn selected_writes(
     namespace: &Namespace,
     author: Option<&Arc<str>>,
     range: &RangeInclusive<WalSeq>,
-    last: WalSeq,
+    last_seq: WalSeq,
 ) -> Result<BTreeSet<WalSeq>> {
-    let (wal, view, first) = (&namespace.wal, namespace.view(), *range.start());
-    let not_retained_error = || not_retained(&namespace.name, first, view.seq);
-    let preceding_slot = wal.last_slot(&view.state, |header| header.seq < first);
+    let (wal, view, first_seq) = (&namespace.wal, namespace.view(), *range.start());
+    let not_retained_error = || not_retained(&namespace.name, first_seq, view.seq);
+    let preceding_slot = wal.last_slot(&view.state, |header| header.seq < first_seq);
     let preceding_slot = preceding_slot.await?.ok_or_else(not_retained_error)?;
     let (mut slots, mut seq) = (
         SlotReader::after(wal.clone(), preceding_slot),
@@ -64,8 +64,8 @@ async fn selected_writes(
     );
     // The receipt of a bulk load follows its segment, possibly after the end of the range.
     let (mut selected, mut awaits_receipt) = (BTreeSet::new(), false);
-    while seq < last && (seq < *range.end() || awaits_receipt) {
-        let slot = slots.next(last).await?.ok_or_else(not_retained_error)?;
+    while seq < last_seq && (seq < *range.end() || awaits_receipt) {
+        let slot = slots.next(last_seq).await?.ok_or_else(not_retained_error)?;
         seq = slot.header.seq;
         match &slot.entry {
             Entry::Flush { claim, .. } => {

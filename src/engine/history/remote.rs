@@ -107,9 +107,9 @@ pub(crate) async fn open_bucket(
 
 /// Whether `url` is `allowed` or lies below it, by plain names only.
 fn allows(allowed: &str, url: &str) -> bool {
-    let is_plain = |part: &str| {
-        part != ".."
-            && part
+    let is_plain = |path_segment: &str| {
+        path_segment != ".."
+            && path_segment
                 .chars()
                 .all(|c| c.is_alphanumeric() || "-_.".contains(c))
     };
@@ -117,8 +117,8 @@ fn allows(allowed: &str, url: &str) -> bool {
         .trim_end_matches('/')
         .strip_prefix(allowed.trim_end_matches('/'));
     allowed == "*"
-        || suffix.is_some_and(|rest| {
-            (rest.is_empty() || rest.starts_with('/')) && rest.split('/').all(is_plain)
+        || suffix.is_some_and(|subpath| {
+            (subpath.is_empty() || subpath.starts_with('/')) && subpath.split('/').all(is_plain)
         })
 }
 

@@ -93,10 +93,10 @@ impl Replay {
         })
     }
 
-    /// Returns the next step up to `until`. At the end, proves that the slots were part of the log.
-    pub(super) async fn next(&mut self, until: WalSeq) -> Result<Option<(SlotHeader, Step)>> {
-        while self.seq < until {
-            let Some(slot) = self.slots.next(until).await? else {
+    /// Returns the next step up to `until_seq`. At the end, proves that the slots were part of the log.
+    pub(super) async fn next(&mut self, until_seq: WalSeq) -> Result<Option<(SlotHeader, Step)>> {
+        while self.seq < until_seq {
+            let Some(slot) = self.slots.next(until_seq).await? else {
                 self.check_floor().await?;
                 let log = path::wal_prefix(self.namespace.id());
                 return Err(Error::corrupted(format!(
@@ -231,14 +231,14 @@ impl Step {
         Ok(edits)
     }
 
-    /// Whether one of its versions, written at `time`, is the purge of `before`: nobody's delete of a hidden document.
-    pub(super) fn purges(&self, edit: &Edit, before: Option<&Fields>, time: Timestamp) -> bool {
+    /// Whether one of its versions, written at `time`, is the purge of `old_fields`: nobody's delete of a hidden document.
+    pub(super) fn purges(&self, edit: &Edit, old_fields: Option<&Fields>, time: Timestamp) -> bool {
         // A sole author without a key stands for requests. Purges of earlier releases may share an entry with keys.
         let is_unsigned = |write: &Write| write.undo.is_none() && write.authors.len() != 1;
         matches!(self, Self::Write(write) if is_unsigned(write))
             && edit.key.is_none()
             && edit.fields.is_none()
-            && before.is_some_and(|before| is_hidden(before, time))
+            && old_fields.is_some_and(|old_fields| is_hidden(old_fields, time))
     }
 
     /// The writes that it takes back, if it is an undo.
@@ -249,23 +249,23 @@ impl Step {
         }
     }
 
-    /// Whether one of its versions only stores `before` under a new type.
-    pub(super) fn only_converts(&self, edit: &Edit, before: Option<&Fields>) -> bool {
-        matches!(self, Self::Write(write) if write.converts_types) && edit.fields.as_ref() == before
+    /// Whether one of its versions only stores `old_fields` under a new type.
+    pub(super) fn only_converts(&self, edit: &Edit, old_fields: Option<&Fields>) -> bool {
+        matches!(self, Self::Write(write) if write.converts_types) && edit.fields.as_ref() == old_fields
     }
 }
 
-/// The positions to try as the start of a replay, earliest first: `since`, or else as far back as the log may reach.
+/// The positions to try as the start of a replay, earliest first: `since_point`, or else as far back as the log may reach.
 ///
-/// Errors: `InvalidRequest` if a restore follows `since`; those of resolving it.
+/// Errors: `InvalidRequest` if a restore follows `since_point`; those of resolving it.
 pub(super) async fn starts(
     namespace: &Arc<Namespace>,
-    since: Option<&Point>,
+    since_point: Option<&Point>,
     newest_view: &View,
 ) -> Result<Vec<Point>> {
     let first_seq = newest_view.state.reset_seq().max(WalSeq(1));
-    if let Some(since) = since {
-        let mut as_of = namespace.position_of(since, newest_view).await?;
+    if let Some(since_point) = since_point {
+        let mut as_of = namespace.position_of(since_point, newest_view).await?;
         if as_of.seq == WalSeq(0) {
             as_of.seq = WalSeq(1);
         }

@@ -267,13 +267,13 @@ impl Transfer {
     pub(super) async fn run(
         &mut self,
         shared: &NodeState,
-        from: &Capture,
-        to: &dyn Bucket,
+        source_capture: &Capture,
+        target_bucket: &dyn Bucket,
         verify_copy: bool,
     ) -> Result<()> {
         let mut keys = std::mem::take(&mut self.planned_copies);
         let planned_keys = keys.clone();
-        let files: Vec<ObjectRef> = from
+        let files: Vec<ObjectRef> = source_capture
             .checkpoint
             .objects()
             .filter(|file| keys.remove(&content_id(file)).is_some())
@@ -282,9 +282,9 @@ impl Transfer {
         let (mut copied_files, planned_keys) = (Vec::new(), &planned_keys);
         let copy = |file| {
             copy_file(
-                from,
+                source_capture,
                 file,
-                to,
+                target_bucket,
                 &planned_keys[&content_id(file)],
                 verify_copy,
             )
@@ -311,17 +311,17 @@ impl Transfer {
 }
 
 async fn copy_file(
-    from: &Capture,
+    source_capture: &Capture,
     file: &ObjectRef,
-    to: &dyn Bucket,
+    target_bucket: &dyn Bucket,
     key: &str,
     verify_copy: bool,
 ) -> Result<()> {
-    let bytes = match from.in_memory.get(&file.path) {
+    let bytes = match source_capture.in_memory.get(&file.path) {
         Some(bytes) => bytes.clone(),
-        None => read_file(&*from.bucket, file).await?,
+        None => read_file(&*source_capture.bucket, file).await?,
     };
-    if let Ownership::Other(_) = create_once(to, key, bytes).await? {
+    if let Ownership::Other(_) = create_once(target_bucket, key, bytes).await? {
         return Err(Error::corrupted(format!(
             "object `{key}` already exists: expected this copy to be its only writer"
         )));
@@ -331,7 +331,7 @@ async fn copy_file(
             path: key.to_owned(),
             ..file.clone()
         };
-        read_file(to, &copy).await.map_err(|error| {
+        read_file(target_bucket, &copy).await.map_err(|error| {
             if is_missing(&error) {
                 lost_file_error(key)
             } else {

@@ -27,7 +27,7 @@ pub(super) struct UndoScope {
     /// The documents of the selected writes, each with the size of its largest version among them.
     pub(super) documents: BTreeMap<DocId, u64>,
     /// The first of the selected writes.
-    pub(super) first: Option<WalSeq>,
+    pub(super) first_seq: Option<WalSeq>,
     /// The API key of each bulk load that has one.
     pub(super) load_keys: BTreeMap<WalSeq, Arc<str>>,
     /// The `since` of each earlier undo.
@@ -47,18 +47,18 @@ impl UndoScope {
         let newest_view = namespace.live_view().await?;
         let mut scope =
             Self::read(namespace, selection, Arc::clone(start), newest_view.seq).await?;
-        while let Some(since) = scope.undo_starts.range(earliest_seq..).next().copied()
-            && since < scope.start.seq
+        while let Some(undo_start_seq) = scope.undo_starts.range(earliest_seq..).next().copied()
+            && undo_start_seq < scope.start.seq
             && !scope.documents.is_empty()
         {
             let earlier_start = async {
-                let point = Point::from(since);
+                let point = Point::from(undo_start_seq);
                 let start = namespace.view_of(&point, Arc::clone(&newest_view)).await?;
                 Self::read(namespace, selection, start, newest_view.seq).await
             };
             match earlier_start.await {
                 Ok(earlier_start) => scope = earlier_start,
-                Err(error) if is_too_early(&error) => earliest_seq = since.next(),
+                Err(error) if is_too_early(&error) => earliest_seq = undo_start_seq.next(),
                 Err(error) => return Err(error),
             }
         }
@@ -76,7 +76,7 @@ impl UndoScope {
             start,
             end,
             documents: BTreeMap::new(),
-            first: None,
+            first_seq: None,
             load_keys: BTreeMap::new(),
             undo_starts: BTreeSet::new(),
             conversions: Vec::new(),
@@ -136,7 +136,7 @@ impl UndoScope {
     }
 
     fn add_document(&mut self, seq: WalSeq, id: DocId, bytes: u64) -> Result<()> {
-        self.first = Some(self.first.map_or(seq, |first| first.min(seq)));
+        self.first_seq = Some(self.first_seq.map_or(seq, |first_seq| first_seq.min(seq)));
         let largest_bytes = self.documents.entry(id).or_default();
         *largest_bytes = bytes.max(*largest_bytes);
         if self.documents.len() <= DOCUMENTS_MAX {

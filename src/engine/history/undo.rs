@@ -138,7 +138,7 @@ async fn undo_after(
             report.commits = Commits::default();
         }
         let scope = UndoScope::discover(namespace, &selection, start, earliest_seq).await?;
-        let Some(first) = scope.first else {
+        let Some(first_seq) = scope.first_seq else {
             return Ok(());
         };
         if !request.dry_run {
@@ -150,7 +150,7 @@ async fn undo_after(
             request,
             // Later undos read the log from this `since`, so it is as late as possible.
             selection: Arc::new(Selection {
-                since: WalSeq(first.0 - 1),
+                since: WalSeq(first_seq.0 - 1),
                 ..selection.clone()
             }),
             scope: &scope,

@@ -126,11 +126,11 @@ async fn read_with_conversions(
             Step::Write(..) => {}
         }
         for edit in step.versions(namespace, ids, &reader).await? {
-            if step.purges(&edit, history.newest(), header.written_at) {
+            if step.purges(&edit, history.newest_fields(), header.written_at) {
                 continue;
             }
             // An undo also writes the documents whose values it leaves.
-            if step.undo().is_some() && edit.fields.as_ref() == history.newest() {
+            if step.undo().is_some() && edit.fields.as_ref() == history.newest_fields() {
                 continue;
             }
             history.push(
@@ -148,7 +148,7 @@ async fn read_with_conversions(
 }
 
 impl Versions {
-    fn newest(&self) -> Option<&Fields> {
+    fn newest_fields(&self) -> Option<&Fields> {
         let last_version = self.versions.back().map(|version| &version.fields);
         last_version.unwrap_or(&self.before).as_ref()
     }
@@ -164,9 +164,9 @@ impl Versions {
         };
         while (self.versions.len() > limit
             || (self.versions.len() > 1 && bytes(&self.versions) > BYTES_MAX))
-            && let Some(oldest) = self.versions.pop_front()
+            && let Some(oldest_version) = self.versions.pop_front()
         {
-            (self.since, self.before) = (oldest.seq, oldest.fields);
+            (self.since, self.before) = (oldest_version.seq, oldest_version.fields);
         }
     }
 }

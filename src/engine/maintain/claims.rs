@@ -43,14 +43,14 @@ pub(crate) enum ClaimOutcome {
 pub(crate) async fn acquire_claim(
     namespace: &Arc<Namespace>,
     kind: ClaimKind,
-    is_done: impl Fn(&Log) -> bool,
+    is_work_done: impl Fn(&Log) -> bool,
 ) -> Result<ClaimOutcome> {
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
-        let is_finished = is_done(log);
+        let has_no_work = is_work_done(log);
         let (flushed_seq, expired) = (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
-        if is_finished {
+        if has_no_work {
             return Ok(ClaimOutcome::Nothing(flushed_seq));
         }
         match expired {

@@ -223,8 +223,8 @@ async fn list_unreferenced(
             let bucket = &namespace.shared.bucket;
             let listing = bucket.list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST));
             let listing = listing.await?;
-            start_after = listing.last().map(|last| last.key.clone());
-            let is_last = listing.len() < KEYS_PER_REQUEST;
+            start_after = listing.last().map(|last_object| last_object.key.clone());
+            let is_last_page = listing.len() < KEYS_PER_REQUEST;
             for object in listing {
                 match references.reachability(namespace.id(), state, &object.key) {
                     Reachability::Orphan => {
@@ -240,7 +240,7 @@ async fn list_unreferenced(
                     }
                 }
             }
-            if is_last {
+            if is_last_page {
                 break;
             }
         }

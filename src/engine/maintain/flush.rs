@@ -167,7 +167,7 @@ async fn flush_in_background(namespace: &Arc<Namespace>) {
 
 /// Flushes and logs any failure. Returns `false` if this node is already flushing.
 pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<bool> {
-    let Ok(_running) = namespace.flusher.running.try_lock() else {
+    let Ok(_running) = namespace.flusher.run_lock.try_lock() else {
         return Ok(false);
     };
     let flush_result = flush_once(namespace).await;
@@ -190,7 +190,7 @@ pub(crate) async fn flush_and_hold(
     namespace: &Arc<Namespace>,
 ) -> Result<(FlushOutcome, MutexGuard<'_, ()>)> {
     namespace.current_view().await?;
-    let flush_guard = namespace.flusher.running.lock().await;
+    let flush_guard = namespace.flusher.run_lock.lock().await;
     Ok((flush_once(namespace).await?, flush_guard))
 }
 
@@ -284,8 +284,8 @@ async fn flush_claimed(
         // Segments with deleted rows were merged meanwhile. Only the deletions need rebasing.
         let newest_view = namespace.view();
         let is_claim_active = newest_view.state.claims.contains_key(&claim);
-        let is_first = newest_view.state.flushed_seq == view.state.flushed_seq;
-        if !is_claim_active || !is_first || newest_view.state.segments == base_view.state.segments {
+        let is_first_to_flush = newest_view.state.flushed_seq == view.state.flushed_seq;
+        if !is_claim_active || !is_first_to_flush || newest_view.state.segments == base_view.state.segments {
             break;
         }
         changed_segments = namespace.changed_segments(&newest_view, view.seq).await?;

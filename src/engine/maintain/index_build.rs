@@ -46,11 +46,11 @@ impl BuildTarget {
     /// Whether the build is still needed in `state`.
     fn is_needed(&self, state: &State) -> bool {
         let id = self.segment.id;
-        let Some(current) = state.segment(id) else {
+        let Some(current_segment) = state.segment(id) else {
             return false;
         };
-        let is_same = current.index.path == self.segment.index.path;
-        (self.is_suspect && is_same) || indexing::lacking(state).any(|segment| segment.id == id)
+        let is_same_index_file = current_segment.index.path == self.segment.index.path;
+        (self.is_suspect && is_same_index_file) || indexing::lacking(state).any(|segment| segment.id == id)
     }
 }
 
@@ -93,9 +93,9 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
         },
         () = shutdown.triggered() => return false,
     };
-    let is_dropped = matches!(&build_result, Err(error) if error.code() == Code::NamespaceNotFound);
+    let is_namespace_dropped = matches!(&build_result, Err(error) if error.code() == Code::NamespaceNotFound);
     if let Err(error) = &build_result
-        && !is_dropped
+        && !is_namespace_dropped
     {
         let now = namespace.shared.clock.monotonic_ms();
         namespace.builder.job.backoff.record_failure(now);
@@ -104,9 +104,9 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "index build failed");
     }
     // The same task handles retries and newly needed indexes.
-    let is_finished =
-        is_dropped || shutdown.is_triggered() || !needs_index(namespace, &namespace.view());
-    namespace.builder.job.end_step(!is_finished)
+    let is_job_finished =
+        is_namespace_dropped || shutdown.is_triggered() || !needs_index(namespace, &namespace.view());
+    namespace.builder.job.end_step(!is_job_finished)
 }
 
 /// Builds all missing and corrupt index files sequentially.
@@ -171,10 +171,10 @@ fn next_target(
     let mut suspects = suspects.into_iter().map(|segment| (segment, true));
     let mut unindexed_segments =
         indexing::lacking(&view.state).map(|segment| (Arc::clone(segment), false));
-    let is_new = |(segment, _): &(Arc<Segment>, bool)| !tried_segments.contains(&segment.id);
+    let is_untried = |(segment, _): &(Arc<Segment>, bool)| !tried_segments.contains(&segment.id);
     let target = suspects
-        .find(is_new)
-        .or_else(|| unindexed_segments.find(is_new));
+        .find(is_untried)
+        .or_else(|| unindexed_segments.find(is_untried));
     target.map(|(segment, is_suspect)| BuildTarget {
         segment,
         is_suspect,
@@ -243,12 +243,12 @@ async fn build_claimed(
     documents: Bytes,
 ) -> Result<Arc<State>> {
     let key = path::segment_index(namespace.id(), claim, 0);
-    let shared = clusters_to_share(namespace, view, segment.rows).await;
+    let shared_clusters = clusters_to_share(namespace, view, segment.rows).await;
     let work = {
         let (segment, schema) = (Arc::clone(segment), Arc::clone(&view.schema));
         let key = key.clone();
         move || {
-            let new_index = codec::reindex(&segment, &documents, &schema, &shared)?;
+            let new_index = codec::reindex(&segment, &documents, &schema, &shared_clusters)?;
             let index = codec::object_ref(key, &new_index.index);
             Ok::<_, Error>((new_index, index))
         }

@@ -38,8 +38,8 @@ pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint
         // Writes during the flush are left out, so the schema must not be one of theirs.
         let seq = match view.first_unflushed() {
             None => view.seq,
-            Some(first) if first > unflushed_view.seq && view.schema == unflushed_view.schema => {
-                WalSeq(first.0 - 1)
+            Some(first_unflushed_seq) if first_unflushed_seq > unflushed_view.seq && view.schema == unflushed_view.schema => {
+                WalSeq(first_unflushed_seq.0 - 1)
             }
             Some(_) => continue,
         };
@@ -70,7 +70,7 @@ pub(crate) async fn create_snapshot(
         // The snapshots of merges take no room.
         let budget = namespace.shared.quotas.history_budget(&namespace.name);
         let budget = budget.filter(|_| !may_replace);
-        let is_limited = budget.is_some();
+        let has_budget = budget.is_some();
         if let Some(budget) = budget {
             check_quota(namespace, budget, &flushed, &checkpoint).await?;
         }
@@ -84,7 +84,7 @@ pub(crate) async fn create_snapshot(
         let commit_result = change_snapshots(namespace, |state| {
             admit(state)?;
             let is_intact = state.covers(&checkpoint) && !state.has_released(snapshot.manifest);
-            let is_counted = !is_limited || state.snapshots == flushed.snapshots;
+            let is_counted = !has_budget || state.snapshots == flushed.snapshots;
             Ok((is_intact && is_counted).then(|| [(name.to_owned(), Some(snapshot))].into()))
         });
         if commit_result.await? {

@@ -125,11 +125,11 @@ pub(super) fn record_repair(namespace: &Namespace, damaged: &Segment) {
 pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) -> Result<bool> {
     let state = Arc::clone(&namespace.current_view().await?.state);
     if state.vector_index_file(index).is_some() {
-        let _running = namespace.vector_builder.running.lock().await;
-        let is_dropped = drop_damaged_index(namespace, index).await?;
+        let _running = namespace.vector_builder.run_lock.lock().await;
+        let is_index_dropped = drop_damaged_index(namespace, index).await?;
         // `fsck` repairs on a drained engine, so that no other work runs.
         build_due_indexes(namespace, &Shutdown::new()).await?;
-        return Ok(is_dropped);
+        return Ok(is_index_dropped);
     }
     let permit = namespace.shared.index_builds.acquire().await;
     let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;

@@ -83,9 +83,9 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
         return Ok(());
     }
     // The manifests in between need no more of the log than the oldest does.
-    while let Some(oldest) = retained_seqs.last().filter(|oldest| **oldest < second) {
-        if let Some(oldest) = load_manifest(namespace, *oldest).await? {
-            protected_states.push(oldest);
+    while let Some(oldest_seq) = retained_seqs.last().filter(|oldest_seq| **oldest_seq < second) {
+        if let Some(oldest_state) = load_manifest(namespace, *oldest_seq).await? {
+            protected_states.push(oldest_state);
             break;
         }
         retained_seqs.pop();

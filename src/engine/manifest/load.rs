@@ -50,7 +50,7 @@ pub async fn load_newest(
     id: NamespaceId,
     options: LoadOptions,
 ) -> Result<LoadOutcome<Option<(State, Origin)>>> {
-    let LoadOutcome { states, damaged } = newest(bucket, id, 1, options.below).await?;
+    let LoadOutcome { states, damaged } = list_newest(bucket, id, 1, options.below).await?;
     let mut newest_state = states.into_iter().next();
     let mut origin = Origin::Manifest;
     if !damaged.is_empty()
@@ -75,7 +75,7 @@ pub async fn load_at(bucket: &dyn Bucket, id: NamespaceId, seq: WalSeq) -> Resul
     load_by_key(bucket, id, &path::manifest(id, seq), None).await
 }
 
-async fn newest(
+async fn list_newest(
     bucket: &dyn Bucket,
     id: NamespaceId,
     count: usize,
@@ -119,7 +119,7 @@ async fn load_head(bucket: &dyn Bucket, id: NamespaceId) -> Result<Option<State>
     let key = path::head(id);
     let decode = |bytes: bytes::Bytes| codec::decode(&key, None, &bytes);
     match read_verified(&key, || bucket.get(&key), decode).await {
-        Ok(read) => Ok(read.found()),
+        Ok(outcome) => Ok(outcome.found()),
         Err(error) if error.kind() == ErrorKind::Corrupted => Ok(None),
         Err(error) => Err(error),
     }

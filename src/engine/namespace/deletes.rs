@@ -39,7 +39,7 @@ struct DeleteCache {
     /// The seq up to which each segment is resolved. A merge adds segments without a flush, and all entries since `flushed`
     /// must still be looked up in those.
     resolved_seqs: BTreeMap<SegmentId, WalSeq>,
-    pending: BTreeMap<SegmentId, Vec<PendingDelete>>,
+    pending_deletes: BTreeMap<SegmentId, Vec<PendingDelete>>,
     committed: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
 }
 
@@ -57,10 +57,10 @@ impl Namespace {
     /// The rows of each segment that a view sees, in the order of its segments. Cancel safe.
     pub(crate) async fn live_rows(&self, view: &View) -> Result<Arc<[Arc<RowMask>]>> {
         let none_skipped = BTreeSet::new();
-        let live = view.live_rows.get_or_try_init(|| {
+        let live_masks = view.live_rows.get_or_try_init(|| {
             Box::pin(self.with_deletes(view, |cache| cache.masks(view, &none_skipped)))
         });
-        live.await.cloned()
+        live_masks.await.cloned()
     }
 
     /// Like `live_rows`, but segments in `skipped` are not read and have no visible rows.
@@ -80,8 +80,8 @@ impl Namespace {
 
     /// Returns the number of visible segment rows and their approximate logical bytes.
     pub(crate) async fn live_totals(&self, view: &View) -> Result<(u64, u64)> {
-        let live = self.live_rows(view).await?;
-        let totals = view.state.segments.iter().zip(live.iter());
+        let live_masks = self.live_rows(view).await?;
+        let totals = view.state.segments.iter().zip(live_masks.iter());
         Ok(totals.fold((0, 0), |(rows, bytes), (segment, mask)| {
             let n_visible = mask.count() as u64;
             // Assume that dead rows are of average size.
@@ -108,8 +108,8 @@ impl Namespace {
     ) -> Result<Vec<SegmentDeletes>> {
         let find_changed = |cache: &DeleteCache| {
             let changed_segments = view.state.segments.iter().filter_map(|segment| {
-                let pending = cache.pending.get(&segment.id)?;
-                if !pending.iter().any(|(_, seq)| *seq <= up_to) {
+                let pending_deletes = cache.pending_deletes.get(&segment.id)?;
+                if !pending_deletes.iter().any(|(_, seq)| *seq <= up_to) {
                     return None;
                 }
                 let rows = cache.deleted_rows(segment, up_to);
@@ -238,15 +238,15 @@ impl DeleteCache {
         Self {
             flushed,
             resolved_seqs: BTreeMap::new(),
-            pending: BTreeMap::new(),
+            pending_deletes: BTreeMap::new(),
             committed: self.committed.clone(),
         }
     }
 
-    fn retain_segments(&mut self, live: &[Arc<Segment>]) {
-        let is_live = |id: &SegmentId| live.iter().any(|segment| segment.id == *id);
+    fn retain_segments(&mut self, live_segments: &[Arc<Segment>]) {
+        let is_live = |id: &SegmentId| live_segments.iter().any(|segment| segment.id == *id);
         self.committed.retain(|id, _| is_live(id));
-        self.pending.retain(|id, _| is_live(id));
+        self.pending_deletes.retain(|id, _| is_live(id));
         self.resolved_seqs.retain(|id, _| is_live(id));
     }
 
@@ -269,7 +269,7 @@ impl DeleteCache {
                 .zip(&seqs)
                 .filter_map(|(row, seq)| Some((row?, *seq)));
             // Duplicates are harmless: in `deleted_rows` the earlier seq wins.
-            self.pending.entry(segment.id).or_default().extend(deletes);
+            self.pending_deletes.entry(segment.id).or_default().extend(deletes);
         }
         Ok(())
     }
@@ -295,9 +295,9 @@ impl DeleteCache {
         let committed_deletes = self.committed.get(&segment.id);
         let mut deleted_rows =
             committed_deletes.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
-        let pending = self.pending.get(&segment.id).into_iter().flatten();
+        let pending_deletes = self.pending_deletes.get(&segment.id).into_iter().flatten();
         deleted_rows.extend(
-            pending
+            pending_deletes
                 .filter(|(_, deleted_at)| *deleted_at <= seq)
                 .map(|(row, _)| *row),
         );

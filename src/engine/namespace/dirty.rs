@@ -31,7 +31,7 @@ pub struct DirtyNote {
 /// Notes not yet taken by the finder.
 #[derive(Debug, Default)]
 pub(crate) struct DirtyNotes {
-    notes: Mutex<BTreeMap<NamespaceId, DirtyNote>>,
+    dirty_notes: Mutex<BTreeMap<NamespaceId, DirtyNote>>,
     note_added: Notify,
 }
 
@@ -42,14 +42,14 @@ impl DirtyNotes {
     }
 
     pub(crate) fn take(&self) -> BTreeMap<NamespaceId, DirtyNote> {
-        std::mem::take(&mut *self.notes.lock())
+        std::mem::take(&mut *self.dirty_notes.lock())
     }
 
     fn add(&self, id: NamespaceId, note: DirtyNote) {
-        let mut notes = self.notes.lock();
+        let mut dirty_notes = self.dirty_notes.lock();
         // Namespaces over the limit are left to the sweep.
-        if notes.len() < limits::DIRTY_NOTES_MAX || notes.contains_key(&id) {
-            notes.insert(id, note);
+        if dirty_notes.len() < limits::DIRTY_NOTES_MAX || dirty_notes.contains_key(&id) {
+            dirty_notes.insert(id, note);
             self.note_added.notify_one();
         }
     }

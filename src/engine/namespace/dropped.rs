@@ -21,8 +21,8 @@ pub(crate) fn purge_marker_time(state: &State) -> Timestamp {
 }
 
 /// Whether a marker timestamp denotes a purge.
-pub(crate) fn is_purge(since: Timestamp) -> bool {
-    since <= PURGE_MARKER_TIME_MAX
+pub(crate) fn is_purge(marker_time: Timestamp) -> bool {
+    marker_time <= PURGE_MARKER_TIME_MAX
 }
 
 impl NodeState {
@@ -45,9 +45,9 @@ impl Namespace {
     /// Marks a namespace whose `state` is already reaped for the reaper again.
     pub(super) fn reap_again(&self, state: &State) {
         let (shared, name) = (Arc::clone(&self.shared), self.name.clone());
-        let (id, since) = (self.id(), purge_marker_time(state));
+        let (id, marker_time) = (self.id(), purge_marker_time(state));
         self.shared.tasks.spawn(async move {
-            if let Err(error) = shared.mark_dropped(id, Some(since)).await {
+            if let Err(error) = shared.mark_dropped(id, Some(marker_time)).await {
                 let error = error.chain();
                 tracing::warn!(namespace = %name, error, "namespace with a stray slot was not marked");
             }

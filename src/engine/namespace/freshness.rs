@@ -34,7 +34,7 @@ type Round = Shared<BoxFuture<'static, ProbeResult>>;
 #[derive(Debug, Default)]
 pub(crate) struct ProbeRounds {
     /// The latest probes, possibly still in flight.
-    latest: Mutex<Vec<LatestRound>>,
+    latest_rounds: Mutex<Vec<LatestRound>>,
     /// The delayed probe that followers wait for.
     poll: Mutex<Option<WeakShared<BoxFuture<'static, ProbeResult>>>>,
 }
@@ -126,7 +126,7 @@ impl Namespace {
 
     /// Returns the probe that has not begun yet, creating it if needed.
     fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
-        let mut probes = self.probe.latest.lock();
+        let mut probes = self.probe.latest_rounds.lock();
         let last_round = probes.iter().find(|last_round| last_round.thread == thread);
         let running_round = last_round.and_then(|last_round| last_round.round.upgrade());
         if let (Some(round), Some(last_round)) = (&running_round, last_round)

@@ -50,7 +50,7 @@ pub(crate) struct Namespace {
     /// Spans that created segments, by claim, for their merge.
     pub(crate) segment_spans: Links,
     /// The unreadable slot that stopped replay. Appends are blocked until it can be read.
-    pub(super) stopped: Mutex<Option<SlotName>>,
+    pub(super) unreadable_slot: Mutex<Option<SlotName>>,
     /// Time the view was last proven current, in monotonic milliseconds.
     proven_at_ms: AtomicU64,
     used_at_ms: AtomicU64,
@@ -81,7 +81,7 @@ impl Namespace {
             activity: Activity::default(),
             commit_spans: Links::default(),
             segment_spans: Links::default(),
-            stopped: Mutex::default(),
+            unreadable_slot: Mutex::default(),
             proven_at_ms: AtomicU64::new(began_ms),
             used_at_ms: AtomicU64::new(now),
             account: shared.ledger.open(wal.id(), &name),

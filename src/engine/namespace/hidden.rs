@@ -28,30 +28,30 @@ impl Namespace {
 
     /// The rows of a view that `cutoffs` leave visible. Errors: from the readers, naming the segment. Cancel safe.
     pub(crate) async fn visibility(&self, view: &View, cutoffs: Cutoffs) -> Result<Visibility> {
-        let live = self.live_rows(view).await?;
+        let live_masks = self.live_rows(view).await?;
         if cutoffs.is_empty() {
-            return Ok(Visibility::all_live(live));
+            return Ok(Visibility::all_live(live_masks));
         }
         // The lock lets concurrent queries share one computation.
         let mut cached_visibility = view.visibility.lock().await;
-        if let Some(previous) = cached_visibility
+        if let Some(previous_visibility) = cached_visibility
             .as_ref()
-            .filter(|previous| previous.period.holds_for(cutoffs))
+            .filter(|previous_visibility| previous_visibility.period.holds_for(cutoffs))
         {
-            return Ok(previous.clone());
+            return Ok(previous_visibility.clone());
         }
-        let visibility = Box::pin(self.hide(view, live, cutoffs)).await?;
+        let visibility = Box::pin(self.hide(view, live_masks, cutoffs)).await?;
         Ok(cached_visibility.insert(visibility).clone())
     }
 
-    /// Like [`Self::visibility`], among the given `live` rows and without caching.
+    /// Like [`Self::visibility`], among the given `live_masks` rows and without caching.
     pub(crate) async fn hide(
         &self,
         view: &View,
-        live: Arc<[Arc<RowMask>]>,
+        live_masks: Arc<[Arc<RowMask>]>,
         cutoffs: Cutoffs,
     ) -> Result<Visibility> {
-        let mut visibility = Visibility::all_live(live);
+        let mut visibility = Visibility::all_live(live_masks);
         visibility.period.cutoffs = cutoffs;
         let mut due_segments = Vec::new();
         for (number, reader) in view.segments.iter().enumerate() {
@@ -103,17 +103,17 @@ impl Namespace {
         let deleted_rows = self.read_deletions(segment).await?;
         let due_rows = schedule.due(cutoff.until);
         if let Some(ids) = schedule.ids() {
-            let live = due_rows
+            let live_due_rows = due_rows
                 .zip(ids)
                 .filter(|(row, _)| !deleted_rows.contains(*row));
-            return Ok(live.map(|(_, id)| id.clone()).collect());
+            return Ok(live_due_rows.map(|(_, id)| id.clone()).collect());
         }
         let mut due_rows: Vec<u32> = due_rows
             .filter(|row| !deleted_rows.contains(*row))
             .collect();
         due_rows.sort_unstable();
         let ids =
-            |read: SegmentBatch| Ok(Vec::from_iter(rows::ids_of(rows::id_column(&read.batch))));
+            |segment_batch: SegmentBatch| Ok(Vec::from_iter(rows::ids_of(rows::id_column(&segment_batch.batch))));
         let uncached_scan = Purpose::Scan(ScanShare::new(0));
         reader
             .columns(&[], true, Some(due_rows.into()), &uncached_scan, ids)

@@ -232,7 +232,7 @@ impl Namespace {
 
     /// Whether the log has an unreadable slot. If so, strong reads and appends must catch up first.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.stopped.lock().is_some()
+        self.unreadable_slot.lock().is_some()
     }
 
     /// Records the corrupt slot that `error` names, if any.
@@ -246,16 +246,16 @@ impl Namespace {
         if let Some(slot) = slot {
             let outcome: Result<()> = Err(error.duplicate());
             self.shared.unreadable.record_outcome(&self.name, &outcome);
-            let mut stopped = self.stopped.lock();
-            *stopped = (*stopped).max(Some(slot));
+            let mut unreadable_slot = self.unreadable_slot.lock();
+            *unreadable_slot = (*unreadable_slot).max(Some(slot));
         }
     }
 
     /// Resumes at a freshly read state. A corrupt slot that has since vanished is not the end of the log and must not be
     /// rewritten. Errors: `Corrupted` naming that slot.
     fn resume(&self, state: &State) -> Result<()> {
-        let mut stopped = self.stopped.lock();
-        match *stopped {
+        let mut unreadable_slot = self.unreadable_slot.lock();
+        match *unreadable_slot {
             Some(slot) if slot >= state.next_slot() => {
                 let key = path::slot(self.id(), slot);
                 Err(Error::corrupted(format!(
@@ -266,7 +266,7 @@ impl Namespace {
                 .with_fact(Fact::Found("none".into())))
             }
             _ => {
-                if stopped.take().is_some() {
+                if unreadable_slot.take().is_some() {
                     self.shared.unreadable.record_outcome(&self.name, &Ok(()));
                 }
                 Ok(())

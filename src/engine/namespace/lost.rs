@@ -56,22 +56,22 @@ impl Namespace {
 }
 
 /// Like `Namespace::diagnose_missing`, given a view that was read after the object was found missing.
-pub(crate) fn classify_missing(error: Error, newest: &Arc<View>) -> MissingObject {
+pub(crate) fn classify_missing(error: Error, newest_view: &Arc<View>) -> MissingObject {
     // Dropping a namespace deletes all its objects, and the newest state reports the drop.
-    if newest.state.life != Lifecycle::Live {
-        return MissingObject::Replaced(Arc::clone(newest));
+    if newest_view.state.life != Lifecycle::Live {
+        return MissingObject::Replaced(Arc::clone(newest_view));
     }
     let Some(object) = error.object() else {
-        return MissingObject::Replaced(Arc::clone(newest));
+        return MissingObject::Replaced(Arc::clone(newest_view));
     };
-    let mut segments = newest.state.segments.iter();
+    let mut segments = newest_view.state.segments.iter();
     let has_object = |segment: &&Arc<Segment>| segment.objects().any(|file| file.path == object);
     let Some(segment) = segments.find(has_object) else {
-        return MissingObject::Replaced(Arc::clone(newest));
+        return MissingObject::Replaced(Arc::clone(newest_view));
     };
     let lost_error = Error::corrupted(format!(
         "object `{object}` is missing: the state at {} refers to it",
-        newest.seq
+        newest_view.seq
     ))
     .with_fact(Fact::Object(object.into()))
     .with_fact(Fact::Expected("the object".into()))

@@ -22,20 +22,20 @@ const TRIES_MAX: u32 = 8;
 /// Sentinel for replaying to the end of the log.
 const END_OF_LOG: WalSeq = WalSeq(u64::MAX);
 
-/// Opens a log at its newest state. `hinted` is the state from the advisory hint, trusted only as far as the anchor proves it.
+/// Opens a log at its newest state. `hinted_state` is the state from the advisory hint, trusted only as far as the anchor proves it.
 ///
 /// Falls back to a copy or an older manifest if one is corrupt or twice fails to match the log. Errors: `Unavailable`;
 /// `Corrupted` naming the object. Cancel safe: nothing changes.
 pub(crate) async fn open_log(
     shared: &Arc<NodeState>,
     wal: &Wal,
-    hinted: Option<State>,
+    hinted_state: Option<State>,
 ) -> Result<Log> {
-    let (mut hinted, mut options) = (hinted, LoadOptions::ANY);
+    let (mut hinted_state, mut options) = (hinted_state, LoadOptions::ANY);
     // The first manifest corruption, and the last manifest that did not match the log.
     let (mut damage, mut mismatched_seq): (Option<Error>, Option<WalSeq>) = (None, None);
     for _ in 0..TRIES_MAX {
-        if let Some(state) = hinted.take() {
+        if let Some(state) = hinted_state.take() {
             if let OpenOutcome::Opened(log) = open_from(wal, state, END_OF_LOG).await? {
                 return Ok(log);
             }
@@ -130,7 +130,7 @@ fn mismatch_error(wal: &Wal, seq: WalSeq, slot: SlotName) -> Error {
     .with_fact(Fact::Slot(slot))
 }
 
-async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome> {
+async fn open_from(wal: &Wal, base: State, until_seq: WalSeq) -> Result<OpenOutcome> {
     let (mut log, tail_anchor) = match load_tail(wal, base).await? {
         TailLoad::Loaded(log, tail_anchor) => (*log, tail_anchor),
         TailLoad::MissingSlot(slot) => return Ok(OpenOutcome::Mismatch(slot)),
@@ -140,7 +140,7 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome>
         return Ok(OpenOutcome::Opened(log));
     }
     let next_slot = log.state.next_slot();
-    let advance_outcome = wal.advance_until((*log.state).clone(), until);
+    let advance_outcome = wal.advance_until((*log.state).clone(), until_seq);
     let (advance_outcome, holds) = try_join(advance_outcome, tail_anchor.holds(wal)).await?;
     let (state, adopted, proof) = match advance_outcome {
         AdvanceOutcome::Current {
@@ -150,7 +150,7 @@ async fn open_from(wal: &Wal, base: State, until: WalSeq) -> Result<OpenOutcome>
         } if holds => (state, adopted, proof),
         _ => {
             return Ok(OpenOutcome::Mismatch(anchor_slot(
-                tail_anchor.oldest,
+                tail_anchor.oldest_anchor,
                 next_slot,
             )));
         }
@@ -178,7 +178,7 @@ pub(crate) enum TailLoad {
 
 /// The anchor of the slots that a tail was loaded from.
 pub(crate) struct TailAnchor {
-    oldest: Anchor,
+    oldest_anchor: Anchor,
     has_slots: bool,
 }
 
@@ -186,13 +186,13 @@ impl TailAnchor {
     /// Whether the slots belong to the log. Checks the oldest block read, since a head does not cover earlier blocks. Call
     /// it after reading the slots.
     pub(crate) async fn holds(&self, wal: &Wal) -> Result<bool> {
-        Ok(!self.has_slots || wal.anchor_holds(self.oldest).await?)
+        Ok(!self.has_slots || wal.anchor_holds(self.oldest_anchor).await?)
     }
 }
 
 /// Reads the tail of a state. Errors: `Unavailable`; `Corrupted` naming the slot. Cancel safe.
 pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
-    let oldest = base.tail_anchor();
+    let oldest_anchor = base.tail_anchor();
     let slots = match base.life {
         Lifecycle::Reaped => Vec::new(),
         _ => match read_tail_slots(wal, &base).await? {
@@ -204,11 +204,11 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
     let mut log = Log::flushed(Arc::clone(&state));
     if let Err(error) = log.adopt(state, &slots) {
         // Behind a truncation, a void slot may hold rows of another schema.
-        return if wal.anchor_holds(oldest).await? {
+        return if wal.anchor_holds(oldest_anchor).await? {
             Err(error)
         } else {
             Ok(TailLoad::MissingSlot(anchor_slot(
-                oldest,
+                oldest_anchor,
                 log.state.next_slot(),
             )))
         };
@@ -216,15 +216,15 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
     let has_slots = !slots.is_empty();
     Ok(TailLoad::Loaded(
         Box::new(log),
-        TailAnchor { oldest, has_slots },
+        TailAnchor { oldest_anchor, has_slots },
     ))
 }
 
-/// The slot of an anchor, or `next` if it has none.
-fn anchor_slot(anchor: Anchor, next: SlotName) -> SlotName {
+/// The slot of an anchor, or `next_slot` if it has none.
+fn anchor_slot(anchor: Anchor, next_slot: SlotName) -> SlotName {
     match anchor {
         Anchor::Head { slot, .. } => slot,
-        Anchor::NoManifest => next,
+        Anchor::NoManifest => next_slot,
     }
 }
 

@@ -177,7 +177,7 @@ impl Namespace {
     /// Adds the oldest retained position to an error, if it can be found.
     pub(crate) async fn with_oldest(&self, error: Error, state: &State) -> Error {
         match self.retained_seqs(state).await.unwrap_or_default().first() {
-            Some(oldest) => error.with_fact(Fact::OldestSeq(*oldest)),
+            Some(oldest_seq) => error.with_fact(Fact::OldestSeq(*oldest_seq)),
             None => error,
         }
     }
@@ -321,11 +321,11 @@ pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest_seq: WalSeq
     not_retained_at(name, seq, newest_seq).with_fact(Fact::Seq(seq))
 }
 
-fn not_retained_at(name: &NamespaceName, at: impl std::fmt::Display, newest_seq: WalSeq) -> Error {
+fn not_retained_at(name: &NamespaceName, point: impl std::fmt::Display, newest_seq: WalSeq) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::StateNotRetained,
-        format!("the state of namespace `{name}` at {at} is no longer retained: restart from the newest state, at {newest_seq}"),
+        format!("the state of namespace `{name}` at {point} is no longer retained: restart from the newest state, at {newest_seq}"),
     )
     .with_fact(Fact::NewestSeq(newest_seq))
 }

@@ -43,7 +43,7 @@ pub(crate) struct CommitQueue(Mutex<QueueState>);
 struct QueueState {
     requests: VecDeque<(WriteRequest, WriteReply)>,
     /// Whether the commit task is running.
-    running: bool,
+    is_committing: bool,
 }
 
 impl Namespace {
@@ -59,7 +59,7 @@ impl Namespace {
             .with_retry_after_ms(1_000));
         }
         queue.requests.push_back((request, reply));
-        Ok(!std::mem::replace(&mut queue.running, true))
+        Ok(!std::mem::replace(&mut queue.is_committing, true))
     }
 
     /// Returns requests of the last group to the front of the queue, in their order.
@@ -89,7 +89,7 @@ impl Namespace {
             }
         }
         if requests.is_empty() {
-            queue.running = false;
+            queue.is_committing = false;
             return None;
         }
         Some((requests.into(), replies))

@@ -163,11 +163,11 @@ impl ResultCache {
     }
 
     fn entry(&self, key: &ResultKey, request: &QueryRequest) -> Option<Arc<Entry>> {
-        let is_same = |entry: &Arc<Entry>| match request.consistency {
+        let is_same_request = |entry: &Arc<Entry>| match request.consistency {
             Consistency::Strong => entry.request == *request,
             _ => entry.request == request.normalized(),
         };
-        self.entries.get(&key.text).filter(is_same)
+        self.entries.get(&key.text).filter(is_same_request)
     }
 }
 

@@ -13,29 +13,29 @@ use super::view::View;
 use crate::error::Result;
 use crate::types::NamespaceSchema;
 
-/// Runs `work` while `proving` fetches the newest state. Returns that state, and the result of `work` if `is_same` accepts it.
+/// Runs `work` while `proving` fetches the newest state. Returns that state, and the result of `work` if `is_guess_right` accepts it.
 ///
 /// Errors: those of `proving`. Cancel safe if both futures are.
 pub(crate) async fn while_proving<P, T>(
     proving: impl Future<Output = Result<P>>,
-    is_same: impl Fn(&P) -> bool,
+    is_guess_right: impl Fn(&P) -> bool,
     work: BoxFuture<'_, T>,
 ) -> Result<(P, Option<T>)> {
     // Boxed because the future is large and `select` moves it.
     match select(Box::pin(proving), work).await {
-        Either::Left((newest, work)) => {
-            let newest = newest?;
-            let result = if is_same(&newest) {
+        Either::Left((proven_state, work)) => {
+            let proven_state = proven_state?;
+            let result = if is_guess_right(&proven_state) {
                 Some(work.await)
             } else {
                 None
             };
-            Ok((newest, result))
+            Ok((proven_state, result))
         }
         Either::Right((result, proving)) => {
-            let newest = proving.await?;
-            let result = is_same(&newest).then_some(result);
-            Ok((newest, result))
+            let proven_state = proving.await?;
+            let result = is_guess_right(&proven_state).then_some(result);
+            Ok((proven_state, result))
         }
     }
 }

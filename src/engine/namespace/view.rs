@@ -47,10 +47,10 @@ pub(crate) struct View {
 }
 
 impl View {
-    /// Builds the view of a log, reusing the segment readers of `before` and their caches.
-    pub(crate) fn from_log(log: &Log, before: Option<&Self>, shared: &NodeState) -> Self {
+    /// Builds the view of a log, reusing the segment readers of `previous_view` and their caches.
+    pub(crate) fn from_log(log: &Log, previous_view: Option<&Self>, shared: &NodeState) -> Self {
         let state = &log.state;
-        let old_readers: &[SegmentReader] = before.map_or(&[], |view| &view.segments);
+        let old_readers: &[SegmentReader] = previous_view.map_or(&[], |view| &view.segments);
         // Both lists are sorted by id.
         let reader = |segment: &Arc<Segment>| match old_readers
             .binary_search_by_key(&segment.id, |reader| reader.segment().id)
@@ -61,7 +61,7 @@ impl View {
             }
             _ => shared.reader(segment),
         };
-        let old_indexes: &[VectorIndexReader] = before.map_or(&[], |view| &view.vector_indexes);
+        let old_indexes: &[VectorIndexReader] = previous_view.map_or(&[], |view| &view.vector_indexes);
         Self {
             segments: state.segments.iter().map(reader).collect(),
             vector_indexes: shared.index_storage().readers(state, old_indexes).into(),

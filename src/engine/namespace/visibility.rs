@@ -21,10 +21,10 @@ impl Period {
     /// Whether `cutoffs` hide the same rows.
     pub(super) fn holds_for(self, cutoffs: Cutoffs) -> bool {
         let is_same_period = match (self.cutoffs.expired, cutoffs.expired) {
-            (Some(current), Some(other)) => {
-                (current.until..self.next_expiry).contains(&other.until)
+            (Some(current_cutoff), Some(other)) => {
+                (current_cutoff.until..self.next_expiry).contains(&other.until)
             }
-            (current, other) => current == other,
+            (current_cutoff, other) => current_cutoff == other,
         };
         is_same_period && self.cutoffs.soft_deleted == cutoffs.soft_deleted
     }
@@ -46,13 +46,13 @@ pub(crate) struct Visibility {
 
 impl Visibility {
     /// Shows all live rows.
-    pub(crate) fn all_live(live: Arc<[Arc<RowMask>]>) -> Self {
+    pub(crate) fn all_live(live_masks: Arc<[Arc<RowMask>]>) -> Self {
         Self {
             period: Period {
                 cutoffs: Cutoffs::default(),
                 next_expiry: Timestamp::MAX,
             },
-            segments: live,
+            segments: live_masks,
             hidden_in_tail: 0,
             expired: 0,
             soft_deleted: 0,
@@ -65,8 +65,8 @@ impl Visibility {
     }
 
     /// Hides the due rows of a segment. A mask that loses no row keeps its identity, which other caches are keyed by.
-    pub(super) fn hide_in_segment(&mut self, number: usize, cutoff: Cutoff, schedule: &Schedule) {
-        let mask = &mut Arc::make_mut(&mut self.segments)[number];
+    pub(super) fn hide_in_segment(&mut self, segment_number: usize, cutoff: Cutoff, schedule: &Schedule) {
+        let mask = &mut Arc::make_mut(&mut self.segments)[segment_number];
         let n_before = mask.count();
         if schedule
             .due(cutoff.until)

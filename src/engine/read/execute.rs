@@ -63,9 +63,9 @@ pub(super) async fn run(
         let lists = results.into_iter().map(SubqueryResult::into_rows).collect();
         let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
         results = vec![SubqueryResult::Rows(rows.await?)];
-        let merge_reports = |first: SearchReport, other: SearchReport| SearchReport {
-            interpretation: first.interpretation.or(other.interpretation),
-            facets: first.facets.or(other.facets),
+        let merge_reports = |first_report: SearchReport, other: SearchReport| SearchReport {
+            interpretation: first_report.interpretation.or(other.interpretation),
+            facets: first_report.facets.or(other.facets),
         };
         reports = Vec::from_iter(reports.into_iter().reduce(merge_reports));
     }

@@ -62,8 +62,8 @@ impl FetchedRows {
 
     /// The value of a fetched attribute.
     pub(super) fn value(&self, segment: usize, row: u32, attr: AttrId) -> Result<Value> {
-        let (batch, at) = self.batch_position(segment, row)?;
-        Ok(rows::value_at(&self.batches[batch], attr, at))
+        let (batch, batch_row) = self.batch_position(segment, row)?;
+        Ok(rows::value_at(&self.batches[batch], attr, batch_row))
     }
 
     /// The id of a row. Ids must have been fetched.
@@ -71,8 +71,8 @@ impl FetchedRows {
         if let Some(id) = self.ids.get(&(segment, row)) {
             return Ok(id.clone());
         }
-        let (batch, at) = self.batch_position(segment, row)?;
-        Ok(rows::id_at(rows::id_column(&self.batches[batch]), at))
+        let (batch, batch_row) = self.batch_position(segment, row)?;
+        Ok(rows::id_at(rows::id_column(&self.batches[batch]), batch_row))
     }
 }
 
@@ -131,9 +131,9 @@ pub(super) async fn from_segments(
     let mut fetched_rows = FetchedRows::default();
     for (number, batches) in segment_batches {
         for SegmentBatch { rows, batch } in batches {
-            for at in 0..rows.len() {
-                if let Some(row) = rows.number(at) {
-                    let position = (fetched_rows.batches.len(), at);
+            for batch_row in 0..rows.len() {
+                if let Some(row) = rows.number(batch_row) {
+                    let position = (fetched_rows.batches.len(), batch_row);
                     fetched_rows.rows.insert((number, row), position);
                 }
             }
@@ -233,8 +233,8 @@ fn input_bytes(
             Ok(rows::row_bytes(source.tail.chunks[chunk].rows(), row))
         }
         RowAddress::Segment { segment, row } => {
-            let (batch, at) = fetched_rows.batch_position(segment, row)?;
-            Ok(rows::row_bytes(&fetched_rows.batches[batch], at))
+            let (batch, batch_row) = fetched_rows.batch_position(segment, row)?;
+            Ok(rows::row_bytes(&fetched_rows.batches[batch], batch_row))
         }
     });
     weights.sum()
@@ -266,7 +266,7 @@ fn build_rows(
     let mut rows = Vec::with_capacity(winners.len());
     // Per source batch: the index of each winner and its offset in the batch.
     let mut positions: BTreeMap<(bool, usize), Vec<(usize, u32)>> = BTreeMap::new();
-    for (at, winner) in winners.iter().enumerate() {
+    for (winner_index, winner) in winners.iter().enumerate() {
         let attributes = match winner.address {
             _ if query.is_bare() => Vec::new(),
             RowAddress::Tail { chunk, row } => {
@@ -274,7 +274,7 @@ fn build_rows(
                 positions
                     .entry((true, chunk))
                     .or_default()
-                    .push((at, row as u32));
+                    .push((winner_index, row as u32));
                 included_attributes(query, source.tail.chunks[chunk].rows(), row)
             }
             RowAddress::Segment { segment, row } => {
@@ -282,7 +282,7 @@ fn build_rows(
                 positions
                     .entry((false, number))
                     .or_default()
-                    .push((at, row as u32));
+                    .push((winner_index, row as u32));
                 included_attributes(query, &fetched_rows.batches[number], row)
             }
         };
@@ -292,7 +292,7 @@ fn build_rows(
             attributes,
             computed: Vec::new(),
             explained: if source.work.is_some() {
-                vec![explanation(source, query.offset + at + 1, winner)?]
+                vec![explanation(source, query.offset + winner_index + 1, winner)?]
             } else {
                 Vec::new()
             },
@@ -310,7 +310,7 @@ fn build_rows(
         };
         let mut batch = rows::take_rows(&batch, &chosen_rows)?;
         if let Some(texts) = &source.texts {
-            let addresses = positions.iter().map(|(at, _)| winners[*at].address);
+            let addresses = positions.iter().map(|(winner_index, _)| winners[*winner_index].address);
             batch = texts.with_scores(&addresses.collect::<Vec<_>>(), &batch)?;
         }
         for (name, compute) in &query.compute {
@@ -323,8 +323,8 @@ fn build_rows(
                         .collect()
                 }
             };
-            for ((at, _), value) in positions.iter().zip(values) {
-                rows[*at]
+            for ((winner_index, _), value) in positions.iter().zip(values) {
+                rows[*winner_index]
                     .computed
                     .extend(value.map(|value| (Arc::clone(name), value)));
             }
@@ -369,27 +369,27 @@ pub(crate) async fn stored_documents(
     if view.segments.is_empty() {
         return Ok(HashMap::new());
     }
-    let live = namespace.live_rows(view).await?;
-    documents(&view.segments, &live, ids, attrs).await
+    let live_masks = namespace.live_rows(view).await?;
+    documents(&view.segments, &live_masks, ids, attrs).await
 }
 
 /// Looks up live documents by id. Each is a one-row batch with `id` and those `attrs` that its segment has (the others read as
 /// null). Ids that are live in no segment are omitted.
 ///
-/// `live` holds the visible rows of each segment. Errors: from the readers. Cancel safe.
+/// `live_masks` holds the visible rows of each segment. Errors: from the readers. Cancel safe.
 pub(super) async fn documents(
     segments: &[SegmentReader],
-    live: &[Arc<RowMask>],
+    live_masks: &[Arc<RowMask>],
     ids: &[DocId],
     attrs: &[AttrId],
 ) -> Result<HashMap<DocId, RecordBatch>> {
     let (ids, attrs): (Arc<[DocId]>, Arc<[AttrId]>) = (ids.into(), attrs.into());
     let reads: Vec<_> = segments
         .iter()
-        .zip(live)
-        .map(|(reader, live)| {
+        .zip(live_masks)
+        .map(|(reader, live_mask)| {
             let (ids, attrs) = (Arc::clone(&ids), Arc::clone(&attrs));
-            documents_in_segment(reader.clone(), Arc::clone(live), ids, attrs)
+            documents_in_segment(reader.clone(), Arc::clone(live_mask), ids, attrs)
         })
         .collect();
     let segment_batches: Vec<Vec<SegmentBatch>> = stream::iter(reads)
@@ -408,7 +408,7 @@ pub(super) async fn documents(
 
 async fn documents_in_segment(
     reader: SegmentReader,
-    live: Arc<RowMask>,
+    live_mask: Arc<RowMask>,
     ids: Arc<[DocId]>,
     attrs: Arc<[AttrId]>,
 ) -> Result<Vec<SegmentBatch>> {
@@ -416,7 +416,7 @@ async fn documents_in_segment(
     let positions = positions.map_err(|error| with_segment_context(error, reader.segment()))?;
     let positions = positions.into_iter().flatten();
     let mut rows: Vec<u32> = positions
-        .filter(|row| live.contains(*row as usize))
+        .filter(|row| live_mask.contains(*row as usize))
         .collect();
     rows.sort_unstable();
     rows.dedup();

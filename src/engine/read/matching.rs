@@ -100,16 +100,16 @@ async fn in_part(mut part: Part, filter: &BoundFilter, verdict: Verdict) -> Resu
         Verdict::Maybe | Verdict::Never => narrow(&mut part, filter, &[]).await?,
     };
     let attrs = filter_columns(residual_filter.as_ref()).attrs();
-    let live = Arc::clone(&part.live);
+    let live_mask = Arc::clone(&part.live_mask);
     let collect_ids = move |SegmentBatch { rows, batch }: SegmentBatch| {
-        let mask = matching_in_batch(&rows, &batch, &live, residual_filter.as_ref());
+        let mask = matching_in_batch(&rows, &batch, &live_mask, residual_filter.as_ref());
         let column = rows::id_column(&batch);
         Ok(mask
             .iter()
-            .map(|at| rows::id_at(column, at))
+            .map(|batch_row| rows::id_at(column, batch_row))
             .collect::<Vec<_>>())
     };
-    let rows = rows_if_sparse(&part.live);
+    let rows = rows_if_sparse(&part.live_mask);
     let batches = part
         .reader
         .columns(&attrs, true, rows, &part.scan, collect_ids);

@@ -56,11 +56,11 @@ pub(super) async fn merge_nearest_with_ids(
     let tail = tail.into_sorted();
     let mut candidates: Vec<(f64, usize, u32)> = Vec::new();
     for segment in segments {
-        if let SegmentTop::Nearest { number, best, .. } = segment {
+        if let SegmentTop::Nearest { segment_number, top_rows, .. } = segment {
             // Adding zero turns -0.0 into 0.0.
             candidates.extend(
-                best.into_iter()
-                    .map(|(dist, row)| (dist + 0.0, number, row)),
+                top_rows.into_iter()
+                    .map(|(dist, row)| (dist + 0.0, segment_number, row)),
             );
         }
     }
@@ -79,13 +79,13 @@ pub(super) async fn merge_nearest_with_ids(
         Some(ids) => (ids, FetchedRows::default()),
         None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
     };
-    let (mut best, segment_rows) = (tail, candidates.into_iter().zip(ids));
-    best.extend(
+    let (mut top_rows, segment_rows) = (tail, candidates.into_iter().zip(ids));
+    top_rows.extend(
         segment_rows
             .map(|((dist, segment, row), id)| (dist, (id, RowAddress::Segment { segment, row }))),
     );
-    best.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
-    let winners = best.into_iter().take(query.wanted());
+    top_rows.sort_unstable_by(|a, b| a.0.total_cmp(&b.0).then_with(|| a.1.cmp(&b.1)));
+    let winners = top_rows.into_iter().take(query.wanted());
     let winners = winners.map(|(dist, (id, address))| Winner {
         address,
         id,

@@ -122,15 +122,15 @@ impl QueryRunner<'_> {
                 let last_error = error.duplicate();
                 match Box::pin(namespace.diagnose_missing(error)).await? {
                     MissingObject::Lost(damage) => damage,
-                    MissingObject::Replaced(newest) if request.as_of.is_some() => {
-                        return Err(not_retained(&namespace.name, view.seq, newest.seq));
+                    MissingObject::Replaced(newest_view) if request.as_of.is_some() => {
+                        return Err(not_retained(&namespace.name, view.seq, newest_view.seq));
                     }
                     MissingObject::Replaced(_) if restarts == RESTARTS_MAX => {
                         return Err(last_error);
                     }
-                    MissingObject::Replaced(newest) => {
+                    MissingObject::Replaced(newest_view) => {
                         restarts += 1;
-                        view = newest;
+                        view = newest_view;
                         tracing::info!(
                             namespace = %namespace.name,
                             error = message,
@@ -153,18 +153,18 @@ impl QueryRunner<'_> {
         }
     }
 
-    /// Compares the results at `since` and at `as_of`, or else at `newest`.
+    /// Compares the results at `since` and at `as_of`, or else at `newest_view`.
     async fn run_since(
         &self,
         namespace: &Arc<Namespace>,
-        newest: Arc<View>,
+        newest_view: Arc<View>,
     ) -> Result<QueryResponse> {
-        let (Some(since), Lifecycle::Live) = (&self.request.since, newest.state.life) else {
+        let (Some(since), Lifecycle::Live) = (&self.request.since, newest_view.state.life) else {
             return Err(not_found(&namespace.name));
         };
-        let old = namespace.view_since(since, Arc::clone(&newest)).await?;
+        let old = namespace.view_since(since, Arc::clone(&newest_view)).await?;
         let new = match &self.request.as_of {
-            Some(as_of) => namespace.view_of(as_of, newest).await?,
+            Some(as_of) => namespace.view_of(as_of, newest_view).await?,
             // Finding `old` may have refreshed the view.
             None => namespace.view(),
         };

@@ -173,7 +173,7 @@ struct World {
     counting: Arc<CountingLayer>,
     schema: NamespaceSchema,
     segments: Vec<Arc<Segment>>,
-    live: Vec<Arc<RowMask>>,
+    live_masks: Vec<Arc<RowMask>>,
     documents: BTreeMap<u64, Document>,
     together: Source,
     newest: Tail,
@@ -208,20 +208,20 @@ impl World {
             .into_iter()
             .filter(|(id, _)| newest_place.get(id) == Some(&N_SEGMENTS));
         let newest = tail_of(&schema, &tail.collect());
-        let (mut segments, mut live) = (Vec::new(), Vec::new());
+        let (mut segments, mut live_masks) = (Vec::new(), Vec::new());
         for (age, place) in places.iter().enumerate() {
             let old = schema_at(age);
             segments.push(store(&*bucket, age as u32, &[batch(&old, place)], &old).await);
             let ids: Vec<&u64> = place.keys().collect();
             let alive = |row: usize| newest_place.get(ids[row]) == Some(&age);
-            live.push(Arc::new(RowMask::from_fn(ids.len(), alive)));
+            live_masks.push(Arc::new(RowMask::from_fn(ids.len(), alive)));
         }
         let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
         let together = Source {
             tail: tail_of(&schema, &documents).view(WalSeq(1)),
             schema: Arc::new(schema.clone()),
             segments: Arc::from([]),
-            live: Arc::from([]),
+            live_masks: Arc::from([]),
             compute: Arc::new(ComputePool::new(2).expect("threads start")),
             cache: cache(Arc::clone(&bucket)),
             plan: None,
@@ -242,7 +242,7 @@ impl World {
             counting,
             schema,
             segments,
-            live,
+            live_masks,
             documents,
             together,
             newest,
@@ -266,7 +266,7 @@ impl World {
             tail: self.newest.view(WalSeq(1)),
             schema: Arc::clone(&self.together.schema),
             segments: readers.collect(),
-            live: self.live.clone().into(),
+            live_masks: self.live_masks.clone().into(),
             compute: Arc::clone(compute),
             cache,
             plan: None,
@@ -539,9 +539,9 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
     let spread = world.spread();
     let ids: Vec<DocId> = (0..N_IDS + 5).map(DocId::Uint).collect();
     let attrs: Vec<AttrId> = world.schema.attributes.values().map(|one| one.id).collect();
-    let found = fetch::documents(&spread.segments, &spread.live, &ids, &attrs).await;
+    let found = fetch::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
     let found = found.expect("documents");
-    let alive: usize = spread.live.iter().map(|live| live.count()).sum();
+    let alive: usize = spread.live_masks.iter().map(|live_mask| live_mask.count()).sum();
     assert!(alive > 1_000);
     assert_eq!(found.len(), alive);
     for number in 0..N_IDS {

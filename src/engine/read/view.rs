@@ -56,8 +56,8 @@ pub(super) async fn run_view(
     let visibility = if skipped.is_empty() {
         namespace.visibility(view, cutoffs).await?
     } else {
-        let live = Box::pin(namespace.live_rows_without(view, skipped)).await?;
-        Box::pin(namespace.hide(view, live, cutoffs)).await?
+        let live_masks = Box::pin(namespace.live_rows_without(view, skipped)).await?;
+        Box::pin(namespace.hide(view, live_masks, cutoffs)).await?
     };
     let degraded = degraded(view, skipped);
     let n_skipped = degraded

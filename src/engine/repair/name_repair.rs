@@ -83,10 +83,10 @@ async fn find_live_incarnation(
     let mut start_after: Option<String> = None;
     loop {
         let listing = bucket.list(path::NAMESPACES, start_after.as_deref(), Some(1));
-        let Some(first) = listing.await?.pop() else {
+        let Some(first_object) = listing.await?.pop() else {
             return Ok(None);
         };
-        let id = path::namespace_of(&first.key);
+        let id = path::namespace_of(&first_object.key);
         if is_live_under(catalog, name, id).await? {
             return Ok(Some(id));
         }

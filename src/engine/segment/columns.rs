@@ -186,9 +186,9 @@ impl SegmentReader {
         T: Send + 'static,
         F: Fn(SegmentBatch) -> Result<T> + Send + Sync + 'static,
     {
-        let numbers = rows.to_vec();
+        let row_numbers = rows.to_vec();
         let mut window = Window {
-            read: ColumnRead::new(&files.footer, attrs, with_id, Some(&numbers))?,
+            read: ColumnRead::new(&files.footer, attrs, with_id, Some(&row_numbers))?,
             rows,
             results: Vec::new(),
         };

@@ -118,16 +118,16 @@ impl SegmentReader {
             return Ok(());
         }
         let mut id_columns = self.id_columns().await?;
-        let (mut parts, mut n_bytes) = (Vec::<ArrayRef>::new(), 0);
+        let (mut id_arrays, mut n_bytes) = (Vec::<ArrayRef>::new(), 0);
         while let Some(part) = id_columns.try_next().await? {
             n_bytes += part.get_array_memory_size() as u64;
             if n_bytes > cache.codes_room_bytes() / IDS_MEMORY_DIVISOR {
                 return Ok(());
             }
-            parts.push(part);
+            id_arrays.push(part);
         }
-        let parts: Vec<&dyn Array> = parts.iter().map(|part| &**part).collect();
-        let ids = concat(&parts);
+        let id_arrays: Vec<&dyn Array> = id_arrays.iter().map(|part| &**part).collect();
+        let ids = concat(&id_arrays);
         let ids =
             ids.map_err(|error| Error::internal("cannot join id columns").with_source(error))?;
         cache.keep_codes(key, Arc::new(ResidentIds(ids)), n_bytes);

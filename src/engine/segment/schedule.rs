@@ -42,10 +42,10 @@ impl SegmentReader {
 
     /// Builds the complete schedule from the attribute's column. Errors: as `columns`. Cancel safe.
     pub async fn column_schedule(&self, attr: AttrId) -> Result<Arc<Schedule>> {
-        let read_times = move |read: SegmentBatch| {
-            let times = rows::times(&read.batch, attr);
+        let read_times = move |segment_batch: SegmentBatch| {
+            let times = rows::times(&segment_batch.batch, attr);
             Ok(times
-                .filter_map(|(at, time)| Some((time, read.rows.number(at)?)))
+                .filter_map(|(at, time)| Some((time, segment_batch.rows.number(at)?)))
                 .collect())
         };
         let load = async {

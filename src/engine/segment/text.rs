@@ -101,9 +101,9 @@ impl SegmentReader {
         let lengths = index_pieces.pop().unwrap_or_default();
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         // A few tokens are looked up inline, but a prefix may expand to thousands.
-        let weight = |parts: &[(Range<u64>, Bytes)]| match prefix {
+        let weight = |term_blocks: &[(Range<u64>, Bytes)]| match prefix {
             None => 0,
-            Some(_) => parts.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
+            Some(_) => term_blocks.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
         };
         let n_bytes = weight(&blocks);
         let find = {

@@ -46,15 +46,15 @@ impl SegmentReader {
         let (file, on_loaded) = (files.file(file), &on_loaded);
         let end = bytes.min(file.bytes);
         let starts = (0..end).step_by(PART_BYTES as usize);
-        let parts = starts.map(|start| async move {
-            let part = start..end.min(start + PART_BYTES);
-            let ranges = std::slice::from_ref(&part);
+        let range_reads = starts.map(|start| async move {
+            let byte_range = start..end.min(start + PART_BYTES);
+            let ranges = std::slice::from_ref(&byte_range);
             let read_result = self.cache().read_blocks(file, ranges, Admission::Keep);
             drop(read_result.await?);
-            on_loaded(part.end - part.start);
+            on_loaded(byte_range.end - byte_range.start);
             Ok(())
         });
-        stream::iter(parts)
+        stream::iter(range_reads)
             .buffer_unordered(PART_CONCURRENCY)
             .try_collect()
             .await

@@ -31,9 +31,9 @@ impl Wal {
         self.run(Advance::begin(state), proof).await
     }
 
-    /// Like `advance`, but stops at slot `until`.
-    pub async fn advance_until(&self, state: State, until: WalSeq) -> Result<AdvanceOutcome> {
-        let advance = Advance::begin_until(state, until);
+    /// Like `advance`, but stops at slot `until_seq`.
+    pub async fn advance_until(&self, state: State, until_seq: WalSeq) -> Result<AdvanceOutcome> {
+        let advance = Advance::begin_until(state, until_seq);
         self.run(advance, Proof::default()).await
     }
 

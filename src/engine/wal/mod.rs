@@ -155,15 +155,15 @@ impl Wal {
 }
 
 /// Checks the location recorded in a slot's header: an intact slot under the wrong key is corruption too.
-fn check_location(key: &str, slot: SlotName, found: &SlotHeader) -> Result<()> {
-    if found.slot == slot {
+fn check_location(key: &str, slot: SlotName, header: &SlotHeader) -> Result<()> {
+    if header.slot == slot {
         return Ok(());
     }
     Err(Error::corrupted(format!(
         "object `{key}` is damaged: place: expected {slot}, found {}",
-        found.slot
+        header.slot
     ))
     .with_fact(Fact::Object(key.into()))
     .with_fact(Fact::Expected(format!("place: {slot}")))
-    .with_fact(Fact::Found(found.slot.to_string())))
+    .with_fact(Fact::Found(header.slot.to_string())))
 }

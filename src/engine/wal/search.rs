@@ -81,11 +81,11 @@ impl SlotReader {
         }
     }
 
-    /// Reads the next slot, which must exist by `until`; `None` if it is gone. Errors: as `Wal::read_slot`.
-    pub async fn next(&mut self, until: WalSeq) -> Result<Option<Slot>> {
+    /// Reads the next slot, which must exist by `until_seq`; `None` if it is gone. Errors: as `Wal::read_slot`.
+    pub async fn next(&mut self, until_seq: WalSeq) -> Result<Option<Slot>> {
         let SlotName { block, idx } = self.last.slot;
         // A block may end after any slot.
-        for first in [
+        for first_slot in [
             SlotName {
                 block,
                 idx: idx + 1,
@@ -96,17 +96,17 @@ impl SlotReader {
             },
         ] {
             if self.fetched_slots.is_empty() {
-                self.fetch(first, until).await?;
+                self.fetch(first_slot, until_seq).await?;
             }
         }
         Ok(self.fetched_slots.pop_front())
     }
 
-    async fn fetch(&mut self, first: SlotName, until: WalSeq) -> Result<()> {
+    async fn fetch(&mut self, first_slot: SlotName, until_seq: WalSeq) -> Result<()> {
         let n_fitting = (READ_AHEAD_BYTES / self.last.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
-        let count = n_fitting.min(until.0.saturating_sub(self.last.seq.0)) as u32;
+        let count = n_fitting.min(until_seq.0.saturating_sub(self.last.seq.0)) as u32;
         let reads =
-            (first.idx..first.idx + count).map(|idx| self.wal.read_slot(SlotName { idx, ..first }));
+            (first_slot.idx..first_slot.idx + count).map(|idx| self.wal.read_slot(SlotName { idx, ..first_slot }));
         for slot in future::try_join_all(reads).await? {
             match slot.filter(|slot| slot.header.seq == self.last.seq.next()) {
                 Some(slot) => {

@@ -188,7 +188,7 @@ impl<'a> Draft<'a> {
     fn add_operations(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
         let (now, format_level) = (self.inputs.now, self.inputs.format_level);
         let net_write = operations::fold(&self.schema, batch, now, format_level, |id| {
-            self.current(id)
+            self.current_document(id)
         })?;
         let Some(schema) = net_write.schema() else {
             return Ok(self.unchanged(net_write.outcome));
@@ -355,7 +355,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The current document of an id: from this group if it changed the id, otherwise from the state.
-    pub(super) fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
+    pub(super) fn current_document(&self, id: &DocId) -> Result<Option<RecordBatch>> {
         match self.newest_versions.get(id) {
             Some(NewestVersion::Row { batch, row }) => {
                 rows::take_rows(&self.batches[*batch], &[*row]).map(Some)
@@ -451,18 +451,18 @@ impl<'a> Draft<'a> {
                 }
             }
         }
-        let mut parts = Vec::new();
+        let mut kept_batches = Vec::new();
         for (at, (batch, mut batch_rows)) in self.batches.iter().zip(rows_by_batch).enumerate() {
             self.authors.count_rows(at, batch_rows.len());
             batch_rows.sort_unstable();
             if batch_rows.len() == batch.num_rows() && !batch_rows.is_empty() {
-                parts.push(batch.clone());
+                kept_batches.push(batch.clone());
             } else if !batch_rows.is_empty() {
-                parts.push(rows::take_rows(batch, &batch_rows)?);
+                kept_batches.push(rows::take_rows(batch, &batch_rows)?);
             }
         }
-        let upserts = (!parts.is_empty())
-            .then(|| rows::concat(&parts, &self.schema))
+        let upserts = (!kept_batches.is_empty())
+            .then(|| rows::concat(&kept_batches, &self.schema))
             .transpose()?;
         deleted_ids.sort_unstable();
         deleted_ids
@@ -531,13 +531,13 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
             Disposition::Refused(error) => Some(Err(error)),
             // It has seen the earlier requests of this commit.
             Disposition::Unchanged(outcome)
-                if first_applied.is_some_and(|first| first < position) =>
+                if first_applied.is_some_and(|first_position| first_position < position) =>
             {
                 Some(Ok(WriteOutcome { seq, ..outcome }))
             }
             Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Some(Ok(outcome)),
             Disposition::Applies(_) => Some(applied_outcome(&applied_outcomes, position)),
-            Disposition::RepeatsInGroup(first) => Some(applied_outcome(&applied_outcomes, first)),
+            Disposition::RepeatsInGroup(first_position) => Some(applied_outcome(&applied_outcomes, first_position)),
             Disposition::Deferred => None,
         })
         .collect()

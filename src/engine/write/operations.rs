@@ -64,7 +64,7 @@ struct Folder<'a> {
 ///
 /// Errors: `InvalidRequest` for too many operations or an invalid declaration; those of `stored`.
 pub(crate) fn fold(
-    current: &NamespaceSchema,
+    current_schema: &NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
     format_level: u16,
@@ -78,11 +78,11 @@ pub(crate) fn fold(
         )));
     }
     let mut folder = Folder {
-        validator: Validator::new(current, write, now, format_level)?,
+        validator: Validator::new(current_schema, write, now, format_level)?,
         changes: BTreeMap::new(),
         now,
     };
-    let (cutoffs, mut outcome) = (Cutoffs::at(current, now), WriteOutcome::default());
+    let (cutoffs, mut outcome) = (Cutoffs::at(current_schema, now), WriteOutcome::default());
     for (index, operation) in operations.iter().enumerate() {
         let is_upsert = operation.kind == OperationKind::Upsert;
         let apply_result =

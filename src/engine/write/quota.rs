@@ -70,7 +70,7 @@ impl Allowance {
     /// Checks a write that leaves `schema`, and returns the size after it. Errors: `QuotaExceeded`.
     pub(super) fn admit(
         &self,
-        before: Footprint,
+        old_footprint: Footprint,
         growth: Growth,
         schema: &NamespaceSchema,
     ) -> Result<Footprint> {
@@ -78,11 +78,11 @@ impl Allowance {
             self.quotas.check_dimensions(schema)?;
         }
         let new_footprint = Footprint {
-            rows: (before.rows + growth.added_rows).saturating_sub(growth.removed_rows),
-            bytes: before.bytes + growth.bytes,
+            rows: (old_footprint.rows + growth.added_rows).saturating_sub(growth.removed_rows),
+            bytes: old_footprint.bytes + growth.bytes,
         };
         self.quotas
-            .check_growth(before, new_footprint)
+            .check_growth(old_footprint, new_footprint)
             .map(|()| new_footprint)
     }
 }
@@ -96,8 +96,8 @@ impl Growth {
     }
 
     /// Counts a document by whether it exists before and after the write.
-    pub(super) fn count(&mut self, before: bool, after: bool) {
-        self.added_rows += u64::from(after && !before);
-        self.removed_rows += u64::from(before && !after);
+    pub(super) fn count(&mut self, existed_before: bool, exists_after: bool) {
+        self.added_rows += u64::from(exists_after && !existed_before);
+        self.removed_rows += u64::from(existed_before && !exists_after);
     }
 }

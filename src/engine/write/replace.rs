@@ -150,7 +150,7 @@ fn encode(
             .transpose()?,
         deletes: deletes
             .first()
-            .map(|first| rows::id_array(first.kind(), &deletes))
+            .map(|first_id| rows::id_array(first_id.kind(), &deletes))
             .transpose()?,
     };
     effects.upserts.iter().try_for_each(check_sizes)?;

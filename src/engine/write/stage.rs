@@ -119,7 +119,7 @@ impl<'a> Stage<'a> {
     }
 
     /// The document of an id as this request sees it.
-    fn current(&self, id: &DocId) -> Result<Option<RecordBatch>> {
+    fn current_document(&self, id: &DocId) -> Result<Option<RecordBatch>> {
         let document = match self.changes.newest_versions.get(id) {
             Some(NewestVersion::Deleted { .. }) => None,
             Some(NewestVersion::Row { batch, row }) => {
@@ -130,7 +130,7 @@ impl<'a> Stage<'a> {
                     .ok_or_else(|| Error::internal("a staged row refers to a missing batch"))?;
                 Some(rows::take_rows(batch, &[*row])?)
             }
-            None => self.draft.current(id)?,
+            None => self.draft.current_document(id)?,
         };
         let is_visible = |row: &RecordBatch| {
             self.cutoffs
@@ -143,11 +143,11 @@ impl<'a> Stage<'a> {
     fn holds(
         &self,
         condition: Option<&BoundCondition>,
-        current: &RecordBatch,
+        current_document: &RecordBatch,
         new: Option<&Document>,
     ) -> Result<bool> {
         condition.map_or(Ok(true), |condition| {
-            condition.holds(current, new, &self.bound.schema)
+            condition.holds(current_document, new, &self.bound.schema)
         })
     }
 
@@ -160,9 +160,9 @@ impl<'a> Stage<'a> {
         let mut applying_rows = Vec::new();
         for (row, id) in all_rows.zip(&self.bound.ids) {
             let new_document = self.request.upserts.get(row as usize);
-            let applies = match self.current(id)? {
+            let applies = match self.current_document(id)? {
                 None => true,
-                Some(current) => condition.holds(&current, new_document, &self.bound.schema)?,
+                Some(current_document) => condition.holds(&current_document, new_document, &self.bound.schema)?,
             };
             if applies {
                 applying_rows.push(row);
@@ -178,8 +178,8 @@ impl<'a> Stage<'a> {
         };
         let mut applying_ids = Vec::new();
         for id in &self.bound.deletes {
-            if let Some(current) = self.current(id)?
-                && self.holds(Some(condition), &current, None)?
+            if let Some(current_document) = self.current_document(id)?
+                && self.holds(Some(condition), &current_document, None)?
             {
                 applying_ids.push(id.clone());
             }
@@ -196,11 +196,11 @@ impl<'a> Stage<'a> {
     ) -> Result<Option<(Vec<DocId>, RecordBatch)>> {
         let (mut ids, mut current_rows, mut patch_rows) = (Vec::new(), Vec::new(), Vec::new());
         for (id, row, new) in candidates {
-            if let Some(current) = self.current(&id)?
-                && self.holds(condition, &current, new)?
+            if let Some(current_document) = self.current_document(&id)?
+                && self.holds(condition, &current_document, new)?
             {
                 ids.push(id);
-                current_rows.push(current);
+                current_rows.push(current_document);
                 patch_rows.push(row);
             }
         }

@@ -6,12 +6,12 @@ use clap::Command;
 
 /// Moves the value of `--namespace` to the place of the first argument. Leaves all else to the parser.
 pub(super) fn with_positional_namespace(root: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
-    let (mut parent, mut command, mut first) = (root, root, 1);
+    let (mut parent, mut command, mut first_index) = (root, root, 1);
     while let Some(inner) = words
-        .get(first)
+        .get(first_index)
         .and_then(|word| command.find_subcommand(word))
     {
-        (parent, command, first) = (command, inner, first + 1);
+        (parent, command, first_index) = (command, inner, first_index + 1);
     }
     let takes_namespace = command.get_positionals().next().is_some_and(|argument| {
         matches!(argument.get_id().as_str(), "namespace" | "source")
@@ -20,17 +20,17 @@ pub(super) fn with_positional_namespace(root: &Command, mut words: Vec<OsString>
     if !takes_namespace {
         return words;
     }
-    let text = |at: usize| words.get(at).and_then(|word| word.to_str());
-    let mut options = (first..words.len()).take_while(|at| text(*at) != Some("--"));
-    let namespace_option = options.find_map(|at| match text(at)? {
-        "--namespace" | "-n" => Some((at..at + 2, text(at + 1)?)),
-        word => Some((at..at + 1, word.strip_prefix("--namespace=")?)),
+    let text = |word_index: usize| words.get(word_index).and_then(|word| word.to_str());
+    let mut options = (first_index..words.len()).take_while(|word_index| text(*word_index) != Some("--"));
+    let namespace_option = options.find_map(|word_index| match text(word_index)? {
+        "--namespace" | "-n" => Some((word_index..word_index + 2, text(word_index + 1)?)),
+        word => Some((word_index..word_index + 1, word.strip_prefix("--namespace=")?)),
     });
     // A name that looks like a flag must not become one.
     if let Some((range, name)) = namespace_option.filter(|(_, name)| !name.starts_with('-')) {
         let name = OsString::from(name);
         words.drain(range);
-        words.insert(first, name);
+        words.insert(first_index, name);
     }
     words
 }

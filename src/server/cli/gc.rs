@@ -44,7 +44,7 @@ async fn collect_all(engine: &Engine, dry_run: bool) -> Result<()> {
             }
         }
         match page.next_after {
-            Some(last) => after_name = Some(last),
+            Some(last_name) => after_name = Some(last_name),
             None => break,
         }
     }

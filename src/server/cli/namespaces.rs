@@ -130,7 +130,7 @@ async fn list(client: &Client, prefix: &str) -> Result<()> {
             println!("{}", namespace["id"].as_str().unwrap_or_default());
         }
         match page["next_cursor"].as_str() {
-            Some(next) => next_cursor = Some(next.to_owned()),
+            Some(cursor_text) => next_cursor = Some(cursor_text.to_owned()),
             None => return Ok(()),
         }
     }

@@ -65,12 +65,12 @@ pub(super) fn check(state: &AppState, request: &Request, permission: Permission)
         return Ok(());
     };
     // The browser's own verdict also holds behind a proxy that rewrites `Host`.
-    let is_own = site == Some("same-origin")
+    let is_same_origin = site == Some("same-origin")
         || origin
             .split_once("://")
             .zip(host)
             .is_some_and(|((_, own), host)| own.eq_ignore_ascii_case(host));
-    if is_own || is_allowed_origin(state.settings(), origin) {
+    if is_same_origin || is_allowed_origin(state.settings(), origin) {
         return Ok(());
     }
     Err(refusal(format!(
@@ -103,7 +103,7 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
         || name
             .rsplit('.')
             .next()
-            .is_some_and(|last| last.eq_ignore_ascii_case("localhost"))
+            .is_some_and(|last_label| last_label.eq_ignore_ascii_case("localhost"))
         || settings.allowed_hosts.iter().any(is_listed)
 }
 

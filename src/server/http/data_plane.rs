@@ -34,7 +34,7 @@ use crate::telemetry::Span;
 /// `POST /v2/namespaces/{ns}`.
 pub(super) async fn write(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     tenant: Tenant,
     headers: HeaderMap,
     RawQuery(parameters): RawQuery,
@@ -57,12 +57,12 @@ pub(super) async fn write(
         WriteBody::Batch(batch) => *batch,
         WriteBody::Fork(fork) => {
             let preferences = Preferences::new(&state, &headers);
-            return Box::pin(history::fork(preferences, started, &tenant, fork)).await;
+            return Box::pin(history::fork(preferences, start_time, &tenant, fork)).await;
         }
     };
     let is_conditional = batch.reads_documents();
     let outcome = tenant.write(batch, key).await?;
-    let elapsed_ms = started.elapsed_ms(&state);
+    let elapsed_ms = start_time.elapsed_ms(&state);
     let _span = Span::child("encode");
     Ok(json_bytes(encode_write(
         &outcome,
@@ -74,7 +74,7 @@ pub(super) async fn write(
 /// `POST /v2/namespaces/{ns}/query`.
 pub(super) async fn query(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     tenant: Tenant,
     WantsEvents(wants_events, last_event): WantsEvents,
     payload: Payload,
@@ -84,7 +84,7 @@ pub(super) async fn query(
         return Ok(Box::pin(feed::follow(tenant, body, last_event)).await?);
     }
     let response = run_query(&tenant, &mut body).await?;
-    let elapsed_ms = started.elapsed_ms(&state);
+    let elapsed_ms = start_time.elapsed_ms(&state);
     let _span = Span::child("encode");
     if wants_events {
         let messages = encode_stream(&response, body.format, elapsed_ms, Delimiters::EVENTS)?;

@@ -166,7 +166,7 @@ pub(super) async fn set_ttl(
 /// `POST /v1/namespaces/{ns}/batch`.
 pub(super) async fn batch(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     mut writer: Writer,
     tenant: Tenant,
     payload: Payload,
@@ -177,20 +177,20 @@ pub(super) async fn batch(
     Ok(Json(BatchReply::new(
         &labels,
         outcome,
-        started.elapsed_ms(&state),
+        start_time.elapsed_ms(&state),
     )))
 }
 
 /// `POST /v1/namespaces/{ns}/expire`.
 pub(super) async fn expire(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     tenant: Tenant,
 ) -> Reply<Json<ExpiryReply>> {
     let expired_count = tenant.expire().await?;
     Ok(Json(ExpiryReply {
         status: "OK",
         expired_count,
-        duration_ms: started.elapsed_ms(&state),
+        duration_ms: start_time.elapsed_ms(&state),
     }))
 }

@@ -72,8 +72,8 @@ impl FromRequestParts<AppState> for StartTime {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        let started = parts.extensions.get::<Self>().copied();
-        Ok(started.unwrap_or_else(|| Self(state.clock().monotonic_ms())))
+        let start_time = parts.extensions.get::<Self>().copied();
+        Ok(start_time.unwrap_or_else(|| Self(state.clock().monotonic_ms())))
     }
 }
 

@@ -28,14 +28,14 @@ use crate::types::limits::VERSIONS_MAX;
 /// Responds to a write that branches or copies.
 pub(super) async fn fork(
     preferences: Preferences,
-    started: StartTime,
+    start_time: StartTime,
     tenant: &Tenant,
     fork: Fork,
 ) -> Reply {
     match fork {
         Fork::Branch(source) => {
             let report = tenant.branch_from(&source).await?;
-            let elapsed_ms = started.elapsed_ms(tenant.caller().service());
+            let elapsed_ms = start_time.elapsed_ms(tenant.caller().service());
             Ok(Json(copy_reply(&report, elapsed_ms)).into_response())
         }
         Fork::Copy(copy) => {
@@ -87,7 +87,7 @@ pub(super) async fn delete_snapshot(
 /// `POST /v1/namespaces/{ns}/snapshots/{name}/restore`.
 pub(super) async fn restore_snapshot(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     tenant: Tenant,
     PathName(snapshot): PathName,
     parameters: Parameters,
@@ -96,7 +96,7 @@ pub(super) async fn restore_snapshot(
     refuse_parameters(&parameters)?;
     let (target, _reservation) = payload.parse(parse_snapshot_restore).await?;
     let report = tenant.restore_snapshot(&snapshot, target.as_ref()).await?;
-    Ok(Json(RestoreReply::new(&report, started.elapsed_ms(&state))))
+    Ok(Json(RestoreReply::new(&report, start_time.elapsed_ms(&state))))
 }
 
 /// `POST /v1/namespaces/{ns}/backups`.

@@ -18,7 +18,7 @@ use crate::engine::FlushOutcome;
 /// `POST /v1/namespaces/{ns}/flush`: moves the tail into segments and waits for it.
 pub(super) async fn flush(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     tenant: Tenant,
 ) -> Reply<Json<FlushReply>> {
     let (triggered, seq) = match tenant.flush().await? {
@@ -26,7 +26,7 @@ pub(super) async fn flush(
         FlushOutcome::Nothing(seq) => (false, seq),
     };
     Ok(Json(FlushReply {
-        duration_ms: started.elapsed_ms(&state),
+        duration_ms: start_time.elapsed_ms(&state),
         flushed_seq: seq.0,
         status: "OK",
         triggered,

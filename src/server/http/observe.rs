@@ -40,9 +40,9 @@ pub(super) async fn observe(
     next: Next,
 ) -> Response {
     let began_us = state.clock().monotonic_us();
-    let started = StartTime(began_us / 1_000);
+    let start_time = StartTime(began_us / 1_000);
     let info = RequestInfo::new(&request, state.entropy());
-    request.extensions_mut().insert(started);
+    request.extensions_mut().insert(start_time);
     request.extensions_mut().insert(info.caller.clone());
     let _inflight = InflightGuard::new(state.metrics());
     let limit_ms = match info.route {

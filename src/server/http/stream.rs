@@ -66,7 +66,7 @@ fn wants_events(headers: &HeaderMap) -> bool {
     });
     known_types
         .next()
-        .is_some_and(|first| first.eq_ignore_ascii_case(EVENT_STREAM))
+        .is_some_and(|media_type| media_type.eq_ignore_ascii_case(EVENT_STREAM))
 }
 
 /// Runs a parsed query. Errors and cancel safety: as `Tenant::run_query`.

@@ -22,7 +22,7 @@ const RELOAD_MS: u64 = 1_000;
 pub struct Tls {
     settings: TlsSettings,
     /// The configuration, and the digest of the files that it was built from.
-    current: Mutex<(Arc<ServerConfig>, [u8; 32])>,
+    config_and_digest: Mutex<(Arc<ServerConfig>, [u8; 32])>,
 }
 
 /// The contents of the files.
@@ -40,15 +40,15 @@ impl Tls {
         };
         Ok(Some(Self {
             settings: settings.clone(),
-            current: Mutex::new((files.config()?, files.digest())),
+            config_and_digest: Mutex::new((files.config()?, files.digest())),
         }))
     }
 
     /// Applies changed files to new connections. Errors: as `load`; the earlier configuration then stays.
     pub async fn reload(&self) -> Result<()> {
         let files = Files::read(&self.settings).await?;
-        if let Some(files) = files.filter(|files| files.digest() != self.current.lock().1) {
-            *self.current.lock() = (files.config()?, files.digest());
+        if let Some(files) = files.filter(|files| files.digest() != self.config_and_digest.lock().1) {
+            *self.config_and_digest.lock() = (files.config()?, files.digest());
             tracing::info!("reloaded the TLS certificates");
         }
         Ok(())
@@ -68,7 +68,7 @@ impl Tls {
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        Arc::clone(&self.current.lock().0).into()
+        Arc::clone(&self.config_and_digest.lock().0).into()
     }
 }
 

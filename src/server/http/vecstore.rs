@@ -113,7 +113,7 @@ pub(super) async fn batch_upsert(
 pub(super) async fn batch_execute(
     State(state): State<AppState>,
     mut writer: Writer,
-    started: StartTime,
+    start_time: StartTime,
     target: Target,
     payload: Payload,
 ) -> Reply<Json<BatchReply>> {
@@ -124,7 +124,7 @@ pub(super) async fn batch_execute(
     Ok(Json(BatchReply::new(
         &labels,
         outcome,
-        started.elapsed_ms(&state),
+        start_time.elapsed_ms(&state),
     )))
 }
 
@@ -277,45 +277,45 @@ async fn run(target: Target, payload: Payload, mode: Mode) -> Result<QueryRespon
 
 async fn respond(
     state: AppState,
-    started: StartTime,
+    start_time: StartTime,
     target: Target,
     payload: Payload,
     mode: Mode,
 ) -> Reply {
     let caller = target.caller.clone();
     let response = run(target, payload, mode).await?;
-    let bytes = encode(&VecStoreResults::new(&response, started.elapsed_ms(&state)))?;
+    let bytes = encode(&VecStoreResults::new(&response, start_time.elapsed_ms(&state)))?;
     charged_json(&caller, bytes)
 }
 
 /// `POST /v1/query` and `POST /query`.
 pub(super) async fn query(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     target: Target,
     payload: Payload,
 ) -> Reply {
-    respond(state, started, target, payload, Mode::Plain).await
+    respond(state, start_time, target, payload, Mode::Plain).await
 }
 
 /// `POST /v1/query-explain`.
 pub(super) async fn explain(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     target: Target,
     payload: Payload,
 ) -> Reply {
-    respond(state, started, target, payload, Mode::Explanations).await
+    respond(state, start_time, target, payload, Mode::Explanations).await
 }
 
 /// `POST /v1/hybrid-query`.
 pub(super) async fn hybrid(
     State(state): State<AppState>,
-    started: StartTime,
+    start_time: StartTime,
     target: Target,
     payload: Payload,
 ) -> Reply {
-    respond(state, started, target, payload, Mode::Hybrid).await
+    respond(state, start_time, target, payload, Mode::Hybrid).await
 }
 
 /// `POST /v1/query-estimate`.
@@ -331,7 +331,7 @@ pub(super) async fn estimate(target: Target, payload: Payload) -> Reply<Json<Est
 
 /// `GET /ws/query-stream`.
 pub(super) async fn socket(target: Target, upgrade: Upgrade) -> Response {
-    upgrade.serve(move |caller, started, payload| {
+    upgrade.serve(move |caller, start_time, payload| {
         let service = caller.service().clone();
         let target = Target {
             caller,
@@ -339,7 +339,7 @@ pub(super) async fn socket(target: Target, upgrade: Upgrade) -> Response {
         };
         async move {
             let response = run(target, payload, Mode::Plain).await?;
-            VecStoreResults::new(&response, started.elapsed_ms(&service)).into_messages()
+            VecStoreResults::new(&response, start_time.elapsed_ms(&service)).into_messages()
         }
     })
 }

@@ -37,11 +37,11 @@ struct Buffers<P> {
 }
 
 impl<P: SpanProcessor + 'static> StagingProcessor<P> {
-    /// Starts handing ended spans to `next`: after `delay_ms`, or once they fill a quarter of the `capacity`.
-    pub(super) fn start(next: P, capacity: usize, delay_ms: u64) -> Self {
+    /// Starts handing ended spans to `next_processor`: after `delay_ms`, or once they fill a quarter of the `capacity`.
+    pub(super) fn start(next_processor: P, capacity: usize, delay_ms: u64) -> Self {
         let buffers = Arc::new(Buffers {
             filling: Mutex::default(),
-            draining: Mutex::new((SpanBuffer::default(), next)),
+            draining: Mutex::new((SpanBuffer::default(), next_processor)),
             is_due: Notify::new(),
         });
         let (mut task, task_buffers) = (JoinSet::new(), Arc::clone(&buffers));
@@ -61,10 +61,10 @@ impl<P: SpanProcessor + 'static> StagingProcessor<P> {
 
 impl<P: SpanProcessor> Buffers<P> {
     fn forward_spans<T>(&self, then: impl FnOnce(&P) -> T) -> T {
-        let (buffer, next) = &mut *self.draining.lock();
+        let (buffer, next_processor) = &mut *self.draining.lock();
         swap(buffer, &mut self.filling.lock());
-        buffer.drain(|span| next.on_end(span));
-        then(next)
+        buffer.drain(|span| next_processor.on_end(span));
+        then(next_processor)
     }
 }
 
@@ -87,7 +87,7 @@ impl<P: SpanProcessor> SpanProcessor for StagingProcessor<P> {
 
     fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
         self.buffers
-            .forward_spans(|next| next.shutdown_with_timeout(timeout))
+            .forward_spans(|next_processor| next_processor.shutdown_with_timeout(timeout))
     }
 
     fn set_resource(&mut self, resource: &Resource) {

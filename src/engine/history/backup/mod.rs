@@ -240,7 +240,7 @@ impl Repository {
         let (mut transfer, mut base) = if is_full {
             (Transfer::default(), None)
         } else {
-            self.previous().await?
+            self.load_previous_backup().await?
         };
         loop {
             let (capture, created_at) =
@@ -306,7 +306,7 @@ impl Repository {
     }
 
     /// The files of the newest backup, not yet verified, and the id of its manifest.
-    async fn previous(&self) -> Result<(Transfer, Option<Id16>)> {
+    async fn load_previous_backup(&self) -> Result<(Transfer, Option<Id16>)> {
         let mut transfer = Transfer::default();
         let Some((name, _)) = self.list().await?.backups.pop() else {
             return Ok((transfer, None));

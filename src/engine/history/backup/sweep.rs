@@ -55,10 +55,10 @@ impl Repository {
 
     /// Deletes the abandoned manifests, and returns the keys of the others.
     async fn delete_abandoned(&self, listing: Vec<ListEntry>) -> Result<Vec<String>> {
-        let Some(first) = listing.first() else {
+        let Some(first_object) = listing.first() else {
             return Ok(Vec::new());
         };
-        let now = match self.bucket.get_range(&first.key, 0..1).await? {
+        let now = match self.bucket.get_range(&first_object.key, 0..1).await? {
             GetOutcome::Found(found) => found.store_date,
             GetOutcome::Missing { store_date } => store_date,
         };

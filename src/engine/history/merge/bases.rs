@@ -55,9 +55,9 @@ impl Bases {
 
     /// Checks that no other merge has begun or finished by a later state. Errors: `Unavailable`.
     pub(super) fn confirm(&self, branch: &Namespace, state: &State) -> Result<()> {
-        let is_current = state.snapshots.get(MERGE_BASE) == Some(&self.base)
+        let is_base_current = state.snapshots.get(MERGE_BASE) == Some(&self.base)
             && heads_since(&self.base, state).last() == self.heads.last();
-        if is_current {
+        if is_base_current {
             Ok(())
         } else {
             Err(superseded_error(branch))
@@ -79,7 +79,7 @@ impl Bases {
     pub(super) async fn views(
         &self,
         branch: &Arc<Namespace>,
-        newest: &Arc<View>,
+        newest_view: &Arc<View>,
     ) -> Result<Vec<Arc<View>>> {
         let mut views = Vec::new();
         for snapshot in [&self.base]
@@ -87,16 +87,16 @@ impl Bases {
             .chain(self.heads.iter().map(|(_, head)| head))
         {
             let point = Point::from(snapshot.seq);
-            views.push(branch.view_of(&point, Arc::clone(newest)).await?);
+            views.push(branch.view_of(&point, Arc::clone(newest_view)).await?);
         }
         Ok(views)
     }
 
     /// The lineage of the base, given its view, the branch's newest state and the source. Errors: `Corrupted`.
-    pub(super) fn lineage(&self, base: &View, newest: &State, ours: &View) -> Result<Lineage> {
+    pub(super) fn lineage(&self, base: &View, newest_state: &State, ours: &View) -> Result<Lineage> {
         // Only the first state of a branch is its own merge base.
         let is_fork = base.state.snapshots.get(MERGE_BASE) == Some(&self.base);
-        match newest.config.get(&lineage_key(&self.base)) {
+        match newest_state.config.get(&lineage_key(&self.base)) {
             Some(record) => Lineage::parse(record),
             None if is_fork => Ok(Lineage::of_fork(&base.schema, WalSeq(base.seq.0 - 1))),
             None => Ok(Lineage::by_name(&base.schema, &ours.schema, ours.seq)),

@@ -37,13 +37,13 @@ pub(super) async fn commit_compaction(
     for _ in 0..TRIES_MAX {
         let state = Arc::clone(&namespace.view().state);
         for (id, input_deletions) in input_ids.iter().zip(&mut input_deletions) {
-            let live = state.segment(*id);
-            let live = live.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
-            if live.deletions.generation != input_deletions.0 {
-                let deleted_rows = namespace.read_deletions(live).await;
+            let current_segment = state.segment(*id);
+            let current_segment = current_segment.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
+            if current_segment.deletions.generation != input_deletions.0 {
+                let deleted_rows = namespace.read_deletions(current_segment).await;
                 let deleted_rows =
-                    deleted_rows.map_err(|error| with_segment_context(error, live))?;
-                *input_deletions = (live.deletions.generation, deleted_rows);
+                    deleted_rows.map_err(|error| with_segment_context(error, current_segment))?;
+                *input_deletions = (current_segment.deletions.generation, deleted_rows);
                 has_new_deletions = true;
             }
         }

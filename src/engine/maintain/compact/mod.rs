@@ -138,7 +138,7 @@ async fn compaction_step(namespace: &Arc<Namespace>) -> bool {
         },
         () = shutdown.triggered() => return false,
     };
-    let mut is_dropped = false;
+    let mut is_namespace_dropped = false;
     match outcome {
         Ok(CompactionOutcome::Done { removed, .. }) => {
             let now = namespace.shared.clock.monotonic_ms();
@@ -155,14 +155,14 @@ async fn compaction_step(namespace: &Arc<Namespace>) -> bool {
                 .backoff
                 .delay_until(now.saturating_add(retry_ms));
         }
-        Err(error) if error.code() == Code::NamespaceNotFound => is_dropped = true,
+        Err(error) if error.code() == Code::NamespaceNotFound => is_namespace_dropped = true,
         Err(error) => record_compaction_failure(namespace, &error),
     }
     // The same task handles merges that became due meanwhile.
-    let is_finished = is_dropped
+    let is_job_finished = is_namespace_dropped
         || shutdown.is_triggered()
         || namespace.due_compaction(&namespace.view()).is_none();
-    namespace.compactor.job.end_step(!is_finished)
+    namespace.compactor.job.end_step(!is_job_finished)
 }
 
 fn record_compaction_failure(namespace: &Namespace, error: &Error) {
@@ -195,7 +195,7 @@ pub(crate) async fn compact(
         flush(namespace).await?;
     }
     // A build on this node would hold segments that are to be merged.
-    let _no_build = namespace.vector_builder.running.lock().await;
+    let _no_build = namespace.vector_builder.run_lock.lock().await;
     let segments_before = namespace.current_view().await?.state.segments.len() as u64;
     let (mut reason, mut removed_rows) = (None, 0);
     for _ in 0..MANUAL_COMPACTIONS_MAX {

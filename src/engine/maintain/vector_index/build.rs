@@ -24,7 +24,7 @@ use crate::vector::leaves::{BuildOptions, Builder, Progress};
 struct Member {
     reader: SegmentReader,
     /// The number of each row; `NO_NUMBER` for one that another index covers.
-    numbers: Vec<u32>,
+    row_numbers: Vec<u32>,
     /// The numbered rows that are not deleted.
     live_rows: RowMask,
     /// The number of those that have a vector.
@@ -98,7 +98,7 @@ async fn build(
     let (mut index_members, mut live_rows) = (Vec::new(), 0);
     for (id, member) in job.inputs.iter().zip(&build.members) {
         live_rows += member.live_rows.count() as u64;
-        if let Some((rows, numbering)) = build.files.store_numbers(member.numbers.clone()).await? {
+        if let Some((rows, numbering)) = build.files.store_numbers(member.row_numbers.clone()).await? {
             index_members.push(IndexMember {
                 segment: *id,
                 rows,
@@ -154,9 +154,9 @@ async fn open_member(
         .map_err(in_segment)?;
     let footer = reader.footer().await.map_err(in_segment)?;
     let number_rows = move || {
-        let mut numbers = vec![NO_NUMBER; n_rows as usize];
+        let mut row_numbers = vec![NO_NUMBER; n_rows as usize];
         for (row, number) in covered_rows.iter().zip(first_number..) {
-            numbers[row] = number;
+            row_numbers[row] = number;
         }
         let mut live_rows = covered_rows;
         deleted_rows
@@ -168,7 +168,7 @@ async fn open_member(
         let n_vectors = live_rows.iter().filter(has_vector).count();
         Member {
             reader,
-            numbers,
+            row_numbers,
             live_rows,
             n_vectors,
         }
@@ -230,10 +230,10 @@ impl Build<'_> {
         let windows =
             (member.reader).vectors(self.attribute, dims, &member.live_rows, &uncached, extract);
         let mut windows = windows.await?;
-        while let Some((numbers, vectors)) = windows.try_next().await? {
+        while let Some((row_numbers, vectors)) = windows.try_next().await? {
             self.renew_claim()?;
             let push = move || {
-                builder.push(&numbers, &vectors, &SerialExecutor);
+                builder.push(&row_numbers, &vectors, &SerialExecutor);
                 builder
             };
             builder = self.namespace.shared.compute.run_background(push).await?;
@@ -257,7 +257,7 @@ impl Build<'_> {
 impl Member {
     /// The numbers and the vectors of the live rows on some pages.
     fn extract(&self, pieces: &[VectorPiece], dims: usize) -> (Vec<u32>, Vec<f32>) {
-        let (mut numbers, mut vectors) = (Vec::new(), Vec::new());
+        let (mut row_numbers, mut vectors) = (Vec::new(), Vec::new());
         for piece in pieces {
             let page_vectors = piece.vectors();
             vectors.reserve(page_vectors.len());
@@ -269,12 +269,12 @@ impl Member {
                     .at(row)
                     .and_then(|position| page_vectors.get(position * dims..(position + 1) * dims));
                 if let Some(vector) = vector {
-                    numbers.push(self.numbers[row as usize]);
+                    row_numbers.push(self.row_numbers[row as usize]);
                     vectors.extend_from_slice(vector);
                 }
             }
         }
-        (numbers, vectors)
+        (row_numbers, vectors)
     }
 }
 

@@ -57,23 +57,23 @@ impl<'a> IndexFiles<'a> {
     /// has one. Only rows that are not numbered consecutively need a file.
     pub(super) async fn store_numbers(
         &mut self,
-        numbers: Vec<u32>,
+        row_numbers: Vec<u32>,
     ) -> Result<Option<(u64, RowNumbers)>> {
-        let is_consecutive = numbers
+        let is_consecutive = row_numbers
             .windows(2)
             .all(|pair| pair[0].checked_add(1) == Some(pair[1]));
-        let n_numbered = numbers
+        let n_numbered = row_numbers
             .iter()
             .filter(|number| **number != NO_NUMBER)
             .count();
         if n_numbered == 0 {
             return Ok(None);
         }
-        let numbering = if is_consecutive && n_numbered == numbers.len() {
-            RowNumbers::From(numbers[0])
+        let numbering = if is_consecutive && n_numbered == row_numbers.len() {
+            RowNumbers::From(row_numbers[0])
         } else {
             let encode = move || {
-                let rows = numbers.into_iter().zip(0..);
+                let rows = row_numbers.into_iter().zip(0..);
                 let rows = rows.filter(|(number, _)| *number != NO_NUMBER);
                 encode_row_map(
                     rows.map(|(number, row)| NumberedRow { number, row })

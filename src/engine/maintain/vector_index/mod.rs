@@ -103,7 +103,7 @@ async fn drop_damaged_and_build(namespace: &Arc<Namespace>) -> Result<bool> {
         () = namespace.shared.shutdown.triggered() => return Ok(false),
         () = wait_until_quiet(namespace) => {}
     }
-    let _running = namespace.vector_builder.running.lock().await;
+    let _running = namespace.vector_builder.run_lock.lock().await;
     build_next(namespace, &namespace.shared.shutdown).await
 }
 
@@ -200,12 +200,12 @@ pub(super) async fn drop_damaged_index(namespace: &Arc<Namespace>, file_key: &st
         let (index, _) = state.vector_index_file(file_key)?;
         Some(index.key().to_owned())
     };
-    let is_dropped = drop_index(namespace, index_key).await?;
-    if is_dropped {
+    let is_index_dropped = drop_index(namespace, index_key).await?;
+    if is_index_dropped {
         namespace.shared.metrics.index_build.repairs_total.inc();
         tracing::warn!(namespace = %namespace.name, object_key = %file_key, "dropped unreadable vector index, to be built again");
     }
-    Ok(is_dropped)
+    Ok(is_index_dropped)
 }
 
 /// Drops the index whose key `find` returns for the newest state, if any.
@@ -215,10 +215,10 @@ async fn drop_index(
 ) -> Result<bool> {
     let decide =
         |state: &State, _| Ok(find(state).map(|directory| Entry::DropVectorIndex { directory }));
-    let is_dropped = commit_with(namespace, decide).boxed().await?.is_some();
-    if is_dropped {
+    let is_index_dropped = commit_with(namespace, decide).boxed().await?.is_some();
+    if is_index_dropped {
         put_manifest(namespace, &namespace.view().state).await;
         consider_collection(namespace);
     }
-    Ok(is_dropped)
+    Ok(is_index_dropped)
 }

@@ -13,7 +13,7 @@ use crate::types::WalSeq;
 struct InputNumbers {
     index: Arc<VectorIndex>,
     /// By input, then by row; empty for an input that the index does not cover.
-    numbers: Vec<Vec<u32>>,
+    row_numbers: Vec<Vec<u32>>,
 }
 
 /// The indexed rows of a merge.
@@ -39,10 +39,10 @@ impl<'a> MovedRows<'a> {
                     }
                     outcome => outcome?,
                 };
-                let mut numbers = vec![NO_NUMBER; segment.rows as usize];
+                let mut row_numbers = vec![NO_NUMBER; segment.rows as usize];
                 // A segment's row count fits in a u32.
                 member_rows.for_each(segment.rows as u32, |entry| {
-                    numbers[entry.row as usize] = entry.number;
+                    row_numbers[entry.row as usize] = entry.number;
                 });
                 let is_same_index = |earlier: &InputNumbers| earlier.index == indexed.index;
                 let position = indexes
@@ -52,10 +52,10 @@ impl<'a> MovedRows<'a> {
                 if position == indexes.len() {
                     indexes.push(InputNumbers {
                         index: Arc::clone(&indexed.index),
-                        numbers: vec![Vec::new(); inputs.len()],
+                        row_numbers: vec![Vec::new(); inputs.len()],
                     });
                 }
-                indexes[position].numbers[input] = numbers;
+                indexes[position].row_numbers[input] = row_numbers;
             }
         }
         Ok(Self {
@@ -70,11 +70,11 @@ impl<'a> MovedRows<'a> {
         output: &MergePart,
     ) -> Result<Vec<IndexedRows>> {
         let mut output_indexes = Vec::new();
-        for InputNumbers { index, numbers } in &self.indexes {
+        for InputNumbers { index, row_numbers } in &self.indexes {
             let output_numbers: Vec<u32> = output
                 .origins()
                 .map(|(input, row)| {
-                    numbers[input]
+                    row_numbers[input]
                         .get(row as usize)
                         .copied()
                         .unwrap_or(NO_NUMBER)

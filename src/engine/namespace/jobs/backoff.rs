@@ -43,24 +43,24 @@ impl Backoff {
 /// A per-namespace job that a single task runs in steps.
 #[derive(Debug, Default)]
 pub(crate) struct BackgroundJob {
-    running: AtomicBool,
+    is_running: AtomicBool,
     pub(crate) backoff: Backoff,
 }
 
 impl BackgroundJob {
     /// Whether a task is running the job.
     pub(crate) fn is_running(&self) -> bool {
-        self.running.load(Ordering::Acquire)
+        self.is_running.load(Ordering::Acquire)
     }
 
     /// Marks the job as running. Returns `false` if it already is.
     pub(crate) fn begin(&self) -> bool {
-        !self.running.swap(true, Ordering::AcqRel)
+        !self.is_running.swap(true, Ordering::AcqRel)
     }
 
     /// Ends a step. Returns `true` if the task should continue: work remains and no other task has started.
     pub(crate) fn end_step(&self, has_more: bool) -> bool {
-        self.running.store(false, Ordering::Release);
+        self.is_running.store(false, Ordering::Release);
         has_more && self.begin()
     }
 }

@@ -23,7 +23,7 @@ pub(crate) use self::merges::{CompactionScope, Compactor};
 #[derive(Debug, Default)]
 pub(crate) struct Flusher {
     /// Held while a flush of this node runs.
-    pub(crate) running: AsyncMutex<()>,
+    pub(crate) run_lock: AsyncMutex<()>,
     /// Whether a background flush is running or requested.
     pub(crate) is_requested: AtomicBool,
     /// Whether an age-based flush is scheduled.
@@ -50,7 +50,7 @@ pub(crate) struct Builder {
 pub(crate) struct VectorBuilder {
     pub(crate) job: BackgroundJob,
     /// Held while this node builds an index, or compacts on request.
-    pub(crate) running: AsyncMutex<()>,
+    pub(crate) run_lock: AsyncMutex<()>,
     /// The keys of the files that reads found corrupt or missing.
     pub(crate) damaged_files: Mutex<BTreeSet<String>>,
 }

@@ -14,7 +14,7 @@ pub(crate) struct Suspects(Mutex<SuspectFiles>);
 #[derive(Debug, Default)]
 struct SuspectFiles {
     /// The suspect index file of each segment.
-    pending: BTreeMap<SegmentId, String>,
+    index_paths: BTreeMap<SegmentId, String>,
     /// Files verified as intact, with the expiry of that result in monotonic milliseconds.
     verified_files: BTreeMap<SegmentId, (String, u64)>,
 }
@@ -22,7 +22,7 @@ struct SuspectFiles {
 impl Suspects {
     /// Whether any file is suspect.
     pub(crate) fn any(&self) -> bool {
-        !self.0.lock().pending.is_empty()
+        !self.0.lock().index_paths.is_empty()
     }
 
     /// Adds a suspect unless it was recently verified. Returns whether the file is suspect.
@@ -39,7 +39,7 @@ impl Suspects {
         {
             return false;
         }
-        files.pending.insert(segment.id, path.clone());
+        files.index_paths.insert(segment.id, path.clone());
         true
     }
 
@@ -47,7 +47,7 @@ impl Suspects {
     pub(crate) fn segments_in(&self, state: &State) -> Vec<Arc<Segment>> {
         let mut files = self.0.lock();
         let mut segments = Vec::new();
-        files.pending.retain(|id, path| match state.segment(*id) {
+        files.index_paths.retain(|id, path| match state.segment(*id) {
             Some(segment) if segment.index.path == *path => {
                 segments.push(Arc::clone(segment));
                 true
@@ -58,12 +58,12 @@ impl Suspects {
     }
 
     pub(crate) fn clear(&self, segment: &Segment) {
-        self.0.lock().pending.remove(&segment.id);
+        self.0.lock().index_paths.remove(&segment.id);
     }
 
     pub(crate) fn mark_intact_until(&self, segment: &Segment, until_ms: u64) {
         let mut files = self.0.lock();
-        files.pending.remove(&segment.id);
+        files.index_paths.remove(&segment.id);
         let verified_file = (segment.index.path.clone(), until_ms);
         files.verified_files.insert(segment.id, verified_file);
     }

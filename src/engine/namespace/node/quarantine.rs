@@ -112,10 +112,10 @@ impl NodeState {
         let Some(object) = error.object() else {
             return;
         };
-        let Some(is_new) = self.quarantine.try_mark(object, self.clock.monotonic_ms()) else {
+        let Some(is_newly_quarantined) = self.quarantine.try_mark(object, self.clock.monotonic_ms()) else {
             return;
         };
-        if is_new {
+        if is_newly_quarantined {
             self.metrics.damage.quarantined_objects_total.inc();
         }
         let node = Id16(

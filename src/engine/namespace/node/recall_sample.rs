@@ -22,8 +22,8 @@ impl RecallSample {
         let n_searches = self.n_searches.fetch_add(1, Ordering::Relaxed);
         let interval = (n_bytes / READ_BYTES_PER_SEARCH).max(SAMPLE_INTERVAL_MIN);
         // Not the first one: a server that has just started would read all vectors of its first namespace.
-        let is_next = (n_searches + 1).is_multiple_of(interval);
-        (is_next && !self.is_busy.swap(true, Ordering::AcqRel))
+        let is_sample_due = (n_searches + 1).is_multiple_of(interval);
+        (is_sample_due && !self.is_busy.swap(true, Ordering::AcqRel))
             .then(|| SamplePermit(Arc::clone(self)))
     }
 }

@@ -64,7 +64,7 @@ impl Default for Passes {
 impl Pass {
     fn progress(&self, now_ms: u64) -> WarmProgress {
         let bytes_ready = self.bytes_ready.load(Ordering::Relaxed);
-        let is_done = self.done.load(Ordering::Acquire);
+        let is_pass_done = self.done.load(Ordering::Acquire);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
         let remaining_bytes = u128::from(self.bytes_total.saturating_sub(bytes_ready));
         let estimated_ms =
@@ -72,8 +72,8 @@ impl Pass {
         WarmProgress {
             bytes_total: self.bytes_total,
             bytes_ready,
-            done: is_done,
-            remaining_ms: if is_done {
+            done: is_pass_done,
+            remaining_ms: if is_pass_done {
                 Some(0)
             } else {
                 estimated_ms.and_then(|ms| u64::try_from(ms).ok())

@@ -15,8 +15,8 @@ use crate::types::AttrId;
 
 /// Reads and checksums all documents of a view, hidden ones included. Errors: from the readers. Cancel safe.
 pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<RowSum> {
-    let live = namespace.live_rows(view).await?;
-    let source = Source::new(view, Visibility::all_live(live), &namespace.shared);
+    let live_masks = namespace.live_rows(view).await?;
+    let source = Source::new(view, Visibility::all_live(live_masks), &namespace.shared);
     let attributes = view.schema.attributes.values();
     let mut attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     attrs.sort_unstable();
@@ -45,20 +45,20 @@ async fn in_tail(source: &Source, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
 }
 
 async fn in_segment(part: &Part, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
-    let (live, summed_attrs) = (Arc::clone(&part.live), Arc::clone(attrs));
+    let (live_mask, summed_attrs) = (Arc::clone(&part.live_mask), Arc::clone(attrs));
     let sum_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
         let mut sum = RowSum::default();
-        for at in 0..batch.num_rows() {
+        for batch_row in 0..batch.num_rows() {
             if rows
-                .number(at)
-                .is_some_and(|row| live.contains(row as usize))
+                .number(batch_row)
+                .is_some_and(|row| live_mask.contains(row as usize))
             {
-                sum.add_row(&batch, &summed_attrs, at);
+                sum.add_row(&batch, &summed_attrs, batch_row);
             }
         }
         Ok(sum)
     };
-    let rows = rows_if_sparse(&part.live);
+    let rows = rows_if_sparse(&part.live_mask);
     let batch_sums = part
         .reader
         .columns(attrs, true, rows, &part.scan, sum_batch);

@@ -56,8 +56,8 @@ async fn merge_on_pool(source: &Source, mut total: Totals, partial: Totals) -> R
 }
 
 async fn aggregate_tail(source: &Source, plan: &Arc<BoundTotals>) -> Result<Totals> {
-    let parts = split_among_threads(&source.tail, source.compute.n_threads());
-    let jobs: Vec<_> = parts
+    let chunk_ranges = split_among_threads(&source.tail, source.compute.n_threads());
+    let jobs: Vec<_> = chunk_ranges
         .into_iter()
         .map(|part| {
             let (source, plan) = (source.clone(), Arc::clone(plan));
@@ -109,7 +109,7 @@ async fn aggregate_part(
         }
     };
     // Counting live rows needs no scan.
-    if filter.is_none() && total.offer_count(part.live.count()) {
+    if filter.is_none() && total.offer_count(part.live_mask.count()) {
         return Ok(total);
     }
     if filter.is_none()
@@ -119,14 +119,14 @@ async fn aggregate_part(
     }
     let mut columns = filter_columns(filter.as_ref());
     columns.attrs.extend(plan.attributes());
-    let (live, plan) = (Arc::clone(&part.live), Arc::clone(plan));
+    let (live_mask, plan) = (Arc::clone(&part.live_mask), Arc::clone(plan));
     let aggregate_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
-        let mask = matching_in_batch(&rows, &batch, &live, filter.as_ref());
+        let mask = matching_in_batch(&rows, &batch, &live_mask, filter.as_ref());
         let mut totals = Totals::new(Arc::clone(&plan));
         totals.offer_rows(&batch, &mask)?;
         Ok(totals)
     };
-    let rows = rows_if_sparse(&part.live);
+    let rows = rows_if_sparse(&part.live_mask);
     let (reader, attrs) = (&part.reader, columns.attrs());
     let batches = reader.columns(&attrs, columns.id, rows, &part.scan, aggregate_batch);
     let mut batches = batches.await?;
@@ -139,7 +139,7 @@ async fn aggregate_part(
 /// Computes a part's aggregates from its index columns; `None` if those do not suffice.
 async fn aggregate_from_index(part: &Part, plan: &Arc<BoundTotals>) -> Result<Option<Totals>> {
     let footer = part.reader.footer().await?;
-    let rows = Arc::clone(&part.live);
+    let rows = Arc::clone(&part.live_mask);
     match IndexedTotals::new(plan, rows, &|attr| footer.indexed(attr)) {
         Some(totals) => {
             let index_totals = part.reader.run_rounds(totals, &part.scan).await;

@@ -86,8 +86,8 @@ impl Diff {
         if !is_in_tail {
             for (side, other) in [(&old, &new), (&new, &old)] {
                 let other = (!includes_unwritten).then_some(other);
-                for number in 0..side.view.segments.len() {
-                    runs.push(Run::from_segment(side, other, number, after_id.as_ref()).await?);
+                for segment_number in 0..side.view.segments.len() {
+                    runs.push(Run::from_segment(side, other, segment_number, after_id.as_ref()).await?);
                 }
             }
         }
@@ -234,18 +234,18 @@ impl Run {
         after_id: Option<&DocId>,
     ) -> Result<Self> {
         let reader = &side.view.segments[segment_number];
-        let is_same = |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
+        let has_same_documents_file = |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
         let shared = other.and_then(|other| {
             other
-                .live
-                .get(other.view.segments.iter().position(is_same)?)
+                .live_masks
+                .get(other.view.segments.iter().position(has_same_documents_file)?)
         });
         let mut rows = match shared {
-            Some(live) => RowMask::clone(live),
-            None => RowMask::none(side.live[segment_number].len()),
+            Some(live_mask) => RowMask::clone(live_mask),
+            None => RowMask::none(side.live_masks[segment_number].len()),
         };
         rows.not();
-        rows.and(&side.live[segment_number]);
+        rows.and(&side.live_masks[segment_number]);
         if let Some(after_id) = after_id.filter(|_| rows.count() > 0) {
             let n_skipped = reader
                 .rows_through(after_id)

@@ -20,7 +20,7 @@ const BATCH_BYTES_MAX: u64 = 8 << 20;
 #[derive(Debug, Clone)]
 pub(crate) struct Documents {
     pub(crate) view: Arc<View>,
-    pub(in crate::read) live: Arc<[Arc<RowMask>]>,
+    pub(in crate::read) live_masks: Arc<[Arc<RowMask>]>,
     pub(in crate::read) cutoffs: Cutoffs,
     /// Documents that the cutoffs hide as expired.
     pub(in crate::read) n_expired: u64,
@@ -41,7 +41,7 @@ impl Documents {
     ) -> Result<Self> {
         let visibility = namespace.visibility(&view, cutoffs).await?;
         Ok(Self {
-            live: visibility.segments,
+            live_masks: visibility.segments,
             n_expired: visibility.expired,
             reader: FieldReader::new(&view.schema),
             compute: Arc::clone(&namespace.shared.compute),
@@ -70,8 +70,8 @@ impl Documents {
             let mut documents = vec![None; sorted_ids.len()];
             for (chunk, row) in visible_in_tail(&tail, cutoffs) {
                 let id = rows::id_ref_at(rows::id_column(chunk.rows()), row);
-                if let Ok(at) = sorted_ids.binary_search_by(|one| one.as_id_ref().cmp(&id)) {
-                    documents[at] = Some(reader.read(chunk.rows(), row));
+                if let Ok(id_index) = sorted_ids.binary_search_by(|sorted_id| sorted_id.as_id_ref().cmp(&id)) {
+                    documents[id_index] = Some(reader.read(chunk.rows(), row));
                 }
             }
             documents
@@ -88,7 +88,7 @@ impl Documents {
                 .cloned()
                 .collect();
             let stored_documents =
-                fetch::documents(&self.view.segments, &self.live, &ids_of_kind, &attrs).await?;
+                fetch::documents(&self.view.segments, &self.live_masks, &ids_of_kind, &attrs).await?;
             for (id, document) in ids.iter().zip(documents) {
                 if let Some(row) = stored_documents.get(id) {
                     *document = Some(self.reader.read(row, 0));
@@ -118,7 +118,7 @@ pub(crate) async fn documents_in(
             chunk
                 .iter()
                 .zip(first..)
-                .filter_map(|(id, at)| Some((at, reader.read(stored_documents.get(id)?, 0)))),
+                .filter_map(|(id, id_index)| Some((id_index, reader.read(stored_documents.get(id)?, 0)))),
         );
     }
     Ok(documents)

@@ -42,7 +42,7 @@ impl Evolution {
     }
 
     /// Whether two versions of a document look the same to the reader.
-    pub(in crate::read) fn is_same(&self, old: &Fields, new: &Fields) -> bool {
+    pub(in crate::read) fn is_same_document(&self, old: &Fields, new: &Fields) -> bool {
         let old_fields = old.iter().filter(|(name, _)| self.old.get(name).is_some());
         let new_fields = new.iter().filter(|(name, _)| self.new.get(name).is_some());
         old_fields.eq(new_fields)

@@ -240,14 +240,14 @@ impl Comparison<'_> {
         let request = only_ids(request);
         // The earlier state may have been read at any time since its last entry, and each expiry lets another row move up.
         let first = self.old_ids(self.old.cutoffs, &request).await?;
-        let (mut last, mut between) = (first.clone(), Vec::new());
+        let (mut last_ids, mut between) = (first.clone(), Vec::new());
         let cutoffs = Cutoffs::at(&self.old.view.schema, self.now);
         let visibility = self.namespace.visibility(&self.old.view, cutoffs).await?;
         let n_expired = visibility.expired.saturating_sub(self.old.n_expired) as usize;
         if n_expired > 0 {
-            last = self.old_ids(cutoffs, &request).await?;
+            last_ids = self.old_ids(cutoffs, &request).await?;
         }
-        if last != first {
+        if last_ids != first {
             let request = raise_limits(request, n_expired);
             between = self.old_ids(self.old.cutoffs, &request).await?;
         }
@@ -255,18 +255,18 @@ impl Comparison<'_> {
             let SubqueryResult::Rows(rows) = result else {
                 continue;
             };
-            let [first, between, last] =
-                [&first, &between, &last].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
+            let [first, between, last_ids] =
+                [&first, &between, &last_ids].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
             let old_ids: BTreeSet<&DocId> = first.iter().collect();
             let mut listed_ids: BTreeSet<DocId> = rows.iter().map(|row| row.id.clone()).collect();
-            let mut retained_ids = last.to_vec();
+            let mut retained_ids = last_ids.to_vec();
             retained_ids.retain(|id| old_ids.contains(id) && listed_ids.contains(id));
             retained_ids.sort_unstable();
             let unchanged_ids = self.unchanged(&retained_ids).await?;
             rows.retain(|row| !unchanged_ids.contains(&row.id));
             rows.iter_mut()
                 .for_each(|row| mark_change(row, old_ids.contains(&row.id)));
-            let earlier_ids = first.iter().chain(between).chain(last).cloned();
+            let earlier_ids = first.iter().chain(between).chain(last_ids).cloned();
             rows.extend(
                 earlier_ids
                     .filter(|id| listed_ids.insert(id.clone()))
@@ -282,7 +282,7 @@ impl Comparison<'_> {
             let (old, new) = (self.old.get(ids).await?, self.new.get(ids).await?);
             for ((id, old), new) in ids.iter().zip(old).zip(new) {
                 if let Some((old, new)) = old.zip(new)
-                    && self.evolution.is_same(&old, &new)
+                    && self.evolution.is_same_document(&old, &new)
                 {
                     unchanged_ids.insert(id.clone());
                 }
@@ -312,7 +312,7 @@ impl Comparison<'_> {
             (Vec::new(), Vec::new(), BTreeSet::new());
         for Difference { id, old, new } in candidates {
             if let (Some(old), Some(new)) = (&old, &new)
-                && self.evolution.is_same(old, new)
+                && self.evolution.is_same_document(old, new)
             {
                 // A hidden attribute or a schema change may still have moved it across a filter.
                 if !is_filtered || (selects_alike && old == new) {
@@ -380,10 +380,10 @@ impl Comparison<'_> {
         }
         if rows.len() > query.limit {
             rows.truncate(query.limit);
-            response.next = rows.last().map(|last| Cursor {
+            response.next = rows.last().map(|last_row| Cursor {
                 namespace: self.namespace.id(),
                 seq: self.new.view.seq,
-                place: place_of_id(&last.id),
+                place: place_of_id(&last_row.id),
             });
         }
         self.namespace

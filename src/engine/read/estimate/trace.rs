@@ -57,8 +57,8 @@ pub(super) struct Trace<'a> {
 }
 
 /// A number from 0 to 1 that depends only on the arguments.
-pub(super) fn draw(key: &[u8], number: u64) -> f64 {
-    (xxh3_64_with_seed(key, number) >> 11) as f64 / (1_u64 << 53) as f64
+pub(super) fn draw(key: &[u8], draw_index: u64) -> f64 {
+    (xxh3_64_with_seed(key, draw_index) >> 11) as f64 / (1_u64 << 53) as f64
 }
 
 impl<'a> Trace<'a> {
@@ -176,12 +176,12 @@ impl<'a> Trace<'a> {
                 for block in blocks {
                     let block_range =
                         block * FILE_BLOCK_BYTES..((block + 1) * FILE_BLOCK_BYTES).min(file_bytes);
-                    let is_new = match unit {
+                    let is_first_read = match unit {
                         Unit::Blocks => self.blocks.insert((is_documents, block)),
                         Unit::Pieces | Unit::Bytes => !self.blocks.contains(&(is_documents, block)),
                     };
                     // The last byte tells a block from a piece that starts with it.
-                    if is_new
+                    if is_first_read
                         && !block_range.is_empty()
                         && !is_cached(&(block_range.end - 1..block_range.end))
                     {

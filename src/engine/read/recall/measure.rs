@@ -179,11 +179,11 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
         }
     }
     let mut rows_by_segment: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
-    for (number, live) in source.live.iter().enumerate() {
-        let end = n_before + live.count() as u64;
+    for (number, live_mask) in source.live_masks.iter().enumerate() {
+        let end = n_before + live_mask.count() as u64;
         if ordinals.peek().is_some_and(|next| *next < end) {
-            for (row, at) in live.iter().zip(n_before..) {
-                if ordinals.next_if_eq(&at).is_some() {
+            for (row, ordinal) in live_mask.iter().zip(n_before..) {
+                if ordinals.next_if_eq(&ordinal).is_some() {
                     // A segment's row count fits in a u32.
                     rows_by_segment.entry(number).or_default().push(row as u32);
                 }
@@ -204,10 +204,10 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
 fn sample_distinct(end: u64, n: usize, seed: u64) -> BTreeSet<u64> {
     let entropy = SeededEntropy::new(seed);
     let mut chosen_ordinals = BTreeSet::new();
-    for last in end.saturating_sub(n as u64)..end {
-        let ordinal = entropy.next_u128() as u64 % (last + 1);
+    for max_ordinal in end.saturating_sub(n as u64)..end {
+        let ordinal = entropy.next_u128() as u64 % (max_ordinal + 1);
         if !chosen_ordinals.insert(ordinal) {
-            chosen_ordinals.insert(last);
+            chosen_ordinals.insert(max_ordinal);
         }
     }
     chosen_ordinals

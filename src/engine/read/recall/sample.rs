@@ -70,7 +70,7 @@ async fn tally_segments(
         let rows = part.reader.find(&nearest_ids).await?;
         let rows = nearest_ids.iter().zip(rows);
         let live_hits =
-            rows.filter(|(_, row)| row.is_some_and(|row| part.live.contains(row as usize)));
+            rows.filter(|(_, row)| row.is_some_and(|row| part.live_mask.contains(row as usize)));
         let (mut n_found, mut n_nearest) = (0, 0);
         for (id, _) in live_hits {
             n_found += u64::from(returned_ids.contains(id));

@@ -45,22 +45,22 @@ pub(in crate::read) async fn top_in_segment(
     score: &BoundScore,
     k: usize,
 ) -> Result<Vec<SortedRow>> {
-    let live = match filter {
-        None => Arc::clone(&part.live),
+    let live_mask = match filter {
+        None => Arc::clone(&part.live_mask),
         Some(filter) => Arc::new(matching_rows(part, filter).await?),
     };
     let texts = part.texts.clone();
     let texts = texts.ok_or_else(not_looked_up)?;
     let is_text_only = order.is_by_text_alone();
-    let (segment_number, score, by) = (part.number, score.clone(), Arc::clone(order));
+    let (segment_number, score, by) = (part.segment_number, score.clone(), Arc::clone(order));
     let find = move || {
         if is_text_only {
-            top_candidates(&texts, segment_number, &live, (&score, &by), k)
+            top_candidates(&texts, segment_number, &live_mask, (&score, &by), k)
         } else {
-            candidates(&texts, PartId::Segment(segment_number), &live, &score)
+            candidates(&texts, PartId::Segment(segment_number), &live_mask, &score)
         }
     };
-    let n_bytes = part.live.len() as u64 / 8;
+    let n_bytes = part.live_mask.len() as u64 / 8;
     let Candidates {
         rows,
         score_columns,
@@ -82,8 +82,8 @@ pub(in crate::read) async fn top_in_segment(
     let score_columns = Arc::new(score_columns);
     let candidate_rows = Arc::clone(&rows);
     let rank_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
-        let start = rows.number(0).map_or(0, |first| {
-            candidate_rows.partition_point(|row| *row < first)
+        let start = rows.number(0).map_or(0, |first_row| {
+            candidate_rows.partition_point(|row| *row < first_row)
         });
         let part = start..start + batch.num_rows();
         let score_columns = score_columns.iter().map(|(column, scores)| {
@@ -119,32 +119,32 @@ pub(in crate::read) fn top_in_tail(
     part: Range<usize>,
     order: &Arc<BoundOrder>,
 ) -> Result<Vec<SortedRow>> {
-    let (k, mut best) = (query.wanted(), Vec::new());
-    let cut = |best: &mut Vec<SortedRow>| cut(best, k, order.per.as_ref(), SortedRow::group_key);
+    let (k, mut top_rows) = (query.wanted(), Vec::new());
+    let cut = |top_rows: &mut Vec<SortedRow>| cut(top_rows, k, order.per.as_ref(), SortedRow::group_key);
     for chunk_number in part {
         let chunk = &source.tail.chunks[chunk_number];
-        let live = matching_in_chunk(chunk, source, query.filter.as_ref())?;
-        best.extend(top_in_chunk(
+        let live_mask = matching_in_chunk(chunk, source, query.filter.as_ref())?;
+        top_rows.extend(top_in_chunk(
             source,
             (chunk_number, chunk),
-            &live,
+            &live_mask,
             order,
             k,
         )?);
         // Bounds memory by `k`, however many rows match.
-        if best.len() > 2 * k.max(limits::CHUNK_ROWS_MAX) {
-            cut(&mut best);
+        if top_rows.len() > 2 * k.max(limits::CHUNK_ROWS_MAX) {
+            cut(&mut top_rows);
         }
     }
-    cut(&mut best);
-    Ok(best)
+    cut(&mut top_rows);
+    Ok(top_rows)
 }
 
 /// Returns the top `k` rows of a chunk, ranked by text score alone.
 fn top_in_chunk(
     source: &Source,
     (chunk_number, chunk): (usize, &Chunk),
-    live: &RowMask,
+    live_mask: &RowMask,
     order: &Arc<BoundOrder>,
     k: usize,
 ) -> Result<Vec<SortedRow>> {
@@ -152,8 +152,8 @@ fn top_in_chunk(
     let (texts, score) = text_ranking.ok_or_else(not_looked_up)?;
     let part = PartId::Tail(chunk_number);
     let matches = match texts.only_clause(score) {
-        Some(clause) => top_with_ties(clause, part, live, k)?,
-        None => candidates(texts, part, live, score)?,
+        Some(clause) => top_with_ties(clause, part, live_mask, k)?,
+        None => candidates(texts, part, live_mask, score)?,
     };
     if matches.rows.is_empty() {
         return Ok(Vec::new());
@@ -168,13 +168,13 @@ fn top_in_chunk(
 }
 
 /// Returns the rows of a part that score at least as high as the `k`-th. Ties are broken later, by id.
-fn top_with_ties(clause: &Clause, part: PartId, live: &RowMask, k: usize) -> Result<Candidates> {
+fn top_with_ties(clause: &Clause, part: PartId, live_mask: &RowMask, k: usize) -> Result<Candidates> {
     let floor = clause.floor();
-    let mut matches = clause.postings(part)?.all(&clause.scorer, live)?;
+    let mut matches = clause.postings(part)?.all(&clause.scorer, live_mask)?;
     matches.retain(|one| one.score >= floor);
-    if let Some(before) = k.checked_sub(1).filter(|before| *before < matches.len()) {
+    if let Some(kth_index) = k.checked_sub(1).filter(|kth_index| *kth_index < matches.len()) {
         let mut scores: Vec<f64> = matches.iter().map(|one| one.score).collect();
-        let (_, last, _) = scores.select_nth_unstable_by(before, |a, b| b.total_cmp(a));
+        let (_, last, _) = scores.select_nth_unstable_by(kth_index, |a, b| b.total_cmp(a));
         clause.raise_floor(*last);
         matches.retain(|one| one.score >= *last);
     }
@@ -204,14 +204,14 @@ fn rank_candidates(
 fn candidates(
     texts: &Texts,
     part: PartId,
-    live: &RowMask,
+    live_mask: &RowMask,
     score: &BoundScore,
 ) -> Result<Candidates> {
     let mut matches_by_column: Vec<(AttrId, Vec<ScoredRow>)> = Vec::new();
-    let mut matches = RowMask::none(live.len());
+    let mut matches = RowMask::none(live_mask.len());
     for clause in texts.clauses(&score.texts()) {
         let postings = clause.postings(part)?;
-        let clause_matches = postings.all(&clause.scorer, live)?;
+        let clause_matches = postings.all(&clause.scorer, live_mask)?;
         clause_matches
             .iter()
             .for_each(|one| matches.set(one.row as usize, true));
@@ -220,7 +220,7 @@ fn candidates(
     let matches = if score.is_found_by_text() {
         &matches
     } else {
-        live
+        live_mask
     };
     // A segment's row count fits in a u32.
     let rows: Vec<u32> = matches.iter().map(|row| row as u32).collect();
@@ -242,14 +242,14 @@ fn candidates(
 fn top_candidates(
     texts: &Texts,
     segment_number: usize,
-    live: &RowMask,
+    live_mask: &RowMask,
     (score, order): (&BoundScore, &Arc<BoundOrder>),
     k: usize,
 ) -> Result<Candidates> {
     let part = PartId::Segment(segment_number);
     if let Some(clause) = texts.only_clause(score) {
         let postings = clause.postings(part)?;
-        let mut best_rows = postings.best(&clause.scorer, live, k, clause.floor())?;
+        let mut best_rows = postings.best(&clause.scorer, live_mask, k, clause.floor())?;
         if let Some(last) = best_rows.last().filter(|_| best_rows.len() == k) {
             clause.raise_floor(last.score);
         }
@@ -259,7 +259,7 @@ fn top_candidates(
     let Candidates {
         rows,
         score_columns,
-    } = candidates(texts, part, live, score)?;
+    } = candidates(texts, part, live_mask, score)?;
     // Rows are sorted by id, so row numbers can break ties.
     let ids: Vec<DocId> = rows.iter().map(|row| DocId::Uint((*row).into())).collect();
     let batch = rows::with_numbers(&rows::of_ids(IdKind::Uint, &ids)?, score_columns.clone())?;

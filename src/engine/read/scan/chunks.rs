@@ -27,19 +27,19 @@ pub(super) fn split_by_cost(
     let n_rows: usize = costs.iter().sum();
     let n_parts = (n_rows / THREAD_ROWS_MIN).clamp(1, n_threads.max(1));
     let rows_per_part = n_rows.div_ceil(n_parts).max(1);
-    let mut parts = Vec::with_capacity(n_parts);
+    let mut chunk_ranges = Vec::with_capacity(n_parts);
     let (mut start, mut rows) = (0, 0);
-    for (chunk_cost, next) in costs.into_iter().zip(1..) {
+    for (chunk_cost, end_chunk) in costs.into_iter().zip(1..) {
         rows += chunk_cost;
         if rows >= rows_per_part {
-            parts.push(start..next);
-            (start, rows) = (next, 0);
+            chunk_ranges.push(start..end_chunk);
+            (start, rows) = (end_chunk, 0);
         }
     }
-    if start < tail.chunks.len() || parts.is_empty() {
-        parts.push(start..tail.chunks.len());
+    if start < tail.chunks.len() || chunk_ranges.is_empty() {
+        chunk_ranges.push(start..tail.chunks.len());
     }
-    parts
+    chunk_ranges
 }
 
 /// The mask of a chunk's rows that are visible and match the filter, computed before ranking.

@@ -34,7 +34,7 @@ pub(in crate::read) async fn narrow(
     let Some((selected, ())) = part.or_fall_back(select_and_prefetch)? else {
         return Ok(Some(filter.clone()));
     };
-    part.live = selected.among(&part.live);
+    part.live_mask = selected.among(&part.live_mask);
     Ok(selected.rest.clone())
 }
 
@@ -47,8 +47,8 @@ pub(in crate::read) async fn matching_part(
     let Some(filter) = query.filter.as_ref().filter(|_| verdict != Verdict::Always) else {
         return Ok(part);
     };
-    if let Some(rest) = narrow(&mut part, filter, &[]).await? {
-        part.live = Arc::new(Box::pin(matching_rows(&part, &rest)).await?);
+    if let Some(residual_filter) = narrow(&mut part, filter, &[]).await? {
+        part.live_mask = Arc::new(Box::pin(matching_rows(&part, &residual_filter)).await?);
     }
     Ok(part)
 }
@@ -56,17 +56,17 @@ pub(in crate::read) async fn matching_part(
 /// The live rows that match a filter.
 pub(in crate::read) async fn matching_rows(part: &Part, filter: &BoundFilter) -> Result<RowMask> {
     let columns = filter_columns(Some(filter));
-    let live = Arc::clone(&part.live);
+    let live_mask = Arc::clone(&part.live_mask);
     let filter = filter.clone();
     let filter_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
         let matches = filter::eval(&filter, &batch);
-        let matches = matches.iter().filter_map(|at| rows.number(at));
+        let matches = matches.iter().filter_map(|batch_row| rows.number(batch_row));
         Ok(matches
-            .filter(|row| live.contains(*row as usize))
+            .filter(|row| live_mask.contains(*row as usize))
             .collect::<Vec<u32>>())
     };
-    let mut mask = RowMask::none(part.live.len());
-    let rows = rows_if_sparse(&part.live);
+    let mut mask = RowMask::none(part.live_mask.len());
+    let rows = rows_if_sparse(&part.live_mask);
     let (reader, attrs) = (&part.reader, columns.attrs());
     let batches = reader.columns(&attrs, columns.id, rows, &part.scan, filter_batch);
     let mut matches = batches.await?;
@@ -82,12 +82,12 @@ pub(in crate::read) async fn matching_rows(part: &Part, filter: &BoundFilter) ->
 pub(in crate::read) fn matching_in_batch(
     rows: &BatchRows,
     batch: &RecordBatch,
-    live: &RowMask,
+    live_mask: &RowMask,
     filter: Option<&BoundFilter>,
 ) -> RowMask {
-    let is_live = |at| {
-        rows.number(at)
-            .is_some_and(|row| live.contains(row as usize))
+    let is_live = |batch_row| {
+        rows.number(batch_row)
+            .is_some_and(|row| live_mask.contains(row as usize))
     };
     let mut mask = RowMask::from_fn(batch.num_rows(), is_live);
     if let Some(filter) = filter {

@@ -64,7 +64,7 @@ pub(in crate::read) async fn choose(
     let (reader, filter, rows) = (
         part.reader.clone(),
         filter.clone(),
-        part.live.count() as u64,
+        part.live_mask.count() as u64,
     );
     let estimate = move || estimate_costs(&footer, reader.segment(), &filter, rows);
     let cost_estimate = part.compute.run_sized(n_bytes, estimate).await?;

@@ -37,18 +37,18 @@ pub(in crate::read) async fn restrict(
     if let Some(filter) = &policy.filter {
         // A filter that does not fit this namespace shows nothing: its error would describe hidden attributes.
         let filter = filter::bind(filter, &source.schema).unwrap_or(BoundFilter::Constant(false));
-        let parts: Vec<_> = source
+        let mask_futures: Vec<_> = source
             .parts()
             .into_iter()
             .map(|part| in_segment(part, &filter))
             .collect();
-        let live: Vec<_> = stream::iter(parts)
+        let live_masks: Vec<_> = stream::iter(mask_futures)
             .buffered(SEGMENT_CONCURRENCY)
             .try_collect()
             .await?;
         let rows = in_tail(&source, filter).await?;
         source.tail.live_rows = rows.count();
-        (source.live, source.tail_rows) = (live.into(), Some(Arc::new(rows)));
+        (source.live_masks, source.tail_rows) = (live_masks.into(), Some(Arc::new(rows)));
     }
     source.schema = schema;
     source.is_restricted = true;
@@ -77,11 +77,11 @@ async fn in_segment(mut part: Part, filter: &BoundFilter) -> Result<Arc<RowMask>
     let segment = Arc::clone(part.reader.segment());
     let rows = async {
         Ok::<_, Error>(match filter::prune(filter, &segment.stats) {
-            Verdict::Always => part.live,
-            Verdict::Never => Arc::new(RowMask::none(part.live.len())),
+            Verdict::Always => part.live_mask,
+            Verdict::Never => Arc::new(RowMask::none(part.live_mask.len())),
             Verdict::Maybe => match narrow(&mut part, filter, &[]).await? {
-                Some(rest) => Arc::new(matching_rows(&part, &rest).await?),
-                None => part.live,
+                Some(residual_filter) => Arc::new(matching_rows(&part, &residual_filter).await?),
+                None => part.live_mask,
             },
         })
     };

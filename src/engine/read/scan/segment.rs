@@ -86,7 +86,7 @@ async fn top_rows(
         Some(_) => &Purpose::Rows,
         None => &part.scan,
     };
-    let rows = leading_rows.or_else(|| rows_if_sparse(&part.live));
+    let rows = leading_rows.or_else(|| rows_if_sparse(&part.live_mask));
     read_ordered(part, filter, order, k, rows, purpose).await
 }
 
@@ -99,7 +99,7 @@ async fn scan_first(
     choice: &Choice,
     k: usize,
 ) -> Result<Option<Vec<SortedRow>>> {
-    let n_rows = part.live.count();
+    let n_rows = part.live_mask.count();
     let expected_rows = k as f64 * HEADROOM / choice.costs.share.max(f64::MIN_POSITIVE);
     // The cast saturates: a filter expected to match nothing starts with all rows.
     let mut count = (expected_rows as usize).clamp(k, n_rows.max(k));
@@ -128,14 +128,14 @@ async fn read_ordered(
     let by_id = order.by_id();
     let mut columns = filter_columns(filter);
     order.columns(&mut columns);
-    let (live, filter) = (Arc::clone(&part.live), filter.cloned());
-    let (number, per) = (part.number, order.per.clone());
+    let (live_mask, filter) = (Arc::clone(&part.live_mask), filter.cloned());
+    let (number, per) = (part.segment_number, order.per.clone());
     let order = Arc::clone(order);
-    let rank_batch = move |read: SegmentBatch| {
-        let mask = matching_in_batch(&read.rows, &read.batch, &live, filter.as_ref());
+    let rank_batch = move |segment_batch: SegmentBatch| {
+        let mask = matching_in_batch(&segment_batch.rows, &segment_batch.batch, &live_mask, filter.as_ref());
         Ok(top_of_batch(
             PartId::Segment(number),
-            &read,
+            &segment_batch,
             &mask,
             &order,
             k,
@@ -161,7 +161,7 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
     let footer = part.reader.footer().await?;
     // Rows are sorted by id, so an order that begins with the id needs no keys.
     let RowOrder::Ids = footer.row_order();
-    let by_id = |descending| Ok(Some(first_or_last_rows(&part.live, k, descending)));
+    let by_id = |descending| Ok(Some(first_or_last_rows(&part.live_mask, k, descending)));
     if let Some(descending) = order.by_id() {
         return by_id(descending);
     }
@@ -176,7 +176,7 @@ async fn first_rows(part: &Part, order: &BoundOrder, k: usize) -> Result<Option<
         Some(TopKey::Row { descending }) => return by_id(*descending),
         Some(TopKey::Column { .. }) => {}
     }
-    let Some(top) = ColumnTop::new(keys, Arc::clone(&part.live), k) else {
+    let Some(top) = ColumnTop::new(keys, Arc::clone(&part.live_mask), k) else {
         return Ok(None);
     };
     let index_result = part.reader.run_rounds(top, &part.scan).await;
@@ -199,7 +199,7 @@ async fn first_by_posting_lists(
         return Ok(is_absent.then(|| Arc::from([])));
     };
     let (index, query) = (Arc::clone(index), Arc::clone(query));
-    let top = SparseTop::new(index, query, Arc::clone(&part.live), k);
+    let top = SparseTop::new(index, query, Arc::clone(&part.live_mask), k);
     let index_result = part.reader.run_rounds(top, &part.scan).await;
     let Some(scored) = part.or_fall_back(index_result)? else {
         return Ok(None);

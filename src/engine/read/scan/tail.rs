@@ -100,7 +100,7 @@ fn is_worth_codes(vectors: &VectorColumn<'_>) -> bool {
 pub(in crate::read) enum TailTop {
     Nearest(TopK<(DocId, RowAddress), f64>),
     Ordered {
-        best: Vec<SortedRow>,
+        top_rows: Vec<SortedRow>,
         k: usize,
         order: Arc<BoundOrder>,
     },
@@ -109,14 +109,14 @@ pub(in crate::read) enum TailTop {
 impl TailTop {
     fn merge(self, other: Self) -> Self {
         match (self, other) {
-            (Self::Nearest(mut best), Self::Nearest(others)) => {
-                best.merge(others);
-                Self::Nearest(best)
+            (Self::Nearest(mut top_rows), Self::Nearest(others)) => {
+                top_rows.merge(others);
+                Self::Nearest(top_rows)
             }
-            (Self::Ordered { mut best, k, order }, Self::Ordered { best: others, .. }) => {
-                best.extend(others);
-                cut(&mut best, k, order.per.as_ref(), SortedRow::group_key);
-                Self::Ordered { best, k, order }
+            (Self::Ordered { mut top_rows, k, order }, Self::Ordered { top_rows: others, .. }) => {
+                top_rows.extend(others);
+                cut(&mut top_rows, k, order.per.as_ref(), SortedRow::group_key);
+                Self::Ordered { top_rows, k, order }
             }
             // Both come from one query, so they are of one kind.
             (kept, _) => kept,
@@ -147,7 +147,7 @@ fn scan_part(
             Ok(TailTop::Nearest(scan.finish()))
         }
         BoundRank::Order(order) if order.is_by_text_alone() => Ok(TailTop::Ordered {
-            best: by_text::top_in_tail(source, query, part, order)?,
+            top_rows: by_text::top_in_tail(source, query, part, order)?,
             k: query.wanted(),
             order: Arc::clone(order),
         }),
@@ -172,7 +172,7 @@ fn scan_part(
                 group_key: ranked.alike,
             });
             Ok(TailTop::Ordered {
-                best: best_rows.collect(),
+                top_rows: best_rows.collect(),
                 k: query.wanted(),
                 order: Arc::clone(order),
             })
@@ -187,9 +187,9 @@ struct VectorScan<'a> {
     query: PreparedQuery,
     /// Prepared at the first chunk with codes; `None` within if codes cannot serve this query.
     flat_query: Option<Option<FlatQuery>>,
-    best: TopK<(DocId, RowAddress), f64>,
+    top_rows: TopK<(DocId, RowAddress), f64>,
     /// By chunk, the rows that only their error bound let pass. They wait for the final threshold, which rules out most.
-    deferred: Vec<(usize, VectorColumn<'a>, Vec<FlatCandidate>)>,
+    deferred_candidates: Vec<(usize, VectorColumn<'a>, Vec<FlatCandidate>)>,
     n_encoded_rows: usize,
     work: SearchWork,
     distances: Vec<f32>,
@@ -210,8 +210,8 @@ impl<'a> VectorScan<'a> {
             attribute,
             query: PreparedQuery::new(metric, vector),
             flat_query: None,
-            best: TopK::new(k),
-            deferred: Vec::new(),
+            top_rows: TopK::new(k),
+            deferred_candidates: Vec::new(),
             n_encoded_rows: 0,
             work: SearchWork::default(),
             distances: Vec::new(),
@@ -243,7 +243,7 @@ impl<'a> VectorScan<'a> {
             )));
         }
         if uses_codes
-            && matches > self.best.k()
+            && matches > self.top_rows.k()
             && is_worth_codes(&vectors)
             && let Some(codes) = self.codes(chunk, vectors)
         {
@@ -292,17 +292,17 @@ impl<'a> VectorScan<'a> {
         codes: &FlatCodes,
     ) {
         self.work.codes += mask.count() as u64;
-        let (mut deferred, mut threshold) = (Vec::new(), self.best.threshold());
+        let (mut deferred_candidates, mut threshold) = (Vec::new(), self.top_rows.threshold());
         flat_query.scan(codes, mask.words(), threshold, |candidate| {
             if candidate.estimate <= threshold {
                 self.rerank(position, vectors, candidate.row);
-                threshold = self.best.threshold();
+                threshold = self.top_rows.threshold();
             } else {
-                deferred.push(candidate);
+                deferred_candidates.push(candidate);
             }
             threshold
         });
-        self.deferred.push((position, vectors, deferred));
+        self.deferred_candidates.push((position, vectors, deferred_candidates));
     }
 
     fn scan_vectors(&mut self, position: usize, vectors: VectorColumn<'_>, mask: &RowMask) {
@@ -344,20 +344,20 @@ impl<'a> VectorScan<'a> {
     #[inline]
     fn offer(&mut self, position: usize, row: usize, distance: f64) {
         // A tie on distance may still win on id.
-        if distance <= self.best.threshold() {
+        if distance <= self.top_rows.threshold() {
             let id = rows::id_at(rows::id_column(self.chunk_at(position).rows()), row);
             let address = RowAddress::Tail {
                 chunk: position,
                 row,
             };
-            self.best.push(distance, (id, address));
+            self.top_rows.push(distance, (id, address));
         }
     }
 
     /// Reranks the deferred rows that may still be among the nearest, and returns the nearest.
     fn finish(mut self) -> TopK<(DocId, RowAddress), f64> {
-        for (position, vectors, mut candidates) in std::mem::take(&mut self.deferred) {
-            let threshold = self.best.threshold();
+        for (position, vectors, mut candidates) in std::mem::take(&mut self.deferred_candidates) {
+            let threshold = self.top_rows.threshold();
             candidates.retain(|candidate| candidate.lower_bound <= threshold);
             for (at, candidate) in candidates.iter().enumerate() {
                 if let Some(next) = candidates.get(at + 1) {
@@ -367,6 +367,6 @@ impl<'a> VectorScan<'a> {
             }
         }
         self.source.count_work(self.work);
-        self.best
+        self.top_rows
     }
 }

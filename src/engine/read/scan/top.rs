@@ -30,8 +30,8 @@ impl SortedRow {
 pub(in crate::read) enum SegmentTop {
     /// Distances and rows, in any order.
     Nearest {
-        number: usize,
-        best: Vec<(f64, u32)>,
+        segment_number: usize,
+        top_rows: Vec<(f64, u32)>,
         /// Whether the rows were selected by their codes.
         by_codes: bool,
     },

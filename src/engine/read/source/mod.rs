@@ -45,7 +45,7 @@ pub(crate) struct Source {
     pub(crate) segments: Arc<[SegmentReader]>,
     pub(crate) vector_indexes: Arc<[VectorIndexReader]>,
     /// The visible rows of each segment.
-    pub(crate) live: Arc<[Arc<RowMask>]>,
+    pub(crate) live_masks: Arc<[Arc<RowMask>]>,
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) cache: Arc<BlockCache>,
     /// The requested plan, used if applicable.
@@ -78,7 +78,7 @@ impl Source {
             is_restricted: false,
             segments: Arc::clone(&view.segments),
             vector_indexes: Arc::clone(&view.vector_indexes),
-            live: visibility.segments,
+            live_masks: visibility.segments,
             compute: Arc::clone(&shared.compute),
             cache: Arc::clone(&shared.cache),
             plan: None,
@@ -123,13 +123,13 @@ impl Source {
 
     /// The segments with their numbers and visible rows. Each gets the scan's full cache budget.
     pub(super) fn parts(&self) -> Vec<Part> {
-        let parts = self.segments.iter().zip(self.live.iter()).enumerate();
+        let parts = self.segments.iter().zip(self.live_masks.iter()).enumerate();
         parts
-            .map(|(number, (reader, live))| Part {
-                number,
+            .map(|(segment_number, (reader, live_mask))| Part {
+                segment_number,
                 reader: reader.clone(),
-                live: Arc::clone(live),
-                deferred: None,
+                live_mask: Arc::clone(live_mask),
+                deferred_ranges: None,
                 scan: Purpose::Scan(ScanShare::new(self.scan_bytes)),
                 plan: self.plan,
                 miss_rate: self.miss_rate,
@@ -150,16 +150,16 @@ impl Source {
 
     /// Rows that are visible, in the tail and in segments.
     pub(super) fn live_rows(&self) -> u64 {
-        let segments = self.live.iter().map(|live| live.count() as u64);
+        let segments = self.live_masks.iter().map(|live_mask| live_mask.count() as u64);
         self.tail.live_rows + segments.sum::<u64>()
     }
 
     /// Logical bytes of the visible rows, prorated for segments with deletions.
     pub(super) fn live_bytes(&self) -> u64 {
-        let segments = self.segments.iter().zip(self.live.iter());
-        let bytes = segments.map(|(reader, live)| {
+        let segments = self.segments.iter().zip(self.live_masks.iter());
+        let bytes = segments.map(|(reader, live_mask)| {
             let segment = reader.segment();
-            let bytes = u128::from(segment.logical_bytes) * live.count() as u128;
+            let bytes = u128::from(segment.logical_bytes) * live_mask.count() as u128;
             // Cannot overflow, as live rows never exceed total rows.
             u64::try_from(bytes / u128::from(segment.rows.max(1))).unwrap_or(u64::MAX)
         });

@@ -22,12 +22,12 @@ use crate::vector::ivf::SearchWork;
 /// A segment of a source.
 #[derive(Debug, Clone)]
 pub(in crate::read) struct Part {
-    pub(in crate::read) number: usize,
+    pub(in crate::read) segment_number: usize,
     pub(in crate::read) reader: SegmentReader,
     /// The rows to scan: initially the live rows, later narrowed by the filter.
-    pub(in crate::read) live: Arc<RowMask>,
-    /// The part of a vector search's filter that `live` does not reflect yet.
-    pub(in crate::read) deferred: Option<Arc<DeferredRanges>>,
+    pub(in crate::read) live_mask: Arc<RowMask>,
+    /// The part of a vector search's filter that `live_mask` does not reflect yet.
+    pub(in crate::read) deferred_ranges: Option<Arc<DeferredRanges>>,
     pub(in crate::read) scan: Purpose,
     /// The requested plan, used if applicable.
     pub(in crate::read) plan: Option<Plan>,
@@ -84,8 +84,8 @@ impl Part {
 }
 
 /// Finds the segment with this number among `parts`, which are ascending.
-pub(in crate::read) fn find_part(parts: &[Part], number: usize) -> Option<&Part> {
-    let position = parts.binary_search_by_key(&number, |part| part.number);
+pub(in crate::read) fn find_part(parts: &[Part], segment_number: usize) -> Option<&Part> {
+    let position = parts.binary_search_by_key(&segment_number, |part| part.segment_number);
     parts.get(position.ok()?)
 }
 

@@ -155,11 +155,11 @@ impl Texts {
         addresses: &[RowAddress],
         batch: &RecordBatch,
     ) -> Result<RecordBatch> {
-        let Some(first) = addresses.first() else {
+        let Some(first_address) = addresses.first() else {
             return Ok(batch.clone());
         };
         let rows: Vec<u32> = addresses.iter().map(|address| address.part().1).collect();
-        rows::with_numbers(batch, self.score_rows(first.part().0, &rows)?)
+        rows::with_numbers(batch, self.score_rows(first_address.part().0, &rows)?)
     }
 }
 

@@ -54,13 +54,13 @@ pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result
         tail_postings(source.clone(), Arc::clone(&text)),
     )
     .await?;
-    let segment_lists = segments.iter().zip(source.live.iter());
-    let bytes_to_count = segment_lists.map(|(postings, live)| postings.bytes_to_count(live));
+    let segment_lists = segments.iter().zip(source.live_masks.iter());
+    let bytes_to_count = segment_lists.map(|(postings, live_mask)| postings.bytes_to_count(live_mask));
     let n_bytes = bytes_to_count.sum();
-    let live = Arc::clone(&source.live);
+    let live_masks = Arc::clone(&source.live_masks);
     let gather = move || {
-        for (postings, live) in segments.iter().zip(live.iter()) {
-            corpus.add(&postings.count(live)?);
+        for (postings, live_mask) in segments.iter().zip(live_masks.iter()) {
+            corpus.add(&postings.count(live_mask)?);
         }
         Ok(Clause {
             column: text.column,
@@ -86,12 +86,12 @@ pub(super) fn has_match(clause: &Clause, source: &Source) -> Result<bool> {
         .segments
         .iter()
         .chain(&clause.chunks)
-        .zip(source.live.iter().cloned().chain(tail_masks));
-    for (postings, live) in parts.filter(|(postings, _)| postings.has_text()) {
+        .zip(source.live_masks.iter().cloned().chain(tail_masks));
+    for (postings, live_mask) in parts.filter(|(postings, _)| postings.has_text()) {
         if postings
             .matching(false)?
             .iter()
-            .any(|row| live.contains(row))
+            .any(|row| live_mask.contains(row))
         {
             return Ok(true);
         }

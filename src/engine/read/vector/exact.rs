@@ -32,10 +32,10 @@ pub(super) struct CandidateRow {
 
 /// Runs an exact scan over the matching rows of a segment.
 pub(super) async fn compare_part(part: &Part, nearest: NearestQuery<'_>) -> Result<SegmentTop> {
-    let best = part.span().scope(compare_all(part, nearest)).await;
+    let top_rows = part.span().scope(compare_all(part, nearest)).await;
     Ok(SegmentTop::Nearest {
-        number: part.number,
-        best: best
+        segment_number: part.segment_number,
+        top_rows: top_rows
             .map_err(|error| with_segment_context(error, part.reader.segment()))?
             .into_sorted(),
         by_codes: false,
@@ -44,7 +44,7 @@ pub(super) async fn compare_part(part: &Part, nearest: NearestQuery<'_>) -> Resu
 
 /// The nearest of all matching rows, by distance, then row.
 async fn compare_all(part: &Part, nearest: NearestQuery<'_>) -> Result<TopK<u32, f64>> {
-    let (mask, k) = (&part.live, nearest.k);
+    let (mask, k) = (&part.live_mask, nearest.k);
     let query = PreparedQuery::new(nearest.metric, nearest.vector);
     let n_rows = mask.count();
     part.count_work(SearchWork::exact(n_rows));
@@ -53,14 +53,14 @@ async fn compare_all(part: &Part, nearest: NearestQuery<'_>) -> Result<TopK<u32,
         let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
         return compare_rows(part, &query, nearest, &rows).await;
     }
-    let mut best = TopK::new(k);
+    let mut top_rows = TopK::new(k);
     let rows = Arc::clone(mask);
     let scan_window = move |pieces: &[VectorPiece]| {
-        let mut best = TopK::new(k);
+        let mut top_rows = TopK::new(k);
         for piece in pieces {
-            nearest_of(&query, piece, &rows, &mut best);
+            nearest_of(&query, piece, &rows, &mut top_rows);
         }
-        Ok(best)
+        Ok(top_rows)
     };
     let reader = &part.reader;
     let windows = reader.vectors(
@@ -72,16 +72,16 @@ async fn compare_all(part: &Part, nearest: NearestQuery<'_>) -> Result<TopK<u32,
     );
     let mut windows = windows.await?;
     while let Some(window) = windows.try_next().await? {
-        best.merge(window);
+        top_rows.merge(window);
     }
-    Ok(best)
+    Ok(top_rows)
 }
 
 fn nearest_of(
     query: &PreparedQuery,
     piece: &VectorPiece,
     mask: &RowMask,
-    best: &mut TopK<u32, f64>,
+    top_rows: &mut TopK<u32, f64>,
 ) {
     let dims = query.dims();
     let vectors = piece.vectors();
@@ -94,8 +94,8 @@ fn nearest_of(
     let vector = |position: usize| &vectors[position * dims..(position + 1) * dims];
     let mut offer = |row: u32, distance: f64| {
         // A tie on distance may still win on row number.
-        if distance <= best.threshold() {
-            best.push(distance, row);
+        if distance <= top_rows.threshold() {
+            top_rows.push(distance, row);
         }
     };
     if is_sparse(positions.len(), n_vectors) {
@@ -146,9 +146,9 @@ pub(super) async fn rerank(
         }
     }
     let query = &PreparedQuery::new(nearest.metric, nearest.vector);
-    let segment_top = |part: &Part, best| SegmentTop::Nearest {
-        number: part.number,
-        best,
+    let segment_top = |part: &Part, top_rows| SegmentTop::Nearest {
+        segment_number: part.segment_number,
+        top_rows,
         by_codes: true,
     };
     let mut tops: Vec<SegmentTop> = in_memory
@@ -158,9 +158,9 @@ pub(super) async fn rerank(
         })
         .collect();
     let fetches = to_fetch.into_iter().map(|(part, rows)| async move {
-        let best = compare_rows(part, query, nearest, rows).await;
-        let best = best.map_err(|error| with_segment_context(error, part.reader.segment()));
-        best.map(|best| segment_top(part, best.into_sorted()))
+        let top_rows = compare_rows(part, query, nearest, rows).await;
+        let top_rows = top_rows.map_err(|error| with_segment_context(error, part.reader.segment()));
+        top_rows.map(|top_rows| segment_top(part, top_rows.into_sorted()))
     });
     tops.extend(future::try_join_all(fetches).await?);
     Ok(tops)
@@ -207,13 +207,13 @@ async fn compare_rows(
     };
     let (n_bytes, query, count) = (vectors.bytes(), query.clone(), nearest.k);
     let compare = move || {
-        let mut best = TopK::new(count);
+        let mut top_rows = TopK::new(count);
         vectors.for_each(|row, vector| {
             if vector.len() == query.dims() {
-                best.push(query.finite_distance(vector), row);
+                top_rows.push(query.finite_distance(vector), row);
             }
         });
-        best
+        top_rows
     };
     part.compute.run_sized(n_bytes, compare).await
 }

@@ -20,9 +20,9 @@ const TESTED_ROW_BYTES: u64 = 64;
 pub(super) async fn filter_part(part: Part, verdict: Verdict, query: &BoundQuery) -> Result<Part> {
     if let Some(filter) = query.filter.as_ref().filter(|_| verdict != Verdict::Always)
         && !part.reader.has_selected(filter)
-        && let Some((ranges, rest)) = resident_ranges(&part, filter)
+        && let Some((ranges, residual_filter)) = resident_ranges(&part, filter)
     {
-        return filter_by_ranges(part, ranges, rest).await;
+        return filter_by_ranges(part, ranges, residual_filter).await;
     }
     matching_part(part, verdict, query).await
 }
@@ -33,7 +33,7 @@ fn resident_ranges(
     filter: &BoundFilter,
 ) -> Option<(RangeFilter, Option<BoundFilter>)> {
     let cached_segment = part.reader.cached()?;
-    let (ranges, rest) = split_ranges(filter, &|attr| cached_segment.footer().indexed(attr));
+    let (ranges, residual_filter) = split_ranges(filter, &|attr| cached_segment.footer().indexed(attr));
     let range_filter = part.reader.range_filter(&ranges);
     if range_filter.is_none()
         && !ranges.is_empty()
@@ -42,32 +42,32 @@ fn resident_ranges(
         let job = WarmupJob::Columns(part.reader.clone(), ranges, load);
         part.warmup.schedule(job);
     }
-    Some((range_filter?, rest))
+    Some((range_filter?, residual_filter))
 }
 
 async fn filter_by_ranges(
     mut part: Part,
     ranges: RangeFilter,
-    rest: Option<BoundFilter>,
+    residual_filter: Option<BoundFilter>,
 ) -> Result<Part> {
-    let residual = match &rest {
-        Some(rest) => narrow(&mut part, rest, &[]).await?,
+    let residual = match &residual_filter {
+        Some(residual_filter) => narrow(&mut part, residual_filter, &[]).await?,
         None => None,
     };
-    let (n_matches, n_tested) = ranges.estimate(&part.live);
-    if residual.is_none() && n_matches > part.live.len() / DEFERRED_DIVISOR {
-        part.deferred = Some(Arc::new(DeferredRanges {
-            share: n_matches as f64 / part.live.count() as f64,
+    let (n_matches, n_tested) = ranges.estimate(&part.live_mask);
+    if residual.is_none() && n_matches > part.live_mask.len() / DEFERRED_DIVISOR {
+        part.deferred_ranges = Some(Arc::new(DeferredRanges {
+            share: n_matches as f64 / part.live_mask.count() as f64,
             filter: ranges,
         }));
         return Ok(part);
     }
-    let live = Arc::clone(&part.live);
-    let list_matches = move || Arc::new(ranges.narrow(&live));
+    let live_mask = Arc::clone(&part.live_mask);
+    let list_matches = move || Arc::new(ranges.narrow(&live_mask));
     let job_bytes = n_tested as u64 * TESTED_ROW_BYTES;
-    part.live = part.compute.run_sized(job_bytes, list_matches).await?;
+    part.live_mask = part.compute.run_sized(job_bytes, list_matches).await?;
     if let Some(residual) = residual {
-        part.live = Arc::new(Box::pin(matching_rows(&part, &residual)).await?);
+        part.live_mask = Arc::new(Box::pin(matching_rows(&part, &residual)).await?);
     }
     Ok(part)
 }

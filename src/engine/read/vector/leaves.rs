@@ -42,20 +42,20 @@ struct LeafScan {
 /// The rows of a segment that match.
 struct MemberFilter {
     rows: Arc<RowMask>,
-    deferred: Option<Arc<DeferredRanges>>,
+    deferred_ranges: Option<Arc<DeferredRanges>>,
 }
 
 impl MemberFilter {
     fn new(part: &Part) -> Self {
         Self {
-            rows: Arc::clone(&part.live),
-            deferred: part.deferred.clone(),
+            rows: Arc::clone(&part.live_mask),
+            deferred_ranges: part.deferred_ranges.clone(),
         }
     }
 
     #[inline]
     fn matches(&self, row: u32) -> bool {
-        let ranges = self.deferred.as_ref();
+        let ranges = self.deferred_ranges.as_ref();
         self.rows.contains(row as usize) && ranges.is_none_or(|ranges| ranges.filter.matches(row))
     }
 }
@@ -122,8 +122,8 @@ pub(super) async fn search(
         first_part.warmup.schedule(job);
     }
     let mut candidates = Vec::new();
-    for number in scan.search.finish() {
-        if let Some((member, row)) = index.addresses.get(number) {
+    for row_number in scan.search.finish() {
+        if let Some((member, row)) = index.addresses.get(row_number) {
             let segment = index.reader.members()[member].position;
             candidates.push(CandidateRow { segment, row });
         }
@@ -156,8 +156,8 @@ impl LeafScan {
     /// Scans round after round, as long as their leaves are in memory and the total stays within `max_bytes`.
     fn advance(&mut self, max_bytes: u64) -> Pause {
         let directory = self.leaves.directory();
-        let is_match = |number| {
-            self.addresses.get(number).is_some_and(|(member, row)| {
+        let is_match = |row_number| {
+            self.addresses.get(row_number).is_some_and(|(member, row)| {
                 let filter = self.filters[member].as_ref();
                 filter.is_some_and(|filter| filter.matches(row))
             })

@@ -118,8 +118,8 @@ async fn run_plan(
     let plan = VectorPlan::new(&readers, nearest.k, |index, member| {
         let part = find_part(parts, readers[index].members()[member].position);
         part.map_or(0, |part| {
-            let share = part.deferred.as_ref().map_or(1.0, |ranges| ranges.share);
-            let n_covered = indexes[index].addresses.count_covered(member, &part.live);
+            let share = part.deferred_ranges.as_ref().map_or(1.0, |ranges| ranges.share);
+            let n_covered = indexes[index].addresses.count_covered(member, &part.live_mask);
             (share * n_covered as f64) as usize
         })
     });
@@ -150,18 +150,18 @@ fn without_probed_rows(
     plan: &VectorPlan,
     indexes: &[OpenVectorIndex],
 ) -> Option<Part> {
-    if plan.indexed_matches(part.number) == part.live.count() {
+    if plan.indexed_matches(part.segment_number) == part.live_mask.count() {
         return None;
     }
     let mut part = part.clone();
     for index in plan.probes.iter().map(|probe| &indexes[probe.index]) {
         let mut members = index.reader.members().iter();
-        if let Some(member) = members.position(|member| member.position == part.number) {
-            part.live = Arc::new(index.addresses.uncovered(member, &part.live));
+        if let Some(member) = members.position(|member| member.position == part.segment_number) {
+            part.live_mask = Arc::new(index.addresses.uncovered(member, &part.live_mask));
         }
     }
-    if let Some(ranges) = part.deferred.take().filter(|_| part.live.count() > 0) {
-        part.live = Arc::new(ranges.filter.narrow(&part.live));
+    if let Some(ranges) = part.deferred_ranges.take().filter(|_| part.live_mask.count() > 0) {
+        part.live_mask = Arc::new(ranges.filter.narrow(&part.live_mask));
     }
-    (part.live.count() > 0).then_some(part)
+    (part.live_mask.count() > 0).then_some(part)
 }

@@ -42,7 +42,7 @@ pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Resul
     for (part, clusters) in parts.iter().zip(open_all(&parts, nearest).await?) {
         let strategy = clusters
             .as_ref()
-            .map(|clusters| Strategy::choose(clusters, part.live.count(), nearest.k));
+            .map(|clusters| Strategy::choose(clusters, part.live_mask.count(), nearest.k));
         match clusters.zip(strategy) {
             None | Some((_, Strategy::ExactScan)) => by_vectors.push(part.clone()),
             Some((clusters, strategy)) => by_codes.push(ClusteredPart {
@@ -126,7 +126,7 @@ async fn search_readable(
         tops.push(compare_part(&damaged_part, nearest).await?);
         let intact_segments = segments
             .iter()
-            .filter(|segment| segment.part.number != damaged_part.number);
+            .filter(|segment| segment.part.segment_number != damaged_part.segment_number);
         indexed = intact_segments.cloned().collect();
     }
     Ok(tops)
@@ -146,7 +146,7 @@ async fn search_by_codes(
         SearchTarget {
             clusters: Arc::clone(&segment.clusters.clusters),
             query: Arc::new(query.with_deviations(deviations(miss_rate))),
-            matching: segment.part.live.count(),
+            matching: segment.part.live_mask.count(),
             missed: miss_rate,
         }
     });
@@ -181,7 +181,7 @@ async fn search_by_codes(
     record_reads(indexed, &read_bytes, nearest.attribute);
     indexed[0].part.count_work(search.work());
     let candidates = search.finish().into_iter().map(|candidate| CandidateRow {
-        segment: indexed[candidate.index as usize].part.number,
+        segment: indexed[candidate.index as usize].part.segment_number,
         row: candidate.row,
     });
     let candidates = candidates.collect();
@@ -211,7 +211,7 @@ async fn score_rows(
     let (reader, clusters) = (&segment.part.reader, &segment.clusters);
     let slots = reader.slots(attribute, clusters).await?;
     // A segment's row count fits in a u32.
-    let rows = segment.part.live.iter().map(|row| row as u32);
+    let rows = segment.part.live_mask.iter().map(|row| row as u32);
     let mut row_slots: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
     let mut members = Vec::new();
     clusters
@@ -346,9 +346,9 @@ fn probe_cluster(
         scan,
         codes: codes.rows,
     };
-    let live = &segment.part.live;
-    let has_all_rows = live.count() == live.len();
-    let matches = |row| live.contains(row as usize);
+    let live_mask = &segment.part.live_mask;
+    let has_all_rows = live_mask.count() == live_mask.len();
+    let matches = |row| live_mask.contains(row as usize);
     let matches: &dyn Fn(u32) -> bool = &matches;
     search.scan_cluster(probe, &bytes, (!has_all_rows).then_some(matches));
 }

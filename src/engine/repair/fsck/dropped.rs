@@ -14,22 +14,22 @@ impl Checker<'_> {
         for finding in &scan.findings {
             self.report(finding.clone());
         }
-        let reason = match &scan.newest {
+        let reason = match &scan.newest_state {
             // Corruption, already reported, hides the end.
             None => "the end of its log cannot be read",
-            Some(newest) if newest.seq == WalSeq(0) => "its log is gone",
-            Some(newest) if newest.life == Lifecycle::Live => {
+            Some(newest_state) if newest_state.seq == WalSeq(0) => "its log is gone",
+            Some(newest_state) if newest_state.life == Lifecycle::Live => {
                 self.report(Finding::Damaged {
                     object: named_by.to_owned(),
                     error: format!(
                         "record marks namespace {id} as dropped: expected a log that ends with the drop, found a live one at {}",
-                        newest.seq
+                        newest_state.seq
                     ),
                 });
                 "its log is still live"
             }
-            Some(newest) if newest.life == Lifecycle::Reaped => {
-                let tombstone = path::manifest(id, newest.seq);
+            Some(newest_state) if newest_state.life == Lifecycle::Reaped => {
+                let tombstone = path::manifest(id, newest_state.seq);
                 return self.report_leftovers(id, &tombstone).await;
             }
             Some(_) => "segments of dropped namespaces are not read",

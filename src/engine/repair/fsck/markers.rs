@@ -81,8 +81,8 @@ impl Checker<'_> {
                 self.load_marker(&object.key).await?;
             }
             match listing.last() {
-                Some(last) if listing.len() == KEYS_PER_REQUEST => {
-                    start_after = Some(last.key.clone());
+                Some(last_marker) if listing.len() == KEYS_PER_REQUEST => {
+                    start_after = Some(last_marker.key.clone());
                 }
                 _ => return Ok(()),
             }

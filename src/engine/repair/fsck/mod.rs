@@ -302,8 +302,8 @@ impl Checker<'_> {
                 self.check_advisory(&object.key, decode).await?;
             }
             match listing.last() {
-                Some(last) if listing.len() == KEYS_PER_REQUEST => {
-                    start_after = Some(last.key.clone());
+                Some(last_object) if listing.len() == KEYS_PER_REQUEST => {
+                    start_after = Some(last_object.key.clone());
                 }
                 _ => return Ok(()),
             }
@@ -363,7 +363,7 @@ impl Checker<'_> {
             }
         }
         // Without the newest state, nothing can be called an orphan.
-        if scan.newest.is_some() {
+        if scan.newest_state.is_some() {
             self.check_own_pin(id, &scan).await?;
             scan.references.add_pinned(self.read_pins(id).await?);
             self.check_strays(id, &scan).await?;
@@ -373,8 +373,8 @@ impl Checker<'_> {
 
     /// Repeats the scan until no truncation interferes.
     async fn stable_scan(&mut self, id: NamespaceId) -> Result<StateScan> {
-        for last in (0..TRIES_MAX).rev() {
-            if let Some(scan) = self.scan_states(id, last == 0).await? {
+        for tries_left in (0..TRIES_MAX).rev() {
+            if let Some(scan) = self.scan_states(id, tries_left == 0).await? {
                 return Ok(scan);
             }
         }
@@ -385,7 +385,7 @@ impl Checker<'_> {
 
     /// Finds unreferenced objects and slots that replay did not reach.
     async fn check_strays(&mut self, id: NamespaceId, scan: &StateScan) -> Result<()> {
-        let Some(newest) = &scan.newest else {
+        let Some(newest_state) = &scan.newest_state else {
             return Ok(());
         };
         let mut after_end = None;
@@ -401,7 +401,7 @@ impl Checker<'_> {
                     .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                     .await?;
                 for object in &listing {
-                    let reachability = scan.references.reachability(id, newest, &object.key);
+                    let reachability = scan.references.reachability(id, newest_state, &object.key);
                     let is_slot = object.key.starts_with(&path::wal_prefix(id));
                     match reachability {
                         Reachability::Orphan | Reachability::Unrecognized => {
@@ -420,8 +420,8 @@ impl Checker<'_> {
                     }
                 }
                 match listing.last() {
-                    Some(last) if listing.len() == KEYS_PER_REQUEST => {
-                        start_after = Some(last.key.clone());
+                    Some(last_object) if listing.len() == KEYS_PER_REQUEST => {
+                        start_after = Some(last_object.key.clone());
                     }
                     _ => break,
                 }

@@ -10,7 +10,7 @@ use crate::types::{NamespaceId, NamespaceName};
 struct NameScan {
     name: NamespaceName,
     newest_record: u64,
-    live: Option<(NamespaceId, String)>,
+    live_incarnation: Option<(NamespaceId, String)>,
     /// Incarnations dropped and not restored, with their drop records.
     dropped: Vec<(NamespaceId, String)>,
 }
@@ -43,7 +43,7 @@ impl Checker<'_> {
                     current_name = Some(NameScan {
                         name,
                         newest_record: 0,
-                        live: None,
+                        live_incarnation: None,
                         dropped: Vec::new(),
                     });
                 }
@@ -52,8 +52,8 @@ impl Checker<'_> {
                 }
             }
             match listing.last() {
-                Some(last) if listing.len() == KEYS_PER_REQUEST => {
-                    start_after = Some(last.key.clone());
+                Some(last_object) if listing.len() == KEYS_PER_REQUEST => {
+                    start_after = Some(last_object.key.clone());
                 }
                 _ => break,
             }
@@ -82,7 +82,7 @@ impl Checker<'_> {
             self.report_missing(&path::name_record(&name_scan.name, gap), key);
         }
         name_scan.newest_record = k;
-        name_scan.live = None;
+        name_scan.live_incarnation = None;
         match self.read_decoded(key, record::decode::<NameRecord>).await? {
             None => self.report_missing(key, "the listing of names"),
             Some(Err(error)) => self.report_damaged(key, &error),
@@ -90,7 +90,7 @@ impl Checker<'_> {
                 if k % 2 == 1 =>
             {
                 name_scan.dropped.retain(|(id, _)| *id != namespace);
-                name_scan.live = Some((namespace, key.to_owned()));
+                name_scan.live_incarnation = Some((namespace, key.to_owned()));
             }
             Some(Ok(NameRecord::Dropped { namespace })) if k % 2 == 0 => {
                 name_scan.dropped.push((namespace, key.to_owned()));
@@ -119,7 +119,7 @@ impl Checker<'_> {
         for (id, record) in &name.dropped {
             self.check_dropped(*id, record).await?;
         }
-        if let Some((id, record)) = &name.live {
+        if let Some((id, record)) = &name.live_incarnation {
             if self.only {
                 self.load_markers(Some(*id)).await?;
             }

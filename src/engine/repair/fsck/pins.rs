@@ -30,9 +30,9 @@ impl Checker<'_> {
     /// Checks that a branch's pin holds every borrowed object that the branch needs.
     pub(super) async fn check_own_pin(&mut self, id: NamespaceId, scan: &StateScan) -> Result<()> {
         let Some(parent) = scan
-            .newest
+            .newest_state
             .as_ref()
-            .and_then(|newest| newest.parent.as_ref())
+            .and_then(|newest_state| newest_state.parent.as_ref())
         else {
             return Ok(());
         };

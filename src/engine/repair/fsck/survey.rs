@@ -17,7 +17,7 @@ use crate::wal::{Wal, WalOptions};
 #[derive(Default)]
 pub(super) struct StateScan {
     /// The newest state, or `None` if corruption hides it.
-    pub(super) newest: Option<State>,
+    pub(super) newest_state: Option<State>,
     /// Objects referenced by the newest state, the manifests and the log in between.
     pub(super) references: References,
     /// The subset needed by the newest known state and pinned states. Other manifests are historical, and one written late
@@ -35,28 +35,28 @@ impl StateScan {
     /// Whether only historical states that can do without an object reference it: unpinned ones, or any for an index file,
     /// which servers rebuild in memory for a snapshot.
     pub(super) fn is_past(&self, object: &str) -> bool {
-        let is_needed = |newest: &State| match path::kind_of(object) {
-            KeyKind::Index => newest.objects().any(|file| file.path == object),
+        let is_needed = |newest_state: &State| match path::kind_of(object) {
+            KeyKind::Index => newest_state.objects().any(|file| file.path == object),
             _ => self.needed_references.contains(object),
         };
         self.references.contains(object)
             && self
-                .newest
+                .newest_state
                 .as_ref()
-                .is_some_and(|newest| !is_needed(newest))
+                .is_some_and(|newest_state| !is_needed(newest_state))
     }
 
-    /// Adds the manifests that `newest` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.
-    fn add_snapshots(&mut self, id: NamespaceId, newest: &State, is_last_attempt: bool) -> bool {
+    /// Adds the manifests that `newest_state` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.
+    fn add_snapshots(&mut self, id: NamespaceId, newest_state: &State, is_last_attempt: bool) -> bool {
         for (key, state) in self
             .manifests
             .iter()
-            .filter(|(_, state)| newest.is_pinned(state.seq))
+            .filter(|(_, state)| newest_state.is_pinned(state.seq))
         {
             // Any error was already reported.
             let _ = self.needed_references.add_state(key, state);
         }
-        for (name, snapshot) in newest.snapshots.iter() {
+        for (name, snapshot) in newest_state.snapshots.iter() {
             let object = path::manifest(id, snapshot.manifest);
             let is_damaged = |finding: &Finding| matches!(finding, Finding::Damaged { object: key, .. } if *key == object);
             if self.manifests.iter().any(|(key, _)| *key == object)
@@ -112,7 +112,7 @@ impl Checker<'_> {
         };
         if base.life == Lifecycle::Reaped {
             // The final manifest replaces the log, which may be gone.
-            scan.newest = Some(base);
+            scan.newest_state = Some(base);
             return Ok(Some(scan));
         }
         let anchor = base.anchor();
@@ -127,7 +127,7 @@ impl Checker<'_> {
             return Ok(None);
         }
         match self.log(id).anchor_holds(anchor).await {
-            Ok(true) => scan.newest = newest_state,
+            Ok(true) => scan.newest_state = newest_state,
             Ok(false) if !is_last_attempt => return Ok(None),
             Ok(false) => {
                 let object = match anchor {
@@ -343,7 +343,7 @@ impl Checker<'_> {
         scan: &StateScan,
         later: &str,
     ) -> Result<()> {
-        let Some(newest_state) = &scan.newest else {
+        let Some(newest_state) = &scan.newest_state else {
             return Ok(());
         };
         let next_key = path::slot(id, newest_state.next_slot());

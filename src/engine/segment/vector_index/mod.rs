@@ -82,15 +82,15 @@ pub struct OpenVectorIndex {
 }
 
 impl IndexStorage {
-    /// Creates a reader for each vector index of a state, without IO. Unchanged ones are taken from `previous`.
-    pub fn readers(&self, state: &State, previous: &[VectorIndexReader]) -> Vec<VectorIndexReader> {
+    /// Creates a reader for each vector index of a state, without IO. Unchanged ones are taken from `previous_readers`.
+    pub fn readers(&self, state: &State, previous_readers: &[VectorIndexReader]) -> Vec<VectorIndexReader> {
         let reader = |index: &Arc<VectorIndex>| {
             let AttributeType::Vector { dims, .. } = state.schema.by_id(index.attribute)?.kind
             else {
                 return None;
             };
             let members = members_of(state, index);
-            if let Some(unchanged) = previous.iter().find(|old| old.members() == members) {
+            if let Some(unchanged) = previous_readers.iter().find(|old| old.members() == members) {
                 return Some(unchanged.clone());
             }
             let numberings = members

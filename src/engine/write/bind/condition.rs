@@ -19,13 +19,13 @@ pub enum BoundCondition {
     Referring(Arc<dyn Template>),
 }
 
-/// Binds a condition. `first` is a new document to validate it with; a delete has none.
+/// Binds a condition. `first_document` is a new document to validate it with; a delete has none.
 ///
 /// Errors: as `filter::bind`; `InvalidRequest` for a reference to an attribute that is not in the schema.
 pub(super) fn bind(
     condition: &Condition,
     schema: &NamespaceSchema,
-    first: Option<&Document>,
+    first_document: Option<&Document>,
 ) -> Result<BoundCondition> {
     match condition {
         Condition::Fixed(filter) => filter::bind(filter, schema).map(BoundCondition::Fixed),
@@ -36,22 +36,22 @@ pub(super) fn bind(
                     "`$ref_new`: attribute `{name}` not found"
                 )));
             }
-            filter_for(&**template, first, schema)?;
+            filter_for(&**template, first_document, schema)?;
             Ok(BoundCondition::Referring(Arc::clone(template)))
         }
     }
 }
 
 impl BoundCondition {
-    /// Whether the condition holds for `current`, a one-row batch. `new` is the incoming document, `None` for a delete. Errors:
+    /// Whether the condition holds for `current_document`, a one-row batch. `new` is the incoming document, `None` for a delete. Errors:
     /// from binding, if a value of `new` has the wrong type for its comparison.
     pub fn holds(
         &self,
-        current: &RecordBatch,
+        current_document: &RecordBatch,
         new: Option<&Document>,
         schema: &NamespaceSchema,
     ) -> Result<bool> {
-        let is_match = |filter: &BoundFilter| filter::eval(filter, current).contains(0);
+        let is_match = |filter: &BoundFilter| filter::eval(filter, current_document).contains(0);
         match self {
             Self::Fixed(filter) => Ok(is_match(filter)),
             Self::Referring(template) => Ok(is_match(&filter_for(&**template, new, schema)?)),

@@ -78,16 +78,16 @@ pub struct BoundPatches {
 /// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
 /// what was expected and found, and the row by index and id.
 pub fn bind(
-    current: &NamespaceSchema,
+    current_schema: &NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
     format_level: u16,
 ) -> Result<BoundWrite> {
     check_parts(write)?;
-    let mut new_schema = schema::declare(current, write.schema.as_ref(), write.casts_lists)?;
+    let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), write.casts_lists)?;
     let normalized = normalize::write(&mut new_schema, write, now)?;
     let write = normalized.as_deref().unwrap_or(write);
-    let casts = casts(current, &new_schema, write);
+    let casts = casts(current_schema, &new_schema, write);
     let ids = bind_ids(&mut new_schema, write)?;
     let mut integers = infer::Integers::default();
     infer::infer(&mut new_schema, UPSERT_LABEL, &write.upserts, &mut integers)?;
@@ -105,12 +105,12 @@ pub fn bind(
         }
     }
     let metric = write.metric_for(&new_schema);
-    NewVectors::new(current, format_level).admit(current, &mut new_schema)?;
+    NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;
     schema::finalize(&mut new_schema, write.schema.as_ref(), metric)?;
-    let condition = |condition: &Option<Condition>, first: Option<&Document>| {
+    let condition = |condition: &Option<Condition>, first_document: Option<&Document>| {
         let condition = condition.as_ref();
         condition
-            .map(|condition| condition::bind(condition, &new_schema, first))
+            .map(|condition| condition::bind(condition, &new_schema, first_document))
             .transpose()
     };
     let delete_filter = write.delete_by_filter.as_ref();
@@ -131,7 +131,7 @@ pub fn bind(
     };
     let (upserts, rows) = rows::build(&new_schema, &write.upserts, ids.upserts)?;
     Ok(BoundWrite {
-        schema_changed: new_schema != *current,
+        schema_changed: new_schema != *current_schema,
         ids: upserts,
         bytes: crate::rows::logical_bytes(&rows),
         rows,
@@ -199,10 +199,10 @@ fn check_parts(write: &WriteBatch) -> Result<()> {
     Ok(())
 }
 
-fn casts(current: &NamespaceSchema, new_schema: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
+fn casts(current_schema: &NamespaceSchema, new_schema: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
     let spec = write.schema.iter().filter(|_| write.casts_lists);
     let lists =
-        spec.flat_map(|spec| lists_to_cast(current, spec).chain(integers_to_widen(current, spec)));
+        spec.flat_map(|spec| lists_to_cast(current_schema, spec).chain(integers_to_widen(current_schema, spec)));
     let cast = |(name, from): (&str, AttrId)| {
         Some(Cast {
             name: name.to_owned(),
@@ -288,8 +288,8 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
         .enumerate()
         .map(|(row, id)| bind("delete", row, id))
         .collect::<Result<Vec<_>>>()?;
-    if let Some(first) = upserts.first() {
-        schema.id_kind = Some(first.kind());
+    if let Some(first_id) = upserts.first() {
+        schema.id_kind = Some(first_id.kind());
     }
     Ok(Ids {
         upserts,

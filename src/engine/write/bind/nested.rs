@@ -32,13 +32,13 @@ fn detect_container(schema: &NamespaceSchema, name: &str, value: &RawValue) -> O
                 && matches!(items.first(), Some(RawValue::Object(_))) =>
         {
             // A copied schema declares the stored type.
-            let is_open = schema.get(name).is_none_or(|existing| {
+            let may_be_container = schema.get(name).is_none_or(|existing| {
                 existing.kind == AttributeType::ArrayUnknown
                     || (existing.kind == JSON_LIST
                         && !existing.filterable
                         && existing.full_text.is_none())
             });
-            is_open.then_some(Container::List)
+            may_be_container.then_some(Container::List)
         }
         _ => None,
     }

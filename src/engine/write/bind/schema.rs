@@ -16,27 +16,27 @@ use crate::types::{
 /// Errors: `InvalidRequest` for a change of type, dimensions, id kind or metric, for new vectors that
 /// `format_level` does not allow, for vectors without a metric and a metric without vectors.
 pub fn bind_schema(
-    current: &NamespaceSchema,
+    current_schema: &NamespaceSchema,
     spec: &SchemaSpec,
     metric: Option<DistanceMetric>,
     format_level: u16,
 ) -> Result<NamespaceSchema> {
-    let mut new_schema = declare(current, Some(spec), false)?;
-    NewVectors::new(current, format_level).admit(current, &mut new_schema)?;
+    let mut new_schema = declare(current_schema, Some(spec), false)?;
+    NewVectors::new(current_schema, format_level).admit(current_schema, &mut new_schema)?;
     finalize(&mut new_schema, Some(spec), metric)?;
     Ok(new_schema)
 }
 
 /// Numeric list attributes that a request declares to be vectors.
 pub fn lists_to_cast<'a>(
-    current: &'a NamespaceSchema,
+    current_schema: &'a NamespaceSchema,
     spec: &'a SchemaSpec,
 ) -> impl Iterator<Item = (&'a str, AttrId)> {
     let declared_vectors = spec
         .attributes
         .iter()
         .filter(|(_, attribute)| attribute.kind.is_vector());
-    declared_vectors.filter_map(|(name, _)| match current.get(name)? {
+    declared_vectors.filter_map(|(name, _)| match current_schema.get(name)? {
         AttributeSchema {
             id,
             kind: AttributeType::Array(ScalarType::Int | ScalarType::Uint | ScalarType::Float),
@@ -48,15 +48,15 @@ pub fn lists_to_cast<'a>(
 
 /// Integer attributes that a request declares to be floats, and does not drop.
 pub(crate) fn integers_to_widen<'a>(
-    current: &'a NamespaceSchema,
+    current_schema: &'a NamespaceSchema,
     spec: &'a SchemaSpec,
 ) -> impl Iterator<Item = (&'a str, AttrId)> {
     spec.attributes.iter().filter_map(|(name, declared)| {
-        let stored_attribute = current.get(name)?;
+        let stored_attribute = current_schema.get(name)?;
         let is_dropped = spec
             .drops
             .iter()
-            .any(|path| current.nesting.covers(path, name));
+            .any(|path| current_schema.nesting.covers(path, name));
         (widened(stored_attribute.kind) == Some(declared.kind) && !is_dropped)
             .then_some((name.as_str(), stored_attribute.id))
     })
@@ -79,11 +79,11 @@ pub(super) fn documents_to_cast(new_schema: &NamespaceSchema, casts: &[Cast]) ->
 /// Applies all declarations except the metric, which is deferred until all vectors are known. `casts`: whether vectors may
 /// replace list attributes, and floats integers.
 pub(super) fn declare(
-    current: &NamespaceSchema,
+    current_schema: &NamespaceSchema,
     spec: Option<&SchemaSpec>,
     casts: bool,
 ) -> Result<NamespaceSchema> {
-    let mut new_schema = current.clone();
+    let mut new_schema = current_schema.clone();
     let Some(spec) = spec else {
         return Ok(new_schema);
     };
@@ -100,10 +100,10 @@ pub(super) fn declare(
     for name in &spec.drops {
         drop_attribute(&mut new_schema, name)?;
     }
-    for (name, _) in lists_to_cast(current, spec).filter(|_| casts) {
+    for (name, _) in lists_to_cast(current_schema, spec).filter(|_| casts) {
         new_schema.attributes.remove(name);
     }
-    for (name, _) in integers_to_widen(current, spec).filter(|_| casts) {
+    for (name, _) in integers_to_widen(current_schema, spec).filter(|_| casts) {
         // Stored columns keep their type, so the floats get a new id.
         if let Some(old) = new_schema.attributes.remove(name) {
             new_schema.add(name, spec.attributes[name].kind, old.filterable)?;
@@ -213,14 +213,14 @@ fn declare_attribute(
 fn full_text(
     name: &str,
     spec: &AttributeSpec,
-    current: Option<FullText>,
+    current_options: Option<FullText>,
 ) -> Result<Option<FullText>> {
     let change = match &spec.full_text {
-        None => return Ok(current),
+        None => return Ok(current_options),
         Some(None) => return Ok(None),
         Some(Some(change)) => change,
     };
-    let text = change.of(current);
+    let text = change.of(current_options);
     text.check()
         .map_err(|problem| Error::invalid(format!("attribute `{name}`: {problem}")))?;
     let is_list = spec.kind == AttributeType::Array(ScalarType::String);

@@ -26,14 +26,14 @@ pub(crate) struct Validator<'a> {
 impl<'a> Validator<'a> {
     /// Applies the write's schema declarations. Errors: `InvalidRequest`.
     pub(crate) fn new(
-        current: &NamespaceSchema,
+        current_schema: &NamespaceSchema,
         write: &'a WriteBatch,
         now: Timestamp,
         format_level: u16,
     ) -> Result<Self> {
-        let mut new_schema = schema::declare(current, write.schema.as_ref(), false)?;
-        let new_vectors = NewVectors::new(current, format_level);
-        new_vectors.admit(current, &mut new_schema)?;
+        let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), false)?;
+        let new_vectors = NewVectors::new(current_schema, format_level);
+        new_vectors.admit(current_schema, &mut new_schema)?;
         finalize(&mut new_schema, write)?;
         Ok(Self {
             schema: new_schema,

@@ -16,8 +16,8 @@ pub(super) enum NewVectors {
 
 impl NewVectors {
     /// Chooses the rule from the schema before the request.
-    pub(super) fn new(current: &NamespaceSchema, format_level: u16) -> Self {
-        if current.id_kind.is_none() && current.attributes.is_empty() {
+    pub(super) fn new(current_schema: &NamespaceSchema, format_level: u16) -> Self {
+        if current_schema.id_kind.is_none() && current_schema.attributes.is_empty() {
             Self::FirstWrite
         } else if format_level < NamespaceSchema::OPTIONAL_VECTORS_LEVEL {
             Self::OlderFormat(format_level)
@@ -26,20 +26,20 @@ impl NewVectors {
         }
     }
 
-    /// Applies the rule to the vectors that `new_schema` has and `previous` lacks. Errors: `InvalidRequest`.
+    /// Applies the rule to the vectors that `new_schema` has and `previous_schema` lacks. Errors: `InvalidRequest`.
     pub(super) fn admit(
         self,
-        previous: &NamespaceSchema,
+        previous_schema: &NamespaceSchema,
         new_schema: &mut NamespaceSchema,
     ) -> Result<()> {
         for (name, attribute) in &mut new_schema.attributes {
-            let was_vector = || previous.get(name).is_some_and(|old| old.kind.is_vector());
+            let was_vector = || previous_schema.get(name).is_some_and(|old| old.kind.is_vector());
             if !attribute.kind.is_vector() || was_vector() {
                 continue;
             }
             match self {
                 Self::Optional => attribute.optional = true,
-                _ if previous.vectors().is_empty() => {}
+                _ if previous_schema.vectors().is_empty() => {}
                 Self::FirstWrite => {
                     return Err(Error::invalid(format!(
                         "vector attribute `{name}` cannot be added in the middle of a first write: declare it in `schema`"

@@ -66,10 +66,10 @@ pub(crate) async fn commit_run(
         }
     };
     shared.metrics.flush.rows_total.inc_by(run.n_rows());
-    let receipt = |newest: &State, id| {
+    let receipt = |newest_state: &State, id| {
         Ok(run
             .receipt(id)
-            .filter(|_| is_writable(newest) && newest.reset_at == state.reset_at)
+            .filter(|_| is_writable(newest_state) && newest_state.reset_at == state.reset_at)
             .map(Entry::Write))
     };
     if let Err(error) = maintain::commit_with(namespace, receipt).await {

@@ -177,7 +177,7 @@ fn parameters(input: &Input, args: &ImportArgs) -> Result<Parameters> {
         None if schema_file.is_file() => Some(read_schema(&schema_file)?),
         None => None,
     };
-    let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+    let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
     let mut parameters: Vec<(&str, String)> = [
         ("format", Some(input.format.clone())),
         ("on_error", Some(args.on_error.clone())),

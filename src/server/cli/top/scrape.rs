@@ -50,11 +50,11 @@ impl Scrape {
         let matches_selector = |labels: &Labels| {
             selector
                 .iter()
-                .all(|(label, value)| labels.get(*label).is_some_and(|actual| actual == value))
+                .all(|(label, value)| labels.get(*label).is_some_and(|actual_value| actual_value == value))
         };
         self.0
             .iter()
-            .filter(move |((actual, labels), _)| actual == name && matches_selector(labels))
+            .filter(move |((metric_name, labels), _)| metric_name == name && matches_selector(labels))
             .map(|((_, labels), value)| (labels, *value))
     }
 
@@ -95,7 +95,7 @@ impl Scrape {
         let ((low, below), (high, within)) = (
             bucket_index
                 .checked_sub(1)
-                .map_or((0.0, 0.0), |previous| buckets[previous]),
+                .map_or((0.0, 0.0), |previous_index| buckets[previous_index]),
             buckets[bucket_index],
         );
         Some(if high.is_finite() {

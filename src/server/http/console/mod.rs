@@ -51,9 +51,9 @@ pub(super) fn serves_path(path: &str) -> bool {
 
 /// `GET /`: sends browsers to the console, and tells programs where the API is.
 async fn root(State(state): State<AppState>, headers: HeaderMap) -> Response {
-    let is_on = state.settings().console != ConsoleMode::Off;
+    let is_console_enabled = state.settings().console != ConsoleMode::Off;
     let vary = [(header::VARY, "accept")];
-    if is_on && header_contains(&headers, header::ACCEPT, "text/html") {
+    if is_console_enabled && header_contains(&headers, header::ACCEPT, "text/html") {
         return (vary, Redirect::to("console")).into_response();
     }
     let index = json!({
@@ -63,8 +63,8 @@ async fn root(State(state): State<AppState>, headers: HeaderMap) -> Response {
         "namespaces": NAMESPACES,
         "health": HEALTH,
         "metrics": METRICS,
-        "console": is_on.then_some(CONSOLE_PATH),
-        "docs": is_on.then_some(DOCS_PATH),
+        "console": is_console_enabled.then_some(CONSOLE_PATH),
+        "docs": is_console_enabled.then_some(DOCS_PATH),
     });
     (vary, Json(index)).into_response()
 }
