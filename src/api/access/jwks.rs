@@ -226,8 +226,8 @@ impl KeySet {
         };
         let keys = parse(&bytes)?;
         let is_empty = keys.is_empty();
-        let previous = self.keys.write().replace(keys);
-        if is_empty && previous.is_none_or(|keys| !keys.is_empty()) {
+        let previous_keys = self.keys.write().replace(keys);
+        if is_empty && previous_keys.is_none_or(|keys| !keys.is_empty()) {
             tracing::warn!(
                 "the JSON Web Key Set has no RSA, EC or Ed25519 signing key: every token is refused"
             );

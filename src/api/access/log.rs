@@ -256,12 +256,12 @@ impl AccessLog {
 }
 
 fn check_capacity(directory: &Directory, change: &AccessChange) -> Result<()> {
-    let is_new = match change {
+    let adds_record = match change {
         AccessChange::PutKey(key) => directory.key(&key.name).is_none(),
         AccessChange::PutTenant(tenant) => directory.tenant(&tenant.id).is_none(),
         AccessChange::RemoveKey(_) | AccessChange::RemoveTenant(_) => false,
     };
-    if is_new && directory.n_records() >= RECORDS_MAX {
+    if adds_record && directory.n_records() >= RECORDS_MAX {
         Err(Error::invalid(format!(
             "a bucket holds at most {RECORDS_MAX} keys and tenants: use tokens, or `quota.default_tier`"
         )))

@@ -51,16 +51,16 @@ impl Columns {
             .names
             .find_id_column(&names, self.numbered, "the file")?;
         let first_row_number = self.rows + 1;
-        let numbers = (first_row_number..).take(batch.num_rows());
+        let row_numbers = (first_row_number..).take(batch.num_rows());
         let mut piece = Piece {
-            documents: numbers
+            documents: row_numbers
                 .clone()
                 .map(|number| Document {
                     id: RawValue::Uint(number),
                     attributes: Vec::with_capacity(names.len()),
                 })
                 .collect(),
-            lines: numbers.collect(),
+            lines: row_numbers.collect(),
             ..Piece::default()
         };
         self.rows += batch.num_rows() as u64;

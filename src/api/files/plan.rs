@@ -141,8 +141,8 @@ impl ValueStats {
                 self.n_sentences += usize::from(words.nth(WORDS_MIN - 1).is_some());
             }
             RawValue::Numbers { values, integers } => {
-                let is_first = self.n_lists == 0;
-                let has_same_dims = is_first || self.dims == Some(values.len());
+                let is_first_list = self.n_lists == 0;
+                let has_same_dims = is_first_list || self.dims == Some(values.len());
                 self.dims = has_same_dims.then_some(values.len());
                 self.n_lists += 1;
                 self.has_fractions |= !integers;

@@ -64,12 +64,12 @@ impl<'a> Cursor<'a> {
 /// to it.
 pub(super) fn walk(bytes: &[u8], shape: Shape, visit: impl FnMut(&[i16], Event)) -> Option<usize> {
     let mut walk = Walk {
-        rest: Cursor(bytes),
+        unread_bytes: Cursor(bytes),
         path: Vec::new(),
         visit,
     };
     walk.value(STRUCT, shape, 0)?;
-    Some(bytes.len() - walk.rest.0.len())
+    Some(bytes.len() - walk.unread_bytes.0.len())
 }
 
 const TRUE: u8 = 1;
@@ -83,7 +83,7 @@ const LIST: u8 = 9;
 const STRUCT: u8 = 12;
 
 struct Walk<'a, V> {
-    rest: Cursor<'a>,
+    unread_bytes: Cursor<'a>,
     path: Vec<i16>,
     visit: V,
 }
@@ -93,14 +93,14 @@ impl<V: FnMut(&[i16], Event)> Walk<'_, V> {
         let event = match (kind, shape) {
             _ if depth > DEPTH_MAX => return None,
             (TRUE | FALSE, Shape::Any | Shape::Bool) => return Some(()),
-            (BYTE, Shape::Any | Shape::Byte) => return self.rest.take(1).map(drop),
-            (DOUBLE, Shape::Any | Shape::Double) => return self.rest.take(8).map(drop),
+            (BYTE, Shape::Any | Shape::Byte) => return self.unread_bytes.take(1).map(drop),
+            (DOUBLE, Shape::Any | Shape::Double) => return self.unread_bytes.take(8).map(drop),
             (LIST, Shape::Any) => return self.list(Shape::Any, depth),
             (LIST, Shape::List(item)) => return self.list(*item, depth),
-            (I16..=I64, Shape::Any | Shape::Int) => Event::Int(self.rest.zigzag()?),
+            (I16..=I64, Shape::Any | Shape::Int) => Event::Int(self.unread_bytes.zigzag()?),
             (BINARY, Shape::Any | Shape::Binary) => {
-                let length = self.rest.varint()?;
-                Event::Binary(self.rest.take(length)?.len())
+                let length = self.unread_bytes.varint()?;
+                Event::Binary(self.unread_bytes.take(length)?.len())
             }
             (STRUCT, Shape::Any) => self.fields(&[], depth)?,
             (STRUCT, Shape::Struct(fields)) => self.fields(fields, depth)?,
@@ -111,9 +111,9 @@ impl<V: FnMut(&[i16], Event)> Walk<'_, V> {
     }
 
     fn list(&mut self, item: Shape, depth: usize) -> Option<()> {
-        let header = self.rest.byte()?;
+        let header = self.unread_bytes.byte()?;
         let length = match header >> 4 {
-            15 => self.rest.varint()?,
+            15 => self.unread_bytes.varint()?,
             length => u64::from(length),
         };
         match header & 15 {
@@ -124,18 +124,18 @@ impl<V: FnMut(&[i16], Event)> Walk<'_, V> {
     }
 
     fn fields(&mut self, shapes: &[Shape], depth: usize) -> Option<Event> {
-        let mut number = 0_i16;
+        let mut field_id = 0_i16;
         loop {
-            let header = self.rest.byte()?;
+            let header = self.unread_bytes.byte()?;
             if header & 15 == 0 {
                 return Some(Event::StructEnd);
             }
-            number = match header >> 4 {
-                0 => i16::try_from(self.rest.zigzag()?).ok()?,
-                step => number.checked_add(i16::from(step))?,
+            field_id = match header >> 4 {
+                0 => i16::try_from(self.unread_bytes.zigzag()?).ok()?,
+                step => field_id.checked_add(i16::from(step))?,
             };
-            let shape = shapes.get((number as usize).wrapping_sub(1));
-            self.path.push(number);
+            let shape = shapes.get((field_id as usize).wrapping_sub(1));
+            self.path.push(field_id);
             self.value(header & 15, shape.copied().unwrap_or(Shape::Any), depth + 1)?;
             self.path.pop();
         }

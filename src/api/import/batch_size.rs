@@ -25,8 +25,8 @@ impl BatchSizer {
         for document in documents {
             for (at, (name, _)) in document.attributes.iter().enumerate() {
                 // Most rows share their names with the row before.
-                let is_known = previous_row.get(at).is_some_and(|(known, _)| known == name);
-                if !is_known
+                let is_known_column = previous_row.get(at).is_some_and(|(known, _)| known == name);
+                if !is_known_column
                     && self.0.len() < limits::ATTRIBUTES_MAX
                     && name.len() <= limits::ATTRIBUTE_NAME_BYTES_MAX
                 {

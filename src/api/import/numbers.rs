@@ -20,8 +20,8 @@ const COMPARISON_PAGE_ROWS: usize = 1_024;
 ///
 /// Errors: `InvalidRequest`; as `Engine::query`.
 pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<()> {
-    let numbers = || piece.documents.iter().filter_map(row_number);
-    let Some((first, last)) = numbers().next().zip(numbers().next_back()) else {
+    let row_numbers = || piece.documents.iter().filter_map(row_number);
+    let Some((first, last)) = row_numbers().next().zip(row_numbers().next_back()) else {
         return Ok(());
     };
     let schema = match target.describe().await {

@@ -21,8 +21,8 @@ pub struct GlobRegex {
 /// Translates a glob. Errors: a description of the syntax error.
 pub fn translate(glob: &str) -> Result<GlobRegex, &'static str> {
     let mut parser = Parser {
-        rest: glob.chars().peekable(),
-        before: None,
+        remaining_chars: glob.chars().peekable(),
+        previous_char: None,
         tokens: Vec::new(),
         open_groups: Vec::new(),
     };
@@ -50,14 +50,14 @@ enum Token {
 
 /// An open alternation and the tokens that precede it.
 struct Group {
-    before: Vec<Token>,
+    tokens_before: Vec<Token>,
     alternatives: Vec<String>,
 }
 
 struct Parser<'a> {
-    rest: Peekable<Chars<'a>>,
+    remaining_chars: Peekable<Chars<'a>>,
     /// The previous character.
-    before: Option<char>,
+    previous_char: Option<char>,
     /// Tokens of the innermost alternative so far.
     tokens: Vec<Token>,
     open_groups: Vec<Group>,
@@ -65,40 +65,40 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn run(&mut self) -> Result<(), &'static str> {
-        while let Some(character) = self.rest.next() {
-            let mut last = character;
+        while let Some(character) = self.remaining_chars.next() {
+            let mut last_char = character;
             match character {
                 '?' => self.tokens.push(Token::AnyChar),
-                '*' => last = self.parse_stars(),
+                '*' => last_char = self.parse_stars(),
                 '[' => {
                     let class = self.class()?;
                     self.tokens.push(Token::Expression(class));
-                    last = ']';
+                    last_char = ']';
                 }
                 '{' => self.open_group()?,
                 ',' if !self.open_groups.is_empty() => self.end_alternative(),
                 '}' => self.close_group()?,
                 '\\' => {
-                    last = self.rest.next().ok_or("a `\\` with nothing after it")?;
-                    self.tokens.push(Token::Literal(last));
+                    last_char = self.remaining_chars.next().ok_or("a `\\` with nothing after it")?;
+                    self.tokens.push(Token::Literal(last_char));
                 }
                 other => self.tokens.push(Token::Literal(other)),
             }
-            self.before = Some(last);
+            self.previous_char = Some(last_char);
         }
         Ok(())
     }
 
     /// Reads what follows a `*`; returns the last character read.
     fn parse_stars(&mut self) -> char {
-        if self.rest.next_if_eq(&'*').is_none() {
+        if self.remaining_chars.next_if_eq(&'*').is_none() {
             self.tokens.push(Token::AnyText);
             return '*';
         }
-        let next = self.rest.peek().copied();
+        let next_char = self.remaining_chars.peek().copied();
         let is_at_end =
-            next.is_none() || (!self.open_groups.is_empty() && matches!(next, Some(',' | '}')));
-        let token = match (self.tokens.is_empty(), self.before, next) {
+            next_char.is_none() || (!self.open_groups.is_empty() && matches!(next_char, Some(',' | '}')));
+        let token = match (self.tokens.is_empty(), self.previous_char, next_char) {
             (true, _, None | Some('/')) => Token::AnyFolders,
             (false, Some('/'), Some('/')) => Token::FoldersBetween,
             (false, Some('/'), _) if is_at_end => Token::AllBelow,
@@ -114,19 +114,19 @@ impl Parser<'_> {
             }
         }
         let is_text = self.tokens.last() == Some(&Token::AnyText);
-        let slash = self.rest.next_if(|next| *next == '/' && !is_text);
+        let slash = self.remaining_chars.next_if(|next_char| *next_char == '/' && !is_text);
         slash.unwrap_or('*')
     }
 
     fn class(&mut self) -> Result<String, &'static str> {
         let negated = self
-            .rest
+            .remaining_chars
             .next_if(|next| matches!(next, '!' | '^'))
             .is_some();
         let mut ranges: Vec<(char, char)> = Vec::new();
         let mut in_range = false;
         loop {
-            let character = self.rest.next().ok_or("an opening `[` without its `]`")?;
+            let character = self.remaining_chars.next().ok_or("an opening `[` without its `]`")?;
             match (character, ranges.last_mut()) {
                 (']', Some(_)) => break,
                 (end, Some(range)) if in_range => {
@@ -160,7 +160,7 @@ impl Parser<'_> {
             return Err("`{...}` nested too deep");
         }
         self.open_groups.push(Group {
-            before: std::mem::take(&mut self.tokens),
+            tokens_before: std::mem::take(&mut self.tokens),
             alternatives: Vec::new(),
         });
         Ok(())
@@ -185,7 +185,7 @@ impl Parser<'_> {
             .open_groups
             .pop()
             .ok_or("a closing `}` without its `{`")?;
-        self.tokens = group.before;
+        self.tokens = group.tokens_before;
         let mut expression = group.alternatives.join("|");
         if !expression.is_empty() {
             expression = format!("(?:{expression})");

@@ -81,15 +81,15 @@ impl RowMask {
     }
 
     /// Sets or clears a row; rows beyond the length are ignored.
-    pub fn set(&mut self, row: usize, is_set: bool) {
+    pub fn set(&mut self, row: usize, is_selected: bool) {
         if row >= self.len {
             return;
         }
         let bit = 1 << (row % 64);
         let word = &mut self.bits[row / 64];
         let was_set = *word & bit != 0;
-        *word = if is_set { *word | bit } else { *word & !bit };
-        self.count = self.count + usize::from(is_set) - usize::from(was_set);
+        *word = if is_selected { *word | bit } else { *word & !bit };
+        self.count = self.count + usize::from(is_selected) - usize::from(was_set);
     }
 
     /// Intersects with `other`. Masks of one batch have the same length; a shorter one is zero-extended.

@@ -101,12 +101,12 @@ impl Pattern {
                     low.as_ref().map(String::as_str),
                     high.as_ref().map(String::as_str),
                 );
-                let mut is_found = false;
+                let mut has_matching_token = false;
                 Analyzer::new(analysis).each(text, |token| {
-                    is_found |= RangeBounds::<str>::contains(&range, token.text);
-                    !is_found
+                    has_matching_token |= RangeBounds::<str>::contains(&range, token.text);
+                    !has_matching_token
                 });
-                is_found
+                has_matching_token
             }
         }
     }
@@ -137,8 +137,8 @@ fn build(expression: &str, fold_case: bool, dot_matches_newline: bool) -> Result
             // The message quotes the pattern over several lines; the last line has the reason.
             other => {
                 let text = other.to_string();
-                let last = text.lines().last().unwrap_or("it is not valid");
-                last.trim_start_matches("error: ").to_owned()
+                let last_line = text.lines().last().unwrap_or("it is not valid");
+                last_line.trim_start_matches("error: ").to_owned()
             }
         })
 }

@@ -144,8 +144,8 @@ impl<'a> Range<'a> {
         let mut verdicts = values
             .iter()
             .map(|value| test(value).map(Verdict::from_bool));
-        let first = verdicts.next()??;
-        verdicts.try_fold(first, |combined, verdict| Some(combined.combine(verdict?)))
+        let first_verdict = verdicts.next()??;
+        verdicts.try_fold(first_verdict, |combined, verdict| Some(combined.combine(verdict?)))
     }
 
     /// The verdict for non-null rows.

@@ -106,10 +106,10 @@ impl Matcher<'_> {
         };
         let (mut base, mut n_matched) = (0, 0);
         for text in texts {
-            let mut next = base;
+            let mut next_position = base;
             analyzer.each(text, |token| {
                 let position = base + token.position;
-                next = position + 1;
+                next_position = position + 1;
                 let first_index = query_tokens.partition_point(|(other, _)| *other < token.text);
                 let equal_tokens = query_tokens.iter().enumerate().skip(first_index);
                 let equal_tokens = equal_tokens.take_while(|(_, (other, _))| *other == token.text);
@@ -133,7 +133,7 @@ impl Matcher<'_> {
             if n_matched >= n_required {
                 return true;
             }
-            base = next + gap;
+            base = next_position + gap;
         }
         n_matched == n_terms && has_phrase(occurrences, test.slop as usize)
     }
@@ -154,9 +154,9 @@ fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
     for token in tokens {
         let extend = |next: &Occurrence| {
             let expected = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
-            let from =
+            let first_candidate =
                 partial_matches.partition_point(|(last, _)| expected(last) + slop < next.position);
-            let within_slop = partial_matches[from..]
+            let within_slop = partial_matches[first_candidate..]
                 .iter()
                 .take_while(|(last, _)| expected(last) <= next.position + slop);
             // A repeated word needs two occurrences.

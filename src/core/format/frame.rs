@@ -168,7 +168,7 @@ pub(super) fn check_level(key: &str, found: u16, required: u16) -> Result<()> {
 #[derive(Debug)]
 pub(super) struct Cursor<'a> {
     key: &'a str,
-    rest: &'a [u8],
+    unread_bytes: &'a [u8],
     n_read: usize,
 }
 
@@ -176,7 +176,7 @@ impl<'a> Cursor<'a> {
     pub(super) fn new(key: &'a str, bytes: &'a [u8]) -> Self {
         Self {
             key,
-            rest: bytes,
+            unread_bytes: bytes,
             n_read: 0,
         }
     }
@@ -205,20 +205,20 @@ impl<'a> Cursor<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.rest.is_empty()
+        self.unread_bytes.is_empty()
     }
 
     pub(super) fn bytes(&mut self, n: usize) -> Result<&'a [u8]> {
-        let Some((head, rest)) = self.rest.split_at_checked(n) else {
+        let Some((head, unread_bytes)) = self.unread_bytes.split_at_checked(n) else {
             let expected = self.n_read.saturating_add(n);
-            let available_bytes = self.n_read + self.rest.len();
+            let available_bytes = self.n_read + self.unread_bytes.len();
             return Err(self.corrupt(
                 "length",
                 format_args!("{expected} bytes or more"),
                 available_bytes,
             ));
         };
-        self.rest = rest;
+        self.unread_bytes = unread_bytes;
         self.n_read += n;
         Ok(head)
     }

@@ -142,16 +142,16 @@ impl References {
         self.paths.contains(key)
     }
 
-    /// Classifies an object under `seg/`, `dv/` or `wal/`. `newest` is the newest state, read before the object was listed: a
+    /// Classifies an object under `seg/`, `dv/` or `wal/`. `newest_state` is the newest state, read before the object was listed: a
     /// claim that had ended by then authorises no more uploads.
-    pub fn reachability(&self, id: NamespaceId, newest: &State, key: &str) -> Reachability {
+    pub fn reachability(&self, id: NamespaceId, newest_state: &State, key: &str) -> Reachability {
         if self.contains(key) {
             return Reachability::Referenced;
         }
         if key.starts_with(&path::wal_prefix(id)) {
             return match path::parse_slot(id, key) {
-                Ok(slot) if slot.block < newest.floor => Reachability::Orphan,
-                Ok(slot) if slot >= newest.next_slot() => Reachability::Newer,
+                Ok(slot) if slot.block < newest_state.floor => Reachability::Orphan,
+                Ok(slot) if slot >= newest_state.next_slot() => Reachability::Newer,
                 Ok(_) => Reachability::Referenced,
                 Err(_) => Reachability::Unrecognized,
             };
@@ -161,9 +161,9 @@ impl References {
         else {
             return Reachability::Unrecognized;
         };
-        if claim > newest.seq {
+        if claim > newest_state.seq {
             Reachability::Newer
-        } else if newest.claims.contains_key(&claim) {
+        } else if newest_state.claims.contains_key(&claim) {
             Reachability::Pending(claim)
         } else {
             Reachability::Orphan
@@ -255,12 +255,12 @@ mod tests {
 
     #[test]
     fn object_of_a_claim_is_referenced_pending_newer_or_an_orphan() {
-        let newest = state(vec![Segment {
+        let newest_state = state(vec![Segment {
             deletions: stored(12),
             ..segment(10)
         }]);
         let mut references = References::default();
-        references.add_state("m", &newest).expect("it agrees");
+        references.add_state("m", &newest_state).expect("it agrees");
         let of = |claim: u64, want: Reachability| {
             let claim = WalSeq(claim);
             for key in [
@@ -268,7 +268,7 @@ mod tests {
                 path::segment_index(id(), claim, 1),
                 path::deletions(id(), claim, 1),
             ] {
-                assert_eq!(references.reachability(id(), &newest, &key), want, "{key}");
+                assert_eq!(references.reachability(id(), &newest_state, &key), want, "{key}");
             }
         };
         of(15, Reachability::Pending(WalSeq(15)));
@@ -282,17 +282,17 @@ mod tests {
             path::segment_index(id(), WalSeq(10), 0),
             path::deletions(id(), WalSeq(12), 0),
         ] {
-            let found = references.reachability(id(), &newest, &key);
+            let found = references.reachability(id(), &newest_state, &key);
             assert_eq!(found, Reachability::Referenced, "{key}");
         }
         let strange = format!("{}x", path::segment_prefix(id()));
-        let found = references.reachability(id(), &newest, &strange);
+        let found = references.reachability(id(), &newest_state, &strange);
         assert_eq!(found, Reachability::Unrecognized);
     }
 
     #[test]
     fn slot_below_the_floor_is_an_orphan_and_one_after_the_state_is_newer() {
-        let (references, newest) = (References::default(), state(Vec::new()));
+        let (references, newest_state) = (References::default(), state(Vec::new()));
         for (block, idx, want) in [
             (3, 511, Reachability::Orphan),
             (4, 0, Reachability::Referenced),
@@ -301,7 +301,7 @@ mod tests {
             (5, 0, Reachability::Newer),
         ] {
             let key = path::slot(id(), SlotName { block, idx });
-            assert_eq!(references.reachability(id(), &newest, &key), want, "{key}");
+            assert_eq!(references.reachability(id(), &newest_state, &key), want, "{key}");
         }
     }
 

@@ -188,9 +188,9 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
     }
     let link = match level {
         Link::LEVEL.. => {
-            let previous = SlotHash(cursor.array()?);
+            let previous_hash = SlotHash(cursor.array()?);
             Some(Link {
-                previous: (previous.0 != [0; 32]).then_some(previous),
+                previous: (previous_hash.0 != [0; 32]).then_some(previous_hash),
                 hash: None,
             })
         }
@@ -256,21 +256,21 @@ pub fn decode(key: &str, bytes: &Bytes) -> Result<Slot> {
 pub fn decode_entry(key: &str, bytes: &[u8]) -> Option<Entry> {
     let header = decode_full_header(key, bytes).ok()?;
     let mut cursor = Cursor::new(key, bytes.get(HEADER_BYTES..)?);
-    let first = read_frame(key, &mut cursor).ok()?;
-    let entry: Entry = json::decode(key, "entry", &first.bytes).ok()?;
-    (first.kind == FRAME_ENTRY && kind_number(&entry) == header.kind).then_some(entry)
+    let first_frame = read_frame(key, &mut cursor).ok()?;
+    let entry: Entry = json::decode(key, "entry", &first_frame.bytes).ok()?;
+    (first_frame.kind == FRAME_ENTRY && kind_number(&entry) == header.kind).then_some(entry)
 }
 
 fn decode_body(key: &str, header: &Header, body: &[u8]) -> Result<Slot> {
     check_kind(key, header.kind)?;
     let mut cursor = Cursor::new(key, body);
-    let first = read_frame(key, &mut cursor)?;
-    if first.kind != FRAME_ENTRY {
+    let first_frame = read_frame(key, &mut cursor)?;
+    if first_frame.kind != FRAME_ENTRY {
         let expected = "1, the entry, as the first frame";
-        return Err(corrupt(key, "frame type", expected, first.kind));
+        return Err(corrupt(key, "frame type", expected, first_frame.kind));
     }
-    check_no_attribute(key, &first)?;
-    let entry: Entry = json::decode(key, "entry", &first.bytes)?;
+    check_no_attribute(key, &first_frame)?;
+    let entry: Entry = json::decode(key, "entry", &first_frame.bytes)?;
     if kind_number(&entry) != header.kind {
         return Err(corrupt(key, "entry kind", header.kind, kind_number(&entry)));
     }

@@ -33,8 +33,8 @@ pub fn build(
     start: u64,
 ) -> Result<Option<AttributeDraft>> {
     let columns = Chunks::new(chunks, attr);
-    let missing = columns.missing();
-    let (n_rows, n_missing) = (count_to_u32(columns.n_rows)?, count_to_u32(missing.len())?);
+    let missing_rows = columns.missing();
+    let (n_rows, n_missing) = (count_to_u32(columns.n_rows)?, count_to_u32(missing_rows.len())?);
     let Some(mut index) = AttributeIndex::empty(kind, n_rows, n_missing) else {
         return Ok(None);
     };
@@ -58,9 +58,9 @@ pub fn build(
     }
     if n_missing > 0 && n_missing < n_rows {
         let mut bytes = Vec::new();
-        let form = postings::put(&mut bytes, &missing)?;
+        let list_form = postings::put(&mut bytes, &missing_rows)?;
         index.missing = Some(StoredList {
-            form,
+            form: list_form,
             range: end..end + bytes.len() as u64,
             count: n_missing,
         });
@@ -124,18 +124,18 @@ impl<'a> Chunks<'a> {
 
     /// The rows without a value.
     pub(super) fn missing(&self) -> Vec<u32> {
-        let mut missing = Vec::new();
-        let mut first = 0;
+        let mut missing_rows = Vec::new();
+        let mut first_row = 0;
         for (n_rows, column) in &self.columns {
             let is_missing = |row: &usize| column.is_none_or(|column| column.is_null(*row));
-            missing.extend(
+            missing_rows.extend(
                 (0..*n_rows)
                     .filter(is_missing)
-                    .map(|row| (first + row) as u32),
+                    .map(|row| (first_row + row) as u32),
             );
-            first += n_rows;
+            first_row += n_rows;
         }
-        missing
+        missing_rows
     }
 
     fn each_number(&self, mut visit: impl FnMut(Option<u64>)) {
@@ -153,7 +153,7 @@ impl<'a> Chunks<'a> {
         &self,
         mut visit: impl FnMut(usize, Option<ScalarColumn<'a>>, std::ops::Range<usize>) -> Result<()>,
     ) -> Result<()> {
-        let mut first = 0;
+        let mut first_row = 0;
         for (n_rows, column) in &self.columns {
             let column: Option<&'a dyn Array> = column.map(AsRef::as_ref);
             let list = column.and_then(|column| column.as_list_opt::<i32>());
@@ -176,9 +176,9 @@ impl<'a> Chunks<'a> {
                         offset(row)..offset(row + 1)
                     }
                 };
-                visit(first + row, scalars, slots)?;
+                visit(first_row + row, scalars, slots)?;
             }
-            first += n_rows;
+            first_row += n_rows;
         }
         Ok(())
     }
@@ -209,8 +209,8 @@ impl<'a> Terms<'a> {
             let term_id = match key {
                 None => NO_TERM,
                 Some(key) => {
-                    let next = ids_by_key.len() as u32;
-                    *ids_by_key.entry(key).or_insert(next)
+                    let next_id = ids_by_key.len() as u32;
+                    *ids_by_key.entry(key).or_insert(next_id)
                 }
             };
             term_ids.push(term_id);
@@ -225,8 +225,8 @@ impl<'a> Terms<'a> {
         let mut row_ends = Vec::with_capacity(columns.n_rows);
         columns.each_row(|_, column, slots| {
             for key in slots.filter_map(|slot| term::key_at(column?, slot)) {
-                let next = ids_by_key.len() as u32;
-                term_ids.push(*ids_by_key.entry(key).or_insert(next));
+                let next_id = ids_by_key.len() as u32;
+                term_ids.push(*ids_by_key.entry(key).or_insert(next_id));
             }
             row_ends.push(count_to_u32(term_ids.len())?);
             Ok(())
@@ -284,10 +284,10 @@ impl<'a> Terms<'a> {
             sum += *start;
             *start = sum;
         }
-        let mut next = starts.clone();
+        let mut next_offsets = starts.clone();
         let mut rows = vec![0_u32; sum as usize];
         let mut push_row = |row: u32, term_id: u32| {
-            if let Some(term_offset) = next
+            if let Some(term_offset) = next_offsets
                 .get_mut(term_id as usize)
                 .filter(|_| term_id != NO_TERM)
             {

@@ -57,12 +57,12 @@ impl ColumnWriter {
         }
         for (zone, numbers) in zones.iter().zip(self.pending.chunks(BLOCK_ROWS)) {
             let mut codes = [0; BLOCK_VALUES];
-            let mut missing = [0_u64; BLOCK_WORDS];
+            let mut missing_bitmap = [0_u64; BLOCK_WORDS];
             for (row_in_block, (code, number)) in codes.iter_mut().zip(numbers).enumerate() {
                 match number {
                     Some(number) => *code = number - zone.min + zone.base(),
                     None => {
-                        if let Some(word) = missing.get_mut(row_in_block / 64) {
+                        if let Some(word) = missing_bitmap.get_mut(row_in_block / 64) {
                             *word |= 1 << (row_in_block % 64);
                         }
                     }
@@ -70,7 +70,7 @@ impl ColumnWriter {
             }
             pack::pack(&codes, zone.width, &mut self.bytes);
             if zone.missing == NullEncoding::Bits {
-                let words = missing.iter().flat_map(|word| word.to_le_bytes());
+                let words = missing_bitmap.iter().flat_map(|word| word.to_le_bytes());
                 self.bytes.extend(words);
             }
         }
@@ -191,11 +191,11 @@ impl Column {
             if end > range.end {
                 return Err(corrupt("end of a block", range.end, end));
             }
-            let first = rows.start + block_index * BLOCK_ROWS;
+            let first_row = rows.start + block_index * BLOCK_ROWS;
             blocks.push(Block {
                 zone,
-                first_row: first,
-                rows: (rows.end - first).min(BLOCK_ROWS),
+                first_row,
+                rows: (rows.end - first_row).min(BLOCK_ROWS),
                 byte_range: start..end,
                 pages,
             });

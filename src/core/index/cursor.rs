@@ -24,34 +24,34 @@ pub(super) fn corrupt(what: &str, expected: impl Display, found: impl Display) -
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reader<'a> {
     what: &'static str,
-    rest: &'a [u8],
+    unread_bytes: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(what: &'static str, bytes: &'a [u8]) -> Self {
-        Self { what, rest: bytes }
+        Self { what, unread_bytes: bytes }
     }
 
     /// Bytes not read yet.
     pub(super) fn remaining(&self) -> usize {
-        self.rest.len()
+        self.unread_bytes.len()
     }
 
     pub(super) fn bytes(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (front, rest) = self
-            .rest
+        let (front, unread_bytes) = self
+            .unread_bytes
             .split_at_checked(count)
-            .ok_or_else(|| corrupt(self.what, format_args!("{count} bytes"), self.rest.len()))?;
-        self.rest = rest;
+            .ok_or_else(|| corrupt(self.what, format_args!("{count} bytes"), self.unread_bytes.len()))?;
+        self.unread_bytes = unread_bytes;
         Ok(front)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (front, rest) = self
-            .rest
+        let (front, unread_bytes) = self
+            .unread_bytes
             .split_first_chunk::<N>()
-            .ok_or_else(|| corrupt(self.what, format_args!("{N} bytes"), self.rest.len()))?;
-        self.rest = rest;
+            .ok_or_else(|| corrupt(self.what, format_args!("{N} bytes"), self.unread_bytes.len()))?;
+        self.unread_bytes = unread_bytes;
         Ok(*front)
     }
 
@@ -91,10 +91,10 @@ impl<'a> Reader<'a> {
 
     /// Errors: `Corrupted` if there are trailing bytes.
     pub(super) fn end(self) -> Result<()> {
-        if self.rest.is_empty() {
+        if self.unread_bytes.is_empty() {
             Ok(())
         } else {
-            Err(corrupt(self.what, "no more bytes", self.rest.len()))
+            Err(corrupt(self.what, "no more bytes", self.unread_bytes.len()))
         }
     }
 }

@@ -129,14 +129,14 @@ impl Dictionary {
         let first_block = self
             .block_metas
             .partition_point(|meta| *meta.separator <= *keys.from);
-        let until = match &keys.until {
+        let end_block = match &keys.until {
             None => self.block_metas.len(),
             Some(until) => self
                 .block_metas
                 .partition_point(|meta| *meta.separator < **until),
         };
         let first_block = first_block.saturating_sub(1);
-        first_block..until.max(first_block)
+        first_block..end_block.max(first_block)
     }
 
     /// The block that may contain `key`.
@@ -240,8 +240,8 @@ impl Dictionary {
         let Some(block) = self.block_for_key(key) else {
             return Ok(0);
         };
-        let next = self.block_metas.get(block + 1);
-        let mut n_below = next.map_or(self.n_values, |next| next.ordinal);
+        let next_meta = self.block_metas.get(block + 1);
+        let mut n_below = next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal);
         let keys = KeyRange {
             from: key.to_vec(),
             until: None,
@@ -256,8 +256,8 @@ impl Dictionary {
     fn parse<'a>(&'a self, block: usize, bytes: &'a [u8]) -> Result<ParsedBlock<'a>> {
         let meta = self.block_metas.get(block);
         let meta = meta.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", block))?;
-        let next = self.block_metas.get(block + 1);
-        let expected = next.map_or(self.n_values, |next| next.ordinal) - meta.ordinal;
+        let next_meta = self.block_metas.get(block + 1);
+        let expected = next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal) - meta.ordinal;
         let (rest, count) = bytes
             .split_last_chunk::<4>()
             .ok_or_else(|| corrupt(ERROR_SUBJECT, "4 bytes", bytes.len()))?;
@@ -271,7 +271,7 @@ impl Dictionary {
             .checked_sub(restarts)
             .and_then(|offset| rest.split_at_checked(offset))
             .ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{restarts} bytes"), rest.len()))?;
-        let lists_end = next.map_or(self.lists.end, |next| self.lists.start + next.lists);
+        let lists_end = next_meta.map_or(self.lists.end, |next_meta| self.lists.start + next_meta.lists);
         Ok(ParsedBlock {
             meta,
             count: count as usize,
@@ -284,10 +284,10 @@ impl Dictionary {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, u64::from(self.n_values));
         put_varint(out, self.block_metas.len() as u64);
-        let mut last: &[u8] = &[];
+        let mut previous_key: &[u8] = &[];
         let (mut offset, mut ordinal, mut lists) = (0, 0, 0);
         for meta in &self.block_metas {
-            let shared = shared_bytes(last, &meta.separator);
+            let shared = shared_bytes(previous_key, &meta.separator);
             put_varint(out, shared as u64);
             put_varint(out, (meta.separator.len() - shared) as u64);
             out.extend(meta.separator.iter().skip(shared));
@@ -295,7 +295,7 @@ impl Dictionary {
             put_varint(out, u64::from(meta.ordinal - ordinal));
             put_varint(out, meta.lists - lists);
             (offset, ordinal, lists) = (meta.offset, meta.ordinal, meta.lists);
-            last = &meta.separator;
+            previous_key = &meta.separator;
         }
     }
 

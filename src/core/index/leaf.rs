@@ -27,7 +27,7 @@ pub(super) struct Leaf {
     sieve: Option<Sieve>,
     words: Vec<u64>,
     /// The next column group, dictionary block or key.
-    next: usize,
+    next_position: usize,
     /// Posting lists located but not yet read.
     lists: VecDeque<StoredList>,
     /// Whether the missing rows have been added.
@@ -45,7 +45,7 @@ impl Leaf {
             rule,
             sieve,
             words: Vec::new(),
-            next: 0,
+            next_position: 0,
             lists: VecDeque::new(),
             has_added_missing: false,
         }
@@ -124,9 +124,9 @@ impl Leaf {
             let mut bytes = 0;
             let ranges = self.lists.iter().map(|list| list.range.clone());
             let window = ranges.take_while(|range| {
-                let is_first = bytes == 0;
+                let is_window_empty = bytes == 0;
                 bytes += range.end - range.start;
-                is_first || bytes <= WINDOW_BYTES
+                is_window_empty || bytes <= WINDOW_BYTES
             });
             let window: Vec<Range<u64>> = window.collect();
             let n_lists = window.len();
@@ -144,7 +144,7 @@ impl Leaf {
     fn read_groups(&mut self, column: &Column, pages: &mut Pages) -> Result<Progress> {
         let mut groups: Vec<usize> = Vec::new();
         let mut bytes = 0;
-        let mut group_index = self.next;
+        let mut group_index = self.next_position;
         while group_index < column.n_groups() && bytes < WINDOW_BYTES {
             let uniform_match = self.uniform_match(column, group_index);
             match uniform_match {
@@ -177,7 +177,7 @@ impl Leaf {
                 }
             }
         }
-        self.next = group_index;
+        self.next_position = group_index;
         Ok(if group_index < column.n_groups() {
             Progress::More
         } else {
@@ -262,8 +262,8 @@ impl Leaf {
         let mut window: Vec<(usize, KeyRange)> = Vec::new();
         let mut ranges: Vec<Range<u64>> = Vec::new();
         let mut bytes = 0;
-        let mut key_index = self.next;
-        for key in keys.iter().skip(self.next) {
+        let mut key_index = self.next_position;
+        for key in keys.iter().skip(self.next_position) {
             if bytes >= WINDOW_BYTES {
                 break;
             }
@@ -285,12 +285,12 @@ impl Leaf {
         if !pages.request(ranges) {
             return Ok(Progress::NeedsBytes);
         }
-        let is_done = key_index == keys.len();
+        let are_keys_exhausted = key_index == keys.len();
         for (block, key_range) in window {
             self.add_block(dictionary, block, &key_range, pages, |_| true)?;
         }
-        self.next = key_index;
-        Ok(if is_done {
+        self.next_position = key_index;
+        Ok(if are_keys_exhausted {
             Progress::Done
         } else {
             Progress::More
@@ -345,17 +345,17 @@ impl Leaf {
         let blocks = dictionary.blocks(&range);
         if let Some(column) = column
             && pattern.is_none()
-            && self.next == 0
+            && self.next_position == 0
             && column.bytes() < entry_bytes(dictionary, &blocks) + dictionary.list_bytes(&blocks)
         {
             return self.switch_to_column(dictionary, &range, missing, pages);
         }
         let mut bytes = 0;
-        let start = blocks.start + self.next;
+        let start = blocks.start + self.next_position;
         let window = (start..blocks.end).take_while(|block| {
-            let is_first = bytes == 0;
+            let is_window_empty = bytes == 0;
             bytes += entry_bytes(dictionary, &(*block..block + 1));
-            is_first || bytes <= WINDOW_BYTES
+            is_window_empty || bytes <= WINDOW_BYTES
         });
         let window: Vec<usize> = window.collect();
         if !pages.request(window.iter().map(|block| dictionary.range(*block))) {
@@ -367,7 +367,7 @@ impl Leaf {
                 Some(pattern) => std::str::from_utf8(key).is_ok_and(|text| pattern.matches(text)),
             })?;
         }
-        self.next += window.len();
+        self.next_position += window.len();
         Ok(if start + window.len() < blocks.end {
             Progress::More
         } else {
@@ -391,14 +391,14 @@ impl Leaf {
         if !pages.request(blocks.map(|block| dictionary.range(block))) {
             return Ok(Progress::NeedsBytes);
         }
-        let first = dictionary.count_below(&range.from, pages)?;
+        let first_ordinal = dictionary.count_below(&range.from, pages)?;
         let end = match &range.until {
             None => dictionary.n_values(),
             Some(until) => dictionary.count_below(until, pages)?,
         };
         // An inverted range is empty.
-        let (low, high) = match end.checked_sub(1).filter(|_| first < end) {
-            Some(last) => (u64::from(first), u64::from(last)),
+        let (low, high) = match end.checked_sub(1).filter(|_| first_ordinal < end) {
+            Some(last) => (u64::from(first_ordinal), u64::from(last)),
             None => (1, 0),
         };
         self.rule = Rule::Numbers { low, high, missing };
@@ -413,8 +413,8 @@ fn entry_bytes(dictionary: &Dictionary, blocks: &Range<usize>) -> u64 {
 /// The part of sorted `numbers` within `min..=max`.
 fn slice_between(numbers: &[u64], min: u64, max: u64) -> &[u64] {
     let start = numbers.partition_point(|number| *number < min);
-    let until = numbers.partition_point(|number| *number <= max);
-    numbers.get(start..until).unwrap_or_default()
+    let end = numbers.partition_point(|number| *number <= max);
+    numbers.get(start..end).unwrap_or_default()
 }
 
 /// The outcome of one evaluation step.

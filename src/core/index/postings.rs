@@ -26,10 +26,10 @@ pub(super) enum ListForm {
 
 /// Appends sorted rows as deltas.
 pub(super) fn put_varints(out: &mut Vec<u8>, rows: &[u32]) {
-    let mut last = 0;
+    let mut previous_row = 0;
     for row in rows {
-        put_varint(out, u64::from(row - last));
-        last = *row;
+        put_varint(out, u64::from(row - previous_row));
+        previous_row = *row;
     }
 }
 

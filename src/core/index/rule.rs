@@ -155,12 +155,12 @@ fn key_rule(
 ) -> Option<Rule> {
     let key = term::encode_key(kind, operand)?;
     // The key's immediate successor.
-    let next = [key.as_slice(), &[0]].concat();
+    let successor_key = [key.as_slice(), &[0]].concat();
     let (from, until) = match comparison {
         Comparison::Eq => return Some(Rule::KeySet(vec![key])),
         Comparison::Lt => (Vec::new(), Some(key)),
-        Comparison::Lte => (Vec::new(), Some(next)),
-        Comparison::Gt => (next, None),
+        Comparison::Lte => (Vec::new(), Some(successor_key)),
+        Comparison::Gt => (successor_key, None),
         Comparison::Gte => (key, None),
     };
     Some(Rule::Keys {

@@ -25,7 +25,7 @@ pub struct Rows<'a> {
 pub struct ColumnScan {
     columns: Vec<Option<Arc<AttributeIndex>>>,
     rows: Arc<RowMask>,
-    next: usize,
+    next_group: usize,
     picked: Vec<u16>,
     values: Vec<Values>,
 }
@@ -37,7 +37,7 @@ impl ColumnScan {
             values: columns.iter().map(|_| Values::default()).collect(),
             columns,
             rows,
-            next: 0,
+            next_group: 0,
             picked: Vec::with_capacity(BLOCK_ROWS),
         }
     }
@@ -49,9 +49,9 @@ impl ColumnScan {
         mut visit: impl FnMut(&Rows<'_>) -> Result<()>,
     ) -> Result<bool> {
         let n_groups = self.rows.len().div_ceil(GROUP_ROWS);
-        while self.next < n_groups {
+        while self.next_group < n_groups {
             let (mut window, mut ranges) = (Vec::new(), Vec::new());
-            let (mut bytes, mut group_index) = (0, self.next);
+            let (mut bytes, mut group_index) = (0, self.next_group);
             while group_index < n_groups && bytes < WINDOW_BYTES {
                 if any_selected(&self.rows, group_index * GROUP_ROWS, GROUP_ROWS) {
                     window.push(group_index);
@@ -69,7 +69,7 @@ impl ColumnScan {
             for group in window {
                 self.read_group(group, pages, &mut visit)?;
             }
-            self.next = group_index;
+            self.next_group = group_index;
         }
         Ok(true)
     }

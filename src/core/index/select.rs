@@ -242,16 +242,16 @@ impl Node {
                     intersection.and(&rows);
                     intersection.count() > 0
                 })?;
-                let is_done = pending.is_empty();
-                Ok(is_done.then(|| std::mem::replace(intersection, RowMask::none(0))))
+                let are_operands_done = pending.is_empty();
+                Ok(are_operands_done.then(|| std::mem::replace(intersection, RowMask::none(0))))
             }
             Self::Any(union_rows, pending) => {
                 fold(pending, pages, |rows| {
                     union_rows.or(&rows);
                     true
                 })?;
-                let is_done = pending.is_empty();
-                Ok(is_done.then(|| std::mem::replace(union_rows, RowMask::none(0))))
+                let are_operands_done = pending.is_empty();
+                Ok(are_operands_done.then(|| std::mem::replace(union_rows, RowMask::none(0))))
             }
         }
     }

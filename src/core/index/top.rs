@@ -60,7 +60,7 @@ fn best_rank(stats: GroupStats, descending: bool) -> Rank {
 /// A top-k candidate, ordered by its ranks, then by row number.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
-    first: Rank,
+    first_rank: Rank,
     others: Box<[Rank]>,
     row: u32,
 }
@@ -68,7 +68,7 @@ struct Candidate {
 /// Finds the first `k` of the candidate rows. Ties are broken by row number.
 #[derive(Debug)]
 pub struct ColumnTop {
-    first: Arc<AttributeIndex>,
+    primary_index: Arc<AttributeIndex>,
     descending: bool,
     others: Vec<TopKey>,
     rows: Arc<RowMask>,
@@ -93,7 +93,7 @@ impl ColumnTop {
         let mut groups: Vec<(Rank, usize)> = groups.collect();
         groups.sort_unstable_by(|a, b| b.cmp(a));
         Some(Self {
-            first: index,
+            primary_index: index,
             descending,
             others: keys.collect(),
             rows,
@@ -105,12 +105,12 @@ impl ColumnTop {
 
     /// The worst rank that is still competitive.
     fn worst_rank(&self) -> Option<Rank> {
-        let last = self.heap.peek().filter(|_| self.heap.len() >= self.k)?;
-        Some(last.first)
+        let worst_row = self.heap.peek().filter(|_| self.heap.len() >= self.k)?;
+        Some(worst_row.first_rank)
     }
 
     fn read_group(&mut self, group: usize, pages: &Pages) -> Result<()> {
-        let index = Arc::clone(&self.first);
+        let index = Arc::clone(&self.primary_index);
         let keys = self.others.clone();
         let first = column_of(&index)?.blocks(group, pages)?;
         let mut secondary_keys: Vec<SecondaryKey<'_>> = Vec::with_capacity(keys.len());
@@ -163,7 +163,7 @@ impl ColumnTop {
                     .iter()
                     .filter_map(|ranks| ranks.get(position).copied());
                 self.offer(Candidate {
-                    first: *first,
+                    first_rank: *first,
                     others: secondary_ranks.collect(),
                     row: (block.first_row + usize::from(*row)) as u32,
                 });
@@ -246,7 +246,7 @@ impl Work for ColumnTop {
                     TopKey::Column { index, .. } => Some(index),
                     TopKey::Row { .. } => None,
                 });
-                for index in std::iter::once(&self.first).chain(secondary_indexes) {
+                for index in std::iter::once(&self.primary_index).chain(secondary_indexes) {
                     let range = column_of(index)?.range(*group);
                     bytes += range.end - range.start;
                     ranges.push(range);

@@ -40,14 +40,14 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
     let mut sums = vec![0_u64; n_rows];
     let mut hashes: Vec<u64> = Vec::with_capacity(dictionary.n_values() as usize);
     let mut words = vec![0; n_rows.div_ceil(64)];
-    let mut last: Option<Vec<u8>> = None;
+    let mut previous_key: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
-            let ascends = last.as_deref().is_none_or(|last| last < key);
+            let ascends = previous_key.as_deref().is_none_or(|previous_key| previous_key < key);
             if !ascends || entry.ordinal as usize != hashes.len() {
                 return Err(mismatch("order of values"));
             }
-            last = Some(key.to_vec());
+            previous_key = Some(key.to_vec());
             let hash = xxh3_64(key);
             hashes.push(hash);
             let mut add = |row: usize| match sums.get_mut(row) {

@@ -50,7 +50,7 @@ pub struct Advance {
     old_anchor: Anchor,
     tentative: State,
     /// The last slot to be read.
-    until: WalSeq,
+    until_seq: WalSeq,
     /// Whether a slot was rejected, so that the tentative state can never become current.
     has_rejected: bool,
 }
@@ -61,13 +61,13 @@ impl Advance {
         Self::begin_until(state, WalSeq(u64::MAX))
     }
 
-    /// Begins at `state` and stops at slot `until`, or earlier at a missing slot. From the initial state, `until` is
+    /// Begins at `state` and stops at slot `until_seq`, or earlier at a missing slot. From the initial state, `until_seq` is
     /// reached without an anchor check: the caller must know that the log was never truncated.
-    pub fn begin_until(state: State, until: WalSeq) -> (Self, AdvanceStep) {
+    pub fn begin_until(state: State, until_seq: WalSeq) -> (Self, AdvanceStep) {
         let advance = Self {
             old_anchor: state.anchor(),
             tentative: state,
-            until,
+            until_seq,
             has_rejected: false,
         };
         let step = advance.read_next();
@@ -120,7 +120,7 @@ impl Advance {
     }
 
     fn read_next(&self) -> AdvanceStep {
-        if self.tentative.seq >= self.until {
+        if self.tentative.seq >= self.until_seq {
             return match self.old_anchor {
                 Anchor::Head { .. } => AdvanceStep::CheckAnchor(self.old_anchor),
                 Anchor::NoManifest => AdvanceStep::Current,

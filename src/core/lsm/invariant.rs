@@ -123,9 +123,9 @@ const STEP_RULES: &[StepRule] = &[
     StepRule {
         name: "released manifests are not retained again",
         holds: |before, after| {
-            let newest = before.retained.last();
+            let newest_retained_seq = before.retained.last();
             let mut added = after.retained.difference(&before.retained);
-            added.all(|seq| newest.is_none_or(|newest| seq > newest))
+            added.all(|seq| newest_retained_seq.is_none_or(|newest_retained_seq| seq > newest_retained_seq))
         },
     },
     StepRule {

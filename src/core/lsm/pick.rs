@@ -360,7 +360,7 @@ fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usi
     }
     let max_inputs = policy.fan_in.clamp(2, 64).min(sizes.len());
     let min_inputs = CROWDED_INPUTS_MIN.min(max_inputs);
-    let mut best: Option<((u128, u128), std::ops::Range<usize>)> = None;
+    let mut best_window: Option<((u128, u128), std::ops::Range<usize>)> = None;
     for window_start in 0..sizes.len() {
         for k in min_inputs..=max_inputs {
             let Some(window) = sizes.get(window_start..window_start + k) else {
@@ -370,15 +370,15 @@ fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usi
             let bytes = u128::from(bytes.clamp(1, COST_MAX));
             // bytes / (k - 1)^1.5, squared, as a fraction.
             let cost = (bytes * bytes, (k as u128 - 1).pow(3));
-            let is_better = best.as_ref().is_none_or(|((numerator, denominator), _)| {
+            let is_better = best_window.as_ref().is_none_or(|((numerator, denominator), _)| {
                 cost.0 * denominator < numerator * cost.1
             });
             if is_better {
-                best = Some((cost, window_start..window_start + k));
+                best_window = Some((cost, window_start..window_start + k));
             }
         }
     }
-    best.map(|(_, window)| window)
+    best_window.map(|(_, window)| window)
 }
 
 #[cfg(test)]

@@ -254,14 +254,14 @@ pub fn bind_vector(
 
 /// Builds the error hint on declaring a numeric list as a vector.
 fn vector_declaration_hint(schema: &NamespaceSchema, name: &str, dims: usize) -> String {
-    let form = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
+    let declaration = format!("\"{name}\": {{\"type\": \"[{dims}]f32\", \"ann\": true}}");
     let metric = if schema.vectors().is_empty() {
         " and a \"distance_metric\""
     } else {
         ""
     };
     format!(
-        ": to convert its lists to vectors, send a write with only \"schema\": {{{form}}}{metric}"
+        ": to convert its lists to vectors, send a write with only \"schema\": {{{declaration}}}{metric}"
     )
 }
 

@@ -34,9 +34,9 @@ impl Lineage {
 
     /// The lineage of a merge base without a record. Attributes match by name.
     pub fn by_name(base: &NamespaceSchema, ours: &NamespaceSchema, seq: WalSeq) -> Self {
-        let missing = droppable_names(base).filter(|name| ours.get(name).is_none());
+        let missing_names = droppable_names(base).filter(|name| ours.get(name).is_none());
         Self {
-            dropped_by_source: missing.cloned().collect(),
+            dropped_by_source: missing_names.cloned().collect(),
             ..Self::default().after_merge(&[base], ours, seq)
         }
     }

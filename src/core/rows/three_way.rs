@@ -41,11 +41,11 @@ pub fn merge_schemas(
     ours: &NamespaceSchema,
     theirs: &NamespaceSchema,
 ) -> Result<NamespaceSchema> {
-    let mut merged = ours.clone();
-    merged.id_kind = merge_setting("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
+    let mut merged_schema = ours.clone();
+    merged_schema.id_kind = merge_setting("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
         kind.name()
     })?;
-    merged.metric = merge_setting(
+    merged_schema.metric = merge_setting(
         "the distance metric",
         ours.metric,
         theirs.metric,
@@ -54,7 +54,7 @@ pub fn merge_schemas(
     for (name, attribute) in &theirs.attributes {
         match (base.get(name), ours.get(name)) {
             (Some(_), None) => {}
-            (None, None) => add_attribute(&mut merged, name, attribute, ours.id_kind.is_some())?,
+            (None, None) => add_attribute(&mut merged_schema, name, attribute, ours.id_kind.is_some())?,
             (shared, Some(our_attribute)) => {
                 let kind = common_type(our_attribute.kind, attribute.kind).ok_or_else(|| {
                     mismatch(
@@ -77,7 +77,7 @@ pub fn merge_schemas(
                 } else {
                     our_attribute
                 };
-                merged.attributes.insert(
+                merged_schema.attributes.insert(
                     name.clone(),
                     AttributeSchema {
                         id: our_attribute.id,
@@ -89,15 +89,15 @@ pub fn merge_schemas(
             }
         }
     }
-    merged.metric = merged.metric.filter(|_| !merged.vectors().is_empty());
-    merge_containers(&mut merged, base, ours, theirs)?;
-    check_lists(&merged, ours, theirs)?;
-    Ok(merged)
+    merged_schema.metric = merged_schema.metric.filter(|_| !merged_schema.vectors().is_empty());
+    merge_containers(&mut merged_schema, base, ours, theirs)?;
+    check_lists(&merged_schema, ours, theirs)?;
+    Ok(merged_schema)
 }
 
 /// Adds the containers that are new in the branch, or that hold an attribute which the merge adds.
 fn merge_containers(
-    merged: &mut NamespaceSchema,
+    merged_schema: &mut NamespaceSchema,
     base: &NamespaceSchema,
     ours: &NamespaceSchema,
     theirs: &NamespaceSchema,
@@ -105,7 +105,7 @@ fn merge_containers(
     let added_names: Vec<&String> = theirs
         .attributes
         .keys()
-        .filter(|name| ours.get(name).is_none() && merged.get(name).is_some())
+        .filter(|name| ours.get(name).is_none() && merged_schema.get(name).is_some())
         .collect();
     for (path, container) in &theirs.nesting.0 {
         let holds_added = added_names
@@ -133,13 +133,13 @@ fn merge_containers(
                 "an object or a list of objects",
             ));
         }
-        merged.nesting.0.insert(path.clone(), *container);
+        merged_schema.nesting.0.insert(path.clone(), *container);
     }
-    if merged.nesting.0.len() > limits::ATTRIBUTES_MAX {
+    if merged_schema.nesting.0.len() > limits::ATTRIBUTES_MAX {
         return Err(Error::invalid(format!(
             "cannot merge: expected at most {} objects and lists of objects, found {}: drop some first",
             limits::ATTRIBUTES_MAX,
-            merged.nesting.0.len()
+            merged_schema.nesting.0.len()
         )));
     }
     Ok(())
@@ -147,7 +147,7 @@ fn merge_containers(
 
 /// Checks that no side has plain values where the other has a list of objects: they would be read as parts of it.
 fn check_lists(
-    merged: &NamespaceSchema,
+    merged_schema: &NamespaceSchema,
     ours: &NamespaceSchema,
     theirs: &NamespaceSchema,
 ) -> Result<()> {
@@ -156,19 +156,19 @@ fn check_lists(
         None if is_list(schema, name) => "a list of objects".to_owned(),
         None => "a plain attribute".to_owned(),
     };
-    for name in merged.attributes.keys() {
+    for name in merged_schema.attributes.keys() {
         let has_values = |schema: &NamespaceSchema| {
             schema
                 .get(name)
                 .is_some_and(|attribute| attribute.kind != AttributeType::ArrayUnknown)
         };
-        let is_moved = merged.nesting.source_list(name) != ours.nesting.source_list(name);
+        let is_moved = merged_schema.nesting.source_list(name) != ours.nesting.source_list(name);
         let subject = || format!("attribute `{name}`");
         if has_values(ours) && is_moved {
-            return Err(mismatch(&subject(), role(ours, name), role(merged, name)));
+            return Err(mismatch(&subject(), role(ours, name), role(merged_schema, name)));
         }
-        if has_values(theirs) && role(merged, name) != role(theirs, name) {
-            return Err(mismatch(&subject(), role(merged, name), role(theirs, name)));
+        if has_values(theirs) && role(merged_schema, name) != role(theirs, name) {
+            return Err(mismatch(&subject(), role(merged_schema, name), role(theirs, name)));
         }
     }
     Ok(())
@@ -182,13 +182,13 @@ fn is_list(schema: &NamespaceSchema, name: &str) -> bool {
 ///
 /// Errors: `InvalidRequest` naming the document and the attribute.
 pub fn check_document(
-    merged: &NamespaceSchema,
+    merged_schema: &NamespaceSchema,
     theirs: &NamespaceSchema,
     id: &DocId,
     fields: &Fields,
     ours: Option<&Fields>,
 ) -> Result<()> {
-    for (name, attribute) in &merged.attributes {
+    for (name, attribute) in &merged_schema.attributes {
         let value = fields.get(name.as_str());
         let is_stricter = attribute.filterable
             && theirs
@@ -229,7 +229,7 @@ fn longest_text(value: &Value) -> usize {
 }
 
 fn add_attribute(
-    merged: &mut NamespaceSchema,
+    merged_schema: &mut NamespaceSchema,
     name: &str,
     attribute: &AttributeSchema,
     has_documents: bool,
@@ -238,10 +238,10 @@ fn add_attribute(
         .into_iter()
         .find(|system| *system == name)
     {
-        merged.ensure_system_attribute(name);
+        merged_schema.ensure_system_attribute(name);
         return Ok(());
     }
-    if merged.nesting.get(name) == Some(Container::Object) {
+    if merged_schema.nesting.get(name) == Some(Container::Object) {
         return Err(mismatch(
             &format!("attribute `{name}`"),
             "an object",
@@ -255,8 +255,8 @@ fn add_attribute(
             attribute.kind,
         ));
     }
-    let id = merged.add(name, attribute.kind, attribute.filterable)?;
-    merged.attributes.insert(
+    let id = merged_schema.add(name, attribute.kind, attribute.filterable)?;
+    merged_schema.attributes.insert(
         name.to_owned(),
         AttributeSchema {
             id,
@@ -297,7 +297,7 @@ fn mismatch(subject: &str, ours: impl std::fmt::Display, theirs: impl std::fmt::
 /// A document as it would be without some of its writes. The others are applied again, each to the attributes that it changed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Revert {
-    actual: Option<Fields>,
+    actual_version: Option<Fields>,
     reverted: Option<Fields>,
     is_touched: bool,
     has_later_writes: bool,
@@ -311,7 +311,7 @@ impl Revert {
     /// Begins with the version before all writes.
     pub fn new(first: Option<Fields>) -> Self {
         Self {
-            actual: first.clone(),
+            actual_version: first.clone(),
             reverted: first,
             is_touched: false,
             has_later_writes: false,
@@ -339,7 +339,7 @@ impl Revert {
                 .map(|document| is_hidden(document, self.now))
         };
         self.is_replaced |= hides(&self.reverted) == Some(true) && hides(&version) == Some(false);
-        self.actual = version;
+        self.actual_version = version;
     }
 
     /// Keeps the write that produced the next version. A change to a document that an undone write created keeps all of it.
@@ -348,7 +348,7 @@ impl Revert {
     pub fn keep(&mut self, version: Option<Fields>, nesting: &Containers) {
         self.has_later_writes |= self.is_touched;
         let is_replaced = std::mem::take(&mut self.is_replaced);
-        match (&mut self.reverted, &self.actual, &version) {
+        match (&mut self.reverted, &self.actual_version, &version) {
             (Some(reverted), Some(before), Some(after))
                 if !is_replaced && (!is_hidden(before, self.now) || is_restore(before, after)) =>
             {
@@ -363,12 +363,12 @@ impl Revert {
             }
             _ => self.reverted.clone_from(&version),
         }
-        self.actual = version;
+        self.actual_version = version;
     }
 
     /// The last version that was written.
     pub fn actual(&self) -> Option<&Fields> {
-        self.actual.as_ref()
+        self.actual_version.as_ref()
     }
 
     /// Whether a kept write followed an undone one.
@@ -378,7 +378,7 @@ impl Revert {
 
     /// The version to write, unless the document already has it.
     pub fn change(&self) -> Option<Option<&Fields>> {
-        (self.reverted != self.actual).then_some(self.reverted.as_ref())
+        (self.reverted != self.actual_version).then_some(self.reverted.as_ref())
     }
 }
 
@@ -474,8 +474,8 @@ mod tests {
         let (mut ours, mut theirs) = (with(&base, "year", number), with(&base, "genre", text));
         ours.attributes.remove("gone");
         theirs.attributes.get_mut("title").expect("shared").regex = true;
-        let merged = merge_schemas(&base, &ours, &theirs).expect("no conflict");
-        let ids: Vec<_> = merged
+        let merged_schema = merge_schemas(&base, &ours, &theirs).expect("no conflict");
+        let ids: Vec<_> = merged_schema
             .attributes
             .iter()
             .map(|(name, one)| (name.as_str(), one.id.0, one.regex))

@@ -334,11 +334,11 @@ impl CharFilter {
 
     fn push_unspaced(&mut self, letter: char) {
         let start = self.text.len();
-        let last = self.text.chars().next_back();
+        let last_char = self.text.chars().next_back();
         // A half-width voicing mark composes only after conversion to full width.
-        let voiced = last
+        let voiced = last_char
             .filter(|_| matches!(letter, '\u{3099}' | '\u{309a}'))
-            .and_then(|last| COMPOSITION.compose(last, letter));
+            .and_then(|last_char| COMPOSITION.compose(last_char, letter));
         if let Some(voiced) = voiced {
             self.text.pop();
             self.text.push(voiced);

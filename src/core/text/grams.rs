@@ -34,10 +34,10 @@ pub(super) fn each_gram(
     let mut ends = starts.map(|(start, _)| start).chain([run.len()]);
     let (mut start, mut end) = (0, ends.next()?);
     for position in 0.. {
-        let next = ends.next();
-        let is_alone = position == 0 && next.is_none();
+        let next_end = ends.next();
+        let is_alone = position == 0 && next_end.is_none();
         let letter = (grams != Grams::Pairs || is_alone).then_some((end, 1));
-        let pair = next.filter(|_| grams != Grams::Letters);
+        let pair = next_end.filter(|_| grams != Grams::Letters);
         for (end, length) in letter.into_iter().chain(pair.map(|end| (end, 2))) {
             let gram = Gram {
                 range: start..end,
@@ -48,10 +48,10 @@ pub(super) fn each_gram(
                 return None;
             }
         }
-        let Some(next) = next else {
+        let Some(next_end) = next_end else {
             return Some(position + 1);
         };
-        (start, end) = (end, next);
+        (start, end) = (end, next_end);
     }
     None
 }

@@ -167,17 +167,17 @@ pub fn highlight(
     texts: &[&str],
     is_list: bool,
     clauses: &[HighlightTerms<'_>],
-    form: HighlightOptions,
+    options: HighlightOptions,
     score: impl Fn(&[Vec<u32>], u32) -> f64,
 ) -> Vec<Fragment> {
     let mut analyzer = Analyzer::new(analysis);
     let mut scored_fragments: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
     for (element, text) in texts.iter().enumerate() {
-        let matching = candidates(&mut analyzer, text, clauses, form.by);
+        let matching = candidates(&mut analyzer, text, clauses, options.by);
         let matching = matching
             .into_iter()
             .filter(|candidate| !candidate.matches.is_empty());
-        let mut converter = form.offsets.map(|unit| OffsetConverter {
+        let mut converter = options.offsets.map(|unit| OffsetConverter {
             text,
             unit,
             byte: 0,
@@ -202,7 +202,7 @@ pub fn highlight(
     }
     // The sort is stable, so ties stay in text order.
     scored_fragments.sort_by(|(a, ..), (b, ..)| b.total_cmp(a));
-    scored_fragments.truncate(form.limit);
+    scored_fragments.truncate(options.limit);
     let to_fragment = |(_, text, offsets): (f64, &str, _)| Fragment {
         text: text.to_owned(),
         place: offsets,
@@ -252,11 +252,11 @@ fn candidates(
             }
         }
         if by == FragmentBy::Word {
-            let is_new = |last: &Candidate| !overlaps(&last.range, &token.range);
+            let starts_new_fragment = |last: &Candidate| !overlaps(&last.range, &token.range);
             if !is_match {
                 return true;
             }
-            if fragments.last().is_none_or(is_new) {
+            if fragments.last().is_none_or(starts_new_fragment) {
                 fragments.push(Candidate {
                     range: token.range.clone(),
                     length: 1,
@@ -342,13 +342,13 @@ mod tests {
             tokens: &tokens,
             prefix: Some("bi"),
         };
-        let form = HighlightOptions {
+        let options = HighlightOptions {
             by,
             limit: 3,
             offsets,
         };
         let score = |counts: &[Vec<u32>], _: u32| f64::from(counts[0].iter().sum::<u32>());
-        highlight(&analysis, texts, texts.len() > 1, &[marked], form, score)
+        highlight(&analysis, texts, texts.len() > 1, &[marked], options, score)
     }
 
     #[test]

@@ -59,14 +59,14 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
         let mut tokens: Vec<(usize, Box<str>)> = Vec::new();
         let mut base = 0;
         for text in texts {
-            let mut next = base;
+            let mut next_position = base;
             analyzer.each(text, |token| {
-                next = next.max(base + token.position + token.position_length);
+                next_position = next_position.max(base + token.position + token.position_length);
                 tokens.push((base + token.position, token.text.into()));
                 true
             });
             // An element of a pre-tokenized list takes a position even if it yields no token.
-            base = next.max(base + usize::from(analysis.tokenizer == Tokenizer::PreTokenizedArray));
+            base = next_position.max(base + usize::from(analysis.tokenizer == Tokenizer::PreTokenizedArray));
         }
         tokens
     };
@@ -90,9 +90,9 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
             tokens.retain(|(other, _)| other != position);
         }
     }
-    let first = tokens.iter().chain(&prefix).map(|(position, _)| *position);
-    let first = first.min().unwrap_or(0);
-    let from_first = |(position, token)| (position - first, token);
+    let first_position = tokens.iter().chain(&prefix).map(|(position, _)| *position);
+    let first_position = first_position.min().unwrap_or(0);
+    let from_first = |(position, token)| (position - first_position, token);
     QueryTokens {
         tokens: tokens.into_iter().map(from_first).collect(),
         prefix: prefix.map(from_first),

@@ -115,8 +115,8 @@ fn check_access(settings: &Settings, problems: &mut Vec<String>) {
     let Settings {
         server, jwt, tls, ..
     } = settings;
-    let is_set = [&jwt.jwks, &jwt.issuer, &jwt.audience].map(Option::is_some);
-    if is_set.contains(&true) && is_set.contains(&false) {
+    let jwt_keys_given = [&jwt.jwks, &jwt.issuer, &jwt.audience].map(Option::is_some);
+    if jwt_keys_given.contains(&true) && jwt_keys_given.contains(&false) {
         problems
             .push("`jwt.jwks`, `jwt.issuer` and `jwt.audience`: expected all or none".to_owned());
     }

@@ -116,8 +116,8 @@ impl FairSemaphore {
     /// Grants free permits to waiters.
     fn grant_to_waiters(&self) {
         loop {
-            let next = self.0.state.lock().next(&self.0.limits);
-            let Some((key, sender)) = next else {
+            let next_waiter = self.0.state.lock().next(&self.0.limits);
+            let Some((key, sender)) = next_waiter else {
                 return;
             };
             // Outside the lock: dropping an undelivered permit locks again to release it.

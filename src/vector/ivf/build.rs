@@ -20,24 +20,24 @@ pub(super) const CLUSTER_ROWS: usize = 256;
 /// Maximum cluster count; training is quadratic in it.
 const CLUSTERS_MAX: usize = 16_384;
 /// Sampled rows per cluster.
-const SAMPLE_ROWS: usize = 32;
+const SAMPLE_ROWS_PER_CLUSTER: usize = 32;
 /// Maximum sample size in bytes.
 const SAMPLE_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum size of an index relative to the one whose centroids it reuses. Large clusters make searches scan too many rows.
-const TIMES_MAX: u64 = 2;
+const SIZE_RATIO_MAX: u64 = 2;
 
-/// Whether an index of `rows` rows is close enough in size to one of `others` rows to reuse its centroids. Underfilled clusters
+/// Whether an index of `rows` rows is close enough in size to one of `other_rows` to reuse its centroids. Underfilled clusters
 /// waste space.
-pub fn is_similar_size(rows: u64, others: u64) -> bool {
-    const SHARE_MIN: u64 = 3;
-    (others / SHARE_MIN..=TIMES_MAX * others).contains(&rows)
+pub fn is_similar_size(rows: u64, other_rows: u64) -> bool {
+    const MIN_SIZE_DIVISOR: u64 = 3;
+    (other_rows / MIN_SIZE_DIVISOR..=SIZE_RATIO_MAX * other_rows).contains(&rows)
 }
 
 /// Whether an index of `rows` rows should reuse the centroids of `clusters`.
 pub fn is_shared(rows: u32, clusters: &Clusters) -> bool {
-    let most = TIMES_MAX * CLUSTER_ROWS as u64 * clusters.len() as u64;
-    is_similar_size(rows.into(), clusters.rows() as u64) && u64::from(rows) <= most
+    let max_rows = SIZE_RATIO_MAX * CLUSTER_ROWS as u64 * clusters.len() as u64;
+    is_similar_size(rows.into(), clusters.rows() as u64) && u64::from(rows) <= max_rows
 }
 
 /// An executor that splits a range and processes the parts, serially or in parallel.
@@ -56,7 +56,7 @@ impl RangeExecutor for SerialExecutor {
     }
 }
 
-/// Builds an index of `rows` rows, running each step on `parts`; `read` writes the `dims` components of a row. Reuses the
+/// Builds an index of `rows` rows, running each step on `executor`; `read_row` writes the `dims` components of a row. Reuses the
 /// centroids of `shared`, an index in the same space, which saves training.
 ///
 /// Working memory: an eighth of the rows as `f32` (at most 256 MiB), then 64 MiB of rows at a time, plus 8 bytes per row.
@@ -66,27 +66,27 @@ pub fn build(
     rows: u32,
     seed: u64,
     shared: Option<&Clusters>,
-    parts: &impl RangeExecutor,
-    read: impl Fn(u32, &mut [f32]) + Sync,
+    executor: &impl RangeExecutor,
+    read_row: impl Fn(u32, &mut [f32]) + Sync,
 ) -> Index {
     if rows == 0 {
         return Index::default();
     }
-    let tree = train(space, rows, seed, shared, &read);
-    let assigned = parts.run(rows as usize, |part| {
-        let mut assigned = Vec::with_capacity(part.len());
+    let tree = train(space, rows, seed, shared, &read_row);
+    let assignments = executor.run(rows as usize, |part| {
+        let mut assignments = Vec::with_capacity(part.len());
         let part = part.start as u32..part.end as u32;
-        assign(space, &tree, part, &read, &mut assigned);
-        assigned
+        assign(space, &tree, part, &read_row, &mut assignments);
+        assignments
     });
-    let division = ClusterMembers::new(&tree, &assigned.concat());
-    let encoded = parts.run(division.clusters(), |part| {
-        division.encode(space, bits, part, &read)
+    let members = ClusterMembers::new(&tree, &assignments.concat());
+    let partial_indexes = executor.run(members.clusters(), |part| {
+        members.encode(space, bits, part, &read_row)
     });
-    let mut encoded = encoded.into_iter();
-    let mut index = encoded.next().unwrap_or_default();
-    encoded.for_each(|part| index.append(&part));
-    index.reach = Reach::measure(space, bits, &index, seed, parts, &read);
+    let mut partial_indexes = partial_indexes.into_iter();
+    let mut index = partial_indexes.next().unwrap_or_default();
+    partial_indexes.for_each(|part| index.append(&part));
+    index.reach = Reach::measure(space, bits, &index, seed, executor, &read_row);
     index
 }
 
@@ -96,19 +96,19 @@ pub fn space(
     dims: usize,
     rows: u32,
     seed: u64,
-    read: impl Fn(u32, &mut [f32]),
+    read_row: impl Fn(u32, &mut [f32]),
 ) -> Space {
-    const ROWS: usize = 4_096;
+    const MEAN_SAMPLE_ROWS: usize = 4_096;
     // A mean dominated by long vectors degrades the codes of short ones, but not vice versa.
     const ORDINARY_SHARE: f64 = 0.02;
     let mut row = vec![0.0; dims];
-    let sample = SplitMix64::new(seed).stratified_sample(ROWS, rows as usize);
+    let sample = SplitMix64::new(seed).stratified_sample(MEAN_SAMPLE_ROWS, rows as usize);
     let lengths = sample.iter().map(|row_idx| {
-        read(*row_idx, &mut row);
+        read_row(*row_idx, &mut row);
         length(&row)
     });
     let lengths: Vec<f64> = lengths.collect();
-    let longest = match metric {
+    let outlier_limit = match metric {
         DistanceMetric::Cosine => f32::INFINITY,
         DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => {
             let lengths = lengths.iter().filter(|length| **length > 0.0);
@@ -121,10 +121,10 @@ pub fn space(
     let mut sum = vec![0.0_f64; dims];
     let mut count = 0;
     for (row_idx, length) in sample.iter().zip(&lengths) {
-        if *length as f32 > longest {
+        if *length as f32 > outlier_limit {
             continue;
         }
-        read(*row_idx, &mut row);
+        read_row(*row_idx, &mut row);
         let scale = match metric {
             DistanceMetric::Cosine if *length > 0.0 => 1.0 / length,
             _ => 1.0,
@@ -150,14 +150,14 @@ pub fn train(
     rows: u32,
     seed: u64,
     shared: Option<&Clusters>,
-    read: impl Fn(u32, &mut [f32]),
+    read_row: impl Fn(u32, &mut [f32]),
 ) -> Tree {
     let (rows, dims) = (rows as usize, space.padded_dims());
     let mut placed = Vec::new();
-    place(space, &sample(rows, dims, seed), &read, &mut placed);
+    place(space, &sample(rows, dims, seed), &read_row, &mut placed);
     match shared {
         Some(shared) => Tree::shared(shared.centroids(), dims, seed)
-            .up_to(outliers::sample_limit(&placed, dims)),
+            .with_outlier_limit(outliers::sample_limit(&placed, dims)),
         None => train_on(placed, dims, cluster_count(rows), seed),
     }
 }
@@ -169,14 +169,14 @@ pub fn cluster_count(rows: usize) -> usize {
 
 /// Draws the training sample.
 fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
-    let most = SAMPLE_BYTES_MAX / (4 * dims);
-    SplitMix64::new(seed).stratified_sample((cluster_count(rows) * SAMPLE_ROWS).min(most), rows)
+    let max_rows = SAMPLE_BYTES_MAX / (4 * dims);
+    SplitMix64::new(seed).stratified_sample((cluster_count(rows) * SAMPLE_ROWS_PER_CLUSTER).min(max_rows), rows)
 }
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.
 fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tree {
-    let longest = outliers::remove(&mut sample, dims);
-    Tree::train(&sample, dims, clusters, seed).up_to(longest)
+    let outlier_limit = outliers::remove(&mut sample, dims);
+    Tree::train(&sample, dims, clusters, seed).with_outlier_limit(outlier_limit)
 }
 
 /// Appends the cluster of each row in a range to `out`; outliers get the last cluster number plus one.
@@ -184,15 +184,15 @@ pub fn assign(
     space: &Space,
     tree: &Tree,
     rows: Range<u32>,
-    read: impl Fn(u32, &mut [f32]),
+    read_row: impl Fn(u32, &mut [f32]),
     out: &mut Vec<u32>,
 ) {
-    const ROWS_AT_ONCE: u32 = 1_024;
+    const BATCH_ROWS: u32 = 1_024;
     let mut placed = Vec::new();
-    for start in rows.clone().step_by(ROWS_AT_ONCE as usize) {
-        let end = rows.end.min(start.saturating_add(ROWS_AT_ONCE));
-        let part: Vec<u32> = (start..end).collect();
-        place(space, &part, &read, &mut placed);
+    for start in rows.clone().step_by(BATCH_ROWS as usize) {
+        let end = rows.end.min(start.saturating_add(BATCH_ROWS));
+        let batch: Vec<u32> = (start..end).collect();
+        place(space, &batch, &read_row, &mut placed);
         tree.assign(&placed, out);
     }
 }
@@ -201,14 +201,14 @@ pub fn assign(
 pub(super) fn place(
     space: &Space,
     rows: &[u32],
-    read: impl Fn(u32, &mut [f32]),
+    read_row: impl Fn(u32, &mut [f32]),
     out: &mut Vec<f32>,
 ) {
     let dims = space.padded_dims();
     out.resize(rows.len() * dims, 0.0);
     // All are read first, so that the cache misses of scattered rows overlap.
     for (row, placed) in rows.iter().zip(out.chunks_exact_mut(dims)) {
-        read(*row, &mut placed[..space.dims()]);
+        read_row(*row, &mut placed[..space.dims()]);
     }
     let mut vector = vec![0.0; space.dims()];
     for placed in out.chunks_exact_mut(dims) {

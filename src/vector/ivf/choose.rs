@@ -11,17 +11,17 @@ use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, RowCodeBits, scan_bytes, st
 ///
 /// Euclidean distance already accounts for the spread. With this value both metrics rank clusters of unit vectors almost
 /// identically; in measurements it halves the number of probes.
-const SPREADS_TOWARDS: f32 = 0.35;
+const CLUSTER_EXTENT_SPREADS: f32 = 0.35;
 
 /// Error bound of a centroid's estimated distance, in standard deviations. Swapping a cluster for a slightly farther one is
 /// harmless.
-const DEVIATIONS: f32 = 0.6;
+const CENTROID_ERROR_DEVIATIONS: f32 = 0.6;
 
 /// Number of centroid blocks scanned in order of distance.
 const BLOCKS_SORTED: usize = 32;
 
 /// Maximum error of a centroid's estimated distance, relative to that of its row codes, for skipping the exact distance.
-const ERROR_SHARE: f32 = 0.3;
+const CENTROID_ERROR_RATIO_MAX: f32 = 0.3;
 
 /// A cluster to probe.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -42,75 +42,75 @@ pub struct ClusterProbe {
 #[derive(Debug)]
 pub(super) struct Ranking {
     /// Bitmap of the clusters already selected.
-    taken: Vec<u64>,
-    n_taken: usize,
+    selected_bitmap: Vec<u64>,
+    n_selected: usize,
     /// Squared distance of the query from the mean of each block of centroids; empty before the first scan.
-    means: Vec<f32>,
+    block_distances: Vec<f32>,
 }
 
 impl Ranking {
     pub(super) fn new(clusters: &Clusters) -> Self {
         Self {
-            taken: vec![0; clusters.len().div_ceil(BLOCK_ROWS)],
-            n_taken: 0,
-            means: Vec::new(),
+            selected_bitmap: vec![0; clusters.len().div_ceil(BLOCK_ROWS)],
+            n_selected: 0,
+            block_distances: Vec::new(),
         }
     }
 
-    pub(super) fn n_taken(&self) -> usize {
-        self.n_taken
+    pub(super) fn n_selected(&self) -> usize {
+        self.n_selected
     }
 
     /// Excludes a cluster from later rounds.
-    pub(super) fn take(&mut self, cluster: u32) {
-        self.taken[cluster as usize / 64] |= 1 << (cluster % 64);
-        self.n_taken += 1;
+    pub(super) fn mark_selected(&mut self, cluster: u32) {
+        self.selected_bitmap[cluster as usize / 64] |= 1 << (cluster % 64);
+        self.n_selected += 1;
     }
 
-    /// Returns the `most` nearest remaining clusters, nearest first, labelled with `index`.
-    pub(super) fn next(
+    /// Returns the `max_clusters` nearest remaining clusters, nearest first, labelled with `index`.
+    pub(super) fn nearest_remaining(
         &mut self,
         query: &CodeQuery,
         clusters: &Clusters,
         index: u32,
-        most: usize,
+        max_clusters: usize,
     ) -> Vec<ClusterProbe> {
         let scorer = Scorer::new(query, clusters, index);
-        let (dims, nested) = (query.placed().len(), &clusters.nested);
+        let (dims, centroid_codes) = (query.placed().len(), &clusters.centroid_codes);
         let (block_bytes, row_bytes) = (
             scan_bytes(BLOCK_ROWS, dims),
             RowCodeBits::Eight.row_bytes(dims),
         );
-        let code = |cluster: usize| &nested.codes[cluster * row_bytes..][..row_bytes];
-        if self.means.is_empty() {
-            self.means.resize(self.taken.len(), 0.0);
-            kernel::active().l2_squared(query.placed(), &nested.means, &mut self.means);
+        let code = |cluster: usize| &centroid_codes.codes[cluster * row_bytes..][..row_bytes];
+        if self.block_distances.is_empty() {
+            self.block_distances.resize(self.selected_bitmap.len(), 0.0);
+            kernel::active().l2_squared(query.placed(), &centroid_codes.means, &mut self.block_distances);
         }
         let key = |cluster: usize| {
-            let estimate = query.estimate(code(cluster), self.means[cluster / BLOCK_ROWS]);
-            let lead = scorer
+            let estimate = query.estimate(code(cluster), self.block_distances[cluster / BLOCK_ROWS]);
+            let spread_discount = scorer
                 .origin
-                .map_or(0.0, |_| scorer.lead(clusters.cluster(cluster).spread));
-            SortKey::new(estimate.distance - estimate.rounding - lead, cluster as u32)
+                .map_or(0.0, |_| scorer.spread_discount(clusters.cluster(cluster).spread));
+            SortKey::new(estimate.distance - estimate.rounding - spread_discount, cluster as u32)
         };
         let (mut nearest, mut queue) = (
-            NearestClusters::new(most),
+            NearestClusters::new(max_clusters),
             Vec::with_capacity(2 * BLOCK_ROWS),
         );
         let codes =
-            |block: &SortKey| &nested.scan[block.number() as usize * block_bytes..][..block_bytes];
-        let mut blocks = self.blocks().into_iter().peekable();
+            |block: &SortKey| &centroid_codes.scan[block.number() as usize * block_bytes..][..block_bytes];
+        let mut blocks = self.blocks_to_scan().into_iter().peekable();
         while let Some(block) = blocks.next() {
-            if let Some(next) = blocks.peek() {
-                ClusterBytes::prefetch(codes(next));
+            if let Some(next_block) = blocks.peek() {
+                ClusterBytes::prefetch(codes(next_block));
             }
-            let at = block.number() as usize;
-            let reached = nearest.threshold + scorer.lead(nested.spreads[at]);
+            let block_index = block.number() as usize;
+            let block_threshold = nearest.threshold + scorer.spread_discount(centroid_codes.spreads[block_index]);
             let survivors =
-                query.survivors_within(DEVIATIONS, codes(&block), block.distance(), reached);
-            for bit in ones(survivors & !self.taken[at]) {
-                kernel::prefetch(code(at * BLOCK_ROWS + bit));
-                queue.push(at * BLOCK_ROWS + bit);
+                query.survivors_within(CENTROID_ERROR_DEVIATIONS, codes(&block), block.distance(), block_threshold);
+            for bit in ones(survivors & !self.selected_bitmap[block_index]) {
+                kernel::prefetch(code(block_index * BLOCK_ROWS + bit));
+                queue.push(block_index * BLOCK_ROWS + bit);
             }
             if queue.len() >= BLOCK_ROWS / 4 {
                 nearest.extend(queue.drain(..).map(key));
@@ -118,72 +118,72 @@ impl Ranking {
         }
         nearest.extend(queue.into_iter().map(key));
         nearest
-            .kept
+            .candidates
             .iter()
             .for_each(|key| clusters.prefetch(key.number()));
         let nearest = nearest.into_sorted().into_iter();
         nearest
-            .map(|key| scorer.near(key, code(key.number() as usize)))
+            .map(|key| scorer.probe(key, code(key.number() as usize)))
             .collect()
     }
 
     /// Lists the centroid blocks to scan. The nearest go first to tighten the threshold.
-    fn blocks(&self) -> Vec<SortKey> {
+    fn blocks_to_scan(&self) -> Vec<SortKey> {
         let blocks = self
-            .means
+            .block_distances
             .iter()
             .zip(0..)
             .map(|(mean, block)| SortKey::new(*mean, block));
-        let is_open = |block: &SortKey| self.taken[block.number() as usize] != u64::MAX;
-        let mut blocks: Vec<SortKey> = blocks.filter(is_open).collect();
-        let sorted = blocks.len().min(BLOCKS_SORTED);
-        if sorted < blocks.len() {
-            blocks.select_nth_unstable(sorted);
+        let has_unselected = |block: &SortKey| self.selected_bitmap[block.number() as usize] != u64::MAX;
+        let mut blocks: Vec<SortKey> = blocks.filter(has_unselected).collect();
+        let n_sorted = blocks.len().min(BLOCKS_SORTED);
+        if n_sorted < blocks.len() {
+            blocks.select_nth_unstable(n_sorted);
         }
-        blocks[..sorted].sort_unstable();
+        blocks[..n_sorted].sort_unstable();
         blocks
     }
 }
 
 /// The nearest clusters so far, and up to half as many others: an occasional selection is cheaper than a heap.
 struct NearestClusters {
-    most: usize,
+    max_clusters: usize,
     /// Exclusive upper bound on the distance of a selected cluster.
     threshold: f32,
-    kept: Vec<SortKey>,
+    candidates: Vec<SortKey>,
 }
 
 impl NearestClusters {
-    fn new(most: usize) -> Self {
+    fn new(max_clusters: usize) -> Self {
         Self {
-            most,
+            max_clusters,
             threshold: f32::INFINITY,
-            kept: Vec::with_capacity(most + most / 2 + 2 * BLOCK_ROWS),
+            candidates: Vec::with_capacity(max_clusters + max_clusters / 2 + 2 * BLOCK_ROWS),
         }
     }
 
     #[inline]
     fn extend(&mut self, clusters: impl Iterator<Item = SortKey>) {
-        let (known, bound) = (self.kept.len(), SortKey::new(self.threshold, 0));
-        self.kept.extend(clusters);
-        let n_near = partition(&mut self.kept[known..], |cluster| cluster < bound);
-        self.kept.truncate(known + n_near);
-        if 2 * self.kept.len() > 3 * self.most {
+        let (old_len, bound) = (self.candidates.len(), SortKey::new(self.threshold, 0));
+        self.candidates.extend(clusters);
+        let n_near = partition(&mut self.candidates[old_len..], |cluster| cluster < bound);
+        self.candidates.truncate(old_len + n_near);
+        if 2 * self.candidates.len() > 3 * self.max_clusters {
             self.prune();
         }
     }
 
     fn prune(&mut self) {
-        if self.kept.len() > self.most {
-            self.threshold = self.kept.select_nth_unstable(self.most).1.distance();
-            self.kept.truncate(self.most);
+        if self.candidates.len() > self.max_clusters {
+            self.threshold = self.candidates.select_nth_unstable(self.max_clusters).1.distance();
+            self.candidates.truncate(self.max_clusters);
         }
     }
 
     fn into_sorted(mut self) -> Vec<SortKey> {
         self.prune();
-        self.kept.sort_unstable();
-        self.kept
+        self.candidates.sort_unstable();
+        self.candidates
     }
 }
 
@@ -209,13 +209,13 @@ impl<'a> Scorer<'a> {
             index,
             origin,
             query_length: origin.map_or(0.0, |origin| distance_squared(placed, origin).sqrt()),
-            step_max: ERROR_SHARE * clusters.bits().step() / (placed.len() as f32).sqrt(),
+            step_max: CENTROID_ERROR_RATIO_MAX * clusters.bits().step() / (placed.len() as f32).sqrt(),
         }
     }
 
     /// Describes a cluster whose distance was estimated from `code`.
     #[inline]
-    fn near(&self, estimate: SortKey, code: &[u8]) -> ClusterProbe {
+    fn probe(&self, estimate: SortKey, code: &[u8]) -> ClusterProbe {
         let cluster = estimate.number();
         let Cluster { radius, spread, .. } = self.clusters.cluster(cluster as usize);
         let centroid = self.clusters.centroid(cluster as usize);
@@ -238,14 +238,14 @@ impl<'a> Scorer<'a> {
             index: self.index,
             cluster,
             centroid_distance,
-            distance: distance - self.lead(spread),
+            distance: distance - self.spread_discount(spread),
             bound: self.bound(distance, radius),
         }
     }
 
     /// The discount on a centroid's distance for its cluster's spread.
-    fn lead(&self, spread: f32) -> f32 {
-        2.0 * SPREADS_TOWARDS * spread * self.query_length
+    fn spread_discount(&self, spread: f32) -> f32 {
+        2.0 * CLUSTER_EXTENT_SPREADS * spread * self.query_length
     }
 
     /// Lower bound on the distance of a cluster's rows, given the `distance` of its centroid.

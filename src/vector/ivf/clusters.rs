@@ -11,9 +11,9 @@ use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scaled_to, s
 use crate::types::DistanceMetric;
 
 /// A row count small enough to rerank exactly when codes cannot separate the rows.
-const ROWS_FEW: u32 = 32;
+const OUTLIER_ROWS_MAX: u32 = 32;
 /// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
-const MISSED_BY_CLUSTERS: f64 = 0.7;
+const CLUSTER_MISS_SHARE: f64 = 0.7;
 
 /// Centroids and their codes, which are searched the same way as rows.
 #[derive(Debug)]
@@ -26,10 +26,10 @@ pub struct Clusters {
     /// The placed zero vector, needed only under dot product.
     origin: Option<Vec<f32>>,
     /// Under dot product: the largest row norm, ignoring a few outliers.
-    length: f32,
+    max_row_norm: f32,
     /// `[n, dims]`
     centroids: Vec<f32>,
-    pub(super) nested: CentroidCodes,
+    pub(super) centroid_codes: CentroidCodes,
 }
 
 /// A cluster and the offsets of its codes, stored together to save a cache miss.
@@ -66,18 +66,18 @@ pub struct Slots(Vec<u32>);
 
 impl Slots {
     /// Sentinel for a row without a vector.
-    const NONE: u32 = u32::MAX;
+    const NO_SLOT: u32 = u32::MAX;
 
     /// Creates a map of `n_rows` unassigned rows.
     pub fn new(n_rows: usize) -> Self {
-        Self(vec![Self::NONE; n_rows])
+        Self(vec![Self::NO_SLOT; n_rows])
     }
 
-    /// Assigns consecutive slots from `first` to `rows`, which are little-endian `u32`.
-    pub fn fill(&mut self, first: usize, rows: &[u8]) {
-        for (slot, row) in (first as u32..).zip(rows.as_chunks::<4>().0) {
-            if let Some(place) = self.0.get_mut(u32::from_le_bytes(*row) as usize) {
-                *place = slot;
+    /// Assigns consecutive slots from `first_slot` to `rows`, which are little-endian `u32`.
+    pub fn fill(&mut self, first_slot: usize, rows: &[u8]) {
+        for (slot, row) in (first_slot as u32..).zip(rows.as_chunks::<4>().0) {
+            if let Some(entry) = self.0.get_mut(u32::from_le_bytes(*row) as usize) {
+                *entry = slot;
             }
         }
     }
@@ -85,7 +85,7 @@ impl Slots {
     /// Looks up a row's slot; `None` if the row has no vector.
     pub fn place(&self, row: u32) -> Option<RowSlot> {
         let slot = self.0.get(row as usize).copied();
-        let slot = slot.filter(|slot| *slot != Self::NONE)?;
+        let slot = slot.filter(|slot| *slot != Self::NO_SLOT)?;
         Some(RowSlot { slot, row })
     }
 
@@ -133,13 +133,13 @@ impl Clusters {
             dims,
             bits,
             reach,
-            length: origin
+            max_row_norm: origin
                 .as_ref()
-                .map_or(0.0, |origin| longest(origin, &centroids, &clusters)),
+                .map_or(0.0, |origin| max_row_norm(origin, &centroids, &clusters)),
             extents,
             rows: rows as usize,
             origin,
-            nested: CentroidCodes::new(space, &centroids, &clusters),
+            centroid_codes: CentroidCodes::new(space, &centroids, &clusters),
             centroids,
         }
     }
@@ -198,68 +198,68 @@ impl Clusters {
             - 1
     }
 
-    /// Sorts `places` by slot and calls `each` once per cluster, with its number and rows.
+    /// Sorts `row_slots` by slot and calls `each` once per cluster, with its number and rows.
     ///
     /// # Panics
     /// If a slot is out of range.
-    pub fn by_cluster(&self, places: &mut [RowSlot], mut each: impl FnMut(usize, &[RowSlot])) {
-        places.sort_unstable_by_key(|place| place.slot);
-        let mut rest = &*places;
-        while let Some(first) = rest.first() {
-            let cluster = self.cluster_of(first.slot);
+    pub fn by_cluster(&self, row_slots: &mut [RowSlot], mut each: impl FnMut(usize, &[RowSlot])) {
+        row_slots.sort_unstable_by_key(|row_slot| row_slot.slot);
+        let mut remaining_slots = &*row_slots;
+        while let Some(first_row) = remaining_slots.first() {
+            let cluster = self.cluster_of(first_row.slot);
             let end = self.slots(cluster).end;
-            assert!((first.slot as usize) < end, "a slot of these clusters");
+            assert!((first_row.slot as usize) < end, "a slot of these clusters");
             let members;
-            (members, rest) =
-                rest.split_at(rest.partition_point(|place| (place.slot as usize) < end));
+            (members, remaining_slots) =
+                remaining_slots.split_at(remaining_slots.partition_point(|row_slot| (row_slot.slot as usize) < end));
             each(cluster, members);
         }
     }
 
-    /// Whether scoring every match by its row code is faster than probing clusters for the nearest `most`.
-    pub fn is_few(&self, matching: usize, most: usize) -> bool {
+    /// Whether scoring every match by its row code is faster than probing clusters for the nearest `k`.
+    pub fn is_few(&self, n_matching: usize, k: usize) -> bool {
         Self::is_few_for(
-            self.clusters_near_matching(most, matching, DEFAULT_MISS_RATE),
-            matching,
-            most,
+            self.clusters_near_matching(k, n_matching, DEFAULT_MISS_RATE),
+            n_matching,
+            k,
         )
     }
 
-    /// Like [`Self::is_few`], for a search that would probe `n_near` clusters.
-    pub fn is_few_for(n_near: usize, matching: usize, most: usize) -> bool {
+    /// Like [`Self::is_few`], for a search that would probe `n_probes` clusters.
+    pub fn is_few_for(n_probes: usize, n_matching: usize, k: usize) -> bool {
         // Measured: a row lookup costs an eighth of a cluster scan.
         const ROWS_PER_CLUSTER: usize = 8;
-        matching <= most || matching < ROWS_PER_CLUSTER * n_near
+        n_matching <= k || n_matching < ROWS_PER_CLUSTER * n_probes
     }
 
-    /// Like [`Self::clusters_near`], for the nearest `most` of `matching` rows, which are a subset of the unfiltered
+    /// Like [`Self::clusters_near`], for the nearest `k` of `n_matching` rows, which are a subset of the unfiltered
     /// neighbours.
-    pub fn clusters_near_matching(&self, most: usize, matching: usize, missed: f64) -> usize {
-        let neighbours = most as f64 * self.rows() as f64 / matching.max(1) as f64;
-        self.clusters_near(neighbours, missed)
+    pub fn clusters_near_matching(&self, k: usize, n_matching: usize, miss_rate: f64) -> usize {
+        let neighbours = k as f64 * self.rows() as f64 / n_matching.max(1) as f64;
+        self.clusters_near(neighbours, miss_rate)
     }
 
-    /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
-    pub fn clusters_near(&self, neighbours: f64, missed: f64) -> usize {
+    /// The number of clusters to probe for `neighbours` rows at `miss_rate`.
+    pub fn clusters_near(&self, neighbours: f64, miss_rate: f64) -> usize {
         // Calibration covers 100 neighbours. On clumped data, extrapolation would predict that a clump or two hold any number
         // of rows, so scan at least a multiple of the requested count.
         const ROWS_PER_NEIGHBOUR: f64 = 10.0;
         let rows_per_cluster = self.rows() as f64 / self.len() as f64;
-        let holding = (ROWS_PER_NEIGHBOUR * neighbours / rows_per_cluster) as usize;
+        let min_clusters = (ROWS_PER_NEIGHBOUR * neighbours / rows_per_cluster) as usize;
         let clusters = self
             .reach
-            .clusters(neighbours, missed * MISSED_BY_CLUSTERS)
-            .max(holding);
+            .clusters(neighbours, miss_rate * CLUSTER_MISS_SHARE)
+            .max(min_clusters);
         clusters.max(1).min(self.len())
     }
 
-    /// Rescales `vector` for a search of `all` indexes.
+    /// Rescales `vector` for a search of all `indexes`.
     ///
     /// Under dot product the query norm does not affect the ranking, and codes are most accurate when it is close to that of
     /// the nearest rows, which are the longest. Other metrics leave `vector` unchanged.
-    pub fn query<'a>(all: impl Iterator<Item = &'a Self>, vector: &[f32]) -> Vec<f32> {
-        let longest = all.map(|clusters| clusters.length).fold(0.0, f32::max);
-        scaled_to(longest, vector)
+    pub fn query<'a>(indexes: impl Iterator<Item = &'a Self>, vector: &[f32]) -> Vec<f32> {
+        let max_norm = indexes.map(|clusters| clusters.max_row_norm).fold(0.0, f32::max);
+        scaled_to(max_norm, vector)
     }
 
     /// Approximate memory usage in bytes, mostly centroids and their codes.
@@ -300,7 +300,7 @@ impl Clusters {
 }
 
 /// Estimates the largest row norm, ignoring a few outliers.
-fn longest(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 {
+fn max_row_norm(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 {
     let mut lengths = vec![0.0; clusters.len()];
     kernel::active().l2_squared(origin, centroids, &mut lengths);
     let mut lengths: Vec<(f32, u32)> = lengths
@@ -309,29 +309,29 @@ fn longest(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 {
         .map(|(length, cluster)| (length.sqrt(), cluster.rows))
         .collect();
     lengths.sort_unstable_by(|a, b| b.0.total_cmp(&a.0));
-    let mut few = ROWS_FEW;
-    let is_few = |(_, rows): &&(f32, u32)| {
-        few = few.saturating_sub(*rows);
-        few > 0
+    let mut outlier_budget = OUTLIER_ROWS_MAX;
+    let is_outlier = |(_, rows): &&(f32, u32)| {
+        outlier_budget = outlier_budget.saturating_sub(*rows);
+        outlier_budget > 0
     };
-    let longer = lengths.iter().take_while(is_few).count();
-    let longest = lengths.get(longer).or(lengths.last());
-    longest.map_or(0.0, |(length, _)| *length)
+    let n_outlier_clusters = lengths.iter().take_while(is_outlier).count();
+    let max_norm = lengths.get(n_outlier_clusters).or(lengths.last());
+    max_norm.map_or(0.0, |(length, _)| *length)
 }
 
 impl CentroidCodes {
     fn new(space: &Space, centroids: &[f32], clusters: &[Cluster]) -> Self {
         let dims = space.padded_dims();
-        let mut nested = Self::default();
+        let mut centroid_codes = Self::default();
         let blocks = centroids.chunks(BLOCK_ROWS * dims);
         for (centroids, clusters) in blocks.zip(clusters.chunks(BLOCK_ROWS)) {
             let mean = outliers::mean(centroids, dims);
-            let Self { scan, codes, .. } = &mut nested;
+            let Self { scan, codes, .. } = &mut centroid_codes;
             encode_cluster(space, &mean, centroids, RowCodeBits::Eight, scan, codes);
-            nested.means.extend(mean);
+            centroid_codes.means.extend(mean);
             let spreads = clusters.iter().map(|cluster| cluster.spread);
-            nested.spreads.push(spreads.fold(0.0, f32::max));
+            centroid_codes.spreads.push(spreads.fold(0.0, f32::max));
         }
-        nested
+        centroid_codes
     }
 }

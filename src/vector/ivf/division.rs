@@ -24,30 +24,30 @@ pub struct ClusterMembers {
     /// Start of each cluster in `rows`, and the end of the last one, which has the outliers.
     starts: Vec<usize>,
     /// Centroids of all clusters but the last, if shared with other indexes.
-    shared: Option<Vec<f32>>,
+    shared_centroids: Option<Vec<f32>>,
 }
 
 impl ClusterMembers {
-    /// Sorts rows by cluster; `assigned` holds each row's cluster in `tree`.
-    pub fn new(tree: &Tree, assigned: &[u32]) -> Self {
+    /// Sorts rows by cluster; `assignments` holds each row's cluster in `tree`.
+    pub fn new(tree: &Tree, assignments: &[u32]) -> Self {
         let clusters = tree.clusters() + 1;
         let mut starts = vec![0; clusters + 1];
-        for cluster in assigned {
+        for cluster in assignments {
             starts[*cluster as usize + 1] += 1;
         }
         for cluster in 0..clusters {
             starts[cluster + 1] += starts[cluster];
         }
-        let mut next = starts.clone();
-        let mut rows = vec![0; assigned.len()];
-        for (row, cluster) in (0..).zip(assigned) {
-            rows[next[*cluster as usize]] = row;
-            next[*cluster as usize] += 1;
+        let mut next_slots = starts.clone();
+        let mut rows = vec![0; assignments.len()];
+        for (row, cluster) in (0..).zip(assignments) {
+            rows[next_slots[*cluster as usize]] = row;
+            next_slots[*cluster as usize] += 1;
         }
         Self {
             rows,
             starts,
-            shared: tree.shared_centroids().map(<[f32]>::to_vec),
+            shared_centroids: tree.shared_centroids().map(<[f32]>::to_vec),
         }
     }
 
@@ -56,7 +56,7 @@ impl ClusterMembers {
         self.starts.len() - 1
     }
 
-    /// Encodes a range of clusters; `read` writes the `dims` components of a row. Uses 64 MiB of working memory.
+    /// Encodes a range of clusters; `read_row` writes the `dims` components of a row. Uses 64 MiB of working memory.
     ///
     /// Empty clusters are dropped and large ones split, so the cluster count may differ from the range's length. Results must
     /// be concatenated in range order.
@@ -65,19 +65,19 @@ impl ClusterMembers {
         space: &Space,
         bits: RowCodeBits,
         clusters: Range<usize>,
-        read: impl Fn(u32, &mut [f32]),
+        read_row: impl Fn(u32, &mut [f32]),
     ) -> Index {
-        let at_once = PLACED_BYTES_MAX / (4 * space.padded_dims());
-        let at_once = at_once.next_multiple_of(BLOCK_ROWS);
+        let batch_rows = PLACED_BYTES_MAX / (4 * space.padded_dims());
+        let batch_rows = batch_rows.next_multiple_of(BLOCK_ROWS);
         let mut encoder = Encoder::new(space, bits);
         let mut placed = Vec::new();
         let dims = space.padded_dims();
         for cluster in clusters {
-            let shared = self.shared.as_ref();
-            let shared = shared.and_then(|all| all.get(cluster * dims..(cluster + 1) * dims));
-            for rows in self.rows(cluster).chunks(at_once) {
-                place(space, rows, &read, &mut placed);
-                match shared {
+            let shared_centroids = self.shared_centroids.as_ref();
+            let shared_centroids = shared_centroids.and_then(|centroids| centroids.get(cluster * dims..(cluster + 1) * dims));
+            for rows in self.rows(cluster).chunks(batch_rows) {
+                place(space, rows, &read_row, &mut placed);
+                match shared_centroids {
                     _ if cluster + 1 == self.clusters() => encoder.push_outliers(rows, &placed),
                     Some(centroid) => encoder.push_around(centroid, rows, &placed),
                     None => encoder.push(rows, &placed),
@@ -113,13 +113,13 @@ impl<'a> Encoder<'a> {
         let dims = self.space.padded_dims();
         if rows.len() > CLUSTER_ROWS_MAX {
             let tree = Tree::train(placed, dims, rows.len().div_ceil(CLUSTER_ROWS), 0);
-            let mut assigned = Vec::with_capacity(rows.len());
-            tree.assign(placed, &mut assigned);
-            self.push_parts(rows, placed, tree.clusters(), &assigned);
-        } else if let Some((clumps, assigned)) = clumps::find(placed, dims) {
-            self.push_parts(rows, placed, clumps, &assigned);
+            let mut assignments = Vec::with_capacity(rows.len());
+            tree.assign(placed, &mut assignments);
+            self.push_subclusters(rows, placed, tree.clusters(), &assignments);
+        } else if let Some((clumps, assignments)) = clumps::find(placed, dims) {
+            self.push_subclusters(rows, placed, clumps, &assignments);
         } else {
-            self.push_one(rows, placed);
+            self.push_unsplit(rows, placed);
         }
     }
 
@@ -127,23 +127,23 @@ impl<'a> Encoder<'a> {
     /// in the other indexes.
     fn push_around(&mut self, centroid: &[f32], rows: &[u32], placed: &[f32]) {
         // Rows from the same distribution lose only a few percent with a shared centroid.
-        const ERROR_MOST: f64 = 1.5;
+        const ERROR_RATIO_MAX: f64 = 1.5;
         /// The mean of fewer rows overfits.
-        const ROWS_FEW: usize = 16;
+        const OWN_MEAN_ROWS_MIN: usize = 16;
         let mean = kmeans::mean(placed, centroid.len());
         let error = |centroid: &[f32]| {
             let mut distances = vec![0.0; rows.len()];
             kernel::active().l2_squared(centroid, placed, &mut distances);
             distances.into_iter().map(f64::from).sum::<f64>()
         };
-        let is_foreign = rows.len() >= ROWS_FEW && error(centroid) > ERROR_MOST * error(&mean);
-        if is_foreign || clumps::find(placed, centroid.len()).is_some() {
+        let is_poor_fit = rows.len() >= OWN_MEAN_ROWS_MIN && error(centroid) > ERROR_RATIO_MAX * error(&mean);
+        if is_poor_fit || clumps::find(placed, centroid.len()).is_some() {
             return self.push(rows, placed);
         }
         self.push_codes(centroid, rows, placed);
     }
 
-    fn push_one(&mut self, rows: &[u32], placed: &[f32]) {
+    fn push_unsplit(&mut self, rows: &[u32], placed: &[f32]) {
         let centroid = kmeans::mean(placed, self.space.padded_dims());
         self.push_codes(&centroid, rows, placed);
     }
@@ -152,32 +152,32 @@ impl<'a> Encoder<'a> {
     fn push_outliers(&mut self, rows: &[u32], placed: &[f32]) {
         const ORDINARY_SHARE: f64 = 0.5;
         let dims = self.space.padded_dims();
-        let squares: Vec<f32> = outliers::squared_lengths(placed, dims).collect();
-        let mut left: Vec<u32> = (0..).take(rows.len()).collect();
-        while !left.is_empty() {
-            let lengths = left.iter().map(|at| squares[*at as usize]);
-            let longest = outliers::limit(lengths.collect(), ORDINARY_SHARE);
-            let (members, longer): (Vec<u32>, Vec<u32>) = left
+        let squared_norms: Vec<f32> = outliers::squared_lengths(placed, dims).collect();
+        let mut remaining_members: Vec<u32> = (0..).take(rows.len()).collect();
+        while !remaining_members.is_empty() {
+            let lengths = remaining_members.iter().map(|member| squared_norms[*member as usize]);
+            let max_squared_norm = outliers::limit(lengths.collect(), ORDINARY_SHARE);
+            let (members, longer_members): (Vec<u32>, Vec<u32>) = remaining_members
                 .into_iter()
-                .partition(|at| squares[*at as usize] <= longest);
-            left = longer;
-            let (rows, placed) = chosen(rows, placed, dims, &members);
+                .partition(|member| squared_norms[*member as usize] <= max_squared_norm);
+            remaining_members = longer_members;
+            let (rows, placed) = gather_members(rows, placed, dims, &members);
             self.push(&rows, &placed);
         }
     }
 
-    /// Adds each part of a split cluster; `assigned` holds each row's part.
-    fn push_parts(&mut self, rows: &[u32], placed: &[f32], parts: usize, assigned: &[u32]) {
+    /// Adds each part of a split cluster; `assignments` holds each row's part.
+    fn push_subclusters(&mut self, rows: &[u32], placed: &[f32], n_subclusters: usize, assignments: &[u32]) {
         let dims = self.space.padded_dims();
-        let mut members = vec![Vec::new(); parts];
-        for (member, part) in (0..).zip(assigned) {
-            members[*part as usize].push(member);
+        let mut members = vec![Vec::new(); n_subclusters];
+        for (member, subcluster) in (0..).zip(assignments) {
+            members[*subcluster as usize].push(member);
         }
         for members in members {
             // K-means cannot separate identical rows, so split them by count.
             for members in members.chunks(CLUSTER_ROWS_MAX) {
-                let (rows, placed) = chosen(rows, placed, dims, members);
-                self.push_one(&rows, &placed);
+                let (rows, placed) = gather_members(rows, placed, dims, members);
+                self.push_unsplit(&rows, &placed);
             }
         }
     }
@@ -193,8 +193,8 @@ impl<'a> Encoder<'a> {
 }
 
 /// Gathers the row numbers and vectors of `members`.
-fn chosen(rows: &[u32], placed: &[f32], dims: usize, members: &[u32]) -> (Vec<u32>, Vec<f32>) {
-    let numbers = members.iter().map(|member| rows[*member as usize]);
+fn gather_members(rows: &[u32], placed: &[f32], dims: usize, members: &[u32]) -> (Vec<u32>, Vec<f32>) {
+    let row_numbers = members.iter().map(|member| rows[*member as usize]);
     let vectors = chosen_rows(placed, dims, members).flatten();
-    (numbers.collect(), vectors.copied().collect())
+    (row_numbers.collect(), vectors.copied().collect())
 }

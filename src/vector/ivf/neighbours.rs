@@ -7,34 +7,34 @@ use crate::clustering::kmeans::{Lloyd, chosen_rows};
 use crate::clustering::nearest::{Points, k_nearest, smallest};
 
 /// Clusters that a row is compared with, its own among them.
-const NEIGHBOURS: usize = 32;
+const NEIGHBOUR_CLUSTERS: usize = 32;
 
 /// The nearest clusters of each cluster, including itself unless it loses a tie: `[clusters, width]`.
 #[derive(Debug)]
 pub(super) struct Neighbours {
     width: usize,
-    places: Vec<u32>,
+    neighbour_clusters: Vec<u32>,
 }
 
 impl Neighbours {
     /// Compares all centroids with each other.
-    pub(super) fn of(centroids: &[f32], dims: usize) -> Self {
+    pub(super) fn new(centroids: &[f32], dims: usize) -> Self {
         let points = Points::new(centroids.chunks_exact(dims), dims);
-        let width = points.len().min(NEIGHBOURS);
-        let mut places = Vec::with_capacity(points.len() * width);
+        let width = points.len().min(NEIGHBOUR_CLUSTERS);
+        let mut neighbour_clusters = Vec::with_capacity(points.len() * width);
         let mut order = Vec::new();
         points.compare(
             centroids.chunks_exact(dims),
             &mut Vec::new(),
             |_, distances| {
-                places.extend(k_nearest(distances, width, &mut order));
+                neighbour_clusters.extend(k_nearest(distances, width, &mut order));
             },
         );
-        Self { width, places }
+        Self { width, neighbour_clusters }
     }
 
     fn of_cluster(&self, cluster: usize) -> &[u32] {
-        &self.places[cluster * self.width..(cluster + 1) * self.width]
+        &self.neighbour_clusters[cluster * self.width..(cluster + 1) * self.width]
     }
 
     /// Reassigns each row to the nearest neighbour of its cluster.
@@ -42,11 +42,11 @@ impl Neighbours {
         let dims = lloyd.dims;
         let mut tile = Vec::new();
         for (cluster, members) in members(&lloyd.nearest, lloyd.clusters()).iter().enumerate() {
-            let near = self.of_cluster(cluster);
-            let points = Points::new(chosen_rows(&lloyd.centroids, dims, near), dims);
+            let neighbours = self.of_cluster(cluster);
+            let points = Points::new(chosen_rows(&lloyd.centroids, dims, neighbours), dims);
             let rows = chosen_rows(lloyd.rows, dims, members);
             points.compare(rows, &mut tile, |member, distances| {
-                lloyd.nearest[members[member] as usize] = near[smallest(distances).0];
+                lloyd.nearest[members[member] as usize] = neighbours[smallest(distances).0];
             });
         }
     }

@@ -15,24 +15,24 @@ use crate::clustering::rng::SplitMix64;
 use crate::rabitq::{CodeQuery, RowCodeBits, Space};
 
 /// Number of pilot queries.
-const PILOTS: usize = 256;
+const PILOT_QUERIES: usize = 256;
 /// Calibrated neighbour counts; other counts follow a power law.
-const NEIGHBOURS: [usize; 2] = [10, 100];
+const NEIGHBOUR_COUNTS: [usize; 2] = [10, 100];
 /// Number of calibrated miss rates: 1/2, 1/4 and so on.
-const HALVINGS: usize = 8;
+const MISS_RATE_STEPS: usize = 8;
 
-/// For each of [`NEIGHBOURS`]: the rank of the cluster that each neighbour was found in.
-type Sightings = [Vec<u32>; 2];
+/// For each of [`NEIGHBOUR_COUNTS`]: the rank of the cluster that each neighbour was found in.
+type NeighbourRanks = [Vec<u32>; 2];
 
 /// Probe counts by neighbour count and miss rate.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Reach {
     /// Probe counts for 10 and 100 neighbours, at miss rates of 1/2, 1/4 and so on.
-    pub clusters: [[u32; HALVINGS]; 2],
+    pub clusters: [[u32; MISS_RATE_STEPS]; 2],
 }
 
 impl Reach {
-    /// Calibrates a complete index; `read` writes the `dims` components of a row.
+    /// Calibrates a complete index; `read_row` writes the `dims` components of a row.
     ///
     /// Costs at most 256 scans of the index, and 8 bytes per row.
     pub fn measure(
@@ -40,16 +40,16 @@ impl Reach {
         bits: RowCodeBits,
         index: &Index,
         seed: u64,
-        parts: &impl RangeExecutor,
-        read: impl Fn(u32, &mut [f32]) + Sync,
+        executor: &impl RangeExecutor,
+        read_row: impl Fn(u32, &mut [f32]) + Sync,
     ) -> Self {
         let (centroids, clusters) = (index.centroids.clone(), index.clusters.clone());
         let clusters = Clusters::new(space, bits, centroids, clusters, Self::default());
         let clusters = Arc::new(clusters);
-        let pilots = SplitMix64::new(seed).stratified_sample(PILOTS, index.rows.len());
+        let pilots = SplitMix64::new(seed).stratified_sample(PILOT_QUERIES, index.rows.len());
         let query = |pilot| {
             let mut vector = vec![0.0; space.dims()];
-            read(pilot, &mut vector);
+            read_row(pilot, &mut vector);
             let vector = Clusters::query([&*clusters].into_iter(), &vector);
             (pilot, CodeQuery::new(space, &vector))
         };
@@ -66,88 +66,88 @@ impl Reach {
                 codes: &index.codes[clusters.codes_range(cluster)],
             }
         };
-        let mut slots = Slots::new(index.rows.iter().max().map_or(0, |last| *last as usize + 1));
+        let mut slots = Slots::new(index.rows.iter().max().map_or(0, |max_row| *max_row as usize + 1));
         slots.fill(0, &rows);
-        let sightings = parts.run(pilots.len(), |part| {
-            let pilots = pilots[part].iter().map(|pilot| query(*pilot));
-            Self::sightings(&clusters, &slots, bytes, pilots)
+        let neighbour_ranks = executor.run(pilots.len(), |range| {
+            let pilots = pilots[range].iter().map(|pilot| query(*pilot));
+            Self::neighbour_ranks(&clusters, &slots, bytes, pilots)
         });
-        Self::of(&sightings)
+        Self::from_ranks(&neighbour_ranks)
     }
 
     /// Finds the neighbours of each pilot by probing all clusters.
-    fn sightings<'a>(
+    fn neighbour_ranks<'a>(
         clusters: &Arc<Clusters>,
         slots: &Slots,
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
         pilots: impl Iterator<Item = (u32, CodeQuery)>,
-    ) -> Sightings {
-        let mut sightings = Sightings::default();
+    ) -> NeighbourRanks {
+        let mut neighbour_ranks = NeighbourRanks::default();
         let mut cluster_ranks = vec![0; clusters.len()];
         for (pilot, query) in pilots {
             let query = Arc::new(query);
-            let near = Ranking::new(clusters).next(&query, clusters, 0, clusters.len());
-            let searched = SearchTarget {
+            let probes = Ranking::new(clusters).nearest_remaining(&query, clusters, 0, clusters.len());
+            let target = SearchTarget {
                 clusters: Arc::clone(clusters),
                 query,
                 matching: clusters.rows(),
                 missed: DEFAULT_MISS_RATE,
             };
-            let mut search = Search::new(vec![searched], NEIGHBOURS[1] + 1);
-            for (near, rank) in near.iter().zip(1..) {
-                cluster_ranks[near.cluster as usize] = rank;
+            let mut search = Search::new(vec![target], NEIGHBOUR_COUNTS[1] + 1);
+            for (probe, rank) in probes.iter().zip(1..) {
+                cluster_ranks[probe.cluster as usize] = rank;
             }
-            search.scan_clusters(&near, &bytes, None);
+            search.scan_clusters(&probes, &bytes, None);
             let mut candidates = search.finish();
             candidates.retain(|candidate| candidate.row != pilot);
-            for (ranks, neighbours) in sightings.iter_mut().zip(NEIGHBOURS) {
+            for (ranks, neighbours) in neighbour_ranks.iter_mut().zip(NEIGHBOUR_COUNTS) {
                 let nearest = candidates.iter().take(neighbours);
-                let places = nearest.filter_map(|candidate| slots.place(candidate.row));
-                ranks.extend(places.map(|place| cluster_ranks[clusters.cluster_of(place.slot)]));
+                let row_slots = nearest.filter_map(|candidate| slots.place(candidate.row));
+                ranks.extend(row_slots.map(|row_slot| cluster_ranks[clusters.cluster_of(row_slot.slot)]));
             }
         }
-        sightings
+        neighbour_ranks
     }
 
-    fn of(parts: &[Sightings]) -> Self {
+    fn from_ranks(batches: &[NeighbourRanks]) -> Self {
         let mut reach = Self::default();
-        for (place, probe_counts) in reach.clusters.iter_mut().enumerate() {
-            let ranks = parts.iter().flat_map(|part| &part[place]);
+        for (count_index, probe_counts) in reach.clusters.iter_mut().enumerate() {
+            let ranks = batches.iter().flat_map(|batch| &batch[count_index]);
             let mut ranks: Vec<u32> = ranks.copied().collect();
             for (halving, probe_count) in probe_counts.iter_mut().enumerate() {
-                let missed = ranks.len() >> (halving + 1);
-                *probe_count = rank_beyond(&mut ranks, missed);
+                let n_missed = ranks.len() >> (halving + 1);
+                *probe_count = rank_beyond(&mut ranks, n_missed);
             }
         }
         reach
     }
 
-    /// The number of clusters to probe for `neighbours` rows at a miss rate of `missed`.
-    pub(super) fn clusters(&self, neighbours: f64, missed: f64) -> usize {
+    /// The number of clusters to probe for `neighbours` rows at `miss_rate`.
+    pub(super) fn clusters(&self, neighbours: f64, miss_rate: f64) -> usize {
         let logarithms = self
             .clusters
-            .map(|clusters| interpolate_miss_rate(clusters.map(|n| f64::from(n).ln()), missed));
+            .map(|clusters| interpolate_miss_rate(clusters.map(|n| f64::from(n).ln()), miss_rate));
         interpolate_neighbours(logarithms, neighbours).exp().ceil() as usize
     }
 }
 
 /// Interpolates between the values for the calibrated miss rates.
-fn interpolate_miss_rate(values: [f64; HALVINGS], missed: f64) -> f64 {
-    let halvings = -missed.log2() - 1.0;
-    let at = (halvings.max(0.0) as usize).min(HALVINGS - 2);
-    values[at] + (halvings - at as f64) * (values[at + 1] - values[at])
+fn interpolate_miss_rate(values: [f64; MISS_RATE_STEPS], miss_rate: f64) -> f64 {
+    let halvings = -miss_rate.log2() - 1.0;
+    let step = (halvings.max(0.0) as usize).min(MISS_RATE_STEPS - 2);
+    values[step] + (halvings - step as f64) * (values[step + 1] - values[step])
 }
 
-/// Interpolates between the values for [`NEIGHBOURS`].
+/// Interpolates between the values for [`NEIGHBOUR_COUNTS`].
 fn interpolate_neighbours([few, many]: [f64; 2], neighbours: f64) -> f64 {
-    let [low, high] = NEIGHBOURS.map(|neighbours| (neighbours as f64).ln());
+    let [low, high] = NEIGHBOUR_COUNTS.map(|neighbours| (neighbours as f64).ln());
     few + (neighbours.ln() - low) / (high - low) * (many - few)
 }
 
-/// The cluster rank beyond which `missed` of the observed neighbours lie.
-fn rank_beyond(ranks: &mut [u32], missed: usize) -> u32 {
-    let Some(last) = ranks.len().checked_sub(missed.max(1)) else {
+/// The cluster rank beyond which `n_missed` of the observed neighbours lie.
+fn rank_beyond(ranks: &mut [u32], n_missed: usize) -> u32 {
+    let Some(position) = ranks.len().checked_sub(n_missed.max(1)) else {
         return 1;
     };
-    *ranks.select_nth_unstable(last).1
+    *ranks.select_nth_unstable(position).1
 }

@@ -13,7 +13,7 @@ const BATCH_ROWS: usize = 16;
 /// Bytes of scan codes that are prefetched for a cluster; the processor's own prefetcher follows longer ones.
 const PREFETCHED_BYTES: usize = 3 << 10;
 /// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
-const SAMPLED: usize = 8;
+const REJECTED_SAMPLE_INTERVAL: usize = 8;
 
 /// The encoded data of one cluster.
 #[derive(Debug, Clone, Copy)]
@@ -41,15 +41,15 @@ pub(super) struct Results {
     /// Rows that scan codes selected and the filter rejected.
     n_rejected: usize,
     /// A sample of rejected rows: the distance and sampling weight of each.
-    rejected: Vec<(f32, u32)>,
+    rejected_sample: Vec<(f32, u32)>,
 }
 
 impl Results {
-    pub(super) fn new(wanted: usize) -> Self {
+    pub(super) fn new(k: usize) -> Self {
         Self {
-            shortlist: Shortlist::new(wanted),
+            shortlist: Shortlist::new(k),
             n_rejected: 0,
-            rejected: Vec::new(),
+            rejected_sample: Vec::new(),
         }
     }
 
@@ -57,7 +57,7 @@ impl Results {
     pub(super) fn nearer_rejected(&self) -> usize {
         let threshold = self.shortlist.threshold();
         let nearer = self
-            .rejected
+            .rejected_sample
             .iter()
             .filter(|(distance, _)| *distance < threshold);
         nearer.map(|(_, rows)| *rows as usize).sum()
@@ -71,7 +71,7 @@ struct QueuedRow<'a> {
     code: &'a [u8],
     centroid_distance: f32,
     /// Sampling weight of a rejected row; 0 for a match.
-    stands_for: u32,
+    sample_weight: u32,
 }
 
 /// A scan over clusters of one index.
@@ -105,41 +105,41 @@ impl<'a> Scan<'a> {
 
     /// Scans a cluster of `n_rows` rows for the `matching` ones, or for all if `None`.
     #[inline]
-    pub(super) fn cluster(
+    pub(super) fn scan_cluster(
         &mut self,
-        near: &ClusterProbe,
+        probe: &ClusterProbe,
         n_rows: usize,
         bytes: &ClusterBytes<'a>,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
         let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
-        for (block, first) in bytes
+        for (block, first_slot) in bytes
             .scan
             .chunks_exact(block_bytes)
             .zip((0..n_rows).step_by(BLOCK_ROWS))
         {
             let survivors = self
                 .query
-                .survivors(block, near.centroid_distance, self.threshold());
+                .survivors(block, probe.centroid_distance, self.threshold());
             let matches = match matching {
                 None => survivors,
                 Some(test) => ones(survivors).fold(0, |matches, bit| {
-                    let row = bytes.rows.as_chunks().0.get(first + bit);
+                    let row = bytes.rows.as_chunks().0.get(first_slot + bit);
                     matches
                         | u64::from(row.is_some_and(|row| test(u32::from_le_bytes(*row)))) << bit
                 }),
             };
-            let waiting = self.queue.len();
+            let n_queued = self.queue.len();
             for bit in ones(matches) {
-                self.enqueue(near, bytes, first + bit, 0);
+                self.enqueue(probe, bytes, first_slot + bit, 0);
             }
             for bit in ones(survivors & !matches) {
                 self.results.n_rejected += 1;
-                if self.results.n_rejected.is_multiple_of(SAMPLED) {
-                    self.enqueue(near, bytes, first + bit, SAMPLED as u32);
+                if self.results.n_rejected.is_multiple_of(REJECTED_SAMPLE_INTERVAL) {
+                    self.enqueue(probe, bytes, first_slot + bit, REJECTED_SAMPLE_INTERVAL as u32);
                 }
             }
-            self.advance(waiting);
+            self.advance(n_queued);
         }
     }
 
@@ -151,10 +151,10 @@ impl<'a> Scan<'a> {
     #[inline(always)]
     fn enqueue(
         &mut self,
-        near: &ClusterProbe,
+        probe: &ClusterProbe,
         bytes: &ClusterBytes<'a>,
         slot: usize,
-        stands_for: u32,
+        sample_weight: u32,
     ) {
         let code = bytes
             .codes
@@ -165,48 +165,48 @@ impl<'a> Scan<'a> {
             self.queue.push(QueuedRow {
                 row,
                 code,
-                centroid_distance: near.centroid_distance,
-                stands_for,
+                centroid_distance: probe.centroid_distance,
+                sample_weight,
             });
         }
     }
 
-    /// Refines the first `ready` rows once they fill half a batch, and all rows as long as there is no threshold.
+    /// Refines the first `n_ready` rows once they fill half a batch, and all rows as long as there is no threshold.
     #[inline]
-    fn advance(&mut self, ready: usize) {
+    fn advance(&mut self, n_ready: usize) {
         if !self.results.shortlist.is_full() {
             self.refine(self.queue.len());
-        } else if 2 * ready >= BATCH_ROWS {
-            self.refine(ready);
+        } else if 2 * n_ready >= BATCH_ROWS {
+            self.refine(n_ready);
         }
     }
 
     fn refine(&mut self, count: usize) {
         let Results {
             shortlist,
-            rejected,
+            rejected_sample,
             ..
         } = &mut *self.results;
         let deviations = self.query.deviations();
-        let mut near = [(Estimate::default(), 0); BATCH_ROWS];
+        let mut competitive = [(Estimate::default(), 0); BATCH_ROWS];
         for batch in self.queue[..count].chunks(BATCH_ROWS) {
-            let (threshold, mut n_near) = (shortlist.threshold(), 0);
+            let (threshold, mut n_competitive) = (shortlist.threshold(), 0);
             let mut estimates = [Estimate::default(); BATCH_ROWS];
             for (queued, estimate) in batch.iter().zip(&mut estimates) {
                 *estimate = self.query.estimate(queued.code, queued.centroid_distance);
             }
-            for (at, estimate) in estimates[..batch.len()].iter().enumerate() {
-                near[n_near % BATCH_ROWS] = (*estimate, at);
-                n_near += usize::from(estimate.least(deviations) <= threshold);
+            for (position, estimate) in estimates[..batch.len()].iter().enumerate() {
+                competitive[n_competitive % BATCH_ROWS] = (*estimate, position);
+                n_competitive += usize::from(estimate.least(deviations) <= threshold);
             }
-            for (estimate, at) in &near[..n_near] {
-                match batch[*at].stands_for {
+            for (estimate, position) in &competitive[..n_competitive] {
+                match batch[*position].sample_weight {
                     0 => shortlist.push(
                         *estimate,
                         deviations,
-                        (self.index, u32::from_le_bytes(*batch[*at].row)),
+                        (self.index, u32::from_le_bytes(*batch[*position].row)),
                     ),
-                    rows => rejected.push((estimate.distance, rows)),
+                    rows => rejected_sample.push((estimate.distance, rows)),
                 }
             }
         }

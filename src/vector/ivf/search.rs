@@ -15,9 +15,9 @@ pub const DEFAULT_MISS_RATE: f64 = 0.02;
 /// The error bound for estimated distances, in standard deviations, at which quantization uses little of the miss budget.
 ///
 /// The k-th nearest row is lost with at most twice the miss rate; nearer rows almost never.
-pub fn deviations(missed: f64) -> f32 {
+pub fn deviations(miss_rate: f64) -> f32 {
     // The tail of the normal distribution beyond `z` is below half of `exp(-z^2 / 2)`.
-    (-2.0 * (4.0 * missed).ln()).max(1.0).sqrt() as f32
+    (-2.0 * (4.0 * miss_rate).ln()).max(1.0).sqrt() as f32
 }
 
 /// An index to search, with its query parameters.
@@ -86,14 +86,14 @@ impl SearchWork {
 /// A sans-I/O search: it selects clusters, scans the bytes the caller fetches, and selects more if too few rows matched.
 ///
 /// ```text
-/// while let Some(near) = search.clusters() {
-///     fetch what `near` names, then for each, in order: search.scan_cluster(..)
+/// while let Some(probes) = search.clusters() {
+///     fetch what `probes` names, then for each, in order: search.scan_cluster(..)
 /// }
 /// search.finish()
 /// ```
 #[derive(Debug)]
 pub struct Search {
-    indexes: Vec<Progress>,
+    indexes: Vec<IndexProgress>,
     /// Number of matching rows across all indexes.
     matching: usize,
     results: Results,
@@ -101,39 +101,39 @@ pub struct Search {
 }
 
 /// Clusters that are prefetched ahead of the one being scanned.
-const AHEAD_CLUSTERS: usize = 3;
+const PREFETCH_CLUSTERS: usize = 3;
 
 #[derive(Debug)]
-struct Progress {
-    searched: SearchTarget,
+struct IndexProgress {
+    target: SearchTarget,
     ranking: Ranking,
     /// Whether the index needs no more probes, for example because every match was scored directly.
-    is_done: bool,
+    is_probing_done: bool,
 }
 
 /// The number of clusters to probe in one index.
 #[derive(Debug, Clone, Copy, Default)]
 struct ProbeCounts {
     /// Assuming the index holds nearest rows in proportion to its share of the matches.
-    for_its_part: usize,
+    for_match_share: usize,
     /// Assuming it holds all the nearest rows.
-    for_all: usize,
+    for_all_neighbours: usize,
 }
 
 impl Search {
-    /// Starts a search for the `wanted` nearest rows across `indexes`. Distances are comparable between spaces, so results from
+    /// Starts a search for the `k` nearest rows across `indexes`. Distances are comparable between spaces, so results from
     /// one index prune the others.
-    pub fn new(indexes: Vec<SearchTarget>, wanted: usize) -> Self {
+    pub fn new(indexes: Vec<SearchTarget>, k: usize) -> Self {
         let matching = indexes.iter().map(|index| index.matching).sum();
-        let progress = indexes.into_iter().map(|searched| Progress {
-            ranking: Ranking::new(&searched.clusters),
-            is_done: false,
-            searched,
+        let progress = indexes.into_iter().map(|target| IndexProgress {
+            ranking: Ranking::new(&target.clusters),
+            is_probing_done: false,
+            target,
         });
         Self {
             indexes: progress.collect(),
             matching,
-            results: Results::new(wanted.min(matching)),
+            results: Results::new(k.min(matching)),
             work: SearchWork::default(),
         }
     }
@@ -144,57 +144,57 @@ impl Search {
     /// quotas together, are added in case the neighbours are concentrated in one index. The global ranking alone would starve
     /// an index with wide clusters, whose centroids are never near.
     pub fn clusters(&mut self) -> Option<Vec<ClusterProbe>> {
-        let open = (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_done);
-        let open: Vec<(usize, ProbeCounts)> =
-            open.map(|index| (index, self.wanted(index))).collect();
-        let mut owed = vec![0; self.indexes.len()];
-        for (index, wanted) in &open {
-            let n_selected = self.indexes[*index].ranking.n_taken();
-            owed[*index] = wanted.for_its_part.saturating_sub(n_selected);
+        let open_indexes = (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_probing_done);
+        let open_indexes: Vec<(usize, ProbeCounts)> =
+            open_indexes.map(|index| (index, self.probe_counts(index))).collect();
+        let mut quotas = vec![0; self.indexes.len()];
+        for (index, counts) in &open_indexes {
+            let n_selected = self.indexes[*index].ranking.n_selected();
+            quotas[*index] = counts.for_match_share.saturating_sub(n_selected);
         }
-        let all_owed: usize = owed.iter().sum();
-        if all_owed == 0 {
+        let total_quota: usize = quotas.iter().sum();
+        if total_quota == 0 {
             return None;
         }
         // Grow by at least half to keep the number of rounds low.
-        let all_selected: usize = open
+        let total_selected: usize = open_indexes
             .iter()
-            .map(|(index, _)| self.indexes[*index].ranking.n_taken())
+            .map(|(index, _)| self.indexes[*index].ranking.n_selected())
             .sum();
-        let most = all_owed.max(all_selected / 2);
-        let mut near = Vec::new();
-        for (index, wanted) in open {
-            let Progress {
-                searched, ranking, ..
+        let max_probes = total_quota.max(total_selected / 2);
+        let mut probes = Vec::new();
+        for (index, counts) in open_indexes {
+            let IndexProgress {
+                target, ranking, ..
             } = &mut self.indexes[index];
-            let n_selected = ranking.n_taken();
-            let most = most.min(
-                wanted
-                    .for_all
+            let n_selected = ranking.n_selected();
+            let max_probes = max_probes.min(
+                counts
+                    .for_all_neighbours
                     .saturating_sub(n_selected)
                     .max(n_selected / 2),
             );
-            near.extend(ranking.next(&searched.query, &searched.clusters, index as u32, most));
+            probes.extend(ranking.nearest_remaining(&target.query, &target.clusters, index as u32, max_probes));
         }
-        near.sort_by(|a, b| a.distance.total_cmp(&b.distance));
-        let mut place = 0;
-        near.retain(|near| {
-            place += 1;
-            let owed = &mut owed[near.index as usize];
-            let is_owed = *owed > 0;
-            *owed -= usize::from(is_owed);
-            is_owed || place <= most
+        probes.sort_by(|a, b| a.distance.total_cmp(&b.distance));
+        let mut rank = 0;
+        probes.retain(|probe| {
+            rank += 1;
+            let quota = &mut quotas[probe.index as usize];
+            let is_within_quota = *quota > 0;
+            *quota -= usize::from(is_within_quota);
+            is_within_quota || rank <= max_probes
         });
-        for near in &near {
-            self.indexes[near.index as usize].ranking.take(near.cluster);
+        for probe in &probes {
+            self.indexes[probe.index as usize].ranking.mark_selected(probe.cluster);
         }
-        (!near.is_empty()).then_some(near)
+        (!probes.is_empty()).then_some(probes)
     }
 
     /// Estimates the number of clusters to probe in an index from the results so far.
-    fn wanted(&self, index: usize) -> ProbeCounts {
-        let Progress {
-            searched:
+    fn probe_counts(&self, index: usize) -> ProbeCounts {
+        let IndexProgress {
+            target:
                 SearchTarget {
                     clusters,
                     matching,
@@ -204,40 +204,40 @@ impl Search {
             ranking,
             ..
         } = &self.indexes[index];
-        let n_selected = ranking.n_taken();
+        let n_selected = ranking.n_selected();
         if *matching == 0 {
             return ProbeCounts::default();
         }
         // At 1% selectivity, the k nearest matches are among the 100 k nearest rows. After the first round, the rejected rows
         // give a better estimate.
-        let most = self.results.shortlist.wanted();
+        let k = self.results.shortlist.k();
         let neighbours = if n_selected == 0 {
-            most as f64 * clusters.rows() as f64 / *matching as f64
+            k as f64 * clusters.rows() as f64 / *matching as f64
         } else {
-            (most + self.results.nearer_rejected()) as f64
+            (k + self.results.nearer_rejected()) as f64
         };
-        let holding = |neighbours: f64| {
-            let wanted = clusters.clusters_near(neighbours, *missed);
+        let probes_for = |neighbours: f64| {
+            let n_probes = clusters.clusters_near(neighbours, *missed);
             match self.results.shortlist.is_full() {
-                true => wanted,
-                false => wanted.max(2 * n_selected).min(clusters.len()),
+                true => n_probes,
+                false => n_probes.max(2 * n_selected).min(clusters.len()),
             }
         };
-        let part = *matching as f64 / self.matching as f64;
-        let for_all = holding(neighbours);
+        let match_share = *matching as f64 / self.matching as f64;
+        let for_all_neighbours = probes_for(neighbours);
         ProbeCounts {
-            for_its_part: if part < 1.0 {
-                holding(neighbours * part)
+            for_match_share: if match_share < 1.0 {
+                probes_for(neighbours * match_share)
             } else {
-                for_all
+                for_all_neighbours
             },
-            for_all,
+            for_all_neighbours,
         }
     }
 
     /// Whether a cluster may hold a row nearer than the current results; if not, it can be skipped.
-    pub fn may_improve(&self, near: &ClusterProbe) -> bool {
-        near.bound < self.results.shortlist.threshold()
+    pub fn may_improve(&self, probe: &ClusterProbe) -> bool {
+        probe.bound < self.results.shortlist.threshold()
     }
 
     /// Scans one cluster for the `matching` rows, or for all rows if `None`.
@@ -245,48 +245,48 @@ impl Search {
     /// Rows whose bytes are missing are skipped; the reader has already verified the data.
     pub fn scan_cluster(
         &mut self,
-        near: &ClusterProbe,
+        probe: &ClusterProbe,
         bytes: &ClusterBytes,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        self.scan_clusters(std::slice::from_ref(near), |_| *bytes, matching);
+        self.scan_clusters(std::slice::from_ref(probe), |_| *bytes, matching);
     }
 
     /// Like [`Self::scan_cluster`] for several clusters of one index, skipping those that cannot improve the results.
     pub(super) fn scan_clusters<'a>(
         &mut self,
-        near: &[ClusterProbe],
+        probes: &[ClusterProbe],
         bytes: impl Fn(usize) -> ClusterBytes<'a>,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        let Some(index) = near.first().map(|near| near.index) else {
+        let Some(index) = probes.first().map(|probe| probe.index) else {
             return;
         };
         let SearchTarget {
             clusters, query, ..
-        } = &self.indexes[index as usize].searched;
+        } = &self.indexes[index as usize].target;
         let mut scan = Scan::new(query, index, clusters.row_bytes(), &mut self.results);
-        let prefetch = |near: &ClusterProbe| {
-            let bytes = bytes(near.cluster as usize);
+        let prefetch = |probe: &ClusterProbe| {
+            let bytes = bytes(probe.cluster as usize);
             ClusterBytes::prefetch(bytes.scan);
             if matching.is_some() {
                 kernel::prefetch(bytes.rows);
             }
         };
-        let mut ahead = near.iter();
-        ahead.by_ref().take(AHEAD_CLUSTERS).for_each(prefetch);
-        for near in near {
+        let mut upcoming_probes = probes.iter();
+        upcoming_probes.by_ref().take(PREFETCH_CLUSTERS).for_each(prefetch);
+        for probe in probes {
             let threshold = scan.threshold();
-            let is_worth = |near: &&ClusterProbe| near.bound < threshold;
-            if let Some(ahead) = ahead.next().filter(is_worth) {
-                prefetch(ahead);
+            let may_improve = |probe: &&ClusterProbe| probe.bound < threshold;
+            if let Some(upcoming_probe) = upcoming_probes.next().filter(may_improve) {
+                prefetch(upcoming_probe);
             }
-            if is_worth(&near) {
-                let cluster = near.cluster as usize;
+            if may_improve(&probe) {
+                let cluster = probe.cluster as usize;
                 let n_rows = clusters.slots(cluster).len();
                 self.work.clusters += 1;
                 self.work.codes += n_rows as u64;
-                scan.cluster(near, n_rows, &bytes(cluster), matching);
+                scan.scan_cluster(probe, n_rows, &bytes(cluster), matching);
             }
         }
         scan.finish();
@@ -294,26 +294,26 @@ impl Search {
 
     /// Scores the given rows of one cluster by their row codes alone; `codes` covers the whole cluster. The caller must score
     /// every match of the index this way, as none of its clusters is selected afterwards.
-    pub fn score_rows(&mut self, index: u32, cluster: usize, places: &[RowSlot], codes: &[u8]) {
-        let Progress {
-            searched: SearchTarget {
+    pub fn score_rows(&mut self, index: u32, cluster: usize, row_slots: &[RowSlot], codes: &[u8]) {
+        let IndexProgress {
+            target: SearchTarget {
                 clusters, query, ..
             },
-            is_done,
+            is_probing_done,
             ..
         } = &mut self.indexes[index as usize];
-        *is_done = true;
-        self.work.codes += places.len() as u64;
+        *is_probing_done = true;
+        self.work.codes += row_slots.len() as u64;
         let first_slot = clusters.slots(cluster).start;
         let centroid_distance =
             kernel::distance_squared(query.placed(), clusters.centroid(cluster));
         let (row_bytes, shortlist) = (clusters.row_bytes(), &mut self.results.shortlist);
-        for place in places {
-            let start = (place.slot as usize - first_slot) * row_bytes;
+        for row_slot in row_slots {
+            let start = (row_slot.slot as usize - first_slot) * row_bytes;
             if let Some(code) = codes.get(start..start + row_bytes) {
                 let estimate = query.estimate(code, centroid_distance);
                 if estimate.least(query.deviations()) <= shortlist.threshold() {
-                    shortlist.push(estimate, query.deviations(), (index, place.row));
+                    shortlist.push(estimate, query.deviations(), (index, row_slot.row));
                 }
             }
         }
@@ -327,10 +327,10 @@ impl Search {
     /// Returns the candidates for exact reranking: every scanned row whose estimate may be among the nearest. There are at
     /// least `wanted`, if that many exist.
     pub fn finish(self) -> Vec<Candidate> {
-        let candidate = |listed: ShortlistEntry| Candidate {
-            distance: listed.distance,
-            index: listed.row.0,
-            row: listed.row.1,
+        let candidate = |entry: ShortlistEntry| Candidate {
+            distance: entry.distance,
+            index: entry.row.0,
+            row: entry.row.1,
         };
         self.results
             .shortlist

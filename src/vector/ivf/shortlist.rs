@@ -13,7 +13,7 @@ pub(super) struct Shortlist {
     nearest: Cutoff,
     rows: Vec<ShortlistEntry>,
     /// Maximum number of rows to keep.
-    most: usize,
+    max_rows: usize,
 }
 
 /// A row that may be among the nearest.
@@ -22,24 +22,24 @@ pub(super) struct ShortlistEntry {
     /// The estimated distance.
     pub(super) distance: f32,
     /// Lower bound on the true distance.
-    least: f32,
+    lower_bound: f32,
     /// The index, and the row within it.
     pub(super) row: (u32, u32),
 }
 
 impl Shortlist {
-    /// Creates an empty shortlist for the `wanted` nearest rows.
-    pub(super) fn new(wanted: usize) -> Self {
+    /// Creates an empty shortlist for the `k` nearest rows.
+    pub(super) fn new(k: usize) -> Self {
         Self {
-            nearest: Cutoff::new(wanted),
+            nearest: Cutoff::new(k),
             rows: Vec::with_capacity(128),
             // Without a cap, all near-duplicates would be reranked.
-            most: 4 * wanted + 216,
+            max_rows: 4 * k + 216,
         }
     }
 
     /// The number of neighbours requested.
-    pub(super) fn wanted(&self) -> usize {
+    pub(super) fn k(&self) -> usize {
         self.nearest.k()
     }
 
@@ -62,39 +62,39 @@ impl Shortlist {
             rounding,
         } = estimate;
         let margin = deviations * deviation;
-        let least = estimate.least(deviations);
+        let lower_bound = estimate.least(deviations);
         // The smallest of many estimates are biased low, especially for rows with coarse codes.
         self.nearest.push(distance + 0.5 * margin + rounding);
         self.rows.push(ShortlistEntry {
             distance,
-            least,
+            lower_bound,
             row,
         });
-        if self.rows.len() >= 2 * self.most {
+        if self.rows.len() >= 2 * self.max_rows {
             self.prune();
         }
     }
 
     fn prune(&mut self) {
         let threshold = self.threshold();
-        self.rows.retain(|listed| listed.least <= threshold);
-        if self.rows.len() > self.most {
+        self.rows.retain(|entry| entry.lower_bound <= threshold);
+        if self.rows.len() > self.max_rows {
             self.rows
-                .select_nth_unstable_by_key(self.most, ShortlistEntry::order);
-            self.rows.truncate(self.most);
+                .select_nth_unstable_by_key(self.max_rows, ShortlistEntry::sort_key);
+            self.rows.truncate(self.max_rows);
         }
     }
 
     /// The kept rows, nearest first.
     pub(super) fn into_sorted(mut self) -> Vec<ShortlistEntry> {
         self.prune();
-        self.rows.sort_unstable_by_key(ShortlistEntry::order);
+        self.rows.sort_unstable_by_key(ShortlistEntry::sort_key);
         self.rows
     }
 }
 
 impl ShortlistEntry {
-    fn order(&self) -> (SortKey, u32) {
+    fn sort_key(&self) -> (SortKey, u32) {
         (SortKey::new(self.distance, self.row.0), self.row.1)
     }
 }

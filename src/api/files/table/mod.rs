@@ -58,7 +58,7 @@ pub struct Table {
     options: TableOptions,
     buffer: PieceBuffer,
     /// The next piece, if it has been cut off already.
-    next: Option<RawPiece>,
+    next_piece: Option<RawPiece>,
     layout: Option<Layout>,
     /// Lines consumed so far.
     lines: u64,
@@ -95,7 +95,7 @@ impl Table {
         Self {
             options,
             buffer: PieceBuffer::default(),
-            next: None,
+            next_piece: None,
             layout: None,
             lines: 0,
             rows: 0,
@@ -128,12 +128,12 @@ impl Table {
 
     /// Bytes of input that wait for their piece.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.buffer.text.len() + self.next.as_ref().map_or(0, |piece| piece.text.len())
+        self.buffer.text.len() + self.next_piece.as_ref().map_or(0, |piece| piece.text.len())
     }
 
     /// Cuts off the next piece, and returns the memory for its documents in bytes. Errors: as [`Self::piece`].
     pub(crate) fn next_memory(&mut self, is_eof: bool) -> Result<u64> {
-        if self.next.is_none() {
+        if self.next_piece.is_none() {
             let mut known_separator = self.layout.as_ref().map(|layout| layout.separator);
             let width = self.layout.as_ref().map(|layout| layout.columns.len());
             let mut memory = 0;
@@ -143,7 +143,7 @@ impl Table {
                 (end, memory) = cut::piece_end(text, separator, width, is_last_window)?;
                 Ok(end)
             })?;
-            self.next = piece_text
+            self.next_piece = piece_text
                 .zip(known_separator)
                 .map(|(text, separator)| RawPiece {
                     text,
@@ -151,7 +151,7 @@ impl Table {
                     memory,
                 });
         }
-        Ok(self.next.as_ref().map_or(0, |piece| piece.memory))
+        Ok(self.next_piece.as_ref().map_or(0, |piece| piece.memory))
     }
 
     /// Returns the next piece and its source text; `is_eof` marks the end of input.
@@ -161,7 +161,7 @@ impl Table {
         self.next_memory(is_eof)?;
         let Some(RawPiece {
             text, separator, ..
-        }) = self.next.take()
+        }) = self.next_piece.take()
         else {
             return Ok(None);
         };

@@ -92,7 +92,7 @@ impl<'a, T: FromJson<'a>> Lazy<'a, T> {
     }
 
     /// Whether the field is neither absent nor null.
-    pub(crate) fn is_set(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.raw().is_some_and(|value| !value.is_null())
     }
 

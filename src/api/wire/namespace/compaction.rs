@@ -95,8 +95,8 @@ impl FromJson<'_> for Percent {
 /// Converts a ratio to a whole percentage. Rejects finer values, which would not round-trip.
 fn percent(ratio: f64) -> Result<u32> {
     let percent = (ratio * 100.0).round();
-    let is_whole = (ratio * 100.0 - percent).abs() < 1e-9;
-    if MERGE_DEAD_PERCENTS.contains(&(percent as u32)) && is_whole {
+    let is_whole_percent = (ratio * 100.0 - percent).abs() < 1e-9;
+    if MERGE_DEAD_PERCENTS.contains(&(percent as u32)) && is_whole_percent {
         Ok(percent as u32)
     } else {
         Err(invalid(

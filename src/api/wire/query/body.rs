@@ -72,7 +72,7 @@ pub(crate) fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBo
     let page = parse_paging(&query, is_feed)?;
     let as_of = parse_as_of(options, page.cursor.as_ref(), is_feed)?;
     let follows = query.follow.get()?.unwrap_or(false);
-    if follows && (!is_feed || options.as_of.is_set()) {
+    if follows && (!is_feed || options.as_of.is_given()) {
         return Err(invalid(
             "follow",
             "needs a change feed: `since` without `rank_by` and `as_of`",
@@ -156,7 +156,7 @@ fn parse_as_of(
     is_feed: bool,
 ) -> Result<Option<Point>> {
     match cursor {
-        Some(_) if options.as_of.is_set() && !is_feed => Err(invalid(
+        Some(_) if options.as_of.is_given() && !is_feed => Err(invalid(
             "as_of",
             "not expected with `cursor`, which already fixes the seq",
         )),

@@ -131,7 +131,7 @@ fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<
         Some(CountOr::Object(limit)) => Some(required(limit.total.parse()?, "limit", "total")?),
     };
     let offset = multi.offset.get()?;
-    if multi.rerank_by.is_set() && multi.fusion.is_set() {
+    if multi.rerank_by.is_given() && multi.fusion.is_given() {
         let message = format!("`{RERANK}` and `{FUSION}`: expected one of them");
         return Err(Error::invalid(message));
     }
@@ -197,7 +197,7 @@ fn parse_score_fusion(
     subqueries: &[Subquery],
 ) -> Result<(FuseBy, Vec<f64>)> {
     let path = "fusion.alpha";
-    let alpha = if fusion.alpha.is_set() {
+    let alpha = if fusion.alpha.is_given() {
         fusion.alpha.parse()?
     } else {
         None

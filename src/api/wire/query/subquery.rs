@@ -105,12 +105,12 @@ impl<'a> SingleQuery<'a> {
         // Appended only if set, so that cursors of queries without them stay valid.
         let fields: Vec<_> = fields
             .into_iter()
-            .chain(self.search.raw().filter(|_| self.search.is_set()).map(Some))
+            .chain(self.search.raw().filter(|_| self.search.is_given()).map(Some))
             .chain(
                 self.options
                     .since
                     .raw()
-                    .filter(|_| self.options.since.is_set())
+                    .filter(|_| self.options.since.is_given())
                     .map(Some),
             )
             .collect();
@@ -120,11 +120,11 @@ impl<'a> SingleQuery<'a> {
 
     /// Whether the query is a change feed, which is always paginated.
     pub(crate) fn is_feed(&self) -> bool {
-        self.options.since.is_set()
-            && !(self.rank_by.is_set()
-                || self.search.is_set()
-                || self.facets.is_set()
-                || self.aggregate_by.is_set())
+        self.options.since.is_given()
+            && !(self.rank_by.is_given()
+                || self.search.is_given()
+                || self.facets.is_given()
+                || self.aggregate_by.is_given())
     }
 
     /// Builds the engine's subquery. Errors: `Malformed` for wrong shapes, `InvalidRequest` for invalid values or combinations.
@@ -135,9 +135,9 @@ impl<'a> SingleQuery<'a> {
         paging: Paging,
     ) -> Result<Subquery> {
         if paging.is_on()
-            && self.search.is_set()
-            && !self.rank_by.is_set()
-            && !self.aggregate_by.is_set()
+            && self.search.is_given()
+            && !self.rank_by.is_given()
+            && !self.aggregate_by.is_given()
         {
             return Err(invalid(
                 "cursor",
@@ -166,10 +166,10 @@ impl<'a> SingleQuery<'a> {
         allow_degraded: bool,
         paging: Paging,
     ) -> Result<Subquery> {
-        if self.aggregate_by.is_set() {
+        if self.aggregate_by.is_given() {
             return self.aggregate(paging).map(Subquery::Totals);
         }
-        if self.group_by.is_set() {
+        if self.group_by.is_given() {
             return Err(invalid("group_by", "needs `aggregate_by`"));
         }
         let filter = self.filters.get()?.map(|filter| filter.0);
@@ -200,17 +200,17 @@ impl<'a> SingleQuery<'a> {
 
     fn aggregate(&self, paging: Paging) -> Result<Aggregate> {
         // The API tells row queries from aggregations by shape, so mixing them is malformed.
-        for (name, is_set) in [
-            ("rank_by", self.rank_by.is_set()),
-            ("include_attributes", self.include_attributes.is_set()),
-            ("exclude_attributes", self.exclude_attributes.is_set()),
+        for (name, is_given) in [
+            ("rank_by", self.rank_by.is_given()),
+            ("include_attributes", self.include_attributes.is_given()),
+            ("exclude_attributes", self.exclude_attributes.is_given()),
         ] {
-            if is_set {
+            if is_given {
                 let message = format!("expected `aggregate_by` or `{name}`, found both");
                 return Err(Error::malformed(message));
             }
         }
-        if self.distance_metric.is_set() {
+        if self.distance_metric.is_given() {
             return Err(invalid(
                 "distance_metric",
                 "not expected with `aggregate_by`",
@@ -224,7 +224,7 @@ impl<'a> SingleQuery<'a> {
                 "`limit` (or `top_k`) with `aggregate_by` needs `group_by`",
             ));
         }
-        if self.offset.is_set() && (groups.is_empty() || paging.is_on()) {
+        if self.offset.is_given() && (groups.is_empty() || paging.is_on()) {
             let message = "requires `group_by` and cannot be combined with `cursor`";
             return Err(invalid("offset", message));
         }
@@ -240,12 +240,12 @@ impl<'a> SingleQuery<'a> {
     }
 
     fn ranking(&self) -> Result<RankBy> {
-        match (self.rank_by.get()?, self.filters.is_set()) {
+        match (self.rank_by.get()?, self.filters.is_given()) {
             (None, has_filter)
                 if has_filter
-                    || self.options.since.is_set()
-                    || self.search.is_set()
-                    || self.facets.is_set() =>
+                    || self.options.since.is_given()
+                    || self.search.is_given()
+                    || self.facets.is_given() =>
             {
                 Ok(RankBy::Id)
             }
@@ -284,7 +284,7 @@ impl<'a> SingleQuery<'a> {
     }
 
     fn include(&self) -> Result<Include> {
-        if self.include_attributes.is_set() && self.exclude_attributes.is_set() {
+        if self.include_attributes.is_given() && self.exclude_attributes.is_given() {
             return Err(Error::invalid(
                 "expected `include_attributes` or `exclude_attributes`, found both",
             ));

@@ -41,7 +41,7 @@ pub(super) struct Lexer<'a> {
     /// Byte range of the next token.
     start: usize,
     end: usize,
-    next: Token<'a>,
+    next_token: Token<'a>,
 }
 
 impl<'a> Lexer<'a> {
@@ -51,7 +51,7 @@ impl<'a> Lexer<'a> {
             text,
             start: 0,
             end: 0,
-            next: Token::End,
+            next_token: Token::End,
         };
         lexer.advance()?;
         Ok(lexer)
@@ -63,7 +63,7 @@ impl<'a> Lexer<'a> {
     }
 
     pub(super) fn peek(&self) -> &Token<'a> {
-        &self.next
+        &self.next_token
     }
 
     /// Consumes the next token.
@@ -71,14 +71,14 @@ impl<'a> Lexer<'a> {
         let remaining_text = self.text[self.end..].trim_start();
         self.start = self.text.len() - remaining_text.len();
         let (token, len) = self.scan_token(remaining_text)?;
-        self.next = token;
+        self.next_token = token;
         self.end = self.start + len;
         Ok(())
     }
 
     /// Consumes a keyword if it comes next.
     pub(super) fn take_word(&mut self, keyword: &str) -> Result<bool> {
-        let is_next = matches!(&self.next, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
+        let is_next = matches!(&self.next_token, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
         if is_next {
             self.advance()?;
         }
@@ -87,7 +87,7 @@ impl<'a> Lexer<'a> {
 
     /// Consumes a symbol if it comes next.
     pub(super) fn take_symbol(&mut self, symbol: &str) -> Result<bool> {
-        let is_next = matches!(&self.next, Token::Symbol(next) if *next == symbol);
+        let is_next = matches!(&self.next_token, Token::Symbol(next) if *next == symbol);
         if is_next {
             self.advance()?;
         }
@@ -105,7 +105,7 @@ impl<'a> Lexer<'a> {
     /// Builds the error for an unexpected token.
     pub(super) fn expected(&self, what: &str) -> Error {
         let found_text: String = self.text[self.start..self.end].chars().take(64).collect();
-        let found_text = match self.next {
+        let found_text = match self.next_token {
             Token::End => "the end".to_owned(),
             _ => format!("`{found_text}`"),
         };

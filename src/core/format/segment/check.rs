@@ -53,11 +53,11 @@ impl<'a> FileCheck<'a> {
             ));
         }
         if let Some(sums) = self.sums {
-            let first = self.bytes_read / SUM_BLOCK_BYTES as u64;
+            let first_block = self.bytes_read / SUM_BLOCK_BYTES as u64;
             let checksummed = sums.bytes().saturating_sub(self.bytes_read);
             let checksummed = usize::try_from(checksummed).unwrap_or(usize::MAX);
             let checksummed = bytes.get(..checksummed).unwrap_or(bytes);
-            for (block, bytes) in (first..).zip(checksummed.chunks(SUM_BLOCK_BYTES)) {
+            for (block, bytes) in (first_block..).zip(checksummed.chunks(SUM_BLOCK_BYTES)) {
                 sums.verify(&self.file.path, block, bytes)?;
             }
         }

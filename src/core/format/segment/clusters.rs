@@ -62,14 +62,14 @@ fn build(
         return None;
     }
     let n_vectors = u32::try_from(vectors.rows.len()).ok()?;
-    let read = |vector_index: u32, out: &mut [f32]| vectors.read(vector_index, out);
+    let read_vector = |vector_index: u32, out: &mut [f32]| vectors.read(vector_index, out);
     let shared = shared.get(&attr).filter(|shared| {
         let shape = (shared.space.metric(), shared.space.dims());
         shape == (metric, vectors.dims) && shared.is_reusable(n_vectors)
     });
     let space = match shared {
         Some(shared) => shared.space.clone(),
-        None => build::space(metric, vectors.dims, n_vectors, SEED, read),
+        None => build::space(metric, vectors.dims, n_vectors, SEED, read_vector),
     };
     let bits = RowCodeBits::Four;
     let shared = shared.map(|shared| &*shared.clusters);
@@ -80,7 +80,7 @@ fn build(
         SEED,
         shared,
         &TwoThreadExecutor,
-        read,
+        read_vector,
     );
     let head = encode_head(&space, bits, &index);
     let clusters = Clusters::new(&space, bits, index.centroids, index.clusters, index.reach);
@@ -304,10 +304,10 @@ impl VectorClusters {
             ranges: ranges.clone(),
             pieces: Vec::new(),
         };
-        let last = vector_clusters.clusters.len() - 1;
+        let last_cluster = vector_clusters.clusters.len() - 1;
         let ends = (
-            vector_clusters.scan_codes(last).end,
-            vector_clusters.row_codes(last).end,
+            vector_clusters.scan_codes(last_cluster).end,
+            vector_clusters.row_codes(last_cluster).end,
         );
         let expected = (ranges.scan_codes.end, ranges.row_codes.end);
         let is_in_order = ranges.scan_codes.end <= ranges.row_codes.start;

@@ -69,10 +69,10 @@ impl ColumnRead {
             None => Rows::All(0..n_rows),
             Some(rows) => {
                 let is_ascending = rows.iter().zip(rows.iter().skip(1)).all(|(a, b)| a < b);
-                let last = rows.last().copied();
-                if !is_ascending || last.is_some_and(|last| last >= n_rows) {
+                let last_row = rows.last().copied();
+                if !is_ascending || last_row.is_some_and(|last_row| last_row >= n_rows) {
                     return Err(Error::internal(format!(
-                        "rows of segment `{}`: expected ascending numbers below {n_rows}, found others up to {last:?}",
+                        "rows of segment `{}`: expected ascending numbers below {n_rows}, found others up to {last_row:?}",
                         footer.key()
                     )));
                 }
@@ -225,20 +225,20 @@ fn decoder(
 /// Converts row numbers to runs of selected and skipped rows.
 fn selection(rows: &[u32], n_rows: u32) -> RowSelection {
     let mut selectors: Vec<RowSelector> = Vec::new();
-    let mut next = 0;
+    let mut next_row = 0;
     for row in rows {
-        if *row > next || selectors.is_empty() {
-            if *row > next {
-                selectors.push(RowSelector::skip((row - next) as usize));
+        if *row > next_row || selectors.is_empty() {
+            if *row > next_row {
+                selectors.push(RowSelector::skip((row - next_row) as usize));
             }
             selectors.push(RowSelector::select(1));
         } else if let Some(last) = selectors.last_mut() {
             last.row_count += 1;
         }
-        next = row + 1;
+        next_row = row + 1;
     }
-    if next < n_rows {
-        selectors.push(RowSelector::skip((n_rows - next) as usize));
+    if next_row < n_rows {
+        selectors.push(RowSelector::skip((n_rows - next_row) as usize));
     }
     RowSelection::from(selectors)
 }

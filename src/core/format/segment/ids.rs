@@ -111,7 +111,7 @@ fn masks(hash: u64) -> impl Iterator<Item = u32> {
 /// The first id and byte range of an id block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct BlockMeta {
-    first: DocId,
+    first_id: DocId,
     range: Range<u64>,
 }
 
@@ -160,7 +160,7 @@ impl IdDirectory {
     pub(super) fn reads(&self, ids: &[DocId]) -> Vec<IdRead> {
         let mut reads: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (position, id) in ids.iter().enumerate() {
-            let next_block = self.blocks.partition_point(|meta| meta.first <= *id);
+            let next_block = self.blocks.partition_point(|meta| meta.first_id <= *id);
             if next_block > 0 && self.may_contain(id) {
                 reads.entry(next_block - 1).or_default().push(position);
             }
@@ -188,14 +188,14 @@ impl IdDirectory {
             // A count, then for each id its bytes and its row.
             let ids = (meta.range.end - meta.range.start).saturating_sub(4) / (width + 4);
             let end = first_row + u32::try_from(ids).ok()?;
-            let within;
-            (within, remaining_rows) =
+            let block_rows;
+            (block_rows, remaining_rows) =
                 remaining_rows.split_at(remaining_rows.partition_point(|row| *row < end));
-            if !within.is_empty() {
+            if !block_rows.is_empty() {
                 reads.push(RowIdRead {
                     range: meta.range.clone(),
                     first_row,
-                    rows: within.to_vec(),
+                    rows: block_rows.to_vec(),
                 });
             }
             if remaining_rows.is_empty() {
@@ -208,7 +208,7 @@ impl IdDirectory {
 
     /// The last block that starts at or before `id`, if any.
     pub(super) fn block_before(&self, id: &DocId) -> Option<Range<u64>> {
-        let next_block = self.blocks.partition_point(|meta| meta.first <= *id);
+        let next_block = self.blocks.partition_point(|meta| meta.first_id <= *id);
         Some(self.blocks.get(next_block.checked_sub(1)?)?.range.clone())
     }
 
@@ -217,7 +217,7 @@ impl IdDirectory {
         for meta in &self.blocks {
             let bytes = (meta.range.end - meta.range.start) as u32;
             encoded.extend_from_slice(&bytes.to_le_bytes());
-            with_bytes(&meta.first, |id| {
+            with_bytes(&meta.first_id, |id| {
                 encoded.extend_from_slice(&(id.len() as u16).to_le_bytes());
                 encoded.extend_from_slice(id);
             });
@@ -238,13 +238,13 @@ impl IdDirectory {
         while !cursor.is_empty() {
             let bytes = u64::from(cursor.u32()?);
             let length = cursor.u16()?;
-            let first = decode_id(key, kind, cursor.bytes(usize::from(length))?)?;
-            if blocks.last().is_some_and(|last| last.first >= first) {
-                return Err(corrupt(key, "first ids of blocks", "ascending", first));
+            let first_id = decode_id(key, kind, cursor.bytes(usize::from(length))?)?;
+            if blocks.last().is_some_and(|last| last.first_id >= first_id) {
+                return Err(corrupt(key, "first ids of blocks", "ascending", first_id));
             }
             let range = start..start.saturating_add(bytes);
             start = range.end;
-            blocks.push(BlockMeta { first, range });
+            blocks.push(BlockMeta { first_id, range });
         }
         if blocks.is_empty() || start != section.end {
             return Err(corrupt(key, "end of the last id block", section.end, start));
@@ -257,7 +257,7 @@ impl IdDirectory {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let text = |meta: &BlockMeta| match &meta.first {
+        let text = |meta: &BlockMeta| match &meta.first_id {
             DocId::String(id) => id.len(),
             _ => 0,
         };
@@ -305,7 +305,7 @@ pub(super) fn build(
                 }
                 open_block.push(bytes, row);
             });
-            open_block.first.get_or_insert(id);
+            open_block.first_id.get_or_insert(id);
             row += 1;
         }
     }
@@ -320,7 +320,7 @@ pub(super) fn build(
 
 #[derive(Default)]
 struct OpenBlock {
-    first: Option<DocId>,
+    first_id: Option<DocId>,
     ids: Vec<u8>,
     ends: Vec<u32>,
     rows: Vec<u32>,
@@ -346,7 +346,7 @@ impl OpenBlock {
         section: &mut Vec<u8>,
         blocks: &mut Vec<BlockMeta>,
     ) {
-        let Some(first) = self.first.take() else {
+        let Some(first_id) = self.first_id.take() else {
             return;
         };
         let block = std::mem::take(self);
@@ -358,7 +358,7 @@ impl OpenBlock {
         section.extend_from_slice(&block.ids);
         section.extend(block.rows.iter().flat_map(|row| row.to_le_bytes()));
         let range = start..section_offset + section.len() as u64;
-        blocks.push(BlockMeta { first, range });
+        blocks.push(BlockMeta { first_id, range });
     }
 }
 
@@ -405,10 +405,10 @@ impl<'a> IdBlock<'a> {
             IdKind::Uuid => (&[][..], cursor.bytes(width(16))?),
             IdKind::String => {
                 let ends = cursor.bytes(width(4))?;
-                let last = ends
+                let last_end = ends
                     .last_chunk::<4>()
                     .map_or(0, |end| u32::from_le_bytes(*end));
-                (ends, cursor.bytes(last as usize)?)
+                (ends, cursor.bytes(last_end as usize)?)
             }
         };
         let block = Self {

@@ -84,7 +84,7 @@ struct Cursor<'a> {
     row_in_chunk: usize,
     /// Row number within the input.
     row: u32,
-    last: Option<DocId>,
+    previous_id: Option<DocId>,
 }
 
 impl Cursor<'_> {
@@ -97,13 +97,13 @@ impl Cursor<'_> {
             }
             let (id, row) = (rows::id_at(ids, self.row_in_chunk), self.row);
             (self.row_in_chunk, self.row) = (self.row_in_chunk + 1, row.saturating_add(1));
-            if self.last.as_ref().is_some_and(|last| *last >= id) {
+            if self.previous_id.as_ref().is_some_and(|last| *last >= id) {
                 return Err(Error::corrupted(format!(
                     "segment {}: expected ascending ids, found `{id}` in row {row} out of order",
                     self.source.name
                 )));
             }
-            self.last = Some(id.clone());
+            self.previous_id = Some(id.clone());
             if !self.source.gone.contains(row) {
                 return Ok(Some((id, row)));
             }
@@ -132,15 +132,15 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
         }
     }
     let weights: Vec<u128> = sources.iter().map(row_weight).collect();
-    let live = sources.iter().zip(&weights);
-    let total: u128 = live
+    let weighted_sources = sources.iter().zip(&weights);
+    let total: u128 = weighted_sources
         .map(|(source, row)| row * u128::from(live_rows(source)))
         .sum();
     let mut outputs: Vec<MergePart> = Vec::new();
     let (mut weight, mut current_part) = (0_u128, None);
-    let mut last: Option<(DocId, u16)> = None;
+    let mut last_merged: Option<(DocId, u16)> = None;
     while let Some(Reverse((id, input, row))) = heap.pop() {
-        if let Some((previous_id, previous_input)) = &last
+        if let Some((previous_id, previous_input)) = &last_merged
             && *previous_id == id
         {
             let name = |input: u16| {
@@ -163,7 +163,7 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
             output.origins.push(Origin { input, row });
         }
         weight += weights.get(usize::from(input)).copied().unwrap_or(0);
-        last = Some((id, input));
+        last_merged = Some((id, input));
         if let Some((id, row)) = cursors
             .get_mut(usize::from(input))
             .map_or(Ok(None), Cursor::next)?
@@ -180,7 +180,7 @@ fn cursor(source: &MergeSource) -> Cursor<'_> {
         chunk: 0,
         row_in_chunk: 0,
         row: 0,
-        last: None,
+        previous_id: None,
     }
 }
 

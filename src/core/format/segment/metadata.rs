@@ -261,13 +261,13 @@ pub(super) fn pages(
         let rows = u32::try_from(group.num_rows()).map_err(|_| invalid())?;
         for (position, location) in locations.iter().enumerate() {
             let next = locations.get(position + 1).map(|next| next.first_row_index);
-            let first = u32::try_from(location.first_row_index).map_err(|_| invalid())?;
+            let first_row = u32::try_from(location.first_row_index).map_err(|_| invalid())?;
             let last = next
                 .map_or(Ok(rows), u32::try_from)
                 .map_err(|_| invalid())?;
             let end = location.offset + i64::from(location.compressed_page_size);
             pages.push(PageExtent {
-                rows: group_start + first..group_start + last,
+                rows: group_start + first_row..group_start + last,
                 end: u64::try_from(end).map_err(|_| invalid())?,
             });
         }

@@ -67,17 +67,17 @@ pub fn reindex(
     };
     let documents = Footer::from_parquet(key, file, head)?;
     let attrs: Vec<AttrId> = kinds.keys().copied().collect();
-    let mut read = ColumnRead::new(&documents, &attrs, true, None)?;
-    let chunks = columns::read_all(&mut read, file)?;
+    let mut column_read = ColumnRead::new(&documents, &attrs, true, None)?;
+    let chunks = columns::read_all(&mut column_read, file)?;
     let schema = segment_schema(id_kind, &kinds, schema);
     let codes = clusters::build_vector_indexes(&chunks, &schema, shared);
     let head = build_head(file, &chunks, &schema)?;
     let index_file = derive(file, head, &chunks, &schema, codes)?;
     let expected = (segment.rows, segment.logical_bytes);
-    let found = (index_file.rows, index_file.logical_bytes);
-    if found != expected {
-        let (expected, found) = (format!("{expected:?}"), format!("{found:?}"));
-        return Err(corrupt(key, "row count and logical bytes", expected, found));
+    let actual_size = (index_file.rows, index_file.logical_bytes);
+    if actual_size != expected {
+        let (expected, actual_size) = (format!("{expected:?}"), format!("{actual_size:?}"));
+        return Err(corrupt(key, "row count and logical bytes", expected, actual_size));
     }
     Ok(RebuiltIndex {
         index: index_file.index,
@@ -94,10 +94,10 @@ pub fn verify_object(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     if bytes.len() as u64 != object.bytes {
         return Err(corrupt(key, "length", object.bytes, bytes.len()));
     }
-    let found = xxh3_128(bytes);
-    if found != object.hash {
-        let (expected, found) = (format!("{:032x}", object.hash), format!("{found:032x}"));
-        return Err(corrupt(key, "hash", expected, found));
+    let actual_hash = xxh3_128(bytes);
+    if actual_hash != object.hash {
+        let (expected, actual_hash) = (format!("{:032x}", object.hash), format!("{actual_hash:032x}"));
+        return Err(corrupt(key, "hash", expected, actual_hash));
     }
     Ok(())
 }

@@ -148,9 +148,9 @@ fn summarize<T: Ord + Copy>(
     mut values: impl Iterator<Item = T>,
     bound: impl Fn(&T) -> Bound,
 ) -> Option<ValueSummary> {
-    let first = values.next()?;
-    let (mut low, mut high) = (first, first);
-    let mut distinct = Some(vec![first]);
+    let first_value = values.next()?;
+    let (mut low, mut high) = (first_value, first_value);
+    let mut distinct = Some(vec![first_value]);
     for value in values {
         (low, high) = (low.min(value), high.max(value));
         if let Some(sorted) = &mut distinct

@@ -42,7 +42,7 @@ pub struct VectorPages {
     values: u32,
     pages: Vec<Page>,
     /// Validity bitmap; `None` if every row has a vector.
-    present: Option<Vec<u64>>,
+    presence_bitmap: Option<Vec<u64>>,
     /// The section of the index file with a CRC-32C for each vector.
     checks: Range<u64>,
 }
@@ -53,10 +53,10 @@ impl VectorPages {
         (dims, element): (u32, VectorElement),
         rows: u32,
         pages: Vec<Page>,
-        present: Option<Vec<u64>>,
+        presence_bitmap: Option<Vec<u64>>,
         checks: Range<u64>,
     ) -> Self {
-        let values = present
+        let values = presence_bitmap
             .as_ref()
             .map_or(rows, |words| count_ones(words, 0, rows));
         Self {
@@ -66,7 +66,7 @@ impl VectorPages {
             rows,
             values,
             pages,
-            present,
+            presence_bitmap,
             checks,
         }
     }
@@ -99,7 +99,7 @@ impl VectorPages {
     /// Returns the number of a row's vector; `None` if the row has none, or there is no such row.
     pub fn value_of(&self, row: u32) -> Option<u32> {
         let (page, _) = self.find_page(row)?;
-        let Some(words) = &self.present else {
+        let Some(words) = &self.presence_bitmap else {
             return Some(row);
         };
         let has_vector = count_ones(words, row, row + 1) == 1;
@@ -189,7 +189,7 @@ impl VectorPages {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.pages.len() * size_of::<Page>()
-            + self.present.as_ref().map_or(0, |words| words.len() * 8)
+            + self.presence_bitmap.as_ref().map_or(0, |words| words.len() * 8)
     }
 
     pub(super) fn encode_pages(&self) -> Vec<u8> {
@@ -203,7 +203,7 @@ impl VectorPages {
     }
 
     pub(super) fn encode_present(&self) -> Option<Vec<u8>> {
-        let words = self.present.as_ref()?;
+        let words = self.presence_bitmap.as_ref()?;
         Some(words.iter().flat_map(|word| word.to_le_bytes()).collect())
     }
 
@@ -212,11 +212,11 @@ impl VectorPages {
         key: &str,
         (attr, shape, rows): (AttrId, (u32, VectorElement), u32),
         pages: &[u8],
-        present: Option<&[u8]>,
+        presence_bitmap: Option<&[u8]>,
         checks: Range<u64>,
         parquet_bytes: u64,
     ) -> Result<Self> {
-        let present = present
+        let presence_bitmap = presence_bitmap
             .map(|part| decode_present(key, rows, part))
             .transpose()?;
         let mut cursor = Cursor::new(key, pages);
@@ -228,7 +228,7 @@ impl VectorPages {
                 values_offset: cursor.u64()?,
             });
         }
-        let directory = Self::new(attr, shape, rows, decoded_pages, present, checks);
+        let directory = Self::new(attr, shape, rows, decoded_pages, presence_bitmap, checks);
         directory.check(key, parquet_bytes)?;
         Ok(directory)
     }
@@ -258,8 +258,8 @@ impl VectorPages {
         }
         let (mut row, mut value, mut end) = (0, 0, 0);
         for (page_index, page) in self.pages.iter().enumerate() {
-            let next = self.pages.get(page_index + 1);
-            let next_row = next.map_or(self.rows, |next| next.first_row);
+            let next_page = self.pages.get(page_index + 1);
+            let next_row = next_page.map_or(self.rows, |next_page| next_page.first_row);
             let is_in_order = page.first_row == row && next_row > row && next_row <= self.rows;
             if !is_in_order || page.first_value != value || page.values_offset < end {
                 return Err(invalid(
@@ -268,7 +268,7 @@ impl VectorPages {
                     &format!("page {page_index}"),
                 ));
             }
-            value += match &self.present {
+            value += match &self.presence_bitmap {
                 Some(words) => count_ones(words, row, next_row),
                 None => next_row - row,
             };

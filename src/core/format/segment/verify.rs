@@ -53,11 +53,11 @@ fn verify_columns(
     attrs: &[AttrId],
     first_rows: Option<&[u32]>,
 ) -> Result<()> {
-    let mut read = ColumnRead::new(documents, attrs, true, first_rows)?;
+    let mut column_read = ColumnRead::new(documents, attrs, true, first_rows)?;
     let mut expected = chunks.iter();
     let mut leftover_batch: Option<RecordBatch> = None;
     let mut remaining = first_rows.map_or(documents.rows() as usize, <[u32]>::len);
-    columns::read_each(&mut read, file, |mut decoded| {
+    columns::read_each(&mut column_read, file, |mut decoded| {
         remaining = remaining.saturating_sub(decoded.num_rows());
         while decoded.num_rows() > 0 {
             let chunk = match leftover_batch.take() {

@@ -38,8 +38,8 @@ pub fn build_sparse(
     each_row(chunks, attr, |_, entries| {
         for (dim, weight) in entries {
             all_finite &= weight.is_finite();
-            let next = counts.len() as u32;
-            let dim_id = *ids_by_dim.entry(dim).or_insert(next);
+            let next_id = counts.len() as u32;
+            let dim_id = *ids_by_dim.entry(dim).or_insert(next_id);
             match counts.get_mut(dim_id as usize) {
                 Some(count) => *count += 1,
                 None => counts.push(1),

@@ -23,7 +23,7 @@ const ERROR_SUBJECT: &str = "list of a dimension";
 /// The last row and weight bounds of a run of entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockBounds {
-    pub(super) last: u32,
+    pub(super) last_row: u32,
     /// Weights as the bits of 16-bit floats.
     pub(super) min_weight: u16,
     pub(super) max_weight: u16,
@@ -50,7 +50,7 @@ impl BlockBounds {
     /// Computes the bounds; `None` if there are no entries.
     pub(super) fn from_entries(rows: &[u32], weights: &[u16]) -> Option<Self> {
         Some(Self {
-            last: *rows.last()?,
+            last_row: *rows.last()?,
             min_weight: *weights
                 .iter()
                 .min_by_key(|weight| weight_sort_key(**weight))?,
@@ -65,7 +65,7 @@ impl BlockBounds {
         let min_weight = [self.min_weight, later.min_weight];
         let max_weight = [self.max_weight, later.max_weight];
         Self {
-            last: later.last,
+            last_row: later.last_row,
             min_weight: *min_weight
                 .iter()
                 .min_by_key(|weight| weight_sort_key(**weight))
@@ -89,24 +89,24 @@ impl BlockBounds {
     }
 
     fn put(&self, out: &mut Vec<u8>) {
-        out.extend(self.last.to_le_bytes());
+        out.extend(self.last_row.to_le_bytes());
         out.extend(self.min_weight.to_le_bytes());
         out.extend(self.max_weight.to_le_bytes());
     }
 
     /// Errors: `Corrupted` unless the last row is above `previous_row` and below `n_rows` and the weight bounds are ordered.
     fn read(reader: &mut Reader<'_>, previous_row: Option<u32>, n_rows: u32) -> Result<Self> {
-        let (last, weights) = (reader.u32()?, reader.u32()?);
+        let (last_row, weights) = (reader.u32()?, reader.u32()?);
         let bounds = Self {
-            last,
+            last_row,
             min_weight: weights as u16,
             max_weight: (weights >> 16) as u16,
         };
-        if last >= n_rows || previous_row.is_some_and(|previous_row| last <= previous_row) {
+        if last_row >= n_rows || previous_row.is_some_and(|previous_row| last_row <= previous_row) {
             return Err(corrupt(
                 "last row of a block",
                 format_args!("one after {previous_row:?} and below {n_rows}"),
-                last,
+                last_row,
             ));
         }
         if weight_sort_key(bounds.min_weight) > weight_sort_key(bounds.max_weight) {
@@ -142,7 +142,7 @@ pub(super) struct List {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Block {
     /// The last row of the previous block.
-    pub(super) after: Option<u32>,
+    pub(super) previous_row: Option<u32>,
     pub(super) bounds: BlockBounds,
     /// Byte range within the chunk.
     pub(super) bytes: Range<usize>,
@@ -153,7 +153,7 @@ pub(super) struct Block {
 impl Block {
     /// The lowest row the block can contain.
     pub(super) fn first(&self) -> u32 {
-        self.after.map_or(0, |previous_row| previous_row + 1)
+        self.previous_row.map_or(0, |previous_row| previous_row + 1)
     }
 }
 
@@ -199,19 +199,19 @@ impl List {
         let mut chunks: Vec<Chunk> = Vec::with_capacity(self.n_chunks());
         let mut start = self.range.start;
         if self.n_chunks() == 1 {
-            let mut merged: Option<BlockBounds> = None;
+            let mut merged_bounds: Option<BlockBounds> = None;
             for _ in 0..self.count.div_ceil(BLOCK_ENTRIES) {
                 let bounds =
-                    BlockBounds::read(&mut reader, merged.map(|merged| merged.last), n_rows)?;
+                    BlockBounds::read(&mut reader, merged_bounds.map(|merged_bounds| merged_bounds.last_row), n_rows)?;
                 reader.bytes(2)?;
-                merged = Some(merged.map_or(bounds, |merged| merged.merge(bounds)));
+                merged_bounds = Some(merged_bounds.map_or(bounds, |merged_bounds| merged_bounds.merge(bounds)));
             }
-            chunks.extend(merged.map(|bounds| Chunk { start, bounds }));
+            chunks.extend(merged_bounds.map(|bounds| Chunk { start, bounds }));
             start = self.range.end;
         } else {
             start = start.saturating_add(bytes.len() as u64);
             for _ in 0..self.n_chunks() {
-                let previous_row = chunks.last().map(|chunk| chunk.bounds.last);
+                let previous_row = chunks.last().map(|chunk| chunk.bounds.last_row);
                 let bounds = BlockBounds::read(&mut reader, previous_row, n_rows)?;
                 chunks.push(Chunk { start, bounds });
                 start = start.saturating_add(u64::from(reader.u32()?));
@@ -233,12 +233,12 @@ impl List {
     pub(super) fn chunks_overlapping(&self, rows: &Range<u32>) -> Range<usize> {
         let first_chunk = self
             .chunks
-            .partition_point(|chunk| chunk.bounds.last < rows.start);
+            .partition_point(|chunk| chunk.bounds.last_row < rows.start);
         // The first chunk that reaches the end of `rows` is the last one needed.
-        let last = self
+        let last_chunk = self
             .chunks
-            .partition_point(|chunk| chunk.bounds.last < rows.end.saturating_sub(1));
-        first_chunk..self.chunks.len().min(last + 1).max(first_chunk)
+            .partition_point(|chunk| chunk.bounds.last_row < rows.end.saturating_sub(1));
+        first_chunk..self.chunks.len().min(last_chunk + 1).max(first_chunk)
     }
 
     /// The file range of a chunk.
@@ -257,7 +257,7 @@ impl List {
         let previous_chunk = chunk_index
             .checked_sub(1)
             .and_then(|chunk_index| self.chunks.get(chunk_index));
-        let mut previous_row = previous_chunk.map(|chunk| chunk.bounds.last);
+        let mut previous_row = previous_chunk.map(|chunk| chunk.bounds.last_row);
         let mut remaining = self.count.saturating_sub(chunk_index * CHUNK_ENTRIES);
         remaining = remaining.min(CHUNK_ENTRIES);
         let n_blocks = remaining.div_ceil(BLOCK_ENTRIES);
@@ -271,21 +271,21 @@ impl List {
             let bounds = BlockBounds::read(
                 &mut block_headers,
                 previous_row,
-                chunk.bounds.last.saturating_add(1),
+                chunk.bounds.last_row.saturating_add(1),
             )?;
             let length = block_headers.bytes(2)?.first_chunk::<2>();
             let end = start + length.map_or(0, |length| usize::from(u16::from_le_bytes(*length)));
             blocks.push(Block {
-                after: previous_row,
+                previous_row,
                 bounds,
                 bytes: start..end,
                 count: remaining.min(BLOCK_ENTRIES),
             });
-            previous_row = Some(bounds.last);
+            previous_row = Some(bounds.last_row);
             remaining = remaining.saturating_sub(BLOCK_ENTRIES);
             start = end;
         }
-        if start != bytes.len() || previous_row != Some(chunk.bounds.last) {
+        if start != bytes.len() || previous_row != Some(chunk.bounds.last_row) {
             return Err(corrupt("end of a chunk", bytes.len(), start));
         }
         Ok(blocks)
@@ -299,12 +299,12 @@ pub(super) fn put_block(
     rows: &[u32],
     weights: &[u16],
 ) {
-    let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
+    let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     let gaps: Vec<u64> = rows
         .iter()
         .map(|row| {
-            let gap = u64::from(*row).saturating_sub(next);
-            next = u64::from(*row) + 1;
+            let gap = u64::from(*row).saturating_sub(next_row);
+            next_row = u64::from(*row) + 1;
             gap
         })
         .collect();
@@ -401,13 +401,13 @@ impl Entries {
             Some(first) if *first >= rows.start => 0,
             _ => block_rows.partition_point(|row| *row < rows.start),
         };
-        let until = match block_rows.last() {
+        let end_entry = match block_rows.last() {
             Some(last) if *last < rows.end => block_rows.len(),
             _ => block_rows.partition_point(|row| *row < rows.end),
         };
         let (rows, weights) = (
-            block_rows.get(first_entry..until),
-            self.weights().get(first_entry..until),
+            block_rows.get(first_entry..end_entry),
+            self.weights().get(first_entry..end_entry),
         );
         let (rows, weights) = (rows.unwrap_or_default(), weights.unwrap_or_default());
         rows.iter().copied().zip(weights.iter().copied())
@@ -440,20 +440,20 @@ impl Entries {
             used => last >> used,
         });
         let mask = (1_u64 << width) - 1;
-        let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
+        let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
         for (entry_index, row) in self.rows.iter_mut().take(count).enumerate() {
             let bit = entry_index * width;
             let word = padded.get(bit / 8..).and_then(|rest| rest.first_chunk());
             let word = u64::from_le_bytes(*word.unwrap_or(&[0; 8]));
-            next += word >> (bit % 8) & mask;
-            *row = next as u32;
-            next += 1;
+            next_row += word >> (bit % 8) & mask;
+            *row = next_row as u32;
+            next_row += 1;
         }
-        if next > u64::from(n_rows) || padding_bits != 0 {
+        if next_row > u64::from(n_rows) || padding_bits != 0 {
             return Err(corrupt(
                 "row of a dimension",
                 format_args!("below {n_rows}"),
-                next.saturating_sub(1),
+                next_row.saturating_sub(1),
             ));
         }
         let weights = weights.as_chunks::<2>().0;
@@ -468,12 +468,12 @@ impl Entries {
     pub(super) fn read_block(&mut self, block: &Block, chunk: &[u8]) -> Result<()> {
         let bytes = chunk.get(block.bytes.clone());
         let bytes = bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", chunk.len()))?;
-        let row_limits = (block.after, block.bounds.last.saturating_add(1));
+        let row_limits = (block.previous_row, block.bounds.last_row.saturating_add(1));
         self.read(bytes, block.count, row_limits)?;
-        if self.rows().last() == Some(&block.bounds.last) {
+        if self.rows().last() == Some(&block.bounds.last_row) {
             Ok(())
         } else {
-            Err(corrupt("last row of a block", block.bounds.last, "another"))
+            Err(corrupt("last row of a block", block.bounds.last_row, "another"))
         }
     }
 }

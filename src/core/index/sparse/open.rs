@@ -154,7 +154,7 @@ impl Term {
                 block_index: 0,
                 chunk: 0,
                 block: Block {
-                    after: None,
+                    previous_row: None,
                     bounds: *bounds,
                     bytes: 0..0,
                     count: self.entries.rows().len(),
@@ -163,10 +163,10 @@ impl Term {
             EntrySource::Stored(list) => {
                 for position in chunks.iter().cloned().flatten() {
                     let chunk = pages.get(list.chunk_range(position))?;
-                    let first = position * super::list::CHUNK_BLOCKS;
+                    let first_block = position * super::list::CHUNK_BLOCKS;
                     let chunk_blocks = list.blocks(position, &chunk)?.into_iter().enumerate();
                     blocks.extend(chunk_blocks.map(|(position, block)| LoadedBlock {
-                        block_index: first + position,
+                        block_index: first_block + position,
                         chunk: bytes.len(),
                         block,
                     }));
@@ -178,7 +178,7 @@ impl Term {
             term: self,
             blocks,
             bytes,
-            next: 0,
+            next_block: 0,
         })
     }
 }
@@ -208,7 +208,7 @@ pub(super) struct Cursor<'a> {
     blocks: Vec<LoadedBlock>,
     bytes: Vec<Cow<'a, [u8]>>,
     /// The first block that does not end before the window.
-    next: usize,
+    next_block: usize,
 }
 
 impl Cursor<'_> {
@@ -219,19 +219,19 @@ impl Cursor<'_> {
     /// Seeks forward to a window and returns the term's statistics there. Errors: `Corrupted`.
     pub(super) fn seek(&mut self, window: &Window) -> Result<WindowStats> {
         let rows = &window.rows;
-        let skipped = self.blocks.iter().skip(self.next);
-        let skipped = skipped.take_while(|loaded| loaded.block.bounds.last < rows.start);
-        self.next += skipped.count();
+        let skipped = self.blocks.iter().skip(self.next_block);
+        let skipped = skipped.take_while(|loaded| loaded.block.bounds.last_row < rows.start);
+        self.next_block += skipped.count();
         let mut stats = WindowStats::default();
-        let mut block_position = self.next;
+        let mut block_position = self.next_block;
         while let Some(loaded) = self.blocks.get(block_position) {
             let (first, bounds) = (loaded.block.first(), loaded.block.bounds);
             if first >= rows.end {
                 break;
             }
-            let (max_score, entries) = if bounds.last - first < HEADER_BOUND_ROWS_MAX {
-                let overlap = bounds.last.min(rows.end - 1) - first.max(rows.start) + 1;
-                let block_span = u64::from(bounds.last - first) + 1;
+            let (max_score, entries) = if bounds.last_row - first < HEADER_BOUND_ROWS_MAX {
+                let overlap = bounds.last_row.min(rows.end - 1) - first.max(rows.start) + 1;
+                let block_span = u64::from(bounds.last_row - first) + 1;
                 let entries = loaded.block.count as u64 * u64::from(overlap) / block_span;
                 (bounds.max_score(self.term.weight), entries as usize)
             } else {
@@ -252,9 +252,9 @@ impl Cursor<'_> {
         window: &Window,
         mut visit: impl FnMut(u32, u16),
     ) -> Result<()> {
-        let mut block_position = self.next;
+        let mut block_position = self.next_block;
         while let Some(loaded) = self.blocks.get(block_position) {
-            let (first, last) = (loaded.block.first(), loaded.block.bounds.last);
+            let (first, last) = (loaded.block.first(), loaded.block.bounds.last_row);
             if first >= window.rows.end {
                 break;
             }

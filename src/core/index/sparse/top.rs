@@ -56,7 +56,7 @@ pub struct SparseTop {
     /// Sorted by name.
     terms: Vec<Term>,
     /// The next stride.
-    next: u32,
+    next_stride: u32,
     /// The top-k heap, worst on top. Scores are positive, so their bits sort correctly.
     heap: BinaryHeap<(Reverse<u64>, u32)>,
 }
@@ -76,7 +76,7 @@ struct Plan {
     chunks: Vec<Vec<Range<usize>>>,
     ranges: Vec<Range<u64>>,
     /// The first stride after this plan.
-    next: u32,
+    next_stride: u32,
 }
 
 impl SparseTop {
@@ -89,15 +89,15 @@ impl SparseTop {
             k,
             stage: Stage::Dimensions,
             terms: Vec::new(),
-            next: 0,
+            next_stride: 0,
             heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
         }
     }
 
     /// The score a row must exceed to enter the top k.
     fn threshold(&self) -> f64 {
-        let last = self.heap.peek().filter(|_| self.heap.len() >= self.k);
-        last.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits))
+        let worst_hit = self.heap.peek().filter(|_| self.heap.len() >= self.k);
+        worst_hit.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits))
     }
 
     /// Looks up the dimensions; returns `false` if bytes must be fetched first.
@@ -158,16 +158,16 @@ impl SparseTop {
         let threshold = self.threshold();
         let mut plan = Plan {
             chunks: vec![Vec::new(); self.terms.len()],
-            next: n_strides,
+            next_stride: n_strides,
             ..Plan::default()
         };
         // Start small: the first rows establish the pruning threshold.
-        let mut max_bytes = match self.next {
+        let mut max_bytes = match self.next_stride {
             0 => FULL_READ_BYTES_MAX,
             _ => WINDOW_BYTES,
         };
         let mut bytes = 0;
-        for stride in self.next..n_strides {
+        for stride in self.next_stride..n_strides {
             let start = stride * STRIDE_ROWS;
             let rows = start..start.saturating_add(STRIDE_ROWS).min(self.index.n_rows);
             let words = self.rows.words().iter().skip(rows.start as usize / 64);
@@ -202,7 +202,7 @@ impl SparseTop {
             }
             plan.strides.push(stride);
             if bytes >= max_bytes {
-                plan.next = stride + 1;
+                plan.next_stride = stride + 1;
                 break;
             }
         }
@@ -429,7 +429,7 @@ impl Work for SparseTop {
                         return Ok(None);
                     }
                     self.score_plan(&plan, pages)?;
-                    self.next = plan.next;
+                    self.next_stride = plan.next_stride;
                 }
             }
         }

@@ -56,16 +56,16 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
     let mut sums = vec![0_u64; index.n_rows()];
     let mut entries = Entries::default();
     let mut n_dims = 0;
-    let mut last: Option<Vec<u8>> = None;
+    let mut previous_key: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
-            let ascends = last.as_deref().is_none_or(|last| last < key);
+            let ascends = previous_key.as_deref().is_none_or(|previous_key| previous_key < key);
             let is_findable = dictionary.block_for_key(key) == Some(block);
             if !ascends || !is_findable || entry.ordinal != n_dims || entry.count == 0 {
                 return Err(mismatch("order of dimensions"));
             }
             n_dims += 1;
-            last = Some(key.to_vec());
+            previous_key = Some(key.to_vec());
             let hash = xxh3_64(key);
             let mut add = |entries: &Entries| {
                 for (row, weight) in entries.in_range(&(0..n_rows)) {

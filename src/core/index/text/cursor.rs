@@ -14,7 +14,7 @@ pub(super) struct Cursor<'a> {
     /// The maximum score of each block.
     bounds: Vec<f64>,
     /// The first block that does not end before the window.
-    next: usize,
+    next_block: usize,
     block: Block,
     /// The index of the decoded block.
     block_index: Option<usize>,
@@ -34,7 +34,7 @@ impl<'a> Cursor<'a> {
             list,
             weight,
             bounds: bounds.collect(),
-            next: 0,
+            next_block: 0,
             block: Block::default(),
             block_index: None,
             max_score: 0.0,
@@ -65,14 +65,14 @@ impl<'a> Cursor<'a> {
     /// Seeks to `row`; returns a lower bound on the next posting's row.
     pub(super) fn seek(&mut self, row: u32) -> Option<u32> {
         let headers = self.list.headers();
-        while headers.get(self.next)?.last < row {
-            self.next += 1;
+        while headers.get(self.next_block)?.last_row < row {
+            self.next_block += 1;
         }
-        if self.block_index == Some(self.next) {
+        if self.block_index == Some(self.next_block) {
             self.block.skip_to(row);
             return self.block.rows().first().copied();
         }
-        Some(self.first(self.next).max(row))
+        Some(self.first(self.next_block).max(row))
     }
 
     /// Computes the token's maximum score in a window.
@@ -84,7 +84,7 @@ impl<'a> Cursor<'a> {
         {
             return;
         }
-        let mut block_index = self.next;
+        let mut block_index = self.next_block;
         while let Some(bound) = self.bounds.get(block_index)
             && self.first(block_index) < window.end
         {
@@ -103,13 +103,13 @@ impl<'a> Cursor<'a> {
         threshold: f64,
         mut visit: impl FnMut(u32, u32),
     ) -> Result<()> {
-        let mut block_index = self.next;
+        let mut block_index = self.next_block;
         while let Some(header) = self.list.headers().get(block_index)
             && self.first(block_index) < window.end
         {
             let (first, last) = (
                 self.first(block_index).max(window.start),
-                header.last.min(window.end - 1),
+                header.last_row.min(window.end - 1),
             );
             let is_competitive = self
                 .bounds

@@ -19,7 +19,7 @@ const ERROR_SUBJECT: &str = "list of a token";
 /// A block header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BlockHeader {
-    pub(super) last: u32,
+    pub(super) last_row: u32,
     /// Offset from the end of the headers.
     start: u32,
     /// The maximum term frequency; `u16::MAX` means unbounded.
@@ -32,7 +32,7 @@ impl BlockHeader {
     fn read(bytes: [u8; HEADER_BYTES]) -> Self {
         let [a, b, c, d, e, f, g, h, i, j, k, l] = bytes;
         Self {
-            last: u32::from_le_bytes([a, b, c, d]),
+            last_row: u32::from_le_bytes([a, b, c, d]),
             start: u32::from_le_bytes([e, f, g, h]),
             max_frequency: u16::from_le_bytes([i, j]),
             min_length: u16::from_le_bytes([k, l]),
@@ -48,14 +48,14 @@ pub(super) fn put_varints(
     rows: &[u32],
     counts: &[u32],
 ) {
-    let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
+    let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
     for (row, count) in rows.iter().zip(counts) {
-        let gap = u64::from(*row).saturating_sub(next);
+        let gap = u64::from(*row).saturating_sub(next_row);
         put_varint(out, gap << 1 | u64::from(*count > 1));
         if *count > 1 {
             put_varint(out, u64::from(*count));
         }
-        next = u64::from(*row) + 1;
+        next_row = u64::from(*row) + 1;
     }
 }
 
@@ -69,10 +69,10 @@ pub(super) fn put_list(
     let (mut headers, mut body) = (Vec::new(), Vec::new());
     let mut previous_row = None;
     for (rows, counts) in rows.chunks(BLOCK_ROWS).zip(counts.chunks(BLOCK_ROWS)) {
-        let last = rows.last().copied().unwrap_or(0);
+        let last_row = rows.last().copied().unwrap_or(0);
         let max_frequency = counts.iter().copied().max().unwrap_or(0);
         let min_length = rows.iter().map(|row| length(*row)).min().unwrap_or(0);
-        headers.extend(last.to_le_bytes());
+        headers.extend(last_row.to_le_bytes());
         // A list takes less than 8 bytes per segment row.
         headers.extend((body.len() as u32).to_le_bytes());
         headers.extend(
@@ -86,7 +86,7 @@ pub(super) fn put_list(
         } else {
             put_varints(&mut body, previous_row, rows, counts)
         }
-        previous_row = Some(last);
+        previous_row = Some(last_row);
     }
     out.append(&mut headers);
     out.append(&mut body);
@@ -113,7 +113,7 @@ pub(super) struct Block {
     rows: [u32; BLOCK_ROWS],
     counts: [u32; BLOCK_ROWS],
     /// The first entry not yet skipped.
-    from: usize,
+    first_offset: usize,
     len: usize,
 }
 
@@ -122,7 +122,7 @@ impl Default for Block {
         Self {
             rows: [0; BLOCK_ROWS],
             counts: [0; BLOCK_ROWS],
-            from: 0,
+            first_offset: 0,
             len: 0,
         }
     }
@@ -130,17 +130,17 @@ impl Default for Block {
 
 impl Block {
     pub(super) fn rows(&self) -> &[u32] {
-        self.rows.get(self.from..self.len).unwrap_or_default()
+        self.rows.get(self.first_offset..self.len).unwrap_or_default()
     }
 
     pub(super) fn counts(&self) -> &[u32] {
-        self.counts.get(self.from..self.len).unwrap_or_default()
+        self.counts.get(self.first_offset..self.len).unwrap_or_default()
     }
 
     /// Skips the rows before `row`.
     pub(super) fn skip_to(&mut self, row: u32) {
         if self.rows().first().is_some_and(|first| *first < row) {
-            self.from += self.rows().partition_point(|other| *other < row);
+            self.first_offset += self.rows().partition_point(|other| *other < row);
         }
     }
 
@@ -160,17 +160,17 @@ impl Block {
 
     fn read_varints(&mut self, bytes: &[u8], previous_row: Option<u32>, len: usize) -> Result<()> {
         let mut reader = Reader::new(ERROR_SUBJECT, bytes);
-        let mut next = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
+        let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
         let entries = self.rows.iter_mut().zip(&mut self.counts);
         for (row, count) in entries.take(len) {
             let gap = reader.varint()?;
-            next = next.saturating_add(gap >> 1);
-            *row = u32::try_from(next).map_err(|_| corrupt(ERROR_SUBJECT, "a row", next))?;
+            next_row = next_row.saturating_add(gap >> 1);
+            *row = u32::try_from(next_row).map_err(|_| corrupt(ERROR_SUBJECT, "a row", next_row))?;
             *count = match gap & 1 {
                 0 => 1,
                 _ => reader.varint()?.min(u64::from(u32::MAX)) as u32,
             };
-            next += 1;
+            next_row += 1;
         }
         reader.end()
     }
@@ -223,14 +223,14 @@ impl List {
         }
         block.read_varints(&bytes, None, count as usize)?;
         block.len = count as usize;
-        let last = block.rows().last().copied().unwrap_or(0);
-        if last >= n_rows {
-            return Err(corrupt("row of a token", n_rows, last));
+        let last_row = block.rows().last().copied().unwrap_or(0);
+        if last_row >= n_rows {
+            return Err(corrupt("row of a token", n_rows, last_row));
         }
         let max_frequency = block.counts().iter().copied().max().unwrap_or(0);
         let min_length = block.rows().iter().map(|row| length(*row)).min();
         let header = BlockHeader {
-            last,
+            last_row,
             start: 0,
             max_frequency: u16::try_from(max_frequency).unwrap_or(u16::MAX),
             min_length: u16::try_from(min_length.unwrap_or(0)).unwrap_or(u16::MAX),
@@ -254,10 +254,10 @@ impl List {
             .iter()
             .map(|header| BlockHeader::read(*header))
             .collect();
-        let ascend = headers.is_sorted_by(|a, b| a.last < b.last && a.start <= b.start);
-        let last = headers.last().map_or(0, |header| header.last);
-        if !ascend || last >= n_rows {
-            return Err(corrupt("last rows of blocks", n_rows, last));
+        let ascend = headers.is_sorted_by(|a, b| a.last_row < b.last_row && a.start <= b.start);
+        let last_row = headers.last().map_or(0, |header| header.last_row);
+        if !ascend || last_row >= n_rows {
+            return Err(corrupt("last rows of blocks", n_rows, last_row));
         }
         Ok(Self {
             count,
@@ -272,17 +272,17 @@ impl List {
 
     /// The last row before a block.
     pub(super) fn last_row_before(&self, block: usize) -> Option<u32> {
-        let before = block.checked_sub(1)?;
-        self.headers.get(before).map(|header| header.last)
+        let previous_block = block.checked_sub(1)?;
+        self.headers.get(previous_block).map(|header| header.last_row)
     }
 
     /// Decodes a block. Errors: `Corrupted`, including when its last row differs from the header.
     pub(super) fn read(&self, block_index: usize, block: &mut Block) -> Result<()> {
-        (block.from, block.len) = (0, 0);
+        (block.first_offset, block.len) = (0, 0);
         let header = self.headers.get(block_index);
         let header = header.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", block_index))?;
-        let next = self.headers.get(block_index + 1);
-        let end = next.map_or(self.body.len(), |next| next.start as usize);
+        let next_header = self.headers.get(block_index + 1);
+        let end = next_header.map_or(self.body.len(), |next_header| next_header.start as usize);
         let bytes = self.body.get(header.start as usize..end);
         let bytes =
             bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "bytes of a block", self.body.len()))?;
@@ -296,18 +296,18 @@ impl List {
                 .map(|()| true)?
         };
         block.len = remaining.min(BLOCK_ROWS);
-        // Ensures that no row exceeds `head.last`, even for corrupt input.
-        if ascends && block.rows().last() == Some(&header.last) {
+        // Ensures that no row exceeds `head.last_row`, even for corrupt input.
+        if ascends && block.rows().last() == Some(&header.last_row) {
             Ok(())
         } else {
             block.len = 0;
-            Err(corrupt("last row of a block", header.last, "another"))
+            Err(corrupt("last row of a block", header.last_row, "another"))
         }
     }
 
     /// Whether the list contains `row`. Errors: `Corrupted`.
     pub(super) fn has(&self, row: u32) -> Result<bool> {
-        let block_index = self.headers.partition_point(|header| header.last < row);
+        let block_index = self.headers.partition_point(|header| header.last_row < row);
         if block_index == self.headers.len() {
             return Ok(false);
         }
@@ -323,7 +323,7 @@ impl List {
             let first = self
                 .last_row_before(block_index)
                 .map_or(0, |previous_row| previous_row + 1);
-            if any_bit_in(rows.words(), first, header.last) {
+            if any_bit_in(rows.words(), first, header.last_row) {
                 self.read(block_index, &mut block)?;
                 let block_rows = block.rows().iter();
                 count += block_rows

@@ -78,13 +78,13 @@ impl Postings {
         if k == 0 {
             return Ok(Vec::new());
         }
-        let mut best = TopCollector {
+        let mut collector = TopCollector {
             k,
             floor: floor.next_down().max(0.0),
             heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
         };
-        self.search(scorer, rows, &mut best)?;
-        let sorted = best.heap.into_sorted_vec().into_iter();
+        self.search(scorer, rows, &mut collector)?;
+        let sorted = collector.heap.into_sorted_vec().into_iter();
         let to_scored_row = |(Reverse(bits), row)| ScoredRow {
             row,
             score: f64::from_bits(bits),

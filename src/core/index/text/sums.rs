@@ -32,13 +32,13 @@ impl Sums {
     #[inline]
     pub(super) fn add(&mut self, row_offset: usize, score: f64) {
         if let Some(sum) = self.sums.get_mut(row_offset) {
-            let is_new = *sum == 0.0;
+            let is_first_score = *sum == 0.0;
             *sum += score;
             // Write unconditionally, even for a row already seen: cheaper than a branch.
             if let Some(offset) = self.offsets.get_mut(self.n_offsets) {
                 *offset = row_offset as u16;
             }
-            self.n_offsets += usize::from(is_new);
+            self.n_offsets += usize::from(is_first_score);
         }
     }
 

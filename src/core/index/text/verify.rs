@@ -29,7 +29,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
     // Each row's hash sum and token count according to the lists.
     let mut row_totals = vec![(0_u64, 0_u32); index.n_rows()];
     let mut n_tokens = 0;
-    let mut last: Option<Vec<u8>> = None;
+    let mut previous_key: Option<Vec<u8>> = None;
     let mut block = Block::default();
     let dictionary = &index.dictionary;
     for block_index in dictionary.blocks(&KeyRange::all()) {
@@ -37,7 +37,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
         let bytes = slice_file(range.clone())?;
         let mut hashes = Vec::new();
         dictionary.walk_in(block_index, &KeyRange::all(), &bytes, |key, entry| {
-            let ascends = last.as_deref().is_none_or(|last| last < key);
+            let ascends = previous_key.as_deref().is_none_or(|previous_key| previous_key < key);
             if !ascends
                 || dictionary.block_for_key(key) != Some(block_index)
                 || entry.ordinal != n_tokens
@@ -45,7 +45,7 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
                 return Err(mismatch("order of tokens"));
             }
             n_tokens += 1;
-            last = Some(key.to_vec());
+            previous_key = Some(key.to_vec());
             hashes.push(xxh3_64(key));
             Ok(true)
         })?;

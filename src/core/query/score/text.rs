@@ -68,14 +68,14 @@ impl TextClause {
             _ => return Err(Error::internal("a score without text was bound as text")),
         };
         let clause = Self::new(attribute.id, settings, query_tokens, clauses.len());
-        let is_same = |other: &&Arc<Self>| {
+        let is_same_clause = |other: &&Arc<Self>| {
             let column = other.column;
             Self {
                 column,
                 ..clause.clone()
             } == ***other
         };
-        if let Some(existing) = clauses.iter().find(is_same) {
+        if let Some(existing) = clauses.iter().find(is_same_clause) {
             return Ok(existing.column);
         }
         let column = clause.column;

@@ -47,10 +47,10 @@ fn disjuncts(clauses: &[Clause]) -> Vec<Filter> {
         Filter::Or(inner) => inner,
         other => vec![other],
     });
-    let mut merged: Vec<Filter> = Vec::new();
+    let mut merged_filters: Vec<Filter> = Vec::new();
     for mut next in flat {
         let appended = plain_terms(&mut next).and_then(|(name, next_terms)| {
-            let (_, terms) = merged
+            let (_, terms) = merged_filters
                 .iter_mut()
                 .filter_map(plain_terms)
                 .find(|(other, _)| *other == name)?;
@@ -58,10 +58,10 @@ fn disjuncts(clauses: &[Clause]) -> Vec<Filter> {
             Some(())
         });
         if appended.is_none() {
-            merged.push(next);
+            merged_filters.push(next);
         }
     }
-    merged
+    merged_filters
 }
 
 fn plain_terms(filter: &mut Filter) -> Option<(&str, &mut QueryTokens)> {

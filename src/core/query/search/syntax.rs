@@ -111,8 +111,8 @@ fn limit_nesting(text: &str, warnings: &mut Vec<String>) -> String {
 
 /// Whether the text ends inside a word, rather than after it or in a number that modifies it.
 fn is_unfinished(text: &str) -> bool {
-    let last = text.rsplit(' ').next().unwrap_or_default();
-    let is_syntax = last.contains(['^', '~', '<', '>', '[', '{'])
-        || matches!(last, "AND" | "OR" | "NOT" | "TO" | "IN");
-    last.ends_with(char::is_alphabetic) && !is_syntax
+    let last_word = text.rsplit(' ').next().unwrap_or_default();
+    let is_syntax = last_word.contains(['^', '~', '<', '>', '[', '{'])
+        || matches!(last_word, "AND" | "OR" | "NOT" | "TO" | "IN");
+    last_word.ends_with(char::is_alphabetic) && !is_syntax
 }

@@ -87,14 +87,14 @@ impl Work for IndexedTotals {
     fn resume(&mut self, pages: &mut Pages) -> Result<Option<Option<Totals>>> {
         if let Stage::Rows = self.stage {
             let groups = &mut self.groups;
-            let is_done = self.scan.resume(pages, |rows| {
+            let is_scan_done = self.scan.resume(pages, |rows| {
                 groups.offer(rows);
                 Ok(())
             })?;
             if groups.len().saturating_mul(self.plan.folds.len()) > ACCUMULATORS_MAX {
                 return Ok(Some(None));
             }
-            if !is_done {
+            if !is_scan_done {
                 return Ok(None);
             }
             self.stage = Stage::Resolving {

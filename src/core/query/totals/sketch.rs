@@ -38,13 +38,13 @@ impl Sketch {
     }
 
     fn add_bucket(&mut self, bucket_key: u32, partial: Bucket) {
-        let merged = self.buckets.entry(bucket_key).or_insert(Bucket {
+        let merged_bucket = self.buckets.entry(bucket_key).or_insert(Bucket {
             n_values: 0,
             ..partial
         });
-        merged.n_values += partial.n_values;
-        merged.min = merged.min.min(partial.min);
-        merged.max = merged.max.max(partial.max);
+        merged_bucket.n_values += partial.n_values;
+        merged_bucket.min = merged_bucket.min.min(partial.min);
+        merged_bucket.max = merged_bucket.max.max(partial.max);
     }
 
     pub(super) fn merge(&mut self, other: &Self) {

@@ -124,12 +124,12 @@ impl ValueCache {
             if priority == Priority::Low {
                 return;
             }
-            let Some((_, queued_at, oldest)) = table.eviction_order.first().cloned() else {
+            let Some((_, queued_at, oldest_key)) = table.eviction_order.first().cloned() else {
                 break;
             };
             let is_used = |entry: &Arc<Entry>| entry.used_at.load(Ordering::Relaxed) > queued_at;
-            if let Some(entry) = table.remove(&oldest).filter(is_used) {
-                table.add(oldest, entry);
+            if let Some(entry) = table.remove(&oldest_key).filter(is_used) {
+                table.add(oldest_key, entry);
             }
         }
         let used_at = AtomicU64::new(self.tick());

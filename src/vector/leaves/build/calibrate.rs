@@ -35,11 +35,11 @@ impl Replays {
                 (*n_probed < n_leaves).then(|| stop::next_round_end(*n_probed))
             });
             let round = |n_probed: usize| {
-                let is_found = |rank: &u32| (*rank as usize) < n_probed;
+                let is_probed_rank = |rank: &u32| (*rank as usize) < n_probed;
                 let witnesses = ranks
                     .iter()
                     .copied()
-                    .filter(is_found)
+                    .filter(is_probed_rank)
                     .take(stop::witnesses(CALIBRATED_K));
                 Round {
                     n_probed,
@@ -50,7 +50,7 @@ impl Replays {
                     n_missed: ranks
                         .iter()
                         .take(CALIBRATED_K)
-                        .filter(|rank| !is_found(rank))
+                        .filter(|rank| !is_probed_rank(rank))
                         .count(),
                 }
             };
