@@ -79,7 +79,10 @@ impl Parser<'_> {
                 ',' if !self.open_groups.is_empty() => self.end_alternative(),
                 '}' => self.close_group()?,
                 '\\' => {
-                    last_char = self.remaining_chars.next().ok_or("a `\\` with nothing after it")?;
+                    last_char = self
+                        .remaining_chars
+                        .next()
+                        .ok_or("a `\\` with nothing after it")?;
                     self.tokens.push(Token::Literal(last_char));
                 }
                 other => self.tokens.push(Token::Literal(other)),
@@ -96,8 +99,8 @@ impl Parser<'_> {
             return '*';
         }
         let next_char = self.remaining_chars.peek().copied();
-        let is_at_end =
-            next_char.is_none() || (!self.open_groups.is_empty() && matches!(next_char, Some(',' | '}')));
+        let is_at_end = next_char.is_none()
+            || (!self.open_groups.is_empty() && matches!(next_char, Some(',' | '}')));
         let token = match (self.tokens.is_empty(), self.previous_char, next_char) {
             (true, _, None | Some('/')) => Token::AnyFolders,
             (false, Some('/'), Some('/')) => Token::FoldersBetween,
@@ -114,7 +117,9 @@ impl Parser<'_> {
             }
         }
         let is_text = self.tokens.last() == Some(&Token::AnyText);
-        let slash = self.remaining_chars.next_if(|next_char| *next_char == '/' && !is_text);
+        let slash = self
+            .remaining_chars
+            .next_if(|next_char| *next_char == '/' && !is_text);
         slash.unwrap_or('*')
     }
 
@@ -126,7 +131,10 @@ impl Parser<'_> {
         let mut ranges: Vec<(char, char)> = Vec::new();
         let mut in_range = false;
         loop {
-            let character = self.remaining_chars.next().ok_or("an opening `[` without its `]`")?;
+            let character = self
+                .remaining_chars
+                .next()
+                .ok_or("an opening `[` without its `]`")?;
             match (character, ranges.last_mut()) {
                 (']', Some(_)) => break,
                 (end, Some(range)) if in_range => {

@@ -88,7 +88,11 @@ impl RowMask {
         let bit = 1 << (row % 64);
         let word = &mut self.bits[row / 64];
         let was_set = *word & bit != 0;
-        *word = if is_selected { *word | bit } else { *word & !bit };
+        *word = if is_selected {
+            *word | bit
+        } else {
+            *word & !bit
+        };
         self.count = self.count + usize::from(is_selected) - usize::from(was_set);
     }
 

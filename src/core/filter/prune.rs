@@ -145,7 +145,9 @@ impl<'a> Range<'a> {
             .iter()
             .map(|value| test(value).map(Verdict::from_bool));
         let first_verdict = verdicts.next()??;
-        verdicts.try_fold(first_verdict, |combined, verdict| Some(combined.combine(verdict?)))
+        verdicts.try_fold(first_verdict, |combined, verdict| {
+            Some(combined.combine(verdict?))
+        })
     }
 
     /// The verdict for non-null rows.

@@ -268,7 +268,11 @@ mod tests {
                 path::segment_index(id(), claim, 1),
                 path::deletions(id(), claim, 1),
             ] {
-                assert_eq!(references.reachability(id(), &newest_state, &key), want, "{key}");
+                assert_eq!(
+                    references.reachability(id(), &newest_state, &key),
+                    want,
+                    "{key}"
+                );
             }
         };
         of(15, Reachability::Pending(WalSeq(15)));
@@ -301,7 +305,11 @@ mod tests {
             (5, 0, Reachability::Newer),
         ] {
             let key = path::slot(id(), SlotName { block, idx });
-            assert_eq!(references.reachability(id(), &newest_state, &key), want, "{key}");
+            assert_eq!(
+                references.reachability(id(), &newest_state, &key),
+                want,
+                "{key}"
+            );
         }
     }
 

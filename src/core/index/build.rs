@@ -34,7 +34,10 @@ pub fn build(
 ) -> Result<Option<AttributeDraft>> {
     let columns = Chunks::new(chunks, attr);
     let missing_rows = columns.missing();
-    let (n_rows, n_missing) = (count_to_u32(columns.n_rows)?, count_to_u32(missing_rows.len())?);
+    let (n_rows, n_missing) = (
+        count_to_u32(columns.n_rows)?,
+        count_to_u32(missing_rows.len())?,
+    );
     let Some(mut index) = AttributeIndex::empty(kind, n_rows, n_missing) else {
         return Ok(None);
     };

@@ -29,7 +29,10 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(what: &'static str, bytes: &'a [u8]) -> Self {
-        Self { what, unread_bytes: bytes }
+        Self {
+            what,
+            unread_bytes: bytes,
+        }
     }
 
     /// Bytes not read yet.
@@ -38,19 +41,26 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn bytes(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (front, unread_bytes) = self
-            .unread_bytes
-            .split_at_checked(count)
-            .ok_or_else(|| corrupt(self.what, format_args!("{count} bytes"), self.unread_bytes.len()))?;
+        let (front, unread_bytes) = self.unread_bytes.split_at_checked(count).ok_or_else(|| {
+            corrupt(
+                self.what,
+                format_args!("{count} bytes"),
+                self.unread_bytes.len(),
+            )
+        })?;
         self.unread_bytes = unread_bytes;
         Ok(front)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (front, unread_bytes) = self
-            .unread_bytes
-            .split_first_chunk::<N>()
-            .ok_or_else(|| corrupt(self.what, format_args!("{N} bytes"), self.unread_bytes.len()))?;
+        let (front, unread_bytes) =
+            self.unread_bytes.split_first_chunk::<N>().ok_or_else(|| {
+                corrupt(
+                    self.what,
+                    format_args!("{N} bytes"),
+                    self.unread_bytes.len(),
+                )
+            })?;
         self.unread_bytes = unread_bytes;
         Ok(*front)
     }

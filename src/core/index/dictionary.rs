@@ -257,7 +257,8 @@ impl Dictionary {
         let meta = self.block_metas.get(block);
         let meta = meta.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", block))?;
         let next_meta = self.block_metas.get(block + 1);
-        let expected = next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal) - meta.ordinal;
+        let expected =
+            next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal) - meta.ordinal;
         let (rest, count) = bytes
             .split_last_chunk::<4>()
             .ok_or_else(|| corrupt(ERROR_SUBJECT, "4 bytes", bytes.len()))?;
@@ -271,7 +272,9 @@ impl Dictionary {
             .checked_sub(restarts)
             .and_then(|offset| rest.split_at_checked(offset))
             .ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{restarts} bytes"), rest.len()))?;
-        let lists_end = next_meta.map_or(self.lists.end, |next_meta| self.lists.start + next_meta.lists);
+        let lists_end = next_meta.map_or(self.lists.end, |next_meta| {
+            self.lists.start + next_meta.lists
+        });
         Ok(ParsedBlock {
             meta,
             count: count as usize,

@@ -43,7 +43,9 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
     let mut previous_key: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
-            let ascends = previous_key.as_deref().is_none_or(|previous_key| previous_key < key);
+            let ascends = previous_key
+                .as_deref()
+                .is_none_or(|previous_key| previous_key < key);
             if !ascends || entry.ordinal as usize != hashes.len() {
                 return Err(mismatch("order of values"));
             }

@@ -125,7 +125,9 @@ const STEP_RULES: &[StepRule] = &[
         holds: |before, after| {
             let newest_retained_seq = before.retained.last();
             let mut added = after.retained.difference(&before.retained);
-            added.all(|seq| newest_retained_seq.is_none_or(|newest_retained_seq| seq > newest_retained_seq))
+            added.all(|seq| {
+                newest_retained_seq.is_none_or(|newest_retained_seq| seq > newest_retained_seq)
+            })
         },
     },
     StepRule {

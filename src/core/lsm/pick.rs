@@ -370,9 +370,11 @@ fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usi
             let bytes = u128::from(bytes.clamp(1, COST_MAX));
             // bytes / (k - 1)^1.5, squared, as a fraction.
             let cost = (bytes * bytes, (k as u128 - 1).pow(3));
-            let is_better = best_window.as_ref().is_none_or(|((numerator, denominator), _)| {
-                cost.0 * denominator < numerator * cost.1
-            });
+            let is_better = best_window
+                .as_ref()
+                .is_none_or(|((numerator, denominator), _)| {
+                    cost.0 * denominator < numerator * cost.1
+                });
             if is_better {
                 best_window = Some((cost, window_start..window_start + k));
             }

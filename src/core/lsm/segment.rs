@@ -73,7 +73,7 @@ pub struct VectorIndex {
     pub attribute: AttrId,
     /// The index numbers its rows from 0 to below this.
     pub numbers: u32,
-    /// Rows that were live when it was built.
+    /// Rows that were live when it was built, or the policy's estimate of them if that was lower.
     pub live_rows: u64,
     /// The directory file.
     pub directory: ObjectRef,

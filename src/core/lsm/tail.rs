@@ -455,7 +455,8 @@ impl Tail {
             }
             let merged_chunk = Chunk::merge(left, right, schema)?;
             let old_bytes = left.memory_bytes() + right.memory_bytes();
-            self.chunk_bytes = (self.chunk_bytes + merged_chunk.memory_bytes()).saturating_sub(old_bytes);
+            self.chunk_bytes =
+                (self.chunk_bytes + merged_chunk.memory_bytes()).saturating_sub(old_bytes);
             self.chunks.truncate(self.chunks.len() - 2);
             self.chunks.push(Arc::new(merged_chunk));
         }

@@ -66,7 +66,7 @@ impl<'a> Tier<'a> {
 }
 
 /// The expected number of live rows among `rows` of a segment.
-fn live_share(segment: &Segment, rows: u64) -> u64 {
+pub fn live_share(segment: &Segment, rows: u64) -> u64 {
     rows.saturating_mul(segment.live_rows()) / segment.rows.max(1)
 }
 

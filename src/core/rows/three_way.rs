@@ -42,9 +42,10 @@ pub fn merge_schemas(
     theirs: &NamespaceSchema,
 ) -> Result<NamespaceSchema> {
     let mut merged_schema = ours.clone();
-    merged_schema.id_kind = merge_setting("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
-        kind.name()
-    })?;
+    merged_schema.id_kind =
+        merge_setting("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
+            kind.name()
+        })?;
     merged_schema.metric = merge_setting(
         "the distance metric",
         ours.metric,
@@ -54,7 +55,9 @@ pub fn merge_schemas(
     for (name, attribute) in &theirs.attributes {
         match (base.get(name), ours.get(name)) {
             (Some(_), None) => {}
-            (None, None) => add_attribute(&mut merged_schema, name, attribute, ours.id_kind.is_some())?,
+            (None, None) => {
+                add_attribute(&mut merged_schema, name, attribute, ours.id_kind.is_some())?
+            }
             (shared, Some(our_attribute)) => {
                 let kind = common_type(our_attribute.kind, attribute.kind).ok_or_else(|| {
                     mismatch(
@@ -89,7 +92,9 @@ pub fn merge_schemas(
             }
         }
     }
-    merged_schema.metric = merged_schema.metric.filter(|_| !merged_schema.vectors().is_empty());
+    merged_schema.metric = merged_schema
+        .metric
+        .filter(|_| !merged_schema.vectors().is_empty());
     merge_containers(&mut merged_schema, base, ours, theirs)?;
     check_lists(&merged_schema, ours, theirs)?;
     Ok(merged_schema)
@@ -165,10 +170,18 @@ fn check_lists(
         let is_moved = merged_schema.nesting.source_list(name) != ours.nesting.source_list(name);
         let subject = || format!("attribute `{name}`");
         if has_values(ours) && is_moved {
-            return Err(mismatch(&subject(), role(ours, name), role(merged_schema, name)));
+            return Err(mismatch(
+                &subject(),
+                role(ours, name),
+                role(merged_schema, name),
+            ));
         }
         if has_values(theirs) && role(merged_schema, name) != role(theirs, name) {
-            return Err(mismatch(&subject(), role(merged_schema, name), role(theirs, name)));
+            return Err(mismatch(
+                &subject(),
+                role(merged_schema, name),
+                role(theirs, name),
+            ));
         }
     }
     Ok(())

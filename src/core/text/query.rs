@@ -66,7 +66,8 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
                 true
             });
             // An element of a pre-tokenized list takes a position even if it yields no token.
-            base = next_position.max(base + usize::from(analysis.tokenizer == Tokenizer::PreTokenizedArray));
+            base = next_position
+                .max(base + usize::from(analysis.tokenizer == Tokenizer::PreTokenizedArray));
         }
         tokens
     };

@@ -88,7 +88,9 @@ impl OwnHints {
         }
         let max_namespaces = limits::DIRTY_NAMESPACES_MAX;
         let pending_notes = self.pending_notes.iter().take(max_namespaces);
-        let mut notes: Notes = pending_notes.map(|(id, note)| (*id, note.clone())).collect();
+        let mut notes: Notes = pending_notes
+            .map(|(id, note)| (*id, note.clone()))
+            .collect();
         if let Some((_, (_, newest))) = self.published.last_key_value()
             && newest.len() + notes.len() <= max_namespaces
         {

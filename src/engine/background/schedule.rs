@@ -83,8 +83,9 @@ impl Schedule {
         end: Option<&str>,
         listed_keys: &BTreeSet<&str>,
     ) {
-        self.hints
-            .retain(|key, _| !is_within(key, start_after, end) || listed_keys.contains(key.as_str()));
+        self.hints.retain(|key, _| {
+            !is_within(key, start_after, end) || listed_keys.contains(key.as_str())
+        });
         self.recount();
     }
 
@@ -275,7 +276,9 @@ impl Schedule {
     /// Returns a bounded number of hints that can be deleted.
     pub(super) fn deletable_hints(&self) -> Vec<String> {
         let is_finished = |state: &HintState| match state {
-            HintState::Read { namespaces, .. } => namespaces.iter().all(|hinted| hinted.needs_no_flush),
+            HintState::Read { namespaces, .. } => {
+                namespaces.iter().all(|hinted| hinted.needs_no_flush)
+            }
             HintState::Damaged { reads } => *reads >= FAILED_DECODES_MAX,
             HintState::Unknown => false,
         };

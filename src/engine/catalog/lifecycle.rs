@@ -44,7 +44,9 @@ impl Catalog {
             .for_name(name)
             .max_storage_bytes
             .is_some();
-        if has_storage_quota && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await {
+        if has_storage_quota
+            && let Err(error) = self.purge_predecessor(namespace, next_record - 1).await
+        {
             let error = error.chain();
             tracing::warn!(namespace = %name, error, "earlier dropped namespace is left to its grace period");
         }

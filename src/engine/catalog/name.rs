@@ -95,7 +95,9 @@ pub(crate) async fn read_binding(
     hinted_id: Option<NamespaceId>,
 ) -> Result<NameBinding> {
     if newest_record.is_multiple_of(2) {
-        return Ok(NameBinding::Nothing { next: newest_record + 1 });
+        return Ok(NameBinding::Nothing {
+            next: newest_record + 1,
+        });
     }
     let key = path::name_record(name, newest_record);
     let read_result = read_verified(

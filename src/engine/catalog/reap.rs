@@ -165,7 +165,9 @@ impl Catalog {
                 return Ok(outcome);
             }
             // Any commit since the name was resolved, especially an undelete, defers the reap.
-            let reap = |newest_state: &State, _| Ok((newest_state.seq == state.seq).then_some(Entry::Reap));
+            let reap = |newest_state: &State, _| {
+                Ok((newest_state.seq == state.seq).then_some(Entry::Reap))
+            };
             if maintain::commit_with(&namespace, reap).await?.is_none() {
                 return Ok(ReapOutcome::Held);
             }
@@ -264,7 +266,8 @@ impl Catalog {
             return Ok(Some(ReapOutcome::Held));
         }
         let binding = name::resolve(&*self.shared.bucket, name).await?;
-        let is_bound_to_name = matches!(binding, NameBinding::Live { id, .. } if id == namespace.id());
+        let is_bound_to_name =
+            matches!(binding, NameBinding::Live { id, .. } if id == namespace.id());
         Ok(match (state.life, is_bound_to_name) {
             (Lifecycle::Live, true) => Some(ReapOutcome::Alive(Arc::clone(namespace))),
             // No name will ever resolve to it, so drop it.

@@ -98,7 +98,9 @@ impl Operations {
         let mut operations = self.0.lock();
         if operations.len() >= TRACKED_OPERATIONS_MAX {
             let mut ended = operations.iter();
-            let Some(oldest_ended_index) = ended.position(|operation| operation.has_ended().is_some()) else {
+            let Some(oldest_ended_index) =
+                ended.position(|operation| operation.has_ended().is_some())
+            else {
                 return Err(Error::unavailable(format!(
                     "{TRACKED_OPERATIONS_MAX} operations are already running on this node"
                 ))

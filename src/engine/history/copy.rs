@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::source::{Capture, Restarts, Source, Transfer};
 use crate::catalog::Catalog;
 use crate::error::Result;
-use crate::format::path;
+use crate::format::{frame, path};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{Checkpoint, Entry, RestoreSource, State};
 use crate::maintain;
@@ -151,7 +151,9 @@ async fn copy_files(
 ) -> Result<(Checkpoint, u64)> {
     let (mut transfer, mut restarts, mut numbers) = (Transfer::default(), Restarts::default(), 0..);
     loop {
-        shared.options.check_copy(&capture.checkpoint)?;
+        if shared.options.format_level < frame::NEWEST_LEVEL {
+            shared.options.check_copy(capture.format_level().await?)?;
+        }
         let (id, claim) = match destination {
             Destination::New(name, id) => {
                 shared.quotas.check(name, &capture.checkpoint)?;

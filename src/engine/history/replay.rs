@@ -251,7 +251,8 @@ impl Step {
 
     /// Whether one of its versions only stores `old_fields` under a new type.
     pub(super) fn only_converts(&self, edit: &Edit, old_fields: Option<&Fields>) -> bool {
-        matches!(self, Self::Write(write) if write.converts_types) && edit.fields.as_ref() == old_fields
+        matches!(self, Self::Write(write) if write.converts_types)
+            && edit.fields.as_ref() == old_fields
     }
 }
 

@@ -116,6 +116,9 @@ pub(super) fn expired_compaction_claims(namespace: &Namespace, state: &State) ->
         .retain(|claim, _| state.merging.contains_key(claim));
     let mut expired_seqs = Vec::new();
     for (claim, inputs) in &state.merging {
+        if claims.running_claims.contains(claim) {
+            continue;
+        }
         let first_seen_ms = *claims
             .first_seen_by_claim
             .entry(*claim)

@@ -285,7 +285,10 @@ async fn flush_claimed(
         let newest_view = namespace.view();
         let is_claim_active = newest_view.state.claims.contains_key(&claim);
         let is_first_to_flush = newest_view.state.flushed_seq == view.state.flushed_seq;
-        if !is_claim_active || !is_first_to_flush || newest_view.state.segments == base_view.state.segments {
+        if !is_claim_active
+            || !is_first_to_flush
+            || newest_view.state.segments == base_view.state.segments
+        {
             break;
         }
         changed_segments = namespace.changed_segments(&newest_view, view.seq).await?;

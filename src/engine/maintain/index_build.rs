@@ -50,7 +50,8 @@ impl BuildTarget {
             return false;
         };
         let is_same_index_file = current_segment.index.path == self.segment.index.path;
-        (self.is_suspect && is_same_index_file) || indexing::lacking(state).any(|segment| segment.id == id)
+        (self.is_suspect && is_same_index_file)
+            || indexing::lacking(state).any(|segment| segment.id == id)
     }
 }
 
@@ -93,7 +94,8 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
         },
         () = shutdown.triggered() => return false,
     };
-    let is_namespace_dropped = matches!(&build_result, Err(error) if error.code() == Code::NamespaceNotFound);
+    let is_namespace_dropped =
+        matches!(&build_result, Err(error) if error.code() == Code::NamespaceNotFound);
     if let Err(error) = &build_result
         && !is_namespace_dropped
     {
@@ -104,8 +106,9 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "index build failed");
     }
     // The same task handles retries and newly needed indexes.
-    let is_job_finished =
-        is_namespace_dropped || shutdown.is_triggered() || !needs_index(namespace, &namespace.view());
+    let is_job_finished = is_namespace_dropped
+        || shutdown.is_triggered()
+        || !needs_index(namespace, &namespace.view());
     namespace.builder.job.end_step(!is_job_finished)
 }
 

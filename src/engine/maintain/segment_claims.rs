@@ -14,10 +14,23 @@ use crate::types::{WalSeq, limits};
 /// Time for which an unreadable segment is not claimed, in milliseconds.
 const UNREADABLE_EXCLUSION_MS: u64 = 10 * 60 * 1_000;
 
+/// A claim that this node works under, and that its other jobs therefore never revoke.
+pub(super) struct RunningClaim {
+    namespace: Arc<Namespace>,
+    pub(super) seq: WalSeq,
+}
+
+impl Drop for RunningClaim {
+    fn drop(&mut self) {
+        let mut claims = self.namespace.compactor.claims.lock();
+        claims.running_claims.remove(&self.seq);
+    }
+}
+
 /// The outcome of trying to claim the segments of a job `J`.
 pub(super) enum SegmentClaim<J> {
-    /// The claim was acquired: its seq, the resulting view, and the job.
-    Ours(WalSeq, Arc<View>, J),
+    /// The claim was acquired, with the resulting view and the job.
+    Ours(RunningClaim, Arc<View>, J),
     /// There is nothing to do, or nothing that can be read.
     Nothing,
     /// Other workers hold unexpired claims on all candidates.
@@ -61,7 +74,12 @@ pub(super) async fn claim_segments<J: Send>(
         };
         match append_plain(namespace, &mut guard, entry).await? {
             AppendAttempt::Committed(seq, ApplyOutcome::Effective) => {
-                return Ok(SegmentClaim::Ours(seq, namespace.view(), job));
+                namespace.compactor.claims.lock().running_claims.insert(seq);
+                let claim = RunningClaim {
+                    namespace: Arc::clone(namespace),
+                    seq,
+                };
+                return Ok(SegmentClaim::Ours(claim, namespace.view(), job));
             }
             AppendAttempt::Committed(..) | AppendAttempt::Again => {}
         }

@@ -38,7 +38,10 @@ pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint
         // Writes during the flush are left out, so the schema must not be one of theirs.
         let seq = match view.first_unflushed() {
             None => view.seq,
-            Some(first_unflushed_seq) if first_unflushed_seq > unflushed_view.seq && view.schema == unflushed_view.schema => {
+            Some(first_unflushed_seq)
+                if first_unflushed_seq > unflushed_view.seq
+                    && view.schema == unflushed_view.schema =>
+            {
                 WalSeq(first_unflushed_seq.0 - 1)
             }
             Some(_) => continue,

@@ -11,13 +11,14 @@ use super::index_build::{
     BuildOutcome, BuildTarget, build_index, busy_retry_ms, consider_index_build,
 };
 use super::manifests::put_manifest;
-use super::vector_index::{build_due_indexes, consider_vector_index, drop_damaged_index};
+use super::vector_index::{
+    BuildReason, build_due_indexes, consider_vector_index, drop_damaged_index,
+};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::segment::{self as codec, Footer};
 use crate::lsm::Segment;
 use crate::namespace::{MissingObject, Namespace, is_missing};
 use crate::runtime::clock::sleep_ms;
-use crate::runtime::shutdown::Shutdown;
 use crate::segment::missing;
 
 /// Time for which a verified index file is not suspected again, in milliseconds.
@@ -127,8 +128,7 @@ pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) 
     if state.vector_index_file(index).is_some() {
         let _running = namespace.vector_builder.run_lock.lock().await;
         let is_index_dropped = drop_damaged_index(namespace, index).await?;
-        // `fsck` repairs on a drained engine, so that no other work runs.
-        build_due_indexes(namespace, &Shutdown::new()).await?;
+        build_due_indexes(namespace, BuildReason::Repair).await?;
         return Ok(is_index_dropped);
     }
     let permit = namespace.shared.index_builds.acquire().await;

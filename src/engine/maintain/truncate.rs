@@ -83,7 +83,10 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
         return Ok(());
     }
     // The manifests in between need no more of the log than the oldest does.
-    while let Some(oldest_seq) = retained_seqs.last().filter(|oldest_seq| **oldest_seq < second) {
+    while let Some(oldest_seq) = retained_seqs
+        .last()
+        .filter(|oldest_seq| **oldest_seq < second)
+    {
         if let Some(oldest_state) = load_manifest(namespace, *oldest_seq).await? {
             protected_states.push(oldest_state);
             break;

@@ -269,7 +269,10 @@ impl DeleteCache {
                 .zip(&seqs)
                 .filter_map(|(row, seq)| Some((row?, *seq)));
             // Duplicates are harmless: in `deleted_rows` the earlier seq wins.
-            self.pending_deletes.entry(segment.id).or_default().extend(deletes);
+            self.pending_deletes
+                .entry(segment.id)
+                .or_default()
+                .extend(deletes);
         }
         Ok(())
     }

@@ -112,8 +112,11 @@ impl Namespace {
             .filter(|row| !deleted_rows.contains(*row))
             .collect();
         due_rows.sort_unstable();
-        let ids =
-            |segment_batch: SegmentBatch| Ok(Vec::from_iter(rows::ids_of(rows::id_column(&segment_batch.batch))));
+        let ids = |segment_batch: SegmentBatch| {
+            Ok(Vec::from_iter(rows::ids_of(rows::id_column(
+                &segment_batch.batch,
+            ))))
+        };
         let uncached_scan = Purpose::Scan(ScanShare::new(0));
         reader
             .columns(&[], true, Some(due_rows.into()), &uncached_scan, ids)

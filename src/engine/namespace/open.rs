@@ -216,7 +216,10 @@ pub(crate) async fn load_tail(wal: &Wal, base: State) -> Result<TailLoad> {
     let has_slots = !slots.is_empty();
     Ok(TailLoad::Loaded(
         Box::new(log),
-        TailAnchor { oldest_anchor, has_slots },
+        TailAnchor {
+            oldest_anchor,
+            has_slots,
+        },
     ))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::lsm::vector_policy::IndexSizes;
-use crate::lsm::{Checkpoint, Link, Policy, Rotation, checkpoint, vector_index};
+use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
 use crate::store::StoreOptions;
 use crate::types::settings::MergeSettings;
 use crate::types::{NamespaceSchema, limits};
@@ -110,9 +110,9 @@ impl EngineOptions {
         }
     }
 
-    /// Checks that this node may bring a checkpoint from elsewhere into its store.
-    pub(crate) fn check_copy(&self, checkpoint: &Checkpoint) -> Result<()> {
-        let (needed, level) = (checkpoint.level(), self.format_level);
+    /// Checks that this node may bring data of the `needed` format level into its store.
+    pub(crate) fn check_copy(&self, needed: u16) -> Result<()> {
+        let level = self.format_level;
         if needed <= level {
             return Ok(());
         }

@@ -321,7 +321,11 @@ pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest_seq: WalSeq
     not_retained_at(name, seq, newest_seq).with_fact(Fact::Seq(seq))
 }
 
-fn not_retained_at(name: &NamespaceName, point: impl std::fmt::Display, newest_seq: WalSeq) -> Error {
+fn not_retained_at(
+    name: &NamespaceName,
+    point: impl std::fmt::Display,
+    newest_seq: WalSeq,
+) -> Error {
     Error::new(
         ErrorKind::Gone,
         Code::StateNotRetained,

@@ -61,7 +61,8 @@ impl View {
             }
             _ => shared.reader(segment),
         };
-        let old_indexes: &[VectorIndexReader] = previous_view.map_or(&[], |view| &view.vector_indexes);
+        let old_indexes: &[VectorIndexReader] =
+            previous_view.map_or(&[], |view| &view.vector_indexes);
         Self {
             segments: state.segments.iter().map(reader).collect(),
             vector_indexes: shared.index_storage().readers(state, old_indexes).into(),

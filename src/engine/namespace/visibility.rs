@@ -65,7 +65,12 @@ impl Visibility {
     }
 
     /// Hides the due rows of a segment. A mask that loses no row keeps its identity, which other caches are keyed by.
-    pub(super) fn hide_in_segment(&mut self, segment_number: usize, cutoff: Cutoff, schedule: &Schedule) {
+    pub(super) fn hide_in_segment(
+        &mut self,
+        segment_number: usize,
+        cutoff: Cutoff,
+        schedule: &Schedule,
+    ) {
         let mask = &mut Arc::make_mut(&mut self.segments)[segment_number];
         let n_before = mask.count();
         if schedule

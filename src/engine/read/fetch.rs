@@ -72,7 +72,10 @@ impl FetchedRows {
             return Ok(id.clone());
         }
         let (batch, batch_row) = self.batch_position(segment, row)?;
-        Ok(rows::id_at(rows::id_column(&self.batches[batch]), batch_row))
+        Ok(rows::id_at(
+            rows::id_column(&self.batches[batch]),
+            batch_row,
+        ))
     }
 }
 
@@ -292,7 +295,11 @@ fn build_rows(
             attributes,
             computed: Vec::new(),
             explained: if source.work.is_some() {
-                vec![explanation(source, query.offset + winner_index + 1, winner)?]
+                vec![explanation(
+                    source,
+                    query.offset + winner_index + 1,
+                    winner,
+                )?]
             } else {
                 Vec::new()
             },
@@ -310,7 +317,9 @@ fn build_rows(
         };
         let mut batch = rows::take_rows(&batch, &chosen_rows)?;
         if let Some(texts) = &source.texts {
-            let addresses = positions.iter().map(|(winner_index, _)| winners[*winner_index].address);
+            let addresses = positions
+                .iter()
+                .map(|(winner_index, _)| winners[*winner_index].address);
             batch = texts.with_scores(&addresses.collect::<Vec<_>>(), &batch)?;
         }
         for (name, compute) in &query.compute {

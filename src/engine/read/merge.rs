@@ -56,10 +56,16 @@ pub(super) async fn merge_nearest_with_ids(
     let tail = tail.into_sorted();
     let mut candidates: Vec<(f64, usize, u32)> = Vec::new();
     for segment in segments {
-        if let SegmentTop::Nearest { segment_number, top_rows, .. } = segment {
+        if let SegmentTop::Nearest {
+            segment_number,
+            top_rows,
+            ..
+        } = segment
+        {
             // Adding zero turns -0.0 into 0.0.
             candidates.extend(
-                top_rows.into_iter()
+                top_rows
+                    .into_iter()
                     .map(|(dist, row)| (dist + 0.0, segment_number, row)),
             );
         }

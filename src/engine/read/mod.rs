@@ -162,7 +162,9 @@ impl QueryRunner<'_> {
         let (Some(since), Lifecycle::Live) = (&self.request.since, newest_view.state.life) else {
             return Err(not_found(&namespace.name));
         };
-        let old = namespace.view_since(since, Arc::clone(&newest_view)).await?;
+        let old = namespace
+            .view_since(since, Arc::clone(&newest_view))
+            .await?;
         let new = match &self.request.as_of {
             Some(as_of) => namespace.view_of(as_of, newest_view).await?,
             // Finding `old` may have refreshed the view.

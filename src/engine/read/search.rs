@@ -40,7 +40,12 @@ pub(super) async fn run(
             let ranked_rows = merge_nearest_with_ids(source, query, tail, segments).await?;
             (ranked_rows, None)
         }
-        (tail::TailTop::Ordered { top_rows, order, .. }, segments) => {
+        (
+            tail::TailTop::Ordered {
+                top_rows, order, ..
+            },
+            segments,
+        ) => {
             let (winners, next) = merge_ordered(query, &order, top_rows, segments);
             (Winners::Ranked(winners), next)
         }

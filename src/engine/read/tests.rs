@@ -541,7 +541,11 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
     let attrs: Vec<AttrId> = world.schema.attributes.values().map(|one| one.id).collect();
     let found = fetch::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
     let found = found.expect("documents");
-    let alive: usize = spread.live_masks.iter().map(|live_mask| live_mask.count()).sum();
+    let alive: usize = spread
+        .live_masks
+        .iter()
+        .map(|live_mask| live_mask.count())
+        .sum();
     assert!(alive > 1_000);
     assert_eq!(found.len(), alive);
     for number in 0..N_IDS {

@@ -103,7 +103,7 @@ pub(super) async fn run_view(
     if source.unreadable.report_for_repair(namespace, report) {
         shared.metrics.damage.unindexed_queries_total.inc();
     }
-    spawn_warmup(namespace, &source.warmup);
+    spawn_warmup(namespace, &source.warmup, report);
     if degraded.is_some() {
         shared.metrics.damage.degraded_queries_total.inc();
     }

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::format::path;
 use crate::format::segment::VectorClusters;
 use crate::index::NumberRange;
-use crate::namespace::Namespace;
+use crate::namespace::{DueOnRead, Namespace, ReportDue};
 use crate::segment::{DueLoad, SegmentReader, VectorIndexReader};
 use crate::types::AttrId;
 
@@ -35,8 +35,8 @@ impl WarmupQueue {
     }
 }
 
-/// Spawns the warm-up jobs that a read scheduled. Returns immediately.
-pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue) {
+/// Spawns the warm-up jobs that a read scheduled. Returns immediately. A damaged index that they meet is reported for repair.
+pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue, report: ReportDue) {
     for job in std::mem::take(&mut *queue.0.lock()) {
         let (tasks, namespace) = (&namespace.shared.tasks, Arc::clone(namespace));
         tasks.spawn(async move {
@@ -49,6 +49,8 @@ pub(super) fn spawn_warmup(namespace: &Arc<Namespace>, queue: &WarmupQueue) {
                 outcome = run_warmup(job) => outcome,
             };
             if let Err(error) = outcome {
+                shared.report_damage(&error);
+                report(&namespace, DueOnRead::Repair(&error));
                 let error = error.chain();
                 tracing::warn!(namespace = %namespace.name, error, "vector index warm-up failed");
             }

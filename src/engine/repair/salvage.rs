@@ -139,7 +139,9 @@ async fn replacement_header(
     let key = path::slot(id, slot);
     let header = damaged.and_then(|bytes| codec::decode_header(&key, bytes).ok());
     let header = header.filter(|header| header.slot == slot);
-    let mut blocks = newest_state.into_iter().flat_map(|newest_state| &newest_state.blocks);
+    let mut blocks = newest_state
+        .into_iter()
+        .flat_map(|newest_state| &newest_state.blocks);
     let block = blocks.find(|block| block.number == slot.block);
     let seq = match (&header, block) {
         (Some(header), _) => header.seq,
@@ -156,7 +158,8 @@ async fn replacement_header(
         (Some(header), _) => header.body_bytes,
         (None, Some(bytes)) => bytes.len().saturating_sub(codec::HEADER_BYTES) as u64,
         (None, None) => {
-            let rotation = newest_state.map_or_else(Rotation::default, |newest_state| newest_state.rotation);
+            let rotation =
+                newest_state.map_or_else(Rotation::default, |newest_state| newest_state.rotation);
             infer_body_bytes(catalog, id, slot, rotation).await?
         }
     };

@@ -14,35 +14,43 @@ pub(super) struct LoadTrigger {
     is_loading: AtomicBool,
 }
 
-/// The exclusive right to load. Dropping it starts the count again.
+/// The exclusive right to load. Dropping it starts the count again; a load that failed or did not fit is tried less often.
 #[derive(Debug)]
-pub struct DueLoad(Arc<LoadTrigger>);
+pub struct DueLoad {
+    trigger: Arc<LoadTrigger>,
+    is_resident: bool,
+}
 
 impl LoadTrigger {
     /// Adds `amount`, and returns the load if the total has reached `threshold` and none is running.
     pub(super) fn add(self: &Arc<Self>, amount: u64, threshold: u64) -> Option<DueLoad> {
         let total = self.amount.fetch_add(amount, Ordering::Relaxed) + amount;
         let is_due = total >> self.doublings.load(Ordering::Relaxed) >= threshold;
-        (is_due && !self.is_loading.swap(true, Ordering::AcqRel)).then(|| DueLoad(Arc::clone(self)))
+        (is_due && !self.is_loading.swap(true, Ordering::AcqRel)).then(|| DueLoad {
+            trigger: Arc::clone(self),
+            is_resident: false,
+        })
     }
 }
 
 impl DueLoad {
-    /// Ends the load. One that left nothing in memory is tried again less often.
-    pub(super) fn finish(self, is_resident: bool) {
-        let doublings = if is_resident {
-            0
-        } else {
-            DOUBLINGS_MAX.min(self.0.doublings.load(Ordering::Relaxed) + 1)
-        };
-        self.0.doublings.store(doublings, Ordering::Relaxed);
+    /// Ends the load.
+    pub(super) fn finish(mut self, is_resident: bool) {
+        self.is_resident = is_resident;
     }
 }
 
 impl Drop for DueLoad {
     fn drop(&mut self) {
-        self.0.amount.store(0, Ordering::Relaxed);
-        self.0.is_loading.store(false, Ordering::Release);
+        let trigger = &self.trigger;
+        let doublings = if self.is_resident {
+            0
+        } else {
+            DOUBLINGS_MAX.min(trigger.doublings.load(Ordering::Relaxed) + 1)
+        };
+        trigger.doublings.store(doublings, Ordering::Relaxed);
+        trigger.amount.store(0, Ordering::Relaxed);
+        trigger.is_loading.store(false, Ordering::Release);
     }
 }
 

@@ -54,7 +54,9 @@ impl CachedSegment<'_> {
     pub fn share_in_pieces(&self, region: Region) -> f64 {
         let (reader, footer) = (self.reader, self.footer());
         let sample = |n_items: u64| {
-            (0..SAMPLES_PER_REGION).map(move |sample_index| (2 * sample_index + 1) * n_items / (2 * SAMPLES_PER_REGION))
+            (0..SAMPLES_PER_REGION).map(move |sample_index| {
+                (2 * sample_index + 1) * n_items / (2 * SAMPLES_PER_REGION)
+            })
         };
         let rows = || {
             sample(footer.rows().into())

@@ -103,7 +103,10 @@ impl SegmentReader {
         // A few tokens are looked up inline, but a prefix may expand to thousands.
         let weight = |term_blocks: &[(Range<u64>, Bytes)]| match prefix {
             None => 0,
-            Some(_) => term_blocks.iter().map(|(_, bytes)| bytes.len() as u64).sum(),
+            Some(_) => term_blocks
+                .iter()
+                .map(|(_, bytes)| bytes.len() as u64)
+                .sum(),
         };
         let n_bytes = weight(&blocks);
         let find = {

@@ -105,8 +105,8 @@ impl SlotReader {
     async fn fetch(&mut self, first_slot: SlotName, until_seq: WalSeq) -> Result<()> {
         let n_fitting = (READ_AHEAD_BYTES / self.last.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
         let count = n_fitting.min(until_seq.0.saturating_sub(self.last.seq.0)) as u32;
-        let reads =
-            (first_slot.idx..first_slot.idx + count).map(|idx| self.wal.read_slot(SlotName { idx, ..first_slot }));
+        let reads = (first_slot.idx..first_slot.idx + count)
+            .map(|idx| self.wal.read_slot(SlotName { idx, ..first_slot }));
         for slot in future::try_join_all(reads).await? {
             match slot.filter(|slot| slot.header.seq == self.last.seq.next()) {
                 Some(slot) => {

@@ -98,7 +98,10 @@ pub(super) async fn gather(
         return Ok(inputs);
     }
     // Only the first request of a group has filters.
-    if let Some(first_request) = requests.first().filter(|first_request| first_request.batch.is_by_filter()) {
+    if let Some(first_request) = requests
+        .first()
+        .filter(|first_request| first_request.batch.is_by_filter())
+    {
         add_matched(namespace, &mut inputs, log, &view, &first_request.batch).await?;
     }
     let list_named_ids = || Ok(Vec::from_iter(ids_not_in_tail(log, requests, named_ids)?));

@@ -537,7 +537,9 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
             }
             Disposition::Unchanged(outcome) | Disposition::Repeats(outcome) => Some(Ok(outcome)),
             Disposition::Applies(_) => Some(applied_outcome(&applied_outcomes, position)),
-            Disposition::RepeatsInGroup(first_position) => Some(applied_outcome(&applied_outcomes, first_position)),
+            Disposition::RepeatsInGroup(first_position) => {
+                Some(applied_outcome(&applied_outcomes, first_position))
+            }
             Disposition::Deferred => None,
         })
         .collect()

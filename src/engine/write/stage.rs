@@ -162,7 +162,9 @@ impl<'a> Stage<'a> {
             let new_document = self.request.upserts.get(row as usize);
             let applies = match self.current_document(id)? {
                 None => true,
-                Some(current_document) => condition.holds(&current_document, new_document, &self.bound.schema)?,
+                Some(current_document) => {
+                    condition.holds(&current_document, new_document, &self.bound.schema)?
+                }
             };
             if applies {
                 applying_rows.push(row);

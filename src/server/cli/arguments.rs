@@ -21,10 +21,14 @@ pub(super) fn with_positional_namespace(root: &Command, mut words: Vec<OsString>
         return words;
     }
     let text = |word_index: usize| words.get(word_index).and_then(|word| word.to_str());
-    let mut options = (first_index..words.len()).take_while(|word_index| text(*word_index) != Some("--"));
+    let mut options =
+        (first_index..words.len()).take_while(|word_index| text(*word_index) != Some("--"));
     let namespace_option = options.find_map(|word_index| match text(word_index)? {
         "--namespace" | "-n" => Some((word_index..word_index + 2, text(word_index + 1)?)),
-        word => Some((word_index..word_index + 1, word.strip_prefix("--namespace=")?)),
+        word => Some((
+            word_index..word_index + 1,
+            word.strip_prefix("--namespace=")?,
+        )),
     });
     // A name that looks like a flag must not become one.
     if let Some((range, name)) = namespace_option.filter(|(_, name)| !name.starts_with('-')) {

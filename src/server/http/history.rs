@@ -96,7 +96,10 @@ pub(super) async fn restore_snapshot(
     refuse_parameters(&parameters)?;
     let (target, _reservation) = payload.parse(parse_snapshot_restore).await?;
     let report = tenant.restore_snapshot(&snapshot, target.as_ref()).await?;
-    Ok(Json(RestoreReply::new(&report, start_time.elapsed_ms(&state))))
+    Ok(Json(RestoreReply::new(
+        &report,
+        start_time.elapsed_ms(&state),
+    )))
 }
 
 /// `POST /v1/namespaces/{ns}/backups`.

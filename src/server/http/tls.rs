@@ -47,7 +47,8 @@ impl Tls {
     /// Applies changed files to new connections. Errors: as `load`; the earlier configuration then stays.
     pub async fn reload(&self) -> Result<()> {
         let files = Files::read(&self.settings).await?;
-        if let Some(files) = files.filter(|files| files.digest() != self.config_and_digest.lock().1) {
+        if let Some(files) = files.filter(|files| files.digest() != self.config_and_digest.lock().1)
+        {
             *self.config_and_digest.lock() = (files.config()?, files.digest());
             tracing::info!("reloaded the TLS certificates");
         }

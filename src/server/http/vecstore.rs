@@ -284,7 +284,10 @@ async fn respond(
 ) -> Reply {
     let caller = target.caller.clone();
     let response = run(target, payload, mode).await?;
-    let bytes = encode(&VecStoreResults::new(&response, start_time.elapsed_ms(&state)))?;
+    let bytes = encode(&VecStoreResults::new(
+        &response,
+        start_time.elapsed_ms(&state),
+    ))?;
     charged_json(&caller, bytes)
 }
 

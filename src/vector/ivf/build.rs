@@ -170,7 +170,10 @@ pub fn cluster_count(rows: usize) -> usize {
 /// Draws the training sample.
 fn sample(rows: usize, dims: usize, seed: u64) -> Vec<u32> {
     let max_rows = SAMPLE_BYTES_MAX / (4 * dims);
-    SplitMix64::new(seed).stratified_sample((cluster_count(rows) * SAMPLE_ROWS_PER_CLUSTER).min(max_rows), rows)
+    SplitMix64::new(seed).stratified_sample(
+        (cluster_count(rows) * SAMPLE_ROWS_PER_CLUSTER).min(max_rows),
+        rows,
+    )
 }
 
 /// Trains centroids on a sample, `[n, dims]`, excluding outliers.

@@ -84,30 +84,44 @@ impl Ranking {
         let code = |cluster: usize| &centroid_codes.codes[cluster * row_bytes..][..row_bytes];
         if self.block_distances.is_empty() {
             self.block_distances.resize(self.selected_bitmap.len(), 0.0);
-            kernel::active().l2_squared(query.placed(), &centroid_codes.means, &mut self.block_distances);
+            kernel::active().l2_squared(
+                query.placed(),
+                &centroid_codes.means,
+                &mut self.block_distances,
+            );
         }
         let key = |cluster: usize| {
-            let estimate = query.estimate(code(cluster), self.block_distances[cluster / BLOCK_ROWS]);
-            let spread_discount = scorer
-                .origin
-                .map_or(0.0, |_| scorer.spread_discount(clusters.cluster(cluster).spread));
-            SortKey::new(estimate.distance - estimate.rounding - spread_discount, cluster as u32)
+            let estimate =
+                query.estimate(code(cluster), self.block_distances[cluster / BLOCK_ROWS]);
+            let spread_discount = scorer.origin.map_or(0.0, |_| {
+                scorer.spread_discount(clusters.cluster(cluster).spread)
+            });
+            SortKey::new(
+                estimate.distance - estimate.rounding - spread_discount,
+                cluster as u32,
+            )
         };
         let (mut nearest, mut queue) = (
             NearestClusters::new(max_clusters),
             Vec::with_capacity(2 * BLOCK_ROWS),
         );
-        let codes =
-            |block: &SortKey| &centroid_codes.scan[block.number() as usize * block_bytes..][..block_bytes];
+        let codes = |block: &SortKey| {
+            &centroid_codes.scan[block.number() as usize * block_bytes..][..block_bytes]
+        };
         let mut blocks = self.blocks_to_scan().into_iter().peekable();
         while let Some(block) = blocks.next() {
             if let Some(next_block) = blocks.peek() {
                 ClusterBytes::prefetch(codes(next_block));
             }
             let block_index = block.number() as usize;
-            let block_threshold = nearest.threshold + scorer.spread_discount(centroid_codes.spreads[block_index]);
-            let survivors =
-                query.survivors_within(CENTROID_ERROR_DEVIATIONS, codes(&block), block.distance(), block_threshold);
+            let block_threshold =
+                nearest.threshold + scorer.spread_discount(centroid_codes.spreads[block_index]);
+            let survivors = query.survivors_within(
+                CENTROID_ERROR_DEVIATIONS,
+                codes(&block),
+                block.distance(),
+                block_threshold,
+            );
             for bit in ones(survivors & !self.selected_bitmap[block_index]) {
                 kernel::prefetch(code(block_index * BLOCK_ROWS + bit));
                 queue.push(block_index * BLOCK_ROWS + bit);
@@ -134,7 +148,8 @@ impl Ranking {
             .iter()
             .zip(0..)
             .map(|(mean, block)| SortKey::new(*mean, block));
-        let has_unselected = |block: &SortKey| self.selected_bitmap[block.number() as usize] != u64::MAX;
+        let has_unselected =
+            |block: &SortKey| self.selected_bitmap[block.number() as usize] != u64::MAX;
         let mut blocks: Vec<SortKey> = blocks.filter(has_unselected).collect();
         let n_sorted = blocks.len().min(BLOCKS_SORTED);
         if n_sorted < blocks.len() {
@@ -175,7 +190,11 @@ impl NearestClusters {
 
     fn prune(&mut self) {
         if self.candidates.len() > self.max_clusters {
-            self.threshold = self.candidates.select_nth_unstable(self.max_clusters).1.distance();
+            self.threshold = self
+                .candidates
+                .select_nth_unstable(self.max_clusters)
+                .1
+                .distance();
             self.candidates.truncate(self.max_clusters);
         }
     }
@@ -209,7 +228,8 @@ impl<'a> Scorer<'a> {
             index,
             origin,
             query_length: origin.map_or(0.0, |origin| distance_squared(placed, origin).sqrt()),
-            step_max: CENTROID_ERROR_RATIO_MAX * clusters.bits().step() / (placed.len() as f32).sqrt(),
+            step_max: CENTROID_ERROR_RATIO_MAX * clusters.bits().step()
+                / (placed.len() as f32).sqrt(),
         }
     }
 

@@ -38,13 +38,17 @@ pub(super) fn find(rows: &[f32], dims: usize) -> Option<(usize, Vec<u32>)> {
     };
     // Most clusters are a single clump, so test a sample first.
     let sample = SplitMix64::new(0).stratified_sample(SAMPLE_ROWS, rows.len() / dims);
-    let sample: Vec<f32> = chosen_rows(rows, dims, &sample).flatten().copied().collect();
+    let sample: Vec<f32> = chosen_rows(rows, dims, &sample)
+        .flatten()
+        .copied()
+        .collect();
     let (_, unsplit_sample_error) = assign(&sample, dims, &kmeans::mean(&sample, dims));
     if split_into(&sample, CLUMPS_MAX, 2).1 >= CLUMPED_ERROR_RATIO * unsplit_sample_error {
         return None;
     }
     let (finest_assignments, min_error) = split_into(rows, CLUMPS_MAX, kmeans::ITERATIONS);
-    let coarser_splits = [2, 3, 4, 6, 8, 11].map(|count| (count, split_into(rows, count, kmeans::ITERATIONS)));
+    let coarser_splits =
+        [2, 3, 4, 6, 8, 11].map(|count| (count, split_into(rows, count, kmeans::ITERATIONS)));
     let mut coarser_splits = coarser_splits
         .into_iter()
         .filter(|(_, (_, error))| *error <= ERROR_TOLERANCE_FACTOR * min_error);
@@ -70,7 +74,10 @@ fn assign(rows: &[f32], dims: usize, centroids: &[f32]) -> (Vec<u32>, f64) {
     let error = nearest.iter().map(|(distance, _)| f64::from(*distance));
     let error = error.sum();
     (
-        nearest.into_iter().map(|(_, centroid_index)| centroid_index).collect(),
+        nearest
+            .into_iter()
+            .map(|(_, centroid_index)| centroid_index)
+            .collect(),
         error,
     )
 }

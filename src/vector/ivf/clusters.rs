@@ -210,8 +210,9 @@ impl Clusters {
             let end = self.slots(cluster).end;
             assert!((first_row.slot as usize) < end, "a slot of these clusters");
             let members;
-            (members, remaining_slots) =
-                remaining_slots.split_at(remaining_slots.partition_point(|row_slot| (row_slot.slot as usize) < end));
+            (members, remaining_slots) = remaining_slots.split_at(
+                remaining_slots.partition_point(|row_slot| (row_slot.slot as usize) < end),
+            );
             each(cluster, members);
         }
     }
@@ -258,7 +259,9 @@ impl Clusters {
     /// Under dot product the query norm does not affect the ranking, and codes are most accurate when it is close to that of
     /// the nearest rows, which are the longest. Other metrics leave `vector` unchanged.
     pub fn query<'a>(indexes: impl Iterator<Item = &'a Self>, vector: &[f32]) -> Vec<f32> {
-        let max_norm = indexes.map(|clusters| clusters.max_row_norm).fold(0.0, f32::max);
+        let max_norm = indexes
+            .map(|clusters| clusters.max_row_norm)
+            .fold(0.0, f32::max);
         scaled_to(max_norm, vector)
     }
 

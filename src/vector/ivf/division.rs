@@ -74,7 +74,8 @@ impl ClusterMembers {
         let dims = space.padded_dims();
         for cluster in clusters {
             let shared_centroids = self.shared_centroids.as_ref();
-            let shared_centroids = shared_centroids.and_then(|centroids| centroids.get(cluster * dims..(cluster + 1) * dims));
+            let shared_centroids = shared_centroids
+                .and_then(|centroids| centroids.get(cluster * dims..(cluster + 1) * dims));
             for rows in self.rows(cluster).chunks(batch_rows) {
                 place(space, rows, &read_row, &mut placed);
                 match shared_centroids {
@@ -136,7 +137,8 @@ impl<'a> Encoder<'a> {
             kernel::active().l2_squared(centroid, placed, &mut distances);
             distances.into_iter().map(f64::from).sum::<f64>()
         };
-        let is_poor_fit = rows.len() >= OWN_MEAN_ROWS_MIN && error(centroid) > ERROR_RATIO_MAX * error(&mean);
+        let is_poor_fit =
+            rows.len() >= OWN_MEAN_ROWS_MIN && error(centroid) > ERROR_RATIO_MAX * error(&mean);
         if is_poor_fit || clumps::find(placed, centroid.len()).is_some() {
             return self.push(rows, placed);
         }
@@ -155,7 +157,9 @@ impl<'a> Encoder<'a> {
         let squared_norms: Vec<f32> = outliers::squared_lengths(placed, dims).collect();
         let mut remaining_members: Vec<u32> = (0..).take(rows.len()).collect();
         while !remaining_members.is_empty() {
-            let lengths = remaining_members.iter().map(|member| squared_norms[*member as usize]);
+            let lengths = remaining_members
+                .iter()
+                .map(|member| squared_norms[*member as usize]);
             let max_squared_norm = outliers::limit(lengths.collect(), ORDINARY_SHARE);
             let (members, longer_members): (Vec<u32>, Vec<u32>) = remaining_members
                 .into_iter()
@@ -167,7 +171,13 @@ impl<'a> Encoder<'a> {
     }
 
     /// Adds each part of a split cluster; `assignments` holds each row's part.
-    fn push_subclusters(&mut self, rows: &[u32], placed: &[f32], n_subclusters: usize, assignments: &[u32]) {
+    fn push_subclusters(
+        &mut self,
+        rows: &[u32],
+        placed: &[f32],
+        n_subclusters: usize,
+        assignments: &[u32],
+    ) {
         let dims = self.space.padded_dims();
         let mut members = vec![Vec::new(); n_subclusters];
         for (member, subcluster) in (0..).zip(assignments) {
@@ -193,7 +203,12 @@ impl<'a> Encoder<'a> {
 }
 
 /// Gathers the row numbers and vectors of `members`.
-fn gather_members(rows: &[u32], placed: &[f32], dims: usize, members: &[u32]) -> (Vec<u32>, Vec<f32>) {
+fn gather_members(
+    rows: &[u32],
+    placed: &[f32],
+    dims: usize,
+    members: &[u32],
+) -> (Vec<u32>, Vec<f32>) {
     let row_numbers = members.iter().map(|member| rows[*member as usize]);
     let vectors = chosen_rows(placed, dims, members).flatten();
     (row_numbers.collect(), vectors.copied().collect())

@@ -30,7 +30,10 @@ impl Neighbours {
                 neighbour_clusters.extend(k_nearest(distances, width, &mut order));
             },
         );
-        Self { width, neighbour_clusters }
+        Self {
+            width,
+            neighbour_clusters,
+        }
     }
 
     fn of_cluster(&self, cluster: usize) -> &[u32] {

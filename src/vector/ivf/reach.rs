@@ -66,7 +66,13 @@ impl Reach {
                 codes: &index.codes[clusters.codes_range(cluster)],
             }
         };
-        let mut slots = Slots::new(index.rows.iter().max().map_or(0, |max_row| *max_row as usize + 1));
+        let mut slots = Slots::new(
+            index
+                .rows
+                .iter()
+                .max()
+                .map_or(0, |max_row| *max_row as usize + 1),
+        );
         slots.fill(0, &rows);
         let neighbour_ranks = executor.run(pilots.len(), |range| {
             let pilots = pilots[range].iter().map(|pilot| query(*pilot));
@@ -86,7 +92,8 @@ impl Reach {
         let mut cluster_ranks = vec![0; clusters.len()];
         for (pilot, query) in pilots {
             let query = Arc::new(query);
-            let probes = Ranking::new(clusters).nearest_remaining(&query, clusters, 0, clusters.len());
+            let probes =
+                Ranking::new(clusters).nearest_remaining(&query, clusters, 0, clusters.len());
             let target = SearchTarget {
                 clusters: Arc::clone(clusters),
                 query,
@@ -103,7 +110,9 @@ impl Reach {
             for (ranks, neighbours) in neighbour_ranks.iter_mut().zip(NEIGHBOUR_COUNTS) {
                 let nearest = candidates.iter().take(neighbours);
                 let row_slots = nearest.filter_map(|candidate| slots.place(candidate.row));
-                ranks.extend(row_slots.map(|row_slot| cluster_ranks[clusters.cluster_of(row_slot.slot)]));
+                ranks.extend(
+                    row_slots.map(|row_slot| cluster_ranks[clusters.cluster_of(row_slot.slot)]),
+                );
             }
         }
         neighbour_ranks

@@ -135,8 +135,17 @@ impl<'a> Scan<'a> {
             }
             for bit in ones(survivors & !matches) {
                 self.results.n_rejected += 1;
-                if self.results.n_rejected.is_multiple_of(REJECTED_SAMPLE_INTERVAL) {
-                    self.enqueue(probe, bytes, first_slot + bit, REJECTED_SAMPLE_INTERVAL as u32);
+                if self
+                    .results
+                    .n_rejected
+                    .is_multiple_of(REJECTED_SAMPLE_INTERVAL)
+                {
+                    self.enqueue(
+                        probe,
+                        bytes,
+                        first_slot + bit,
+                        REJECTED_SAMPLE_INTERVAL as u32,
+                    );
                 }
             }
             self.advance(n_queued);

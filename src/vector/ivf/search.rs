@@ -144,9 +144,11 @@ impl Search {
     /// quotas together, are added in case the neighbours are concentrated in one index. The global ranking alone would starve
     /// an index with wide clusters, whose centroids are never near.
     pub fn clusters(&mut self) -> Option<Vec<ClusterProbe>> {
-        let open_indexes = (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_probing_done);
-        let open_indexes: Vec<(usize, ProbeCounts)> =
-            open_indexes.map(|index| (index, self.probe_counts(index))).collect();
+        let open_indexes =
+            (0..self.indexes.len()).filter(|index| !self.indexes[*index].is_probing_done);
+        let open_indexes: Vec<(usize, ProbeCounts)> = open_indexes
+            .map(|index| (index, self.probe_counts(index)))
+            .collect();
         let mut quotas = vec![0; self.indexes.len()];
         for (index, counts) in &open_indexes {
             let n_selected = self.indexes[*index].ranking.n_selected();
@@ -174,7 +176,12 @@ impl Search {
                     .saturating_sub(n_selected)
                     .max(n_selected / 2),
             );
-            probes.extend(ranking.nearest_remaining(&target.query, &target.clusters, index as u32, max_probes));
+            probes.extend(ranking.nearest_remaining(
+                &target.query,
+                &target.clusters,
+                index as u32,
+                max_probes,
+            ));
         }
         probes.sort_by(|a, b| a.distance.total_cmp(&b.distance));
         let mut rank = 0;
@@ -186,7 +193,9 @@ impl Search {
             is_within_quota || rank <= max_probes
         });
         for probe in &probes {
-            self.indexes[probe.index as usize].ranking.mark_selected(probe.cluster);
+            self.indexes[probe.index as usize]
+                .ranking
+                .mark_selected(probe.cluster);
         }
         (!probes.is_empty()).then_some(probes)
     }
@@ -274,7 +283,10 @@ impl Search {
             }
         };
         let mut upcoming_probes = probes.iter();
-        upcoming_probes.by_ref().take(PREFETCH_CLUSTERS).for_each(prefetch);
+        upcoming_probes
+            .by_ref()
+            .take(PREFETCH_CLUSTERS)
+            .for_each(prefetch);
         for probe in probes {
             let threshold = scan.threshold();
             let may_improve = |probe: &&ClusterProbe| probe.bound < threshold;

@@ -107,7 +107,10 @@ impl Tree {
 
     /// Sets the outlier threshold, a squared norm. Longer rows get the last cluster number plus one.
     pub(super) fn with_outlier_limit(self, outlier_limit: f32) -> Self {
-        Self { outlier_limit, ..self }
+        Self {
+            outlier_limit,
+            ..self
+        }
     }
 
     /// The centroids, siblings together: `[n, dims]`.
@@ -129,12 +132,12 @@ impl Tree {
             self.compare(rows, &mut scratch);
             let lengths = outliers::squared_lengths(rows, self.dims);
             let nearest = lengths.zip(&scratch.nearest);
-            out.extend(
-                nearest.map(|(length, (_, cluster))| match length <= self.outlier_limit {
+            out.extend(nearest.map(
+                |(length, (_, cluster))| match length <= self.outlier_limit {
                     true => *cluster,
                     false => self.clusters() as u32,
-                }),
-            );
+                },
+            ));
         }
     }
 
@@ -193,7 +196,8 @@ impl Scratch {
 /// Calls `each` with the positions of up to `PARENT_PROBES_MAX` smallest distances that exceed the minimum by at most `tolerance`.
 fn for_each_nearest(distances: &[f32], tolerance: f32, mut each: impl FnMut(usize)) {
     let (nearest, min_distance) = smallest(distances);
-    let max_distance = kth_smallest::<{ PARENT_PROBES_MAX / LANES }>(distances).min(min_distance + tolerance);
+    let max_distance =
+        kth_smallest::<{ PARENT_PROBES_MAX / LANES }>(distances).min(min_distance + tolerance);
     let (mut positions, mut count) = ([nearest; PARENT_PROBES_MAX + 1], 1);
     for (position, distance) in distances.iter().enumerate() {
         positions[count.min(PARENT_PROBES_MAX)] = position;

@@ -105,7 +105,12 @@ impl<'a> SingleQuery<'a> {
         // Appended only if set, so that cursors of queries without them stay valid.
         let fields: Vec<_> = fields
             .into_iter()
-            .chain(self.search.raw().filter(|_| self.search.is_given()).map(Some))
+            .chain(
+                self.search
+                    .raw()
+                    .filter(|_| self.search.is_given())
+                    .map(Some),
+            )
             .chain(
                 self.options
                     .since

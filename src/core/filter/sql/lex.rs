@@ -78,7 +78,8 @@ impl<'a> Lexer<'a> {
 
     /// Consumes a keyword if it comes next.
     pub(super) fn take_word(&mut self, keyword: &str) -> Result<bool> {
-        let is_next = matches!(&self.next_token, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
+        let is_next =
+            matches!(&self.next_token, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
         if is_next {
             self.advance()?;
         }

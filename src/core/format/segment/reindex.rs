@@ -77,7 +77,12 @@ pub fn reindex(
     let actual_size = (index_file.rows, index_file.logical_bytes);
     if actual_size != expected {
         let (expected, actual_size) = (format!("{expected:?}"), format!("{actual_size:?}"));
-        return Err(corrupt(key, "row count and logical bytes", expected, actual_size));
+        return Err(corrupt(
+            key,
+            "row count and logical bytes",
+            expected,
+            actual_size,
+        ));
     }
     Ok(RebuiltIndex {
         index: index_file.index,
@@ -96,7 +101,10 @@ pub fn verify_object(object: &ObjectRef, bytes: &[u8]) -> Result<()> {
     }
     let actual_hash = xxh3_128(bytes);
     if actual_hash != object.hash {
-        let (expected, actual_hash) = (format!("{:032x}", object.hash), format!("{actual_hash:032x}"));
+        let (expected, actual_hash) = (
+            format!("{:032x}", object.hash),
+            format!("{actual_hash:032x}"),
+        );
         return Err(corrupt(key, "hash", expected, actual_hash));
     }
     Ok(())

@@ -42,8 +42,12 @@ pub(super) fn write(
                 .map(dense_vectors)
                 .collect::<Option<Vec<_>>>()
             {
-                let missing_column_error = || ParquetError::General(format!("no column for `{}`", field.name()));
-                write_vectors(group.next_column()?.ok_or_else(missing_column_error)?, &vectors)?;
+                let missing_column_error =
+                    || ParquetError::General(format!("no column for `{}`", field.name()));
+                write_vectors(
+                    group.next_column()?.ok_or_else(missing_column_error)?,
+                    &vectors,
+                )?;
                 continue;
             }
             for column in columns {

@@ -189,7 +189,10 @@ impl VectorPages {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.pages.len() * size_of::<Page>()
-            + self.presence_bitmap.as_ref().map_or(0, |words| words.len() * 8)
+            + self
+                .presence_bitmap
+                .as_ref()
+                .map_or(0, |words| words.len() * 8)
     }
 
     pub(super) fn encode_pages(&self) -> Vec<u8> {

@@ -201,10 +201,14 @@ impl List {
         if self.n_chunks() == 1 {
             let mut merged_bounds: Option<BlockBounds> = None;
             for _ in 0..self.count.div_ceil(BLOCK_ENTRIES) {
-                let bounds =
-                    BlockBounds::read(&mut reader, merged_bounds.map(|merged_bounds| merged_bounds.last_row), n_rows)?;
+                let bounds = BlockBounds::read(
+                    &mut reader,
+                    merged_bounds.map(|merged_bounds| merged_bounds.last_row),
+                    n_rows,
+                )?;
                 reader.bytes(2)?;
-                merged_bounds = Some(merged_bounds.map_or(bounds, |merged_bounds| merged_bounds.merge(bounds)));
+                merged_bounds =
+                    Some(merged_bounds.map_or(bounds, |merged_bounds| merged_bounds.merge(bounds)));
             }
             chunks.extend(merged_bounds.map(|bounds| Chunk { start, bounds }));
             start = self.range.end;
@@ -473,7 +477,11 @@ impl Entries {
         if self.rows().last() == Some(&block.bounds.last_row) {
             Ok(())
         } else {
-            Err(corrupt("last row of a block", block.bounds.last_row, "another"))
+            Err(corrupt(
+                "last row of a block",
+                block.bounds.last_row,
+                "another",
+            ))
         }
     }
 }

@@ -59,7 +59,9 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
     let mut previous_key: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
-            let ascends = previous_key.as_deref().is_none_or(|previous_key| previous_key < key);
+            let ascends = previous_key
+                .as_deref()
+                .is_none_or(|previous_key| previous_key < key);
             let is_findable = dictionary.block_for_key(key) == Some(block);
             if !ascends || !is_findable || entry.ordinal != n_dims || entry.count == 0 {
                 return Err(mismatch("order of dimensions"));

@@ -130,11 +130,15 @@ impl Default for Block {
 
 impl Block {
     pub(super) fn rows(&self) -> &[u32] {
-        self.rows.get(self.first_offset..self.len).unwrap_or_default()
+        self.rows
+            .get(self.first_offset..self.len)
+            .unwrap_or_default()
     }
 
     pub(super) fn counts(&self) -> &[u32] {
-        self.counts.get(self.first_offset..self.len).unwrap_or_default()
+        self.counts
+            .get(self.first_offset..self.len)
+            .unwrap_or_default()
     }
 
     /// Skips the rows before `row`.
@@ -165,7 +169,8 @@ impl Block {
         for (row, count) in entries.take(len) {
             let gap = reader.varint()?;
             next_row = next_row.saturating_add(gap >> 1);
-            *row = u32::try_from(next_row).map_err(|_| corrupt(ERROR_SUBJECT, "a row", next_row))?;
+            *row =
+                u32::try_from(next_row).map_err(|_| corrupt(ERROR_SUBJECT, "a row", next_row))?;
             *count = match gap & 1 {
                 0 => 1,
                 _ => reader.varint()?.min(u64::from(u32::MAX)) as u32,
@@ -273,7 +278,9 @@ impl List {
     /// The last row before a block.
     pub(super) fn last_row_before(&self, block: usize) -> Option<u32> {
         let previous_block = block.checked_sub(1)?;
-        self.headers.get(previous_block).map(|header| header.last_row)
+        self.headers
+            .get(previous_block)
+            .map(|header| header.last_row)
     }
 
     /// Decodes a block. Errors: `Corrupted`, including when its last row differs from the header.

@@ -93,7 +93,12 @@ impl Bases {
     }
 
     /// The lineage of the base, given its view, the branch's newest state and the source. Errors: `Corrupted`.
-    pub(super) fn lineage(&self, base: &View, newest_state: &State, ours: &View) -> Result<Lineage> {
+    pub(super) fn lineage(
+        &self,
+        base: &View,
+        newest_state: &State,
+        ours: &View,
+    ) -> Result<Lineage> {
         // Only the first state of a branch is its own merge base.
         let is_fork = base.state.snapshots.get(MERGE_BASE) == Some(&self.base);
         match newest_state.config.get(&lineage_key(&self.base)) {

@@ -38,7 +38,8 @@ pub(super) async fn commit_compaction(
         let state = Arc::clone(&namespace.view().state);
         for (id, input_deletions) in input_ids.iter().zip(&mut input_deletions) {
             let current_segment = state.segment(*id);
-            let current_segment = current_segment.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
+            let current_segment =
+                current_segment.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
             if current_segment.deletions.generation != input_deletions.0 {
                 let deleted_rows = namespace.read_deletions(current_segment).await;
                 let deleted_rows =

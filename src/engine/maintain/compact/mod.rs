@@ -24,7 +24,7 @@ use super::segment_claims::{
     SegmentClaim, claim_segments, exclude_unreadable, unreadable_segments,
 };
 use super::suspects::consider_repair;
-use super::vector_index::build_due_indexes;
+use super::vector_index::{BuildReason, build_due_indexes};
 use crate::error::{Code, Error, Result};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
@@ -226,7 +226,7 @@ pub(crate) async fn compact(
             }
         }
     }
-    build_due_indexes(namespace, &namespace.shared.shutdown).await?;
+    build_due_indexes(namespace, BuildReason::Request).await?;
     let now = namespace.shared.clock.monotonic_ms();
     let recent_merges = namespace.compactor.take_automatic(now);
     Ok(CompactionReport {
@@ -256,11 +256,13 @@ async fn compact_next(
             CompactionScope::All => pick::pick_all(state, &policy, &skipped_segments),
         }
     };
-    let (claim, view, job) = match claim_segments(namespace, pick, |job: &Job| &job.inputs).await? {
-        SegmentClaim::Ours(claim, view, job) => (claim, view, job),
-        SegmentClaim::Nothing => return Ok(CompactionOutcome::Nothing),
-        SegmentClaim::Busy => return Ok(CompactionOutcome::Busy),
-    };
+    let (running_claim, view, job) =
+        match claim_segments(namespace, pick, |job: &Job| &job.inputs).await? {
+            SegmentClaim::Ours(claim, view, job) => (claim, view, job),
+            SegmentClaim::Nothing => return Ok(CompactionOutcome::Nothing),
+            SegmentClaim::Busy => return Ok(CompactionOutcome::Busy),
+        };
+    let claim = running_claim.seq;
     let links = namespace
         .segment_spans
         .select(|seq| job.inputs.iter().any(|input| input.claim.0 == seq));

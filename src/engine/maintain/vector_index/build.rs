@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::format::vector_index::DirectoryWriter;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
-use crate::lsm::vector_policy::IndexJob;
+use crate::lsm::vector_policy::{IndexJob, live_share};
 use crate::lsm::{Entry, Segment, State, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View, with_segment_context};
@@ -95,10 +95,15 @@ async fn build(
         files: IndexFiles::new(namespace, claim),
     };
     let (directory, leaves) = build.write_index(options).await?;
-    let (mut index_members, mut live_rows) = (Vec::new(), 0);
+    let (mut index_members, mut live_rows, mut estimated_rows) = (Vec::new(), 0, 0);
     for (id, member) in job.inputs.iter().zip(&build.members) {
         live_rows += member.live_rows.count() as u64;
-        if let Some((rows, numbering)) = build.files.store_numbers(member.row_numbers.clone()).await? {
+        if let Some((rows, numbering)) = build
+            .files
+            .store_numbers(member.row_numbers.clone())
+            .await?
+        {
+            estimated_rows += live_share(member.reader.segment(), rows);
             index_members.push(IndexMember {
                 segment: *id,
                 rows,
@@ -110,7 +115,8 @@ async fn build(
         index: Arc::new(VectorIndex {
             attribute: job.attribute,
             numbers: n_numbers,
-            live_rows,
+            // The policy compares its estimates with this, and must not take a new index for a worn one.
+            live_rows: live_rows.min(estimated_rows),
             directory,
             leaves,
         }),
@@ -231,7 +237,9 @@ impl Build<'_> {
             (member.reader).vectors(self.attribute, dims, &member.live_rows, &uncached, extract);
         let mut windows = windows.await?;
         while let Some((row_numbers, vectors)) = windows.try_next().await? {
-            self.renew_claim()?;
+            if !self.namespace.view().state.claims.contains_key(&self.claim) {
+                return Err(discarded_error(self.namespace, "its claim was revoked"));
+            }
             let push = move || {
                 builder.push(&row_numbers, &vectors, &SerialExecutor);
                 builder
@@ -239,18 +247,6 @@ impl Build<'_> {
             builder = self.namespace.shared.compute.run_background(push).await?;
         }
         Ok(builder)
-    }
-
-    /// Fails if the claim was revoked. Otherwise keeps this node's own merges from taking it for expired.
-    fn renew_claim(&self) -> Result<()> {
-        let namespace = self.namespace;
-        if !namespace.view().state.claims.contains_key(&self.claim) {
-            return Err(discarded_error(namespace, "its claim was revoked"));
-        }
-        let now = namespace.shared.clock.monotonic_ms();
-        let mut claims = namespace.compactor.claims.lock();
-        claims.first_seen_by_claim.insert(self.claim, Some(now));
-        Ok(())
     }
 }
 

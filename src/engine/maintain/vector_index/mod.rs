@@ -30,7 +30,7 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::vector_policy::{self, IndexJob};
 use crate::lsm::{Entry, SegmentId, State};
-use crate::namespace::{Namespace, View};
+use crate::namespace::{Namespace, View, not_found};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::shutdown::Shutdown;
 
@@ -40,6 +40,17 @@ pub(super) use self::moved_rows::MovedRows;
 const QUIET_WAITS_MAX: u32 = 20;
 /// Maximum builds of one manual request.
 const MANUAL_BUILDS_MAX: usize = 1_000;
+
+/// The occasion of a build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BuildReason {
+    /// The background job, which gives way to bulk loads.
+    Background,
+    /// A manual compaction.
+    Request,
+    /// `fsck`, which runs on a drained engine so that no other work does.
+    Repair,
+}
 
 /// Starts the job if an index is due to be built or dropped, unless it is running.
 pub(super) fn consider_vector_index(namespace: &Arc<Namespace>, view: &View) {
@@ -104,7 +115,7 @@ async fn drop_damaged_and_build(namespace: &Arc<Namespace>) -> Result<bool> {
         () = wait_until_quiet(namespace) => {}
     }
     let _running = namespace.vector_builder.run_lock.lock().await;
-    build_next(namespace, &namespace.shared.shutdown).await
+    build_next(namespace, BuildReason::Background).await
 }
 
 /// Waits until the segments stop changing: an index that is built in the middle of a load would soon be replaced.
@@ -130,10 +141,13 @@ async fn wait_until_quiet(namespace: &Namespace) {
     }
 }
 
-/// Runs all builds that are due and not claimed by others, until `stop` is triggered. The caller holds the lock of the namespace's builds.
-pub(super) async fn build_due_indexes(namespace: &Arc<Namespace>, stop: &Shutdown) -> Result<()> {
+/// Runs all builds that are due and not claimed by others. The caller holds the lock of the namespace's builds.
+pub(super) async fn build_due_indexes(
+    namespace: &Arc<Namespace>,
+    reason: BuildReason,
+) -> Result<()> {
     for _ in 0..MANUAL_BUILDS_MAX {
-        if !build_next(namespace, stop).boxed().await? {
+        if !build_next(namespace, reason).boxed().await? {
             break;
         }
     }
@@ -141,7 +155,7 @@ pub(super) async fn build_due_indexes(namespace: &Arc<Namespace>, stop: &Shutdow
 }
 
 /// Drops obsolete indexes, and builds the next one. Returns whether there was one to build.
-async fn build_next(namespace: &Arc<Namespace>, stop: &Shutdown) -> Result<bool> {
+async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<bool> {
     let shared = &namespace.shared;
     let Some(sizes) = shared.options.vector_index_sizes() else {
         return Ok(false);
@@ -155,22 +169,30 @@ async fn build_next(namespace: &Arc<Namespace>, stop: &Shutdown) -> Result<bool>
     if vector_policy::pick_build(&namespace.view().state, sizes, |_| true).is_none() {
         return Ok(false);
     }
+    let stop = &match reason {
+        BuildReason::Background | BuildReason::Request => shared.shutdown.clone(),
+        BuildReason::Repair => Shutdown::new(),
+    };
     // One at a time on a node: each takes the configured memory.
     let permit = shared.vector_index_builds.acquire().await.ok();
     let Some(_permit) = permit.filter(|_| !stop.is_triggered()) else {
         return Err(Error::unavailable("the server is shutting down"));
     };
+    // A load may have begun during the wait for the permit, and needs the slot after each of its claims.
+    if reason == BuildReason::Background && namespace.compactor.is_paused() {
+        return Ok(false);
+    }
     let skipped_segments = unreadable_segments(namespace);
     let pick = |state: &State| {
         let is_available = |id| !state.is_merging(id) && !skipped_segments.contains(&id);
         vector_policy::pick_build(state, sizes, is_available)
     };
-    let SegmentClaim::Ours(claim, view, job) =
+    let SegmentClaim::Ours(running_claim, view, job) =
         claim_segments(namespace, pick, |job: &IndexJob| &job.inputs).await?
     else {
         return Ok(false);
     };
-    let began_ms = shared.clock.monotonic_ms();
+    let (claim, began_ms) = (running_claim.seq, shared.clock.monotonic_ms());
     let (state, rows) = match build_claimed(namespace, claim, &view, &job, stop)
         .boxed()
         .await
@@ -213,8 +235,10 @@ async fn drop_index(
     namespace: &Arc<Namespace>,
     find: impl Fn(&State) -> Option<String> + Send + Sync,
 ) -> Result<bool> {
-    let decide =
-        |state: &State, _| Ok(find(state).map(|directory| Entry::DropVectorIndex { directory }));
+    let decide = |state: &State, _| match state.life {
+        Lifecycle::Live => Ok(find(state).map(|directory| Entry::DropVectorIndex { directory })),
+        Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
+    };
     let is_index_dropped = commit_with(namespace, decide).boxed().await?.is_some();
     if is_index_dropped {
         put_manifest(namespace, &namespace.view().state).await;

@@ -1,6 +1,6 @@
 //! Timeouts of other workers' claims.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::types::WalSeq;
 
@@ -12,6 +12,8 @@ pub(crate) const CLAIM_TIMEOUT_MS_MAX: u64 = 60_000;
 pub(crate) struct Claims {
     /// Time each active claim was first seen, in monotonic milliseconds. `None` for claims this node abandoned.
     pub(crate) first_seen_by_claim: BTreeMap<WalSeq, Option<u64>>,
+    /// Claims on segments that this node is working under. They do not expire here.
+    pub(crate) running_claims: BTreeSet<WalSeq>,
     /// Progress at the last revocation.
     progress: u64,
     /// Consecutive revocations without progress.

@@ -47,13 +47,15 @@ impl Suspects {
     pub(crate) fn segments_in(&self, state: &State) -> Vec<Arc<Segment>> {
         let mut files = self.0.lock();
         let mut segments = Vec::new();
-        files.index_paths.retain(|id, path| match state.segment(*id) {
-            Some(segment) if segment.index.path == *path => {
-                segments.push(Arc::clone(segment));
-                true
-            }
-            _ => false,
-        });
+        files
+            .index_paths
+            .retain(|id, path| match state.segment(*id) {
+                Some(segment) if segment.index.path == *path => {
+                    segments.push(Arc::clone(segment));
+                    true
+                }
+                _ => false,
+            });
         segments
     }
 

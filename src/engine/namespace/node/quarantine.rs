@@ -112,7 +112,9 @@ impl NodeState {
         let Some(object) = error.object() else {
             return;
         };
-        let Some(is_newly_quarantined) = self.quarantine.try_mark(object, self.clock.monotonic_ms()) else {
+        let Some(is_newly_quarantined) =
+            self.quarantine.try_mark(object, self.clock.monotonic_ms())
+        else {
             return;
         };
         if is_newly_quarantined {

@@ -87,7 +87,9 @@ impl Diff {
             for (side, other) in [(&old, &new), (&new, &old)] {
                 let other = (!includes_unwritten).then_some(other);
                 for segment_number in 0..side.view.segments.len() {
-                    runs.push(Run::from_segment(side, other, segment_number, after_id.as_ref()).await?);
+                    runs.push(
+                        Run::from_segment(side, other, segment_number, after_id.as_ref()).await?,
+                    );
                 }
             }
         }
@@ -234,11 +236,16 @@ impl Run {
         after_id: Option<&DocId>,
     ) -> Result<Self> {
         let reader = &side.view.segments[segment_number];
-        let has_same_documents_file = |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
+        let has_same_documents_file =
+            |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
         let shared = other.and_then(|other| {
-            other
-                .live_masks
-                .get(other.view.segments.iter().position(has_same_documents_file)?)
+            other.live_masks.get(
+                other
+                    .view
+                    .segments
+                    .iter()
+                    .position(has_same_documents_file)?,
+            )
         });
         let mut rows = match shared {
             Some(live_mask) => RowMask::clone(live_mask),

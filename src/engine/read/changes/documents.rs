@@ -70,7 +70,9 @@ impl Documents {
             let mut documents = vec![None; sorted_ids.len()];
             for (chunk, row) in visible_in_tail(&tail, cutoffs) {
                 let id = rows::id_ref_at(rows::id_column(chunk.rows()), row);
-                if let Ok(id_index) = sorted_ids.binary_search_by(|sorted_id| sorted_id.as_id_ref().cmp(&id)) {
+                if let Ok(id_index) =
+                    sorted_ids.binary_search_by(|sorted_id| sorted_id.as_id_ref().cmp(&id))
+                {
                     documents[id_index] = Some(reader.read(chunk.rows(), row));
                 }
             }
@@ -88,7 +90,8 @@ impl Documents {
                 .cloned()
                 .collect();
             let stored_documents =
-                fetch::documents(&self.view.segments, &self.live_masks, &ids_of_kind, &attrs).await?;
+                fetch::documents(&self.view.segments, &self.live_masks, &ids_of_kind, &attrs)
+                    .await?;
             for (id, document) in ids.iter().zip(documents) {
                 if let Some(row) = stored_documents.get(id) {
                     *document = Some(self.reader.read(row, 0));
@@ -114,12 +117,9 @@ pub(crate) async fn documents_in(
     );
     for (chunk, first) in ids.chunks(BATCH_IDS_MAX).zip((0..).step_by(BATCH_IDS_MAX)) {
         let stored_documents = fetch::documents(&segments, &all_rows, chunk, &attrs).await?;
-        documents.extend(
-            chunk
-                .iter()
-                .zip(first..)
-                .filter_map(|(id, id_index)| Some((id_index, reader.read(stored_documents.get(id)?, 0)))),
-        );
+        documents.extend(chunk.iter().zip(first..).filter_map(|(id, id_index)| {
+            Some((id_index, reader.read(stored_documents.get(id)?, 0)))
+        }));
     }
     Ok(documents)
 }

@@ -162,7 +162,9 @@ async fn describe_vector_indexes(
     };
     let indexes = usable_indexes(&source.vector_indexes, nearest);
     let plan = VectorPlan::predicted(&indexes, nearest.k, |position| {
-        let part = parts.iter().find(|(part, _)| part.segment_number == position);
+        let part = parts
+            .iter()
+            .find(|(part, _)| part.segment_number == position);
         part.map_or(0, |(part, _)| part.live_mask.count())
     });
     for probe in &plan.probes {
@@ -201,7 +203,10 @@ async fn describe_vector_search(
     let Some(nearest) = approximate_search(bound) else {
         return Ok(String::new());
     };
-    let (n_rows, n_indexed) = (part.live_mask.count(), plan.indexed_matches(part.segment_number));
+    let (n_rows, n_indexed) = (
+        part.live_mask.count(),
+        plan.indexed_matches(part.segment_number),
+    );
     if n_indexed == n_rows {
         return Ok("; its rows are found in the vector index, unless few match".to_owned());
     }

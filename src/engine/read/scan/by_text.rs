@@ -120,7 +120,8 @@ pub(in crate::read) fn top_in_tail(
     order: &Arc<BoundOrder>,
 ) -> Result<Vec<SortedRow>> {
     let (k, mut top_rows) = (query.wanted(), Vec::new());
-    let cut = |top_rows: &mut Vec<SortedRow>| cut(top_rows, k, order.per.as_ref(), SortedRow::group_key);
+    let cut =
+        |top_rows: &mut Vec<SortedRow>| cut(top_rows, k, order.per.as_ref(), SortedRow::group_key);
     for chunk_number in part {
         let chunk = &source.tail.chunks[chunk_number];
         let live_mask = matching_in_chunk(chunk, source, query.filter.as_ref())?;
@@ -168,11 +169,19 @@ fn top_in_chunk(
 }
 
 /// Returns the rows of a part that score at least as high as the `k`-th. Ties are broken later, by id.
-fn top_with_ties(clause: &Clause, part: PartId, live_mask: &RowMask, k: usize) -> Result<Candidates> {
+fn top_with_ties(
+    clause: &Clause,
+    part: PartId,
+    live_mask: &RowMask,
+    k: usize,
+) -> Result<Candidates> {
     let floor = clause.floor();
     let mut matches = clause.postings(part)?.all(&clause.scorer, live_mask)?;
     matches.retain(|one| one.score >= floor);
-    if let Some(kth_index) = k.checked_sub(1).filter(|kth_index| *kth_index < matches.len()) {
+    if let Some(kth_index) = k
+        .checked_sub(1)
+        .filter(|kth_index| *kth_index < matches.len())
+    {
         let mut scores: Vec<f64> = matches.iter().map(|one| one.score).collect();
         let (_, last, _) = scores.select_nth_unstable_by(kth_index, |a, b| b.total_cmp(a));
         clause.raise_floor(*last);

@@ -60,7 +60,9 @@ pub(in crate::read) async fn matching_rows(part: &Part, filter: &BoundFilter) ->
     let filter = filter.clone();
     let filter_batch = move |SegmentBatch { rows, batch }: SegmentBatch| {
         let matches = filter::eval(&filter, &batch);
-        let matches = matches.iter().filter_map(|batch_row| rows.number(batch_row));
+        let matches = matches
+            .iter()
+            .filter_map(|batch_row| rows.number(batch_row));
         Ok(matches
             .filter(|row| live_mask.contains(*row as usize))
             .collect::<Vec<u32>>())

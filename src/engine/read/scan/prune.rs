@@ -24,7 +24,10 @@ pub(in crate::read) fn prune_segments(
         })
         .collect();
     source::divide_cache_budget(source.scan_bytes, parts.iter_mut().map(|(part, _)| part));
-    let n_segment_rows: u64 = parts.iter().map(|(part, _)| part.live_mask.count() as u64).sum();
+    let n_segment_rows: u64 = parts
+        .iter()
+        .map(|(part, _)| part.live_mask.count() as u64)
+        .sum();
     let n_tail_rows: usize = source.tail.chunks.iter().map(|chunk| chunk.len()).sum();
     let stats = ScanStats {
         scanned_rows: n_segment_rows + n_tail_rows as u64,

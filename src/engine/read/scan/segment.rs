@@ -132,7 +132,12 @@ async fn read_ordered(
     let (number, per) = (part.segment_number, order.per.clone());
     let order = Arc::clone(order);
     let rank_batch = move |segment_batch: SegmentBatch| {
-        let mask = matching_in_batch(&segment_batch.rows, &segment_batch.batch, &live_mask, filter.as_ref());
+        let mask = matching_in_batch(
+            &segment_batch.rows,
+            &segment_batch.batch,
+            &live_mask,
+            filter.as_ref(),
+        );
         Ok(top_of_batch(
             PartId::Segment(number),
             &segment_batch,

@@ -113,7 +113,16 @@ impl TailTop {
                 top_rows.merge(others);
                 Self::Nearest(top_rows)
             }
-            (Self::Ordered { mut top_rows, k, order }, Self::Ordered { top_rows: others, .. }) => {
+            (
+                Self::Ordered {
+                    mut top_rows,
+                    k,
+                    order,
+                },
+                Self::Ordered {
+                    top_rows: others, ..
+                },
+            ) => {
                 top_rows.extend(others);
                 cut(&mut top_rows, k, order.per.as_ref(), SortedRow::group_key);
                 Self::Ordered { top_rows, k, order }
@@ -302,7 +311,8 @@ impl<'a> VectorScan<'a> {
             }
             threshold
         });
-        self.deferred_candidates.push((position, vectors, deferred_candidates));
+        self.deferred_candidates
+            .push((position, vectors, deferred_candidates));
     }
 
     fn scan_vectors(&mut self, position: usize, vectors: VectorColumn<'_>, mask: &RowMask) {

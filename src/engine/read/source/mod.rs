@@ -150,7 +150,10 @@ impl Source {
 
     /// Rows that are visible, in the tail and in segments.
     pub(super) fn live_rows(&self) -> u64 {
-        let segments = self.live_masks.iter().map(|live_mask| live_mask.count() as u64);
+        let segments = self
+            .live_masks
+            .iter()
+            .map(|live_mask| live_mask.count() as u64);
         self.tail.live_rows + segments.sum::<u64>()
     }
 

@@ -55,7 +55,8 @@ pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result
     )
     .await?;
     let segment_lists = segments.iter().zip(source.live_masks.iter());
-    let bytes_to_count = segment_lists.map(|(postings, live_mask)| postings.bytes_to_count(live_mask));
+    let bytes_to_count =
+        segment_lists.map(|(postings, live_mask)| postings.bytes_to_count(live_mask));
     let n_bytes = bytes_to_count.sum();
     let live_masks = Arc::clone(&source.live_masks);
     let gather = move || {

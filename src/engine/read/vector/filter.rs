@@ -33,7 +33,8 @@ fn resident_ranges(
     filter: &BoundFilter,
 ) -> Option<(RangeFilter, Option<BoundFilter>)> {
     let cached_segment = part.reader.cached()?;
-    let (ranges, residual_filter) = split_ranges(filter, &|attr| cached_segment.footer().indexed(attr));
+    let (ranges, residual_filter) =
+        split_ranges(filter, &|attr| cached_segment.footer().indexed(attr));
     let range_filter = part.reader.range_filter(&ranges);
     if range_filter.is_none()
         && !ranges.is_empty()

@@ -118,8 +118,13 @@ async fn run_plan(
     let plan = VectorPlan::new(&readers, nearest.k, |index, member| {
         let part = find_part(parts, readers[index].members()[member].position);
         part.map_or(0, |part| {
-            let share = part.deferred_ranges.as_ref().map_or(1.0, |ranges| ranges.share);
-            let n_covered = indexes[index].addresses.count_covered(member, &part.live_mask);
+            let share = part
+                .deferred_ranges
+                .as_ref()
+                .map_or(1.0, |ranges| ranges.share);
+            let n_covered = indexes[index]
+                .addresses
+                .count_covered(member, &part.live_mask);
             (share * n_covered as f64) as usize
         })
     });
@@ -160,7 +165,11 @@ fn without_probed_rows(
             part.live_mask = Arc::new(index.addresses.uncovered(member, &part.live_mask));
         }
     }
-    if let Some(ranges) = part.deferred_ranges.take().filter(|_| part.live_mask.count() > 0) {
+    if let Some(ranges) = part
+        .deferred_ranges
+        .take()
+        .filter(|_| part.live_mask.count() > 0)
+    {
         part.live_mask = Arc::new(ranges.filter.narrow(&part.live_mask));
     }
     (part.live_mask.count() > 0).then_some(part)

@@ -47,7 +47,12 @@ impl StateScan {
     }
 
     /// Adds the manifests that `newest_state` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.
-    fn add_snapshots(&mut self, id: NamespaceId, newest_state: &State, is_last_attempt: bool) -> bool {
+    fn add_snapshots(
+        &mut self,
+        id: NamespaceId,
+        newest_state: &State,
+        is_last_attempt: bool,
+    ) -> bool {
         for (key, state) in self
             .manifests
             .iter()

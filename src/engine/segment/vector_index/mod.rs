@@ -83,7 +83,11 @@ pub struct OpenVectorIndex {
 
 impl IndexStorage {
     /// Creates a reader for each vector index of a state, without IO. Unchanged ones are taken from `previous_readers`.
-    pub fn readers(&self, state: &State, previous_readers: &[VectorIndexReader]) -> Vec<VectorIndexReader> {
+    pub fn readers(
+        &self,
+        state: &State,
+        previous_readers: &[VectorIndexReader],
+    ) -> Vec<VectorIndexReader> {
         let reader = |index: &Arc<VectorIndex>| {
             let AttributeType::Vector { dims, .. } = state.schema.by_id(index.attribute)?.kind
             else {

@@ -148,3 +148,24 @@ async fn fault_at_each_create_of_a_vector_index_build_leaves_right_answers_and_n
     }
     assert!(n_abandoned_files > 0, "no build failed after an upload");
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_vector_index_is_not_due_again_when_deletes_in_its_segment_are_uneven() {
+    let mut options = manual();
+    // The first segment is whole, and stays out of the merge.
+    options.compaction.policy.target_rows = 3_000;
+    let engine = server(&memory(), 1, options);
+    add_segment(&engine, 0..2_000).await;
+    add_segment(&engine, 2_000..ROWS).await;
+    build(&engine).await;
+    add_segment(&engine, ROWS..ROWS + 230).await;
+    merge(&engine).await;
+    assert_eq!(state(&engine).await.segments[1].vector_indexes.len(), 2);
+    write(&engine, delete(&Vec::from_iter(2_000..2_300))).await;
+    flush(&engine).await;
+    let first_seq = state(&engine).await.seq;
+    build(&engine).await;
+    let n_entries = state(&engine).await.seq.0 - first_seq.0;
+    assert!(n_entries <= 4, "{n_entries}");
+    assert_finds_each(&engine, &[7, 2_350, ROWS + 7], "two indexes").await;
+}

@@ -199,10 +199,15 @@ fn check_parts(write: &WriteBatch) -> Result<()> {
     Ok(())
 }
 
-fn casts(current_schema: &NamespaceSchema, new_schema: &NamespaceSchema, write: &WriteBatch) -> Vec<Cast> {
+fn casts(
+    current_schema: &NamespaceSchema,
+    new_schema: &NamespaceSchema,
+    write: &WriteBatch,
+) -> Vec<Cast> {
     let spec = write.schema.iter().filter(|_| write.casts_lists);
-    let lists =
-        spec.flat_map(|spec| lists_to_cast(current_schema, spec).chain(integers_to_widen(current_schema, spec)));
+    let lists = spec.flat_map(|spec| {
+        lists_to_cast(current_schema, spec).chain(integers_to_widen(current_schema, spec))
+    });
     let cast = |(name, from): (&str, AttrId)| {
         Some(Cast {
             name: name.to_owned(),

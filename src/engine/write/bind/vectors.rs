@@ -33,7 +33,11 @@ impl NewVectors {
         new_schema: &mut NamespaceSchema,
     ) -> Result<()> {
         for (name, attribute) in &mut new_schema.attributes {
-            let was_vector = || previous_schema.get(name).is_some_and(|old| old.kind.is_vector());
+            let was_vector = || {
+                previous_schema
+                    .get(name)
+                    .is_some_and(|old| old.kind.is_vector())
+            };
             if !attribute.kind.is_vector() || was_vector() {
                 continue;
             }

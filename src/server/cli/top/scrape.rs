@@ -48,13 +48,17 @@ impl Scrape {
 
     fn select(&self, name: &str, selector: Selector<'_>) -> impl Iterator<Item = (&Labels, f64)> {
         let matches_selector = |labels: &Labels| {
-            selector
-                .iter()
-                .all(|(label, value)| labels.get(*label).is_some_and(|actual_value| actual_value == value))
+            selector.iter().all(|(label, value)| {
+                labels
+                    .get(*label)
+                    .is_some_and(|actual_value| actual_value == value)
+            })
         };
         self.0
             .iter()
-            .filter(move |((metric_name, labels), _)| metric_name == name && matches_selector(labels))
+            .filter(move |((metric_name, labels), _)| {
+                metric_name == name && matches_selector(labels)
+            })
             .map(|((_, labels), value)| (labels, *value))
     }
 
