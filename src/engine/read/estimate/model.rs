@@ -401,8 +401,17 @@ impl<'a> SegmentModel<'a> {
             }
         };
         let mut work = SearchWork::default();
-        let strategy = has_index
-            .then(|| Strategy::for_sizes(n_clusters, n_probes, matching as usize, k as usize));
+        let has_resident_codes =
+            has_index && self.trace.is_warm() && reader.resident_codes(attr).is_whole();
+        let strategy = has_index.then(|| {
+            Strategy::for_sizes(
+                n_clusters,
+                n_probes,
+                matching as usize,
+                k as usize,
+                has_resident_codes,
+            )
+        });
         if has_index {
             let centroids = self.trace.region_reads(Region::Centroids(attr));
             self.trace.read(Stage::Directory, Unit::Pieces, centroids);
@@ -418,7 +427,7 @@ impl<'a> SegmentModel<'a> {
                     ),
                 };
                 (work.clusters, work.codes) = (probed as u64, scored as u64);
-                if !(self.trace.is_warm() && reader.resident_codes(attr).is_whole()) {
+                if !has_resident_codes {
                     let piece = |region| {
                         (self.trace.layout.bytes(region) as f64 / n_clusters as f64)
                             .max(CODE_PIECE_BYTES / 2.0)

@@ -214,17 +214,21 @@ async fn describe_vector_search(
         .reader
         .clusters(nearest.attribute, nearest.metric)
         .await;
+    let has_resident_codes = part.reader.resident_codes(nearest.attribute).is_whole();
     let strategy = match part.or_fall_back(clusters)?.flatten() {
         None => "no clusters: its vectors are compared".to_owned(),
-        Some(index) => match Strategy::choose(&index, n_rows - n_indexed, nearest.k) {
-            Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
-            Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
-            Strategy::ProbeClusters => format!(
-                "{} of {} clusters are probed if all rows match",
-                (index.clusters).clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
-                index.clusters.len()
-            ),
-        },
+        Some(index) => {
+            match Strategy::choose(&index, n_rows - n_indexed, nearest.k, has_resident_codes) {
+                Strategy::ExactScan => "so few rows that their vectors are compared".to_owned(),
+                Strategy::CodesByRow => "so few rows that the code of each is looked up".to_owned(),
+                Strategy::ProbeClusters => format!(
+                    "{} of {} clusters are probed if all rows match",
+                    (index.clusters)
+                        .clusters_near(nearest.k as f64, part.miss_rate(nearest.attribute)),
+                    index.clusters.len()
+                ),
+            }
+        }
     };
     Ok(match n_indexed {
         0 => format!("; {strategy}"),

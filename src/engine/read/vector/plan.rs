@@ -10,8 +10,8 @@ use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
 
 /// An index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
 const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
-/// An index is probed if the matches are at least this many times the wanted rows.
-const PROBED_MATCHES_PER_RESULT: usize = 4;
+/// Codes are worth scoring if the matches are at least this many times the wanted rows.
+const CODED_MATCHES_PER_RESULT: usize = 4;
 
 /// The vector indexes to probe, and the rows that they spare the segments.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl VectorPlan {
             let members = 0..reader.members().len();
             let counts: Vec<usize> = members.map(|member| count_matches(index, member)).collect();
             let (matching, rows) = (counts.iter().sum::<usize>(), reader.index().live_rows);
-            if matching < k.max(1).saturating_mul(PROBED_MATCHES_PER_RESULT)
+            if !codes_spare_reads(matching, k)
                 || (matching as u64) < rows / PROBED_SELECTIVITY_DIVISOR
             {
                 continue;
@@ -103,10 +103,15 @@ pub(in crate::read) enum Strategy {
 
 impl Strategy {
     /// Chooses the strategy for finding the `k` nearest of `matching` rows.
-    pub(in crate::read) fn choose(clusters: &VectorClusters, matching: usize, k: usize) -> Self {
+    pub(in crate::read) fn choose(
+        clusters: &VectorClusters,
+        matching: usize,
+        k: usize,
+        has_resident_codes: bool,
+    ) -> Self {
         let clusters = &clusters.clusters;
         let n_probes = clusters.clusters_near_matching(k, matching, DEFAULT_MISS_RATE);
-        Self::for_sizes(clusters.len(), n_probes, matching, k)
+        Self::for_sizes(clusters.len(), n_probes, matching, k, has_resident_codes)
     }
 
     /// Like [`Self::choose`], for a segment of `n_clusters` of which a search would probe `n_probes`.
@@ -115,13 +120,36 @@ impl Strategy {
         n_probes: usize,
         matching: usize,
         k: usize,
+        has_resident_codes: bool,
     ) -> Self {
         if !Clusters::is_few_for(n_probes, matching, k) {
-            Self::ProbeClusters
-        } else if matching <= k.max(2 * n_clusters).min(ROWS_LOOKED_UP_MAX) {
+            return Self::ProbeClusters;
+        }
+        // Fetching the codes of scattered rows takes about as many requests as fetching their vectors.
+        let is_few = matching <= k.max(2 * n_clusters).min(ROWS_LOOKED_UP_MAX);
+        if is_few && !(has_resident_codes && codes_spare_reads(matching, k)) {
             Self::ExactScan
         } else {
             Self::CodesByRow
         }
+    }
+}
+
+/// Whether codes would rule out most of the `matching` rows in a search for `k`.
+pub(super) fn codes_spare_reads(matching: usize, k: usize) -> bool {
+    matching >= k.max(1).saturating_mul(CODED_MATCHES_PER_RESULT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_matches_are_scored_by_their_codes_once_those_are_resident() {
+        let strategy =
+            |matching, is_resident| Strategy::for_sizes(1_000, 1_000, matching, 10, is_resident);
+        assert_eq!(strategy(250, false), Strategy::ExactScan);
+        assert_eq!(strategy(250, true), Strategy::CodesByRow);
+        assert_eq!(strategy(20, true), Strategy::ExactScan);
     }
 }

@@ -8,7 +8,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::{CandidateRow, compare_part, rerank};
 use super::inputs::{INLINE_SCAN_BYTES, NearestQuery};
-use super::plan::Strategy;
+use super::plan::{Strategy, codes_spare_reads};
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
@@ -26,6 +26,9 @@ use crate::vector::rabitq::CodeQuery;
 /// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
 const FETCHED_CODES_BYTES_MAX: u64 = 16 << 20;
 
+/// The cost of reading one vector by itself, in bytes of codes that could be loaded instead.
+const VECTOR_READ_BYTES: u64 = 16 << 10;
+
 /// A segment whose matching rows are to be searched by their codes.
 #[derive(Debug, Clone)]
 struct ClusteredPart {
@@ -40,18 +43,33 @@ struct ClusteredPart {
 pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
     for (part, clusters) in parts.iter().zip(open_all(&parts, nearest).await?) {
-        let strategy = clusters
-            .as_ref()
-            .map(|clusters| Strategy::choose(clusters, part.live_mask.count(), nearest.k));
-        match clusters.zip(strategy) {
-            None | Some((_, Strategy::ExactScan)) => by_vectors.push(part.clone()),
-            Some((clusters, strategy)) => by_codes.push(ClusteredPart {
-                codes: part.reader.resident_codes(nearest.attribute),
-                part: part.clone(),
-                clusters,
-                strategy,
-            }),
+        let Some(clusters) = clusters else {
+            by_vectors.push(part.clone());
+            continue;
+        };
+        let (codes, matching) = (
+            part.reader.resident_codes(nearest.attribute),
+            part.live_mask.count(),
+        );
+        let segment = ClusteredPart {
+            strategy: Strategy::choose(&clusters, matching, nearest.k, codes.is_whole()),
+            part: part.clone(),
+            clusters,
+            codes,
+        };
+        if segment.strategy != Strategy::ExactScan {
+            by_codes.push(segment);
+            continue;
         }
+        if codes_spare_reads(matching, nearest.k) {
+            let read_bytes = [matching as u64 * VECTOR_READ_BYTES];
+            record_reads(
+                std::slice::from_ref(&segment),
+                &read_bytes,
+                nearest.attribute,
+            );
+        }
+        by_vectors.push(segment.part);
     }
     let exact_scans = stream::iter(by_vectors)
         .map(|part| async move { compare_part(&part, nearest).await })
