@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::BackgroundOptions;
 use super::own_hints::OwnHints;
-use super::schedule::{Delays, Schedule, is_within};
+use super::schedule::{Delays, Schedule, is_key_in_range};
 use super::sweep::Sweep;
 use crate::engine::{AttendOutcome, Engine, World};
 use crate::error::{Error, ErrorKind, Result};
@@ -22,7 +22,7 @@ use crate::types::{NamespaceId, NamespaceName, limits};
 const FINAL_HINT_TIMEOUT_MS: u64 = 5_000;
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 /// Nodes that read the same hint are staggered over this fraction of the flush age.
-const SPREAD_DIVISOR: u64 = 16;
+const FLUSH_AGE_SPREAD_DIVISOR: u64 = 16;
 
 /// Outcomes of finished flush attempts, drained by the next round.
 type OutcomeQueue = Arc<Mutex<Vec<(NamespaceId, Result<AttendOutcome>)>>>;
@@ -92,7 +92,7 @@ impl Finder {
     }
 
     fn draw_spread(&self) -> u64 {
-        let max_spread_ms = self.options.flush_age_ms / SPREAD_DIVISOR;
+        let max_spread_ms = self.options.flush_age_ms / FLUSH_AGE_SPREAD_DIVISOR;
         self.random_below(max_spread_ms.max(self.options.interval_ms))
     }
 
@@ -141,7 +141,7 @@ impl Finder {
         }
         if now >= self.next_round_ms {
             self.next_round_ms = now.saturating_add(self.options.interval_ms);
-            self.round().await;
+            self.run_round().await;
         }
     }
 
@@ -149,7 +149,7 @@ impl Finder {
     async fn update_hints(&mut self) {
         self.put_hint().await;
         for key in self.own_hints.obsolete_keys() {
-            self.delete(&key).await;
+            self.delete_hint(&key).await;
         }
     }
 
@@ -171,7 +171,7 @@ impl Finder {
         let key = path::dirty(DirtyKey {
             hour: u64::try_from(hour).unwrap_or(0),
             node: self.node,
-            n: draft.n,
+            n: draft.hint_number,
         });
         let bytes = dirty::encode(&draft.hint);
         // A failed put may still be stored, so the next hint gets a new number.
@@ -191,7 +191,7 @@ impl Finder {
         }
     }
 
-    async fn delete(&mut self, key: &str) {
+    async fn delete_hint(&mut self, key: &str) {
         match self.world.bucket.delete(key).await {
             Ok(()) => {
                 self.schedule.forget(key);
@@ -203,7 +203,7 @@ impl Finder {
     }
 
     /// Closes idle namespaces, then finds and starts due work.
-    async fn round(&mut self) {
+    async fn run_round(&mut self) {
         if self.options.idle_ms > 0 {
             self.engine.close_idle(self.options.idle_ms);
         }
@@ -216,13 +216,13 @@ impl Finder {
             self.engine.reap_soon();
         }
         self.drain_outcomes();
-        match self.list().await {
-            Ok(listed) => self.read(&listed).await,
+        match self.list_hints().await {
+            Ok(listed) => self.read_new_hints(&listed).await,
             Err(error) => self.report_failure("failed to list dirty hints", &error.into()),
         }
         self.start_due_flushes();
         for key in self.schedule.deletable_hints() {
-            self.delete(&key).await;
+            self.delete_hint(&key).await;
         }
         self.advance_sweep().await;
     }
@@ -241,7 +241,7 @@ impl Finder {
     }
 
     /// Lists one page of hints and forgets the deleted ones. If there are more pages, the next round continues.
-    async fn list(&mut self) -> Result<Vec<ListEntry>, StoreError> {
+    async fn list_hints(&mut self) -> Result<Vec<ListEntry>, StoreError> {
         let start_after = self.cursor.take();
         let max_keys = limits::HINTS_LISTED_MAX;
         let bucket = &self.world.bucket;
@@ -255,27 +255,27 @@ impl Finder {
         let (start_after, end) = (start_after.as_deref(), self.cursor.as_deref());
         self.schedule.forget_unlisted(start_after, end, &keys);
         self.own_hints
-            .forget_deleted(|key| is_within(key, start_after, end) && !keys.contains(key));
+            .forget_deleted(|key| is_key_in_range(key, start_after, end) && !keys.contains(key));
         Ok(listing)
     }
 
     /// Reads the hints that this node has not seen.
-    async fn read(&mut self, listed: &[ListEntry]) {
+    async fn read_new_hints(&mut self, listed_hints: &[ListEntry]) {
         let unread_hints: Vec<ListEntry> = self
             .schedule
-            .hints_to_read(listed)
+            .hints_to_read(listed_hints)
             .into_iter()
             .cloned()
             .collect();
-        for listed in unread_hints {
-            let key = &listed.key;
+        for listed_hint in unread_hints {
+            let key = &listed_hint.key;
             if path::parse_dirty(key).is_err() {
                 self.world.metrics.finder.hints_damaged_total.inc();
                 tracing::warn!(object_key = %key, "ignoring object that is not a dirty hint");
                 self.schedule.ignore(key);
                 continue;
             }
-            let (bytes, store_date) = match self.fetch(&listed).await {
+            let (bytes, store_date) = match self.fetch_hint(&listed_hint).await {
                 Ok(GetOutcome::Found(found)) => (found.bytes, found.store_date),
                 // Deleted since it was listed.
                 Ok(GetOutcome::Missing { .. }) => continue,
@@ -286,7 +286,7 @@ impl Finder {
             };
             // Use only the store's clock if it has one: node clocks are skewed.
             let now = store_date.unwrap_or_else(|| self.world.clock.now());
-            let age_ms = now.0.saturating_sub(listed.last_modified.0);
+            let age_ms = now.0.saturating_sub(listed_hint.last_modified.0);
             let age_ms = u64::try_from(age_ms).unwrap_or(0);
             match dirty::decode(key, &bytes) {
                 Ok(hint) => {
@@ -301,7 +301,7 @@ impl Finder {
     }
 
     /// Reads a hint. An oversized one is read only far enough for the decoder to reject it.
-    async fn fetch(&self, entry: &ListEntry) -> Result<GetOutcome, StoreError> {
+    async fn fetch_hint(&self, entry: &ListEntry) -> Result<GetOutcome, StoreError> {
         let max_bytes = limits::DIRTY_HINT_BYTES_MAX;
         let bucket = &self.world.bucket;
         if entry.size_bytes > max_bytes {
@@ -329,7 +329,7 @@ impl Finder {
             return;
         }
         let tails = self.engine.open_tails();
-        for (id, name) in self.schedule.due(self.now(), &tails, self.spread_ms) {
+        for (id, name) in self.schedule.due_namespaces(self.now(), &tails, self.spread_ms) {
             self.schedule.mark_in_flight(id, self.rounds);
             let outcomes = Arc::clone(&self.outcomes);
             let on_finish = move |outcome| outcomes.lock().push((id, outcome));
@@ -342,7 +342,7 @@ impl Finder {
         if !self.sweep.is_active(self.now()) {
             return;
         }
-        let names = match self.sweep.next(&self.engine, self.now()).await {
+        let names = match self.sweep.next_names(&self.engine, self.now()).await {
             Ok(names) => names,
             Err(error) => return self.report_failure("failed to list names for a sweep", &error),
         };

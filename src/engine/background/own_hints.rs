@@ -14,16 +14,16 @@ pub(super) struct OwnHints {
     /// Not in the bucket yet.
     pending_notes: Notes,
     /// Published hints by number, with their keys. A hint without notes can be deleted.
-    published: BTreeMap<u64, (String, Notes)>,
+    published_hints: BTreeMap<u64, (String, Notes)>,
     /// Hints created by this process.
-    next_number: u64,
+    next_hint_number: u64,
 }
 
 /// A hint to put.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Draft {
+pub(super) struct HintDraft {
     /// The hint's number.
-    pub(super) n: u64,
+    pub(super) hint_number: u64,
     /// The hint's contents.
     pub(super) hint: DirtyHint,
     notes: Notes,
@@ -39,8 +39,8 @@ impl OwnHints {
 
     /// Whether a namespace has been noted.
     pub(super) fn contains(&self, id: NamespaceId) -> bool {
-        let mut published = self.published.values();
-        self.pending_notes.contains_key(&id) || published.any(|(_, notes)| notes.contains_key(&id))
+        let mut published_hints = self.published_hints.values();
+        self.pending_notes.contains_key(&id) || published_hints.any(|(_, notes)| notes.contains_key(&id))
     }
 
     /// Whether any note is unpublished.
@@ -50,7 +50,7 @@ impl OwnHints {
 
     /// Whether there is nothing to do until a commit adds unflushed rows.
     pub(super) fn is_empty(&self) -> bool {
-        self.pending_notes.is_empty() && self.published.is_empty()
+        self.pending_notes.is_empty() && self.published_hints.is_empty()
     }
 
     /// Removes notes that a flush made obsolete. Rows still unflushed get a new note, since the old hint overstates their age.
@@ -61,7 +61,7 @@ impl OwnHints {
             tail.is_some_and(|tail| tail.flushed > note.flushed)
         };
         self.pending_notes.retain(|id, note| !is_obsolete(id, note));
-        for (_, notes) in self.published.values_mut() {
+        for (_, notes) in self.published_hints.values_mut() {
             let obsolete_ids: Vec<NamespaceId> = notes
                 .iter()
                 .filter(|(id, note)| is_obsolete(id, note))
@@ -82,7 +82,7 @@ impl OwnHints {
     }
 
     /// Drafts the next hint if any note is pending. Includes the newest hint's notes if they fit, so that it replaces that hint.
-    pub(super) fn draft(&self, now_ms: u64) -> Option<Draft> {
+    pub(super) fn draft(&self, now_ms: u64) -> Option<HintDraft> {
         if self.pending_notes.is_empty() {
             return None;
         }
@@ -91,7 +91,7 @@ impl OwnHints {
         let mut notes: Notes = pending_notes
             .map(|(id, note)| (*id, note.clone()))
             .collect();
-        if let Some((_, (_, newest))) = self.published.last_key_value()
+        if let Some((_, (_, newest))) = self.published_hints.last_key_value()
             && newest.len() + notes.len() <= max_namespaces
         {
             for (id, note) in newest {
@@ -104,8 +104,8 @@ impl OwnHints {
             name: note.name.clone(),
             waited_ms: u64::try_from(now.saturating_sub(note.since_ms)).unwrap_or(0),
         });
-        Some(Draft {
-            n: self.next_number,
+        Some(HintDraft {
+            hint_number: self.next_hint_number,
             hint: DirtyHint {
                 namespaces: namespaces.collect(),
             },
@@ -114,19 +114,19 @@ impl OwnHints {
     }
 
     /// Records that a hint was sent and may have been stored, so that its number is not reused.
-    pub(super) fn record_sent(&mut self, draft: &Draft) {
-        self.next_number = self.next_number.max(draft.n.saturating_add(1));
+    pub(super) fn record_sent(&mut self, draft: &HintDraft) {
+        self.next_hint_number = self.next_hint_number.max(draft.hint_number.saturating_add(1));
     }
 
     /// Records that a hint was stored, and removes its namespaces from older hints.
-    pub(super) fn record_stored(&mut self, draft: Draft, key: String) {
+    pub(super) fn record_stored(&mut self, draft: HintDraft, key: String) {
         for id in draft.notes.keys() {
             self.pending_notes.remove(id);
-            for (_, notes) in self.published.values_mut() {
+            for (_, notes) in self.published_hints.values_mut() {
                 notes.remove(id);
             }
         }
-        self.published.insert(draft.n, (key, draft.notes));
+        self.published_hints.insert(draft.hint_number, (key, draft.notes));
     }
 
     /// Returns the keys of a bounded number of obsolete hints. Empty while notes are pending: an old hint may be their only
@@ -136,7 +136,7 @@ impl OwnHints {
             return Vec::new();
         }
         let obsolete_hints = self
-            .published
+            .published_hints
             .values()
             .filter(|(_, notes)| notes.is_empty());
         let obsolete_hints = obsolete_hints.map(|(key, _)| key.clone());
@@ -145,6 +145,6 @@ impl OwnHints {
 
     /// Forgets hints that were deleted, by this node or by another that processed them.
     pub(super) fn forget_deleted(&mut self, is_deleted: impl Fn(&str) -> bool) {
-        self.published.retain(|_, (key, _)| !is_deleted(key));
+        self.published_hints.retain(|_, (key, _)| !is_deleted(key));
     }
 }

@@ -8,7 +8,7 @@ use crate::store::ListEntry;
 use crate::types::{NamespaceId, NamespaceName, limits};
 
 /// Maximum backoff after a failure, milliseconds.
-const RETRY_MS_MAX: u64 = 60 * 60 * 1_000;
+const RETRY_DELAY_MS_MAX: u64 = 60 * 60 * 1_000;
 /// Failed decodes after which a hint is considered corrupt: a single read may be truncated.
 const FAILED_DECODES_MAX: u32 = 2;
 
@@ -84,7 +84,7 @@ impl Schedule {
         listed_keys: &BTreeSet<&str>,
     ) {
         self.hints.retain(|key, _| {
-            !is_within(key, start_after, end) || listed_keys.contains(key.as_str())
+            !is_key_in_range(key, start_after, end) || listed_keys.contains(key.as_str())
         });
         self.recount();
     }
@@ -159,7 +159,7 @@ impl Schedule {
 
     /// Returns a bounded number of distinct namespaces that are due, most overdue first: those named in hints and those with
     /// unflushed rows on this node.
-    pub(super) fn due(
+    pub(super) fn due_namespaces(
         &mut self,
         now_ms: u64,
         tails: &BTreeMap<NamespaceId, OpenTail>,
@@ -233,7 +233,7 @@ impl Schedule {
                 let failures = self.retries.get(&id).map_or(0, |retry| retry.failures);
                 let backoff_ms = self.delays.retry_ms.saturating_mul(1 << failures.min(16));
                 let failures = failures.saturating_add(1);
-                let retry_ms = backoff_ms.min(RETRY_MS_MAX.max(self.delays.retry_ms));
+                let retry_ms = backoff_ms.min(RETRY_DELAY_MS_MAX.max(self.delays.retry_ms));
                 let not_before_ms = now_ms.saturating_add(retry_ms);
                 let retry = RetryState {
                     failures,
@@ -306,6 +306,6 @@ impl Schedule {
 }
 
 /// Whether a key is in `(after, end]`. `None` means unbounded.
-pub(super) fn is_within(key: &str, start_after: Option<&str>, end: Option<&str>) -> bool {
+pub(super) fn is_key_in_range(key: &str, start_after: Option<&str>, end: Option<&str>) -> bool {
     start_after.is_none_or(|start_after| key > start_after) && end.is_none_or(|end| key <= end)
 }

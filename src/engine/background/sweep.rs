@@ -51,7 +51,7 @@ impl Sweep {
     }
 
     /// Returns the names to check in this round. Errors: as `Engine::list`; the sweep resumes in the next round.
-    pub(super) async fn next(
+    pub(super) async fn next_names(
         &mut self,
         engine: &Engine,
         now_ms: u64,
@@ -60,16 +60,16 @@ impl Sweep {
             self.next_ms = now_ms.saturating_add(self.interval_ms);
             self.cursor = SweepCursor::After(None);
         }
-        if let (true, SweepCursor::After(after)) = (self.names.is_empty(), &self.cursor) {
-            let page = engine.list("", after.as_ref(), NAMES_PER_PAGE).await?;
+        if let (true, SweepCursor::After(start_after)) = (self.names.is_empty(), &self.cursor) {
+            let page = engine.list("", start_after.as_ref(), NAMES_PER_PAGE).await?;
             self.names = page.names.into();
             self.cursor = match page.next_after {
                 Some(last_name) => SweepCursor::After(Some(last_name)),
                 None => SweepCursor::Listed,
             };
         }
-        let n = self.names.len().min(limits::SWEPT_PER_ROUND_MAX);
-        let names = self.names.drain(..n).collect();
+        let n_names = self.names.len().min(limits::SWEPT_PER_ROUND_MAX);
+        let names = self.names.drain(..n_names).collect();
         if self.names.is_empty() && self.cursor == SweepCursor::Listed {
             self.cursor = SweepCursor::Idle;
         }

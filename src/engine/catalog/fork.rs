@@ -13,7 +13,7 @@ use futures::future;
 use uuid::Uuid;
 
 use super::Catalog;
-use super::lifecycle::exists;
+use super::lifecycle::exists_error;
 use super::name;
 use super::registry::begin_log;
 use crate::error::{Error, ErrorKind, Result};
@@ -29,7 +29,7 @@ use crate::store::{Ownership, create_once};
 use crate::types::{NamespaceId, NamespaceName, Timestamp};
 
 /// Attempts when the source replaces a segment before the pin is in place.
-const TRIES_MAX: u32 = 5;
+const PIN_ATTEMPTS_MAX: u32 = 5;
 
 /// A name that was free when it was resolved.
 #[derive(Debug, Clone)]
@@ -61,7 +61,7 @@ impl Catalog {
         )
         .await?;
         match lookup {
-            Ok(_) => Err(exists(name)),
+            Ok(_) => Err(exists_error(name)),
             Err(record) => Ok(Vacancy {
                 name: name.clone(),
                 record,
@@ -114,7 +114,7 @@ impl Catalog {
         source: &Arc<Namespace>,
         snapshot: Option<&str>,
     ) -> Result<Arc<State>> {
-        for _ in 0..TRIES_MAX {
+        for _ in 0..PIN_ATTEMPTS_MAX {
             let (vacancy, point) =
                 future::join(self.vacancy(target), branch_point(source, snapshot)).await;
             let ((checkpoint, snapshot), vacancy) = (point?, vacancy?);
@@ -230,7 +230,7 @@ impl Fork {
         .await
         {
             Ok(Ownership::Ours) => {}
-            Ok(Ownership::Other(_)) => return Err(self.fail(exists(&name)).await),
+            Ok(Ownership::Other(_)) => return Err(self.fail(exists_error(&name)).await),
             // The record may still arrive. The marker covers both outcomes.
             Err(error) if error.kind() == ErrorKind::OutcomeUnknown => return Err(error),
             Err(error) => return Err(self.fail(error).await),

@@ -63,7 +63,7 @@ impl Catalog {
             return Ok(());
         }
         let name = &namespace.name;
-        let id = name::dropped_by(&*self.shared.bucket, name, record - 1).await?;
+        let id = name::read_dropped_incarnation(&*self.shared.bucket, name, record - 1).await?;
         if id == namespace.id() {
             return Ok(());
         }
@@ -99,20 +99,20 @@ impl Catalog {
         let bucket = &*self.shared.bucket;
         if let Some(open) = self.find(name).await? {
             if open.current_view().await?.state.life == Lifecycle::Live {
-                return Err(exists(name));
+                return Err(exists_error(name));
             }
             return Ok(Attempt::Dropped(open));
         }
         let next_record = match name::resolve(bucket, name).await? {
             NameBinding::Live { .. } => return Ok(Attempt::Again),
-            NameBinding::Nothing { next: 1 } => return Err(not_found(name)),
-            NameBinding::Nothing { next: next_record } => next_record,
+            NameBinding::Nothing { next_record: 1 } => return Err(not_found(name)),
+            NameBinding::Nothing { next_record } => next_record,
         };
         // The reaper may not have run yet.
         if next_record - 1 <= self.last_retired_record(name).await? {
             return Err(reaped_error(name));
         }
-        let id = name::dropped_by(bucket, name, next_record - 1).await?;
+        let id = name::read_dropped_incarnation(bucket, name, next_record - 1).await?;
         let namespace = self.open_incarnation(name, id, next_record).await?;
         let state = Arc::clone(&namespace.view().state);
         match state.life {
@@ -169,10 +169,10 @@ async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
         .ok_or_else(|| not_found(&namespace.name))
 }
 
-/// Drops an unnamed log if it is unchanged since `expected`. Returns whether it did.
-pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, expected: &State) -> Result<bool> {
+/// Drops an unnamed log if it is unchanged since `expected_state`. Returns whether it did.
+pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, expected_state: &State) -> Result<bool> {
     let drop_commit = maintain::commit_with(namespace, |state, batch| {
-        let is_state_unchanged = state.seq == expected.seq && state.life == Lifecycle::Live;
+        let is_state_unchanged = state.seq == expected_state.seq && state.life == Lifecycle::Live;
         Ok(is_state_unchanged.then_some(Entry::Drop { batch }))
     });
     Ok(drop_commit.await?.is_some())
@@ -194,7 +194,7 @@ pub(super) async fn revive_log(namespace: &Arc<Namespace>, record: u64) -> Resul
     revive_commit.await.map(drop)
 }
 
-pub(super) fn exists(name: &NamespaceName) -> Error {
+pub(super) fn exists_error(name: &NamespaceName) -> Error {
     Error::new(
         ErrorKind::Conflict,
         Code::NamespaceExists,

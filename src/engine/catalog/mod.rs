@@ -27,7 +27,7 @@ pub use self::reap::ReapReport;
 pub(crate) use self::reap::birth_name;
 
 /// Attempts per request when the name is concurrently dropped and recreated.
-pub(crate) const TRIES_MAX: u32 = 4;
+pub(crate) const NAME_ATTEMPTS_MAX: u32 = 4;
 
 /// The names of a store, and the namespaces that this node has open.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl Catalog {
     where
         F: Future<Output = Result<Attempt<T>>> + Send,
     {
-        for _ in 0..TRIES_MAX {
+        for _ in 0..NAME_ATTEMPTS_MAX {
             match attempt().await? {
                 Attempt::Done(value) => return Ok(value),
                 Attempt::Dropped(namespace) => self.forget(&namespace),
@@ -94,7 +94,7 @@ impl Catalog {
 
 fn name_contended(name: &NamespaceName) -> Error {
     Error::unavailable(format!(
-        "namespace `{name}` was dropped and created {TRIES_MAX} times during this request"
+        "namespace `{name}` was dropped and created {NAME_ATTEMPTS_MAX} times during this request"
     ))
     .with_retry_after_ms(1_000)
 }

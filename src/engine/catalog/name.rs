@@ -26,10 +26,10 @@ pub struct NamespacePage {
 /// The result of resolving a name.
 #[derive(Debug)]
 pub(crate) enum NameBinding {
-    /// The name is unbound. Record `next` would bind it.
+    /// The name is unbound. Record `next_record` would bind it.
     Nothing {
         /// Number of the record to create.
-        next: u64,
+        next_record: u64,
     },
     /// The name is bound to an incarnation.
     Live {
@@ -79,8 +79,8 @@ pub(crate) async fn find_newest_record(
     }
     let record_number = newest_record(name, &listing)?;
     // The hint is advisory, so ignore an unreadable one.
-    let hint = hint.ok().and_then(GetOutcome::found).and_then(|found| {
-        let hint: Hint = record::decode(&hint_key, &found.bytes).ok()?;
+    let hint = hint.ok().and_then(GetOutcome::found).and_then(|object| {
+        let hint: Hint = record::decode(&hint_key, &object.bytes).ok()?;
         invariant::check(&hint.state, None).ok()?;
         Some(hint)
     });
@@ -96,7 +96,7 @@ pub(crate) async fn read_binding(
 ) -> Result<NameBinding> {
     if newest_record.is_multiple_of(2) {
         return Ok(NameBinding::Nothing {
-            next: newest_record + 1,
+            next_record: newest_record + 1,
         });
     }
     let key = path::name_record(name, newest_record);
@@ -151,27 +151,27 @@ async fn check_birth_name(
 pub(crate) fn newest_record(name: &NamespaceName, listing: &[ListEntry]) -> Result<u64> {
     let mut newest_number = 0;
     for object in listing {
-        if let (_, NameKey::Record(k)) = path::parse_name_key(&object.key)? {
-            if k != newest_number + 1 {
+        if let (_, NameKey::Record(record_number)) = path::parse_name_key(&object.key)? {
+            if record_number != newest_number + 1 {
                 return Err(Error::corrupted(format!(
-                    "records of name `{name}` have a gap: expected {}, found {k}",
+                    "records of name `{name}` have a gap: expected {}, found {record_number}",
                     newest_number + 1
                 ))
                 .with_fact(Fact::Object(path::name_record(name, newest_number + 1))));
             }
-            newest_number = k;
+            newest_number = record_number;
         }
     }
     Ok(newest_number)
 }
 
-/// Returns the incarnation that record `k` drops. Errors: `Unavailable`; `Corrupted`.
-pub(crate) async fn dropped_by(
+/// Returns the incarnation that record `record_number` drops. Errors: `Unavailable`; `Corrupted`.
+pub(crate) async fn read_dropped_incarnation(
     bucket: &dyn Bucket,
     name: &NamespaceName,
-    k: u64,
+    record_number: u64,
 ) -> Result<NamespaceId> {
-    let key = path::name_record(name, k);
+    let key = path::name_record(name, record_number);
     let decode = |bytes: Bytes| record::decode::<NameRecord>(&key, &bytes);
     let read_result = read_verified(&key, || bucket.get(&key), decode);
     match read_result.await?.found() {
@@ -188,15 +188,15 @@ pub(crate) async fn dropped_by(
     }
 }
 
-/// Creates record `k` of a name. `Ours` means that the record took effect.
+/// Creates record `record_number` of a name. `Ours` means that the record took effect.
 pub(crate) async fn put_record(
     bucket: &dyn Bucket,
     name: &NamespaceName,
-    k: u64,
+    record_number: u64,
     entry: NameRecord,
 ) -> Result<Ownership> {
     let bytes = Bytes::from(record::encode(&entry));
-    let key = path::name_record(name, k);
+    let key = path::name_record(name, record_number);
     let create_failpoint = failpoint::reach(FailPoint::N1);
     if create_failpoint.before().await.is_some() {
         return Err(Error::unavailable("failpoint n1"));
@@ -223,12 +223,12 @@ pub(crate) async fn overwrite_record(
 pub(crate) async fn list(
     bucket: &dyn Bucket,
     prefix: &str,
-    after: Option<&NamespaceName>,
+    start_after_name: Option<&NamespaceName>,
     limit: usize,
 ) -> Result<NamespacePage> {
     let listed_prefix = format!("{}{prefix}", path::NAMES);
     // Sorts after every record and the hint of that name.
-    let mut start_after = after.map(|name| format!("{}~~", path::name_prefix(name)));
+    let mut start_after = start_after_name.map(|name| format!("{}~~", path::name_prefix(name)));
     let mut page = NamespacePage::default();
     // The current name and its newest record so far. Its keys may span list requests.
     let mut current_name: Option<(NamespaceName, u64)> = None;
@@ -242,14 +242,14 @@ pub(crate) async fn list(
             .await?;
         for object in &listing {
             let (name, key) = path::parse_name_key(&object.key)?;
-            if current_name.as_ref().is_none_or(|(last, _)| *last != name) {
+            if current_name.as_ref().is_none_or(|(last_name, _)| *last_name != name) {
                 if page.push_if_live(current_name.take(), limit) {
                     return Ok(page);
                 }
                 current_name = Some((name, 0));
             }
-            if let (NameKey::Record(k), Some((_, newest_record))) = (key, current_name.as_mut()) {
-                *newest_record = k;
+            if let (NameKey::Record(record_number), Some((_, newest_record))) = (key, current_name.as_mut()) {
+                *newest_record = record_number;
             }
         }
         if listing.len() < KEYS_PER_REQUEST {

@@ -179,7 +179,7 @@ impl Catalog {
         }
         let tombstone = path::manifest(id, state.seq);
         maintain::create_manifest(shared, id, &state).await?;
-        let (mut deleted, is_pinned) = delete_files(shared, id, genesis.parent()).await?;
+        let (mut n_deleted, is_pinned) = delete_files(shared, id, genesis.parent()).await?;
         for prefix in [
             path::manifest_prefix(id),
             path::floor_prefix(id),
@@ -187,26 +187,26 @@ impl Catalog {
             path::head(id),
             path::quarantine_prefix(id),
         ] {
-            deleted += delete_prefix(shared, &prefix, &tombstone).await?;
+            n_deleted += delete_prefix(shared, &prefix, &tombstone).await?;
         }
         // Nodes with a fresh proof skip the anchor check, so the slots must stay occupied.
         if shared.bucket.kind() == StoreKind::Http
-            && !outlived_proofs(shared, &tombstone, now).await?
+            && !has_outlived_proofs(shared, &tombstone, now).await?
         {
-            return Ok(match deleted {
+            return Ok(match n_deleted {
                 0 => ReapOutcome::Held,
-                _ => ReapOutcome::Deleted(deleted),
+                _ => ReapOutcome::Deleted(n_deleted),
             });
         }
-        deleted += maintain::delete_blocks_below(shared, id, u64::MAX).await?;
+        n_deleted += maintain::delete_blocks_below(shared, id, u64::MAX).await?;
         let metrics = &shared.metrics.gc;
-        metrics.deleted_objects_total.inc_by(deleted);
-        Ok(match deleted {
+        metrics.deleted_objects_total.inc_by(n_deleted);
+        Ok(match n_deleted {
             0 if is_pinned => ReapOutcome::Held,
             0 => ReapOutcome::Nothing,
             _ => {
-                tracing::info!(namespace = %name, namespace_id = %id, objects = deleted, "dropped namespace was removed");
-                ReapOutcome::Deleted(deleted)
+                tracing::info!(namespace = %name, namespace_id = %id, objects = n_deleted, "dropped namespace was removed");
+                ReapOutcome::Deleted(n_deleted)
             }
         })
     }
@@ -413,7 +413,7 @@ async fn delete_keys(shared: &NodeState, keys: Vec<String>) -> Result<u64> {
 }
 
 /// Whether an object is older than any proof a node may trust, by the store's clock.
-async fn outlived_proofs(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
+async fn has_outlived_proofs(shared: &NodeState, key: &str, now: Timestamp) -> Result<bool> {
     let listing = shared.bucket.list(key, None, Some(1)).await?;
     let written_at = listing.first().map_or(now, |object| object.last_modified);
     Ok(now.0.saturating_sub(written_at.0) >= maintain::log_grace_ms(shared))

@@ -26,9 +26,9 @@ use crate::types::{NamespaceId, NamespaceName, WalSeq};
 use crate::wal::{AppendStatus, Proof, Wal};
 
 /// Approximate size of the records that create a namespace.
-const RECORD_BYTES: usize = 4 << 10;
+const CREATION_RECORDS_BYTES: usize = 4 << 10;
 /// Attempts per request when the name is concurrently rebound.
-const TRIES_MAX: u32 = 5;
+const LOOKUP_ATTEMPTS_MAX: u32 = 5;
 
 impl Catalog {
     fn open_lock(&self, name: &NamespaceName) -> Arc<Mutex<()>> {
@@ -97,7 +97,7 @@ impl Catalog {
             return Ok(open);
         }
         let _guard = self.open_lock(name).lock_owned().await;
-        for _ in 0..TRIES_MAX {
+        for _ in 0..LOOKUP_ATTEMPTS_MAX {
             if let Some(open) = self.get(name) {
                 return Ok(open);
             }
@@ -106,7 +106,7 @@ impl Catalog {
                 Err(next_record) => {
                     admit_creation(name, next_record, true).await?;
                     let creation = self.create(name, next_record).boxed().await;
-                    self.shared.writable.record_outcome(&creation, RECORD_BYTES);
+                    self.shared.writable.record_outcome(&creation, CREATION_RECORDS_BYTES);
                     if let Some(creation) = creation? {
                         return Ok(self.register(creation));
                     }
@@ -114,12 +114,12 @@ impl Catalog {
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{name}` was created and dropped {TRIES_MAX} times during this request"
+            "namespace `{name}` was created and dropped {LOOKUP_ATTEMPTS_MAX} times during this request"
         )))
     }
 
     /// All open namespaces, in order of names.
-    pub(crate) fn all(&self) -> Vec<Arc<Namespace>> {
+    pub(crate) fn open_namespaces(&self) -> Vec<Arc<Namespace>> {
         self.open.read().values().cloned().collect()
     }
 
@@ -178,12 +178,12 @@ impl Catalog {
     /// room for one more. Closing is free: nothing local is durable.
     fn evict_to_budget(&self, except: &NamespaceName) {
         let mut open = self.open.write();
-        let mut total: u64 = open.values().map(|ns| ns.view().tail.memory_bytes).sum();
+        let mut tail_bytes: u64 = open.values().map(|ns| ns.view().tail.memory_bytes).sum();
         let options = &self.shared.options;
-        let fits_budget = |total: u64, n_open: usize| {
-            total <= options.node_tail_bytes && n_open < options.open_namespaces_max
+        let fits_budget = |tail_bytes: u64, n_open: usize| {
+            tail_bytes <= options.node_tail_bytes && n_open < options.open_namespaces_max
         };
-        if fits_budget(total, open.len()) {
+        if fits_budget(tail_bytes, open.len()) {
             return;
         }
         let mut idle_namespaces: Vec<_> = open
@@ -193,11 +193,11 @@ impl Catalog {
             .collect();
         idle_namespaces.sort();
         for (_, name) in idle_namespaces {
-            if fits_budget(total, open.len()) {
+            if fits_budget(tail_bytes, open.len()) {
                 break;
             }
             if let Some(closed) = open.remove(&name) {
-                total = total.saturating_sub(closed.view().tail.memory_bytes);
+                tail_bytes = tail_bytes.saturating_sub(closed.view().tail.memory_bytes);
                 let metrics = &self.shared.metrics.namespace;
                 metrics.open_namespaces.dec();
                 metrics.closed_total.inc();
@@ -226,7 +226,7 @@ impl Catalog {
         work: Option<&dyn Speculation<T>>,
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
         let lookup = self.resolve(name, work).boxed().await;
-        self.shared.unreadable.record_outcome(name, &lookup);
+        self.shared.unreadable_namespaces.record_outcome(name, &lookup);
         lookup
     }
 
@@ -236,7 +236,7 @@ impl Catalog {
         work: Option<&dyn Speculation<T>>,
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
         let bucket = &*self.shared.bucket;
-        for _ in 0..TRIES_MAX {
+        for _ in 0..LOOKUP_ATTEMPTS_MAX {
             let (newest, hint) = name::find_newest_record(bucket, name).await?;
             let hinted_id = hint.as_ref().map(|hint| hint.namespace);
             let prefetch = work.zip(hint.as_ref());
@@ -246,7 +246,7 @@ impl Catalog {
                 self.open_from_hint((name, newest), hint, prefetch)
             );
             let (id, record, is_restore) = match binding? {
-                NameBinding::Nothing { next } => return Ok(Err(next)),
+                NameBinding::Nothing { next_record } => return Ok(Err(next_record)),
                 NameBinding::Live {
                     id,
                     record,
@@ -269,7 +269,7 @@ impl Catalog {
             // Complete any interrupted delete or undelete, then resolve again.
             match naming::next_step(record, is_restore, &state) {
                 Step::Serve => return Ok(Ok(lookup)),
-                Step::FreeName(next) => self.free_name(name, id, next, None).await?,
+                Step::FreeName(next_record) => self.free_name(name, id, next_record, None).await?,
                 Step::Revive(record) => match revive_log(&lookup.namespace, record).await {
                     Err(error) if error.code() != Code::NamespaceReaped => return Err(error),
                     _ => {}
@@ -277,7 +277,7 @@ impl Catalog {
             }
         }
         Err(Error::unavailable(format!(
-            "namespace `{name}` was created and dropped {TRIES_MAX} times during this request"
+            "namespace `{name}` was created and dropped {LOOKUP_ATTEMPTS_MAX} times during this request"
         )))
     }
 
@@ -358,10 +358,10 @@ impl<T> NamespaceLookup<T> {
         }
     }
 
-    fn opened(namespace: Arc<Namespace>, view: Arc<View>, early: Option<T>) -> Self {
+    fn opened(namespace: Arc<Namespace>, view: Arc<View>, early_result: Option<T>) -> Self {
         Self {
             namespace,
-            opened: Some(FreshView { view, early }),
+            opened: Some(FreshView { view, early: early_result }),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Catalog {
         }
         let (newest, _) = name::find_newest_record(bucket, name).await?;
         let bindings: Vec<NameBinding> = stream::iter(retired.saturating_add(1)..=newest)
-            .map(|k| name::read_binding(bucket, name, k, None))
+            .map(|record_number| name::read_binding(bucket, name, record_number, None))
             .buffered(READ_CONCURRENCY)
             .try_collect()
             .await?;

@@ -49,13 +49,13 @@ impl Catalog {
     async fn mark_stray_pins(
         &self,
         source: NamespaceId,
-        marked: &BTreeSet<NamespaceId>,
+        marked_ids: &BTreeSet<NamespaceId>,
         dry_run: bool,
     ) -> Result<u64> {
         let (bucket, mut n_strays) = (&*self.shared.bucket, 0);
         for pin in bucket.list(&path::pin_prefix(source), None, None).await? {
             let Some(branch) =
-                path::parse_pin(source, &pin.key).filter(|branch| !marked.contains(branch))
+                path::parse_pin(source, &pin.key).filter(|branch| !marked_ids.contains(branch))
             else {
                 continue;
             };

@@ -125,11 +125,11 @@ impl Aggregation {
         self
     }
 
-    fn with_group(mut self, attribute: &str, each: bool) -> Self {
+    fn with_group(mut self, attribute: &str, is_per_element: bool) -> Self {
         self.groups.push(GroupBy {
             label: attribute.to_owned(),
             attribute: attribute.to_owned(),
-            each,
+            each: is_per_element,
         });
         self
     }

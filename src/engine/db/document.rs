@@ -181,12 +181,12 @@ pub(super) fn entries_bytes(entries: &[(Arc<str>, RawValue)]) -> usize {
 }
 
 pub(super) fn value_bytes(value: &RawValue) -> usize {
-    let content = match value {
+    let content_bytes = match value {
         RawValue::String(text) => text.len(),
         RawValue::Numbers { values, .. } => size_of_val(values.as_slice()),
         RawValue::Array(items) => items.iter().map(value_bytes).sum(),
         RawValue::Object(entries) => entries_bytes(entries),
         _ => 0,
     };
-    size_of::<u64>() + content
+    size_of::<u64>() + content_bytes
 }

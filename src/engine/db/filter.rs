@@ -180,10 +180,10 @@ pub(super) fn check_size(tree: &Tree) -> Result<()> {
     check_limit("patterns", tree.patterns(), limits::FILTER_PATTERNS_MAX)
 }
 
-fn check_limit(unit: &str, count: usize, max: usize) -> Result<()> {
-    if count > max {
+fn check_limit(unit: &str, count: usize, limit: usize) -> Result<()> {
+    if count > limit {
         return Err(Error::invalid(format!(
-            "a filter has at most {max} {unit}, found {count}"
+            "a filter has at most {limit} {unit}, found {count}"
         )));
     }
     Ok(())

@@ -37,8 +37,8 @@ impl Elacsym {
     /// Errors: `InvalidRequest` for an invalid URL or option; `Unavailable` if the store is unreachable or fails its checks.
     pub async fn open(url: &str, options: Options) -> Result<Self> {
         let settings = options.settings(url)?;
-        let parts = Parts::open(&settings).await?;
-        let mut node = Node::open(&settings, &parts).await?;
+        let node_parts = Parts::open(&settings).await?;
+        let mut node = Node::open(&settings, &node_parts).await?;
         node.start_background(&settings);
         Ok(Self {
             node: Arc::new(node),
@@ -56,7 +56,7 @@ impl Elacsym {
 
     /// Lists the namespaces that start with `prefix`, in order.
     pub async fn list(&self, prefix: &str) -> Result<Vec<String>> {
-        let (mut names, mut after) = (Vec::new(), None);
+        let (mut names, mut start_after) = (Vec::new(), None);
         // The store must not see characters that no name has, such as `/`.
         if !prefix.bytes().all(NamespaceName::allows) || prefix.len() > NAMESPACE_NAME_BYTES_MAX {
             return Ok(names);
@@ -64,11 +64,11 @@ impl Elacsym {
         loop {
             let page = self
                 .engine()?
-                .list(prefix, after.as_ref(), NAMES_PER_PAGE)
+                .list(prefix, start_after.as_ref(), NAMES_PER_PAGE)
                 .await?;
             names.extend(page.names.iter().map(ToString::to_string));
-            after = page.next_after;
-            if after.is_none() {
+            start_after = page.next_after;
+            if start_after.is_none() {
                 return Ok(names);
             }
         }

@@ -100,18 +100,18 @@ impl Namespace {
         engine.undo(&name, &undo).await
     }
 
-    /// Lists the last writes of a document, 1 to 1,000 of them, after `since` or as far back as the log is retained.
+    /// Lists the last writes of a document, 1 to 1,000 of them, after `since_point` or as far back as the log is retained.
     pub async fn versions(
         &self,
         id: impl Into<Literal>,
-        since: Option<Point>,
+        since_point: Option<Point>,
         limit: usize,
     ) -> Result<Versions> {
         let (engine, name) = self.target()?;
-        check_points([&since])?;
+        check_points([&since_point])?;
         check_range("`limit`", 1..=VERSIONS_MAX, limit)?;
         let Literal(id) = id.into();
-        engine.versions(&name, &id, since.as_ref(), limit).await
+        engine.versions(&name, &id, since_point.as_ref(), limit).await
     }
 
     async fn merge(

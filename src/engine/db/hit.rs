@@ -56,7 +56,7 @@ impl Hit {
     /// Returns an attribute of any type.
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.attributes()
-            .find_map(|(other, value)| (other == name).then_some(value))
+            .find_map(|(attribute, value)| (attribute == name).then_some(value))
     }
 
     /// Returns a string.

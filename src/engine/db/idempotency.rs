@@ -18,11 +18,11 @@ pub(super) fn digests(key: &str, batch: &WriteBatch) -> Result<IdempotencyKey> {
         IDEMPOTENCY_KEY_BYTES,
         key.len(),
     )?;
-    let mut content = ContentHasher::default();
-    content.add_batch(batch);
+    let mut hasher = ContentHasher::default();
+    hasher.add_batch(batch);
     Ok(IdempotencyKey {
         key: shorten(Sha256::digest(key.as_bytes()).into()),
-        body: shorten(content.0.finalize().into()),
+        body: shorten(hasher.0.finalize().into()),
     })
 }
 

@@ -119,7 +119,7 @@ mod tests {
     use crate::types::filter::Filter;
 
     #[test]
-    fn cursor_fingerprint_is_pinned() {
+    fn cursor_fingerprint_matches_its_golden_value() {
         let newest = OrderKey {
             attribute: "year".to_owned(),
             descending: true,

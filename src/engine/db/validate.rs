@@ -15,8 +15,8 @@ use crate::types::id::validate_name;
 use crate::types::limits::{self, FUZZY_EDITS_MAX, SEARCH_FIELD_WEIGHTS, TARGET_RECALLS};
 use crate::types::numbers;
 
-const LIMITS: RangeInclusive<usize> = 1..=limits::QUERY_LIMIT_MAX;
-const FRAGMENT_LIMITS: RangeInclusive<usize> = 1..=limits::FRAGMENTS_MAX;
+const QUERY_LIMIT_RANGE: RangeInclusive<usize> = 1..=limits::QUERY_LIMIT_MAX;
+const FRAGMENT_LIMIT_RANGE: RangeInclusive<usize> = 1..=limits::FRAGMENTS_MAX;
 
 /// Checks a request that no builder has made.
 pub(super) fn check_request(request: &QueryRequest) -> Result<()> {
@@ -33,7 +33,7 @@ pub(super) fn check_request(request: &QueryRequest) -> Result<()> {
             match compute {
                 Compute::Score(score) => check_score(score)?,
                 Compute::Highlight { form, rank_by, .. } => {
-                    check_range("fragments of a highlight", FRAGMENT_LIMITS, form.limit)?;
+                    check_range("fragments of a highlight", FRAGMENT_LIMIT_RANGE, form.limit)?;
                     rank_by.as_ref().map_or(Ok(()), check_score)?;
                 }
                 Compute::VectorDist { .. } => {}
@@ -51,7 +51,7 @@ pub(super) fn check_options(request: &QueryRequest) -> Result<()> {
     }
     // A feed binds its query under other limits.
     if let Some(query) = request.feed() {
-        check_range("`limit`", LIMITS, query.limit)?;
+        check_range("`limit`", QUERY_LIMIT_RANGE, query.limit)?;
     }
     for subquery in &request.asks {
         if let Subquery::Search(query) = subquery {
@@ -80,10 +80,10 @@ pub(super) fn check_range<T: PartialOrd + Display>(
     range: RangeInclusive<T>,
     value: T,
 ) -> Result<()> {
-    numbers::in_range(range, value).map_err(|problem| invalid(subject, &problem))
+    numbers::in_range(range, value).map_err(|problem| invalid_error(subject, &problem))
 }
 
-fn invalid(subject: &str, problem: &str) -> Error {
+fn invalid_error(subject: &str, problem: &str) -> Error {
     Error::invalid(format!("{subject}: {problem}"))
 }
 
@@ -120,7 +120,7 @@ fn check_search(query: &SearchQuery) -> Result<()> {
     }
     let facets = query.facets.as_deref().unwrap_or_default();
     for facet in facets {
-        check_range("limit of a facet", LIMITS, facet.limit)?;
+        check_range("limit of a facet", QUERY_LIMIT_RANGE, facet.limit)?;
     }
     check_distinct("`facets`", facets.iter().map(|facet| &facet.attribute))
 }
@@ -229,10 +229,10 @@ fn check_clause(score: &ScoreExpr, depth: usize) -> Result<usize> {
         .try_fold(1, |sum, child| Ok(sum + check_clause(child, depth + 1)?))
 }
 
-fn check_not_negative(subject: &str, number: f64) -> Result<()> {
-    numbers::not_negative(number).map_err(|problem| invalid(subject, &problem))
+fn check_not_negative(subject: &str, value: f64) -> Result<()> {
+    numbers::not_negative(value).map_err(|problem| invalid_error(subject, &problem))
 }
 
-fn check_positive(subject: &str, number: f64) -> Result<()> {
-    numbers::positive(number).map_err(|problem| invalid(subject, &problem))
+fn check_positive(subject: &str, value: f64) -> Result<()> {
+    numbers::positive(value).map_err(|problem| invalid_error(subject, &problem))
 }

@@ -254,13 +254,13 @@ fn check_ids(batch: &WriteBatch) -> Result<()> {
 
 /// Rejects vector types that could be stored in a schema but not read back.
 fn check_dimensions(batch: &WriteBatch) -> Result<()> {
-    let max = limits::VECTOR_DIMS_MAX;
+    let max_dims = limits::VECTOR_DIMS_MAX;
     for (name, attribute) in batch.schema.iter().flat_map(|schema| &schema.attributes) {
         if let AttributeType::Vector { dims, .. } = attribute.kind
-            && !(1..=max).contains(&(dims as usize))
+            && !(1..=max_dims).contains(&(dims as usize))
         {
             return Err(Error::invalid(format!(
-                "attribute `{name}`: expected 1 to {max} dimensions, found {dims}"
+                "attribute `{name}`: expected 1 to {max_dims} dimensions, found {dims}"
             )));
         }
     }
@@ -295,10 +295,10 @@ fn checked_bytes(batch: &WriteBatch) -> Result<usize> {
         .iter()
         .map(|patch| entries_bytes(&patch.attributes));
     let bytes = documents.chain(ids).chain(patch).sum();
-    let max = limits::REQUEST_BODY_BYTES_MAX;
-    if bytes > max {
+    let max_bytes = limits::REQUEST_BODY_BYTES_MAX;
+    if bytes > max_bytes {
         return Err(Error::invalid(format!(
-            "a write has at most {max} bytes, found {bytes}: split it, or use `load`"
+            "a write has at most {max_bytes} bytes, found {bytes}: split it, or use `load`"
         )));
     }
     Ok(bytes)

@@ -16,11 +16,11 @@ use crate::types::id::validate_name;
 use crate::types::{NamespaceName, Timestamp};
 
 /// The prefix of the names of scheduled backups, which alone are pruned.
-const SCHEDULED_PREFIX: &str = "auto-";
+const SCHEDULED_NAME_PREFIX: &str = "auto-";
 /// Names per listing of a scheduled run.
 const NAMES_PER_PAGE: usize = 500;
 /// A scheduled run begins at a random point in this fraction of its interval, so that one server usually does the work.
-const JITTER_DIVISOR: u64 = 10;
+const INTERVAL_JITTER_DIVISOR: u64 = 10;
 
 impl Engine {
     /// Backs up all writes acknowledged before this call. Unless `is_full`, copies only the files that the previous backup lacks.
@@ -92,7 +92,7 @@ impl Engine {
                 .is_some_and(|incarnations| !incarnations.contains(&backup.namespace))
             {
                 exempt_manifests.push(backup.manifest);
-            } else if label.starts_with(SCHEDULED_PREFIX) && scheduled_to_keep > 0 {
+            } else if label.starts_with(SCHEDULED_NAME_PREFIX) && scheduled_to_keep > 0 {
                 exempt_manifests.push(backup.manifest);
                 scheduled_to_keep -= 1;
             }
@@ -245,7 +245,7 @@ impl Engine {
         let mut wait_ms = 0;
         loop {
             let jitter_ms =
-                (shared.entropy.next_u128() % u128::from(interval_ms / JITTER_DIVISOR + 1)) as u64;
+                (shared.entropy.next_u128() % u128::from(interval_ms / INTERVAL_JITTER_DIVISOR + 1)) as u64;
             if within_ms(
                 jitter_ms.saturating_add(wait_ms),
                 shared.shutdown.triggered(),
@@ -301,7 +301,7 @@ impl Engine {
     async fn back_up_if_changed(&self, name: &NamespaceName, backup: &str) -> Result<()> {
         let inspection = async {
             let mut scheduled_backups = self.backups(name, None).await?;
-            scheduled_backups.retain(|(name, _)| name.starts_with(SCHEDULED_PREFIX));
+            scheduled_backups.retain(|(name, _)| name.starts_with(SCHEDULED_NAME_PREFIX));
             let namespace = self
                 .catalog
                 .peek(name)
@@ -328,8 +328,8 @@ impl Engine {
         }
         let n_surplus = (scheduled_backups.len() + usize::from(!is_up_to_date))
             .saturating_sub(self.shared.options.backup.keep.max(1));
-        for (old, _) in scheduled_backups.iter().take(n_surplus) {
-            self.delete_backup(name, old, None).await?;
+        for (surplus_backup, _) in scheduled_backups.iter().take(n_surplus) {
+            self.delete_backup(name, surplus_backup, None).await?;
         }
         Ok(())
     }
@@ -365,5 +365,5 @@ fn scheduled_name(now: Timestamp, interval_ms: u64) -> String {
     )
     .to_rfc3339();
     let seconds = start.split('.').next().unwrap_or_default();
-    format!("{SCHEDULED_PREFIX}{}Z", seconds.replace(['-', ':'], ""))
+    format!("{SCHEDULED_NAME_PREFIX}{}Z", seconds.replace(['-', ':'], ""))
 }

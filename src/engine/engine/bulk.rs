@@ -77,7 +77,7 @@ impl BulkLoad {
         if !self.try_buffer(batch, key).await? {
             self.flush().await?;
             self.buffer.resume_compaction();
-            let outcome = log(&self.engine, &self.name, batch, key).await?;
+            let outcome = commit_to_log(&self.engine, &self.name, batch, key).await?;
             self.buffer.record_logged(outcome.bytes_written);
             self.commits.push(outcome);
         }
@@ -114,13 +114,13 @@ impl BulkLoad {
         let Some(namespace) = self.engine.catalog.get(&self.name) else {
             return Ok(false);
         };
-        let Some(pending) = self.buffer.bind(&namespace, batch, key).await? else {
+        let Some(pending_batch) = self.buffer.bind(&namespace, batch, key).await? else {
             return Ok(false);
         };
-        if !self.buffer.fits(&pending) {
+        if !self.buffer.fits(&pending_batch) {
             self.submit().await?;
         }
-        if !self.buffer.push(&namespace, pending).await {
+        if !self.buffer.push(&namespace, pending_batch).await {
             return Ok(false);
         }
         if self.buffer.is_slow() {
@@ -204,7 +204,7 @@ async fn write_run(
                 .compute
                 .run(move || run.upserts(index))
                 .await?;
-            commits.push(log(engine, name, &upserts, batch.key).await?);
+            commits.push(commit_to_log(engine, name, &upserts, batch.key).await?);
         }
         Ok::<_, Error>(())
     };
@@ -227,7 +227,7 @@ async fn write_run(
 }
 
 /// Commits a batch to the log, and waits for flushes that make room for it.
-async fn log(
+async fn commit_to_log(
     engine: &Engine,
     name: &NamespaceName,
     batch: &WriteBatch,

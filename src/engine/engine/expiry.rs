@@ -43,7 +43,7 @@ impl Engine {
                 .await
                 .is_none()
         {
-            for namespace in self.catalog.all() {
+            for namespace in self.catalog.open_namespaces() {
                 maintain_or_warn(&namespace).await;
             }
         }
@@ -62,15 +62,15 @@ pub(super) async fn maintain_or_warn(namespace: &Arc<Namespace>) {
 /// Purges the documents that are due in one namespace. Makes no request unless its cached view has some.
 async fn maintain_hidden(namespace: &Arc<Namespace>) -> Result<()> {
     let settings = namespace.view().state.settings().merging;
-    let expired = purge_after_grace(namespace).await?;
-    let soft_deleted = match settings.purge_soft_deleted {
+    let n_expired = purge_after_grace(namespace).await?;
+    let n_soft_deleted = match settings.purge_soft_deleted {
         Some(true) => purge_soft_deleted(namespace, true).await?,
         _ => 0,
     };
-    if expired + soft_deleted > 0 {
-        tracing::info!(namespace = %namespace.name, expired, soft_deleted, "documents purged");
+    if n_expired + n_soft_deleted > 0 {
+        tracing::info!(namespace = %namespace.name, expired = n_expired, soft_deleted = n_soft_deleted, "documents purged");
     }
-    if expired + soft_deleted > RECLAIM_THRESHOLD_ROWS
+    if n_expired + n_soft_deleted > RECLAIM_THRESHOLD_ROWS
         && namespace.shared.options.compaction.of(&settings).enabled
     {
         let handle = Arc::clone(namespace);
@@ -105,10 +105,10 @@ pub(super) async fn purge_and_compact(
     if_needed: bool,
 ) -> Result<CompactionReport> {
     namespace.current_view().await?;
-    let expired = purge_after_grace(namespace).await?;
-    let soft_deleted = purge_soft_deleted(namespace, if_needed).await?;
-    let mut report = maintain::compact(namespace, if_needed && soft_deleted == 0).await?;
-    report.purged_rows = expired + soft_deleted;
+    let n_expired = purge_after_grace(namespace).await?;
+    let n_soft_deleted = purge_soft_deleted(namespace, if_needed).await?;
+    let mut report = maintain::compact(namespace, if_needed && n_soft_deleted == 0).await?;
+    report.purged_rows = n_expired + n_soft_deleted;
     report.reason = report
         .reason
         .or((report.purged_rows > 0).then_some("purged"));
@@ -154,12 +154,12 @@ async fn purge_soft_deleted(namespace: &Arc<Namespace>, if_needed: bool) -> Resu
     }
     if if_needed {
         let counts = read::count_rows(namespace).await?;
-        let (policy, hidden) = (
+        let (policy, n_hidden) = (
             namespace.compaction_policy(&counts.view.state),
             counts.soft_deleted,
         );
-        if hidden < policy.dead_rows
-            && 100 * hidden < policy.dead_percent * (hidden + counts.visible())
+        if n_hidden < policy.dead_rows
+            && 100 * n_hidden < policy.dead_percent * (n_hidden + counts.visible())
         {
             return Ok(0);
         }
@@ -192,14 +192,14 @@ async fn purge(namespace: &Arc<Namespace>, purge: Purge) -> Result<u64> {
         purge: Some(purge),
         ..WriteBatch::default()
     });
-    let (request, mut total) = (WriteRequest { batch, key: None }, 0);
+    let (request, mut n_purged) = (WriteRequest { batch, key: None }, 0);
     loop {
         let outcome = write::write(namespace, request.clone()).await?;
         let n_rows = outcome.rows_deleted.unwrap_or(0);
         namespace.shared.metrics.write.count_purged(purge, n_rows);
-        total += n_rows;
+        n_purged += n_rows;
         if !outcome.rows_remaining {
-            return Ok(total);
+            return Ok(n_purged);
         }
         // Without a flush, the next round would read the same rows again.
         let handle = Arc::clone(namespace);

@@ -9,7 +9,7 @@ use crate::catalog::Attempt;
 use crate::error::{Error, Result};
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
-use crate::namespace::{DirtyNote, Namespace, unflushed_after};
+use crate::namespace::{DirtyNote, Namespace, flushed_seq_if_dirty};
 use crate::query::request::Consistency;
 use crate::types::{NamespaceId, NamespaceName, Timestamp, WalSeq};
 
@@ -82,7 +82,7 @@ impl Engine {
 
     /// All open namespaces, from memory.
     pub fn open_tails(&self) -> BTreeMap<NamespaceId, OpenTail> {
-        let namespaces = self.catalog.all();
+        let namespaces = self.catalog.open_namespaces();
         let tail = |namespace: &Arc<Namespace>| OpenTail {
             name: namespace.name.clone(),
             flushed: namespace.view().state.flushed_seq,
@@ -97,7 +97,7 @@ impl Engine {
     /// Closes fully flushed namespaces unused for `idle_ms` and returns their count. Reopening costs a few requests:
     /// nothing local is durable.
     pub fn close_idle(&self, idle_ms: u64) -> u64 {
-        self.shared.past.expire(self.shared.clock.monotonic_ms());
+        self.shared.past_views.expire(self.shared.clock.monotonic_ms());
         self.shared.memory_indexes.release_unused();
         self.catalog.close_idle(idle_ms)
     }
@@ -146,14 +146,14 @@ impl Engine {
             return Ok(Attempt::Dropped(namespace));
         }
         maintain::start_upkeep(&namespace, &view);
-        if namespace.id() != id || unflushed_after(&view).is_none() {
+        if namespace.id() != id || flushed_seq_if_dirty(&view).is_none() {
             return Ok(Attempt::Done(AttendOutcome::Nothing));
         }
         if !maintain::flush_unless_running(&namespace).await? {
             return Ok(Attempt::Done(AttendOutcome::Busy));
         }
         self.shared.metrics.finder.flushes_total.inc();
-        Ok(Attempt::Done(match unflushed_after(&namespace.view()) {
+        Ok(Attempt::Done(match flushed_seq_if_dirty(&namespace.view()) {
             None => AttendOutcome::Flushed,
             Some(_) => AttendOutcome::FlushedInPart,
         }))
@@ -170,16 +170,16 @@ impl Engine {
         };
         let view = namespace.view_at(Consistency::Strong).await?;
         maintain::start_upkeep(&namespace, &view);
-        if view.state.life == Lifecycle::Live && unflushed_after(&view).is_none() {
+        if view.state.life == Lifecycle::Live && flushed_seq_if_dirty(&view).is_none() {
             maintain::finish_log_cleanup(&namespace, &view.state).await?;
         }
         maintain::collect_soon(&namespace);
         if self.shared.options.maintenance_ms > 0 {
             expiry::maintain_or_warn(&namespace).await;
         }
-        Ok(unflushed_after(&view).map(|flushed| UnflushedTail {
+        Ok(flushed_seq_if_dirty(&view).map(|flushed_seq| UnflushedTail {
             namespace: namespace.id(),
-            flushed,
+            flushed: flushed_seq,
             written_at: view.state.written_at,
         }))
     }

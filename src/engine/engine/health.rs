@@ -11,7 +11,7 @@ impl Engine {
     pub fn usage(&self) -> Vec<Usage> {
         let now_ms = self.shared.clock.monotonic_ms();
         self.catalog
-            .all()
+            .open_namespaces()
             .iter()
             .filter_map(|namespace| namespace.usage(now_ms))
             .collect()
@@ -36,7 +36,7 @@ impl Engine {
             unknown_outcomes: wal.unknown_outcomes_total.get(),
             divergence_alarms: wal.divergence_alarms_total.get(),
             quarantined_objects: self.shared.quarantine.objects(),
-            unreadable_namespaces: self.shared.unreadable.all(),
+            unreadable_namespaces: self.shared.unreadable_namespaces.entries(),
         }
     }
 }

@@ -30,7 +30,7 @@ impl Engine {
         source: &NamespaceName,
     ) -> Result<CopyReport> {
         let report = self.branch_at(target, source, None).await;
-        self.count(HistoryOperation::Branch, report)
+        self.count_operation(HistoryOperation::Branch, report)
     }
 
     async fn branch_at(
@@ -46,7 +46,7 @@ impl Engine {
                 snapshot.map(str::to_owned),
             );
             async move {
-                Ok(CopyReport::of_new_namespace(
+                Ok(CopyReport::for_new_namespace(
                     &*catalog
                         .branch(&target, &source, snapshot.as_deref())
                         .await?,
@@ -82,7 +82,7 @@ impl Engine {
                 }
             }
         };
-        self.count(HistoryOperation::Copy, report.await)
+        self.count_operation(HistoryOperation::Copy, report.await)
     }
 
     /// Names the current state, which then stays readable. Errors: `Conflict` if the name is taken; `InvalidRequest`; as `flush`.
@@ -98,7 +98,7 @@ impl Engine {
             let snapshot = snapshot.to_owned();
             async move { maintain::create_snapshot(&namespace, &snapshot, false).await }
         };
-        self.count(
+        self.count_operation(
             HistoryOperation::Snapshot,
             self.with_namespace(name, create).await,
         )
@@ -140,15 +140,15 @@ impl Engine {
         target: Option<&NamespaceName>,
     ) -> Result<CopyReport> {
         validate_name("snapshot", snapshot)?;
-        let in_place = |namespace| {
+        let restore_in_place = |namespace| {
             let snapshot = snapshot.to_owned();
             async move { history::restore_snapshot(&namespace, &snapshot).await }
         };
         let report = match target.filter(|target| *target != name) {
             Some(target) => self.branch_at(target, name, Some(snapshot)).await,
-            None => self.with_namespace(name, in_place).await,
+            None => self.with_namespace(name, restore_in_place).await,
         };
-        self.count(HistoryOperation::Restore, report)
+        self.count_operation(HistoryOperation::Restore, report)
     }
 
     /// Applies the changes of a branch to its source `name`.
@@ -175,7 +175,7 @@ impl Engine {
             };
             self.with_namespace(name, merge).await
         };
-        self.count(HistoryOperation::Merge, report.await)
+        self.count_operation(HistoryOperation::Merge, report.await)
     }
 
     /// Takes back writes and keeps later ones. Errors: `Gone` if the log does not reach back far enough; as `write`.
@@ -191,7 +191,7 @@ impl Engine {
                 namespace.shared.with_memory_indexes(run).await
             }
         };
-        self.count(
+        self.count_operation(
             HistoryOperation::Undo,
             self.with_namespace(name, undo).await,
         )
@@ -253,7 +253,7 @@ impl Engine {
             .cloned()
     }
 
-    fn count<T>(&self, operation: HistoryOperation, outcome: Result<T>) -> Result<T> {
+    fn count_operation<T>(&self, operation: HistoryOperation, outcome: Result<T>) -> Result<T> {
         self.shared
             .metrics
             .history

@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn operation_that_never_answers_has_ended_with_an_unknown_outcome() {
+    async fn operation_whose_task_ends_without_a_result_has_an_unknown_outcome() {
         let (operation, sender) = begin(&Operations::default(), 7).expect("room");
         drop(sender);
         let ended = operation.ended().await;

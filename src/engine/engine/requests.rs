@@ -170,7 +170,7 @@ impl Engine {
 
 /// The rows and groups of a response.
 fn count_results(response: &QueryResponse) -> u64 {
-    let rows = response.found.iter().map(|found| match found {
+    let rows = response.found.iter().map(|result| match result {
         SubqueryResult::Rows(rows) => rows.len(),
         SubqueryResult::Groups { groups, .. } => groups.len(),
         SubqueryResult::Totals(_) | SubqueryResult::Recall(_) | SubqueryResult::Plan(_) => 0,

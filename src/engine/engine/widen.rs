@@ -14,7 +14,7 @@ use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::operation::OperationKind;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
 use crate::write::bind::{BoundWrite, bind};
-use crate::write::widen::{self, fractions, inexact_integers};
+use crate::write::widen::{self, fractional_paths, inexact_integers};
 
 impl Engine {
     /// Widens the `int` attributes to which the valid operations of `batch` give fractions. If that is impossible, those
@@ -25,7 +25,7 @@ impl Engine {
     pub async fn widen_for(&self, name: &NamespaceName, batch: &WriteBatch) -> Result<()> {
         let operations = || batch.operations.iter().flatten();
         let paths: BTreeSet<String> = operations()
-            .flat_map(|operation| fractions(&operation.document))
+            .flat_map(|operation| fractional_paths(&operation.document))
             .collect();
         if paths.is_empty() || operations().count() > limits::OPERATIONS_MAX {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::source::{Capture, Restarts, Source, Transfer};
+use super::source::{Capture, TransferRestarts, Source, Transfer};
 use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::format::{frame, path};
@@ -28,10 +28,10 @@ pub struct CopyReport {
 
 impl CopyReport {
     /// Reports a namespace that was just forked, so that all its rows are in segments.
-    pub(crate) fn of_new_namespace(state: &State, copied_bytes: u64) -> Self {
+    pub(crate) fn for_new_namespace(state: &State, copied_bytes: u64) -> Self {
         Self {
             seq: state.seq,
-            rows: state.segments.iter().map(|one| one.live_rows()).sum(),
+            rows: state.segments.iter().map(|segment| segment.live_rows()).sum(),
             copied_bytes,
         }
     }
@@ -58,7 +58,7 @@ pub(crate) async fn copy_to_new(
     match preparation.await {
         Ok((log, copied_bytes)) => {
             let state = fork.publish(log).await?;
-            Ok(CopyReport::of_new_namespace(&state, copied_bytes))
+            Ok(CopyReport::for_new_namespace(&state, copied_bytes))
         }
         Err(error) => Err(fork.fail(error).await),
     }
@@ -149,7 +149,7 @@ async fn copy_files(
     mut capture: Capture,
     destination: Destination<'_>,
 ) -> Result<(Checkpoint, u64)> {
-    let (mut transfer, mut restarts, mut numbers) = (Transfer::default(), Restarts::default(), 0..);
+    let (mut transfer, mut restarts, mut file_numbers) = (Transfer::default(), TransferRestarts::default(), 0..);
     loop {
         if shared.options.format_level < frame::NEWEST_LEVEL {
             shared.options.check_copy(capture.format_level().await?)?;
@@ -165,7 +165,7 @@ async fn copy_files(
             }
         };
         let checkpoint = transfer.plan(&capture.checkpoint, |file| {
-            path::copied_file(id, claim, numbers.next().unwrap_or_default(), &file.path)
+            path::copied_file(id, claim, file_numbers.next().unwrap_or_default(), &file.path)
         });
         match transfer.run(shared, &capture, &*shared.bucket, false).await {
             Ok(()) => return Ok((checkpoint, transfer.copied_bytes())),

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::replay::Key;
+use super::replay::AuthorKey;
 use crate::rows::Fields;
 use crate::rows::three_way::Revert;
 use crate::types::WalSeq;
@@ -15,7 +15,7 @@ use crate::write::Selection;
 #[derive(Debug, Clone)]
 pub(super) struct PastUndo {
     pub(super) seq: WalSeq,
-    pub(super) key: Key,
+    pub(super) key: AuthorKey,
     pub(super) selection: Arc<Selection>,
 }
 
@@ -44,8 +44,8 @@ impl Fold {
         Self {
             revert: Revert::new(first_version),
             selection: Arc::clone(selection),
-            selections_before: in_effect(undos, Vec::new()),
-            selections_after: in_effect(undos, vec![Arc::clone(selection)]),
+            selections_before: selections_in_effect(undos, Vec::new()),
+            selections_after: selections_in_effect(undos, vec![Arc::clone(selection)]),
             is_matched: false,
             has_effect: false,
         }
@@ -85,12 +85,12 @@ fn selects(selections: &[Arc<Selection>], seq: WalSeq, key: Option<&Arc<str>>) -
         .any(|selection| selection.contains(seq, key))
 }
 
-/// Adds to `later` the selections of those undos that no later one takes back.
-fn in_effect(undos: &[PastUndo], mut later: Vec<Arc<Selection>>) -> Vec<Arc<Selection>> {
+/// Adds to `later_selections` the selections of those undos that no later one takes back.
+fn selections_in_effect(undos: &[PastUndo], mut later_selections: Vec<Arc<Selection>>) -> Vec<Arc<Selection>> {
     for undo in undos.iter().rev() {
-        if !selects(&later, undo.seq, undo.key.as_ref()) {
-            later.push(Arc::clone(&undo.selection));
+        if !selects(&later_selections, undo.seq, undo.key.as_ref()) {
+            later_selections.push(Arc::clone(&undo.selection));
         }
     }
-    later
+    later_selections
 }

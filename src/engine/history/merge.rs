@@ -8,10 +8,10 @@ mod plan;
 
 use std::sync::Arc;
 
-use self::bases::{Bases, Head};
+use self::bases::{Bases, MergeHead};
 use self::changes::Changes;
 use self::plan::{Change, Plan, Planner};
-use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_cost_bytes, reserve_memory};
+use super::{COMMIT_BYTES_MAX, Commits, COMMIT_ATTEMPTS_MAX, check_running, commit_cost_bytes, reserve_memory};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -65,7 +65,7 @@ pub struct MergeReport {
 }
 
 /// A pass over the changes of a branch.
-struct Pass<'a> {
+struct MergePass<'a> {
     source: &'a Arc<Namespace>,
     branch: &'a Arc<Namespace>,
     request: &'a Merge,
@@ -91,12 +91,12 @@ pub(crate) async fn merge(
     Bases::from_state(source, branch, &newest_view.state)?;
     maintain::check_writable(source, &ours.state)?;
     let _memory = reserve_memory(source).await?;
-    let (report, unfinished) = check(source, branch, request).await?;
+    let (report, unfinished_head) = check(source, branch, request).await?;
     if request.dry_run {
         return Ok(report);
     }
     refuse_conflicts(request, report.n_conflicts, &report.conflicts)?;
-    commit(source, branch, request, unfinished).await
+    commit(source, branch, request, unfinished_head).await
 }
 
 /// Compares the newest state of the branch without writing. Also returns the head of an unfinished merge of the same documents.
@@ -104,14 +104,14 @@ async fn check(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
     request: &Merge,
-) -> Result<(MergeReport, Option<Head>)> {
+) -> Result<(MergeReport, Option<MergeHead>)> {
     let mut newest_view = branch.live_view().await?;
-    for _ in 0..TRIES_MAX {
+    for _ in 0..COMMIT_ATTEMPTS_MAX {
         let bases = Bases::from_state(source, branch, &newest_view.state)?;
         let dry_run_result = async {
-            let mut pass = Pass::new(source, branch, request, bases.clone(), &newest_view).await?;
+            let mut pass = MergePass::new(source, branch, request, bases.clone(), &newest_view).await?;
             let matches_newest_view = |view: &mut Arc<View>| {
-                newest_view.first_unflushed().is_none()
+                newest_view.first_unflushed_seq().is_none()
                     && view.state.segments == newest_view.state.segments
                     && view.schema == newest_view.schema
             };
@@ -141,9 +141,9 @@ async fn commit(
     source: &Arc<Namespace>,
     branch: &Arc<Namespace>,
     request: &Merge,
-    unfinished: Option<Head>,
+    unfinished_head: Option<MergeHead>,
 ) -> Result<MergeReport> {
-    let (head, is_resumed) = bases::take_head(branch, unfinished).await?;
+    let (head, is_resumed) = bases::take_head(branch, unfinished_head).await?;
     let newest_view = branch.live_view().await?;
     let bases = Bases::from_state(source, branch, &newest_view.state)?;
     if bases.heads.last() != Some(&head) {
@@ -154,7 +154,7 @@ async fn commit(
         if is_resumed || bases.heads.len() > 1 {
             bases::fence(source, &head).await?;
         }
-        let mut pass = Pass::new(source, branch, request, bases.clone(), &newest_view).await?;
+        let mut pass = MergePass::new(source, branch, request, bases.clone(), &newest_view).await?;
         pass.should_write = true;
         let lineage = pass.run().await;
         commits = pass.report.commits;
@@ -200,7 +200,7 @@ fn refuse_conflicts(request: &Merge, count: u64, ids: &[DocId]) -> Result<()> {
     )
 }
 
-impl<'a> Pass<'a> {
+impl<'a> MergePass<'a> {
     /// Opens the bases, which come from the branch's view `newest_view`.
     async fn new(
         source: &'a Arc<Namespace>,
@@ -227,22 +227,22 @@ impl<'a> Pass<'a> {
     async fn run(&mut self) -> Result<Lineage> {
         let mut changes = Changes::new(self.branch, &self.states).await?;
         let schema = Arc::clone(&self.states[self.states.len() - 1].schema);
-        let (mut pending, mut bytes) = (Vec::new(), 0);
+        let (mut pending_changes, mut bytes) = (Vec::new(), 0);
         while let Some(change_batch) = changes.next().await? {
             check_running(&self.source.shared)?;
             for change in change_batch {
                 let largest_bytes = change.versions.iter().flatten().map(fields_bytes).max();
                 bytes += commit_cost_bytes(&schema, largest_bytes.unwrap_or(0))
                     * (self.states.len() - 1);
-                pending.push(change);
+                pending_changes.push(change);
             }
-            if bytes >= COMMIT_BYTES {
-                self.apply(&std::mem::take(&mut pending)).await?;
+            if bytes >= COMMIT_BYTES_MAX {
+                self.apply(&std::mem::take(&mut pending_changes)).await?;
                 bytes = 0;
             }
         }
         // Even without documents, the schema may change.
-        let lineage = self.apply(&pending).await?;
+        let lineage = self.apply(&pending_changes).await?;
         self.report.seq = self.source.view().seq;
         Ok(lineage)
     }
@@ -251,7 +251,7 @@ impl<'a> Pass<'a> {
     async fn apply(&mut self, changes: &[Change]) -> Result<Lineage> {
         let ids: Vec<DocId> = changes.iter().map(|change| change.id.clone()).collect();
         let branch: Vec<&NamespaceSchema> = self.states.iter().map(|view| &*view.schema).collect();
-        for _ in 0..TRIES_MAX {
+        for _ in 0..COMMIT_ATTEMPTS_MAX {
             let view = self.source.live_view().await?;
             if self.should_write {
                 let newest_view = self.branch.live_view().await?;

@@ -36,11 +36,11 @@ use crate::runtime::Permit;
 use crate::types::{NamespaceSchema, WalSeq};
 
 /// The documents of one commit of a merge or undo, in bytes of memory. Smaller ones are atomic.
-const COMMIT_BYTES: usize = 32 << 20;
+const COMMIT_BYTES_MAX: usize = 32 << 20;
 /// The memory of a document besides its values.
-const DOCUMENT_BYTES: usize = 256;
+const DOCUMENT_OVERHEAD_BYTES: usize = 256;
 /// Attempts per commit when other writes change its documents.
-const TRIES_MAX: u32 = 8;
+const COMMIT_ATTEMPTS_MAX: u32 = 8;
 
 /// The commits of a merge or undo.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Commits {
 
 /// The share of a commit that a document of `bytes` takes, with the columns that it leaves empty.
 fn commit_cost_bytes(schema: &NamespaceSchema, bytes: usize) -> usize {
-    DOCUMENT_BYTES + bytes.max(rows::padded_bytes(schema, 1))
+    DOCUMENT_OVERHEAD_BYTES + bytes.max(rows::padded_bytes(schema, 1))
 }
 
 /// Reserves the memory of a merge or undo: three versions of a commit's documents, and its rows.
@@ -97,7 +97,7 @@ async fn reserve_memory(namespace: &Arc<Namespace>) -> Result<Permit> {
     namespace
         .shared
         .bulk
-        .reserve_clamped(4 * COMMIT_BYTES as u64)
+        .reserve_clamped(4 * COMMIT_BYTES_MAX as u64)
         .await
 }
 

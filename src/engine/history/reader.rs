@@ -15,20 +15,20 @@ use crate::types::{AttrId, AttributeSchema, DocId, NamespaceSchema};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Conversion {
     name: Arc<str>,
-    from: AttributeSchema,
-    to: AttrId,
+    old_attribute: AttributeSchema,
+    new_id: AttrId,
 }
 
 impl Conversion {
     /// The conversions of the entry that replaced one schema with the other.
-    pub(super) fn between(old: &NamespaceSchema, new: &NamespaceSchema) -> Vec<Self> {
-        if convert::skips_a_number(old, new) {
+    pub(super) fn between(old_schema: &NamespaceSchema, new_schema: &NamespaceSchema) -> Vec<Self> {
+        if convert::skips_a_number(old_schema, new_schema) {
             return Vec::new();
         }
-        let conversions = convert::retyped(old, new).map(|(name, from, to)| Self {
+        let conversions = convert::retyped(old_schema, new_schema).map(|(name, old_attribute, new_attribute)| Self {
             name: name.into(),
-            from: from.clone(),
-            to: to.id,
+            old_attribute: old_attribute.clone(),
+            new_id: new_attribute.id,
         });
         conversions.collect()
     }
@@ -39,7 +39,7 @@ impl Conversion {
 pub(super) struct PastReader {
     schema: Arc<NamespaceSchema>,
     /// The schema and the converted attributes, under aliases that no attribute can have.
-    stored: NamespaceSchema,
+    stored_schema: NamespaceSchema,
     /// The alias and the name of each converted attribute.
     aliases: Vec<(String, Arc<str>)>,
     reader: FieldReader,
@@ -48,18 +48,18 @@ pub(super) struct PastReader {
 impl PastReader {
     /// Creates a reader for `schema` and the conversions that led to it, oldest first.
     pub(super) fn new(schema: &Arc<NamespaceSchema>, conversions: &[Conversion]) -> Self {
-        let (mut stored, mut aliases) = (NamespaceSchema::clone(schema), Vec::new());
-        for Conversion { name, from, to } in conversions.iter().rev() {
-            if stored.by_id(*to).is_some() {
-                let alias = format!("${}", from.id.0);
-                stored.attributes.insert(alias.clone(), from.clone());
+        let (mut stored_schema, mut aliases) = (NamespaceSchema::clone(schema), Vec::new());
+        for Conversion { name, old_attribute, new_id } in conversions.iter().rev() {
+            if stored_schema.by_id(*new_id).is_some() {
+                let alias = format!("${}", old_attribute.id.0);
+                stored_schema.attributes.insert(alias.clone(), old_attribute.clone());
                 aliases.push((alias, Arc::clone(name)));
             }
         }
         Self {
             schema: Arc::clone(schema),
-            reader: FieldReader::new(&stored),
-            stored,
+            reader: FieldReader::new(&stored_schema),
+            stored_schema,
             aliases,
         }
     }
@@ -70,21 +70,21 @@ impl PastReader {
     }
 
     /// Looks up the ascending `ids` in a view, hidden documents included. Errors: from the readers.
-    pub(super) async fn in_view(
+    pub(super) async fn find_in_view(
         &self,
         namespace: &Namespace,
         view: &Arc<View>,
         ids: &[DocId],
     ) -> Result<Vec<Option<Fields>>> {
         let documents = Documents::including_hidden(namespace, Arc::clone(view)).await?;
-        let rows = documents.with_schema(&self.stored).get(ids).await?;
+        let rows = documents.with_schema(&self.stored_schema).get(ids).await?;
         let convert_fields =
             |fields: Option<Fields>| fields.map(|fields| self.convert_fields(fields));
         Ok(rows.into_iter().map(convert_fields).collect())
     }
 
     /// Looks up the ascending `ids` in a segment, as `read::documents_in` does.
-    pub(super) async fn in_segment(
+    pub(super) async fn find_in_segment(
         &self,
         namespace: &Namespace,
         segment: &Segment,

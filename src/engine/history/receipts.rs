@@ -26,10 +26,10 @@ pub(super) async fn void_receipts(
     let mut receipts: Vec<_> = standing_receipts
         .filter(|(seq, _)| seq >= range.start())
         .collect();
-    let Some(&(last, _)) = receipts.first() else {
+    let Some(&(newest_receipt_seq, _)) = receipts.first() else {
         return Ok(());
     };
-    let selected_seqs = selected_writes(namespace, author, range, last).await?;
+    let selected_seqs = selected_writes(namespace, author, range, newest_receipt_seq).await?;
     receipts.retain(|(seq, _)| selected_seqs.contains(seq));
     if receipts.is_empty() {
         return Ok(());

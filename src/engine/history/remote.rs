@@ -63,13 +63,13 @@ pub(crate) async fn open_bucket(
     let Some(url) = url else {
         return Ok(Arc::clone(&shared.bucket));
     };
-    let remote = &shared.options.remote;
-    let configured_urls = remote
+    let remote_options = &shared.options.remote;
+    let configured_urls = remote_options
         .regions
         .iter()
         .map(|(_, url)| url)
         .chain(&shared.options.backup.url);
-    if !remote
+    if !remote_options
         .allowed_urls
         .iter()
         .chain(configured_urls)
@@ -92,9 +92,9 @@ pub(crate) async fn open_bucket(
         ));
     }
     let options = if Provider::from_url(url) == shared.bucket.provider() {
-        &remote.same_provider
+        &remote_options.same_provider
     } else {
-        &remote.other_provider
+        &remote_options.other_provider
     };
     let (clock, entropy) = (Arc::clone(&shared.clock), Arc::clone(&shared.entropy));
     Ok(Arc::new(RetryLayer::new(
@@ -127,7 +127,7 @@ mod tests {
     use super::allows;
 
     #[test]
-    fn url_is_allowed_only_at_or_below_a_listed_one() {
+    fn remote_url_is_allowed_only_at_or_below_an_allowlisted_url() {
         for url in ["s3://vault/db", "s3://vault/db/", "s3://vault/db/2026/été"] {
             assert!(allows("s3://vault/db/", url), "{url}");
         }

@@ -19,7 +19,7 @@ use crate::write::Selection;
 const START_MANIFESTS_MAX: usize = 3;
 
 /// The name of an API key; `None` if the server had no keys.
-pub(super) type Key = Option<Arc<str>>;
+pub(super) type AuthorKey = Option<Arc<str>>;
 
 /// An entry that matters to the history of documents.
 #[derive(Debug)]
@@ -44,11 +44,11 @@ pub(super) struct Write {
 
 /// A version that a step wrote.
 #[derive(Debug)]
-pub(super) struct Edit {
+pub(super) struct WrittenVersion {
     /// The index of its id among those asked for.
     pub(super) id_index: usize,
     /// The key, unless it is a load.
-    pub(super) key: Key,
+    pub(super) key: AuthorKey,
     pub(super) fields: Option<Fields>,
 }
 
@@ -76,7 +76,7 @@ impl Replay {
             .await?;
         let Some(header) = last_slot.filter(|header| header.seq == start.seq) else {
             return Err(namespace
-                .with_oldest(
+                .with_oldest_position(
                     not_retained(&namespace.name, start.seq, newest_view.seq),
                     &newest_view.state,
                 )
@@ -87,7 +87,7 @@ impl Replay {
             slots: SlotReader::after(namespace.wal.clone(), header),
             start: header,
             seq: start.seq,
-            last_write: start.unflushed().pop().unwrap_or(start.state.flushed_seq),
+            last_write: start.unflushed_seqs().pop().unwrap_or(start.state.flushed_seq),
             schema: Arc::clone(&start.schema),
             conversions: Vec::new(),
         })
@@ -201,14 +201,14 @@ impl Step {
         namespace: &Namespace,
         ids: &[DocId],
         reader: &PastReader,
-    ) -> Result<Vec<Edit>> {
+    ) -> Result<Vec<WrittenVersion>> {
         let mut edits = Vec::new();
         match self {
             Self::Write(write) => {
                 for (id, row, key) in write.edits() {
                     if let Ok(id_index) = ids.binary_search(&id) {
                         let row = write.effects.upserts.as_ref().zip(row);
-                        edits.push(Edit {
+                        edits.push(WrittenVersion {
                             id_index,
                             key: key.cloned(),
                             fields: row.map(|(batch, row)| reader.row(batch, row)),
@@ -218,8 +218,8 @@ impl Step {
             }
             Self::Load(segments) => {
                 for segment in segments {
-                    let stored_versions = reader.in_segment(namespace, segment, ids).await?;
-                    edits.extend(stored_versions.into_iter().map(|(id_index, fields)| Edit {
+                    let stored_versions = reader.find_in_segment(namespace, segment, ids).await?;
+                    edits.extend(stored_versions.into_iter().map(|(id_index, fields)| WrittenVersion {
                         id_index,
                         key: None,
                         fields: Some(fields),
@@ -232,7 +232,7 @@ impl Step {
     }
 
     /// Whether one of its versions, written at `time`, is the purge of `old_fields`: nobody's delete of a hidden document.
-    pub(super) fn purges(&self, edit: &Edit, old_fields: Option<&Fields>, time: Timestamp) -> bool {
+    pub(super) fn purges(&self, edit: &WrittenVersion, old_fields: Option<&Fields>, time: Timestamp) -> bool {
         // A sole author without a key stands for requests. Purges of earlier releases may share an entry with keys.
         let is_unsigned = |write: &Write| write.undo.is_none() && write.authors.len() != 1;
         matches!(self, Self::Write(write) if is_unsigned(write))
@@ -250,7 +250,7 @@ impl Step {
     }
 
     /// Whether one of its versions only stores `old_fields` under a new type.
-    pub(super) fn only_converts(&self, edit: &Edit, old_fields: Option<&Fields>) -> bool {
+    pub(super) fn is_type_conversion(&self, edit: &WrittenVersion, old_fields: Option<&Fields>) -> bool {
         matches!(self, Self::Write(write) if write.converts_types)
             && edit.fields.as_ref() == old_fields
     }
@@ -259,7 +259,7 @@ impl Step {
 /// The positions to try as the start of a replay, earliest first: `since_point`, or else as far back as the log may reach.
 ///
 /// Errors: `InvalidRequest` if a restore follows `since_point`; those of resolving it.
-pub(super) async fn starts(
+pub(super) async fn start_points(
     namespace: &Arc<Namespace>,
     since_point: Option<&Point>,
     newest_view: &View,

@@ -29,7 +29,7 @@ use crate::types::{NamespaceId, NamespaceName, ObjectRef, limits};
 const FILES_IN_FLIGHT_MAX: usize = 16;
 const BYTES_IN_FLIGHT_MAX: u64 = 128 << 20;
 /// Checkpoints tried when the source keeps replacing its files.
-const CAPTURES_MAX: usize = 8;
+const CAPTURE_ATTEMPTS_MAX: usize = 8;
 
 /// A holder of documents to copy.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub(crate) struct Capture {
     pub(super) checkpoint: Checkpoint,
     pub(super) bucket: Arc<dyn Bucket>,
     /// The files that hold an unflushed tail and exist only in memory.
-    pub(super) in_memory: BTreeMap<String, Bytes>,
+    pub(super) files_in_memory: BTreeMap<String, Bytes>,
 }
 
 impl Capture {
@@ -93,7 +93,7 @@ impl Source {
                     .0
                     .without_vector_indexes(),
                 bucket: Arc::clone(&shared.bucket),
-                in_memory: BTreeMap::new(),
+                files_in_memory: BTreeMap::new(),
             }),
             Self::Remote(bucket, name) => capture_remote(shared, bucket, name).await,
             Self::Backup(capture) => Ok(capture.clone()),
@@ -103,18 +103,18 @@ impl Source {
 
 /// The files that were missing in earlier attempts of a transfer.
 #[derive(Debug, Default)]
-pub(super) struct Restarts(Vec<String>);
+pub(super) struct TransferRestarts(Vec<String>);
 
-impl Restarts {
+impl TransferRestarts {
     /// Allows another attempt if `error` reports a file that may have been replaced. One that is missing twice is lost.
     pub(super) fn allow_retry(&mut self, error: Error) -> Result<()> {
         let Some(key) = error
             .object()
-            .filter(|_| is_missing(&error) && self.0.len() < CAPTURES_MAX)
+            .filter(|_| is_missing(&error) && self.0.len() < CAPTURE_ATTEMPTS_MAX)
         else {
             return Err(error);
         };
-        if self.0.iter().any(|earlier| earlier == key) {
+        if self.0.iter().any(|missing_key| missing_key == key) {
             return Err(lost_file_error(key));
         }
         self.0.push(key.to_owned());
@@ -157,43 +157,43 @@ async fn capture_remote(
     if view.state.life != Lifecycle::Live {
         return Err(not_found(name));
     }
-    let (mut checkpoint, mut in_memory) = (
+    let (mut checkpoint, mut files_in_memory) = (
         Checkpoint::of(&view.state, view.seq.next()).without_vector_indexes(),
         BTreeMap::new(),
     );
-    for (changed, n) in namespace
+    for (deletes, segment_number) in namespace
         .changed_segments(&view, view.seq)
         .await?
         .into_iter()
         .zip(0..)
     {
-        let bytes = Bytes::from(deletions::seal(&deletions::encode(&changed.rows)));
-        let file = object_ref(path::deletions(id, checkpoint.seq, n), &bytes);
-        in_memory.insert(file.path.clone(), bytes);
+        let bytes = Bytes::from(deletions::seal(&deletions::encode(&deletes.rows)));
+        let file = object_ref(path::deletions(id, checkpoint.seq, segment_number), &bytes);
+        files_in_memory.insert(file.path.clone(), bytes);
         for segment in checkpoint
             .segments
             .iter_mut()
-            .filter(|segment| segment.id == changed.segment)
+            .filter(|segment| segment.id == deletes.segment)
         {
             Arc::make_mut(segment).deletions = Deletions {
-                generation: changed.base + 1,
-                rows: changed.rows.len(),
+                generation: deletes.base + 1,
+                rows: deletes.rows.len(),
                 bitmap: BitmapLocation::Stored(file.clone()),
             };
         }
     }
-    if let Some(sealed) = maintain::seal_tail(&namespace, &view).await? {
+    if let Some(sealed_tail) = maintain::seal_tail(&namespace, &view).await? {
         let segment = maintain::describe_segment(
             id,
             SegmentId {
                 claim: checkpoint.seq,
                 n: 0,
             },
-            &sealed,
+            &sealed_tail,
         );
-        in_memory.extend([
-            (segment.parquet.path.clone(), sealed.parquet),
-            (segment.index.path.clone(), sealed.index),
+        files_in_memory.extend([
+            (segment.parquet.path.clone(), sealed_tail.parquet),
+            (segment.index.path.clone(), sealed_tail.index),
         ]);
         checkpoint.segments.push(Arc::new(segment));
     }
@@ -201,7 +201,7 @@ async fn capture_remote(
         namespace: id,
         checkpoint,
         bucket: Arc::clone(bucket),
-        in_memory,
+        files_in_memory,
     })
 }
 
@@ -221,11 +221,11 @@ pub(super) async fn read_file(bucket: &dyn Bucket, file: &ObjectRef) -> Result<B
     read_result.found().ok_or_else(|| missing(&file.path))
 }
 
-/// Runs `action` on files, as many at a time as the memory budget allows. Adds those that succeed to `succeeded`.
+/// Runs `action` on files, as many at a time as the memory budget allows. Adds those that succeed to `finished_files`.
 pub(super) async fn for_each_file<'a, F>(
     shared: &NodeState,
     mut files: &'a [ObjectRef],
-    succeeded: &mut Vec<ObjectRef>,
+    finished_files: &mut Vec<ObjectRef>,
     action: impl Fn(&'a ObjectRef) -> F + Send,
 ) -> Result<()>
 where
@@ -245,7 +245,7 @@ where
             .reserve_clamped(group.iter().map(|file| file.bytes).sum())
             .await?;
         let outcomes = future::join_all(group.iter().map(&action)).await;
-        succeeded.extend(
+        finished_files.extend(
             group
                 .iter()
                 .zip(&outcomes)
@@ -340,7 +340,7 @@ async fn copy_file(
     key: &str,
     verify_copy: bool,
 ) -> Result<()> {
-    let bytes = match source_capture.in_memory.get(&file.path) {
+    let bytes = match source_capture.files_in_memory.get(&file.path) {
         Some(bytes) => bytes.clone(),
         None => read_file(&*source_capture.bucket, file).await?,
     };

@@ -17,7 +17,7 @@ use crate::types::{DocId, WalSeq};
 use crate::write::Selection;
 
 /// Documents that one undo may touch: their ids are held in memory.
-const DOCUMENTS_MAX: usize = 1_000_000;
+const UNDO_DOCUMENTS_MAX: usize = 1_000_000;
 
 /// The findings between two positions.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl UndoScope {
             let seq = header.seq;
             match step {
                 Step::Write(write) => {
-                    let undo_since = write.undo.as_ref().map(|undo| undo.since);
+                    let undo_since = write.undo.as_ref().map(|undo| undo.after_seq);
                     scope.undo_starts.extend(undo_since);
                     for (id, row, key) in write.edits() {
                         if selection.contains(seq, key) {
@@ -139,14 +139,14 @@ impl UndoScope {
         self.first_seq = Some(self.first_seq.map_or(seq, |first_seq| first_seq.min(seq)));
         let largest_bytes = self.documents.entry(id).or_default();
         *largest_bytes = bytes.max(*largest_bytes);
-        if self.documents.len() <= DOCUMENTS_MAX {
+        if self.documents.len() <= UNDO_DOCUMENTS_MAX {
             return Ok(());
         }
         Err(Error::new(
             ErrorKind::TooLarge,
             Code::TooLarge,
             format!(
-                "an undo touches at most {DOCUMENTS_MAX} documents: narrow it with `since` and `until`, or restore a snapshot"
+                "an undo touches at most {UNDO_DOCUMENTS_MAX} documents: narrow it with `since` and `until`, or restore a snapshot"
             ),
         ))
     }

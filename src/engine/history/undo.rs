@@ -10,7 +10,7 @@ use super::reader::PastReader;
 use super::receipts::void_receipts;
 use super::replay::{self, Replay, Step, is_too_early};
 use super::survey::UndoScope;
-use super::{COMMIT_BYTES, Commits, TRIES_MAX, check_running, commit_cost_bytes, reserve_memory};
+use super::{COMMIT_BYTES_MAX, Commits, COMMIT_ATTEMPTS_MAX, check_running, commit_cost_bytes, reserve_memory};
 use crate::error::{Error, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -74,9 +74,9 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     }
     let newest_view = namespace.live_view().await?;
     maintain::check_writable(namespace, &newest_view.state)?;
-    let until = match &request.until {
-        Some(until) => namespace
-            .position_of(until, &newest_view)
+    let until_seq = match &request.until {
+        Some(until_point) => namespace
+            .position_of(until_point, &newest_view)
             .await?
             .seq
             .min(newest_view.seq),
@@ -84,19 +84,19 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     };
     let _memory = reserve_memory(namespace).await?;
     let mut failure = maintain::contended_error(namespace);
-    let starts = replay::starts(namespace, request.since.as_ref(), &newest_view).await?;
-    for (n_lost, start) in starts.into_iter().enumerate() {
+    let start_points = replay::start_points(namespace, request.since.as_ref(), &newest_view).await?;
+    for (n_lost, start) in start_points.into_iter().enumerate() {
         let mut report = UndoReport {
-            until,
+            until: until_seq,
             is_log_truncated: n_lost > 0,
             ..UndoReport::default()
         };
         let attempt = async {
             let start = namespace.view_of(&start, Arc::clone(&newest_view)).await?;
             report.since = start.seq;
-            if until < start.seq {
+            if until_seq < start.seq {
                 return Err(Error::invalid(format!(
-                    "`until` lies before `since`: expected at least {}, found {until}",
+                    "`until` lies before `since`: expected at least {}, found {until_seq}",
                     start.seq
                 )));
             }
@@ -127,12 +127,12 @@ async fn undo_after(
     report: &mut UndoReport,
 ) -> Result<()> {
     let selection = Selection {
-        since: start.seq,
-        until: report.until,
+        after_seq: start.seq,
+        until_seq: report.until,
         key: request.key.clone(),
     };
     let (mut earliest_seq, mut n_tries) = (WalSeq(0), 0);
-    while n_tries < TRIES_MAX {
+    while n_tries < COMMIT_ATTEMPTS_MAX {
         (report.rows_matched, report.rows_with_later_writes) = (0, 0);
         if request.dry_run {
             report.commits = Commits::default();
@@ -142,15 +142,15 @@ async fn undo_after(
             return Ok(());
         };
         if !request.dry_run {
-            let range = start.seq.next()..=selection.until;
+            let range = start.seq.next()..=selection.until_seq;
             void_receipts(namespace, request.key.as_ref(), &range).await?;
         }
         let run = UndoRun {
             namespace,
             request,
-            // Later undos read the log from this `since`, so it is as late as possible.
+            // Later undos read the log from this `after_seq`, so it is as late as possible.
             selection: Arc::new(Selection {
-                since: WalSeq(first_seq.0 - 1),
+                after_seq: WalSeq(first_seq.0 - 1),
                 ..selection.clone()
             }),
             scope: &scope,
@@ -194,7 +194,7 @@ impl UndoRun<'_> {
         for (id, size) in &self.scope.documents {
             bytes += commit_cost_bytes(&schema, typical_bytes.max(*size) as usize);
             ids.push(id.clone());
-            if bytes >= COMMIT_BYTES {
+            if bytes >= COMMIT_BYTES_MAX {
                 batches.push(std::mem::take(&mut ids));
                 bytes = 0;
             }
@@ -214,19 +214,19 @@ impl UndoRun<'_> {
         let mut view = namespace.live_view().await?;
         let schema = Arc::clone(&view.schema);
         let reader = PastReader::new(&schema, &scope.conversions);
-        let first_versions = reader.in_view(namespace, &scope.start, ids).await?;
+        let first_versions = reader.find_in_view(namespace, &scope.start, ids).await?;
         let mut folds: Vec<Fold> = first_versions
             .into_iter()
             .zip(self.past_undos(ids).await?)
             .map(|(first_version, undos)| Fold::new(first_version, &self.selection, &undos))
             .collect();
         let mut replay = Replay::after(namespace, &scope.start).await?;
-        for _ in 0..TRIES_MAX {
+        for _ in 0..COMMIT_ATTEMPTS_MAX {
             while let Some((header, step)) = replay.next(view.seq).await? {
                 check_running(&namespace.shared)?;
                 for edit in step.versions(namespace, ids, &reader).await? {
                     let fold = &mut folds[edit.id_index];
-                    if step.only_converts(&edit, fold.revert.actual()) {
+                    if step.is_type_conversion(&edit, fold.revert.actual()) {
                         continue;
                     }
                     if step.purges(&edit, fold.revert.actual(), header.written_at) {
@@ -267,7 +267,7 @@ impl UndoRun<'_> {
     /// The selection of an earlier undo. If the log has lost some of its writes, it counts as an ordinary write instead.
     fn undo_in<'s>(&self, step: &'s Step) -> Option<&'s Arc<Selection>> {
         step.undo()
-            .filter(|selection| selection.since >= self.scope.start.seq)
+            .filter(|selection| selection.after_seq >= self.scope.start.seq)
     }
 
     /// The earlier undos of each of the ascending `ids`, oldest first.

@@ -16,7 +16,7 @@ use crate::types::nesting::Containers;
 use crate::types::{DocId, Timestamp, WalSeq};
 
 /// The memory of the versions in one response. Older ones are left out.
-const BYTES_MAX: usize = 32 << 20;
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
 /// A write of a document.
 #[derive(Debug, Clone, PartialEq)]
@@ -46,17 +46,17 @@ pub struct Versions {
     pub nesting: Containers,
 }
 
-/// Lists the last `limit` versions of a document after `since`. Errors: `InvalidRequest`; `Gone`; `Unavailable`. Cancel safe.
+/// Lists the last `limit` versions of a document after `since_point`. Errors: `InvalidRequest`; `Gone`; `Unavailable`. Cancel safe.
 pub(crate) async fn versions(
     namespace: &Arc<Namespace>,
     id: &RawValue,
-    since: Option<&Point>,
+    since_point: Option<&Point>,
     limit: usize,
 ) -> Result<Versions> {
     let newest_view = namespace.live_view().await?;
     let id = raw::lenient_id(newest_view.schema.id_kind, id)?;
     let mut failure = maintain::contended_error(namespace);
-    for start in replay::starts(namespace, since, &newest_view).await? {
+    for start in replay::start_points(namespace, since_point, &newest_view).await? {
         let start = match namespace.view_of(&start, Arc::clone(&newest_view)).await {
             Ok(start) => start,
             Err(error) if is_too_early(&error) => {
@@ -107,7 +107,7 @@ async fn read_with_conversions(
     let mut history = Versions {
         id: id.clone(),
         since: start.seq,
-        before: reader.in_view(namespace, start, ids).await?.pop().flatten(),
+        before: reader.find_in_view(namespace, start, ids).await?.pop().flatten(),
         versions: VecDeque::new(),
         nesting: newest_view.schema.nesting.clone(),
     };
@@ -163,7 +163,7 @@ impl Versions {
                 .sum::<usize>()
         };
         while (self.versions.len() > limit
-            || (self.versions.len() > 1 && bytes(&self.versions) > BYTES_MAX))
+            || (self.versions.len() > 1 && bytes(&self.versions) > RESPONSE_BYTES_MAX))
             && let Some(oldest_version) = self.versions.pop_front()
         {
             (self.since, self.before) = (oldest_version.seq, oldest_version.fields);

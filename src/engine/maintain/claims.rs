@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::commit::{append_plain, lost_race};
+use super::commit::{append_plain, lost_race_error};
 use crate::error::Result;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, State, indexing};
@@ -49,18 +49,18 @@ pub(crate) async fn acquire_claim(
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
         let has_no_work = is_work_done(log);
-        let (flushed_seq, expired) = (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
+        let (flushed_seq, expired_seqs) = (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
         if has_no_work {
             return Ok(ClaimOutcome::Nothing(flushed_seq));
         }
-        match expired {
+        match expired_seqs {
             None => {
                 // Catch up to see the other worker's commit.
                 guard.catch_up().await?;
                 return Ok(ClaimOutcome::Busy);
             }
-            Some(expired) => {
-                for claim in expired {
+            Some(expired_seqs) => {
+                for claim in expired_seqs {
                     let entry = Entry::Abort { claim };
                     append_plain(namespace, &mut guard, entry).await?;
                 }
@@ -77,7 +77,7 @@ pub(crate) async fn acquire_claim(
             AppendAttempt::Committed(..) | AppendAttempt::Again => {}
         }
     }
-    Err(lost_race(namespace))
+    Err(lost_race_error(namespace))
 }
 
 /// Whether another worker holds an unexpired claim on this work. If so, catches up with the log.

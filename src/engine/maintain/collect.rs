@@ -62,7 +62,7 @@ struct GcCandidates {
     /// Objects of ended claims, with their sizes.
     orphans: BTreeMap<String, u64>,
     /// Newest write time and object count of each active claim.
-    pending: BTreeMap<WalSeq, (Timestamp, u64)>,
+    uploads_by_claim: BTreeMap<WalSeq, (Timestamp, u64)>,
 }
 
 /// Schedules a delayed pass after objects were replaced.
@@ -88,8 +88,8 @@ pub(crate) fn collect_soon(namespace: &Arc<Namespace>) {
     if namespace.shared.options.gc.enabled && !namespace.shared.shutdown.is_triggered() {
         spawn_job(
             namespace,
-            |this| &this.collector.job,
-            |this| collect_step(this).boxed(),
+            |handle| &handle.collector.job,
+            |handle| collect_step(handle).boxed(),
         );
     }
 }
@@ -153,12 +153,12 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     let mut pin = borrowed_objects(namespace, &state).await?;
     let GcCandidates {
         mut orphans,
-        pending,
+        uploads_by_claim,
     } = list_unreferenced(namespace, &state, &pin).await?;
-    let mut n_kept: u64 = pending.values().map(|(_, objects)| objects).sum();
+    let mut n_kept: u64 = uploads_by_claim.values().map(|(_, objects)| objects).sum();
     if !dry_run {
         finish_log_cleanup(namespace, &state).await?;
-        abort_expired_claims(namespace, &state, &pending).await?;
+        abort_expired_claims(namespace, &state, &uploads_by_claim).await?;
     }
     let n_unreferenced = orphans.len();
     exclude_snapshots(namespace, &state, &mut orphans).await?;
@@ -166,7 +166,7 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     if !orphans.is_empty() {
         let n_before = orphans.len();
         let manifests = if dry_run {
-            manifests_kept(namespace, &state).await?
+            manifests_to_keep(namespace, &state).await?
         } else {
             renew_manifests(namespace, &orphans).await?;
             list_manifests(namespace).await?
@@ -201,16 +201,16 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     Ok(report)
 }
 
-/// Lists the own and the `borrowed` objects that `state` does not reference. `state` must have been read before the call.
+/// Lists the own and the `borrowed_keys` objects that `state` does not reference. `state` must have been read before the call.
 async fn list_unreferenced(
     namespace: &Namespace,
     state: &State,
-    borrowed: &BTreeSet<String>,
+    borrowed_keys: &BTreeSet<String>,
 ) -> Result<GcCandidates> {
     let mut references = References::default();
     references.add_state("the newest state", state)?;
     let mut candidates = GcCandidates::default();
-    let unused_keys = borrowed.iter().filter(|key| !references.contains(key));
+    let unused_keys = borrowed_keys.iter().filter(|key| !references.contains(key));
     candidates
         .orphans
         .extend(unused_keys.map(|key| (key.clone(), 0)));
@@ -232,7 +232,7 @@ async fn list_unreferenced(
                     }
                     Reachability::Pending(claim) => {
                         let new_uploads = (object.last_modified, 0);
-                        let uploads = candidates.pending.entry(claim).or_insert(new_uploads);
+                        let uploads = candidates.uploads_by_claim.entry(claim).or_insert(new_uploads);
                         uploads.0 = uploads.0.max(object.last_modified);
                         uploads.1 += 1;
                     }
@@ -252,14 +252,14 @@ async fn list_unreferenced(
 async fn abort_expired_claims(
     namespace: &Arc<Namespace>,
     state: &State,
-    pending: &BTreeMap<WalSeq, (Timestamp, u64)>,
+    uploads_by_claim: &BTreeMap<WalSeq, (Timestamp, u64)>,
 ) -> Result<()> {
-    if pending.is_empty() {
+    if uploads_by_claim.is_empty() {
         return Ok(());
     }
     let now = namespace.shared.store_time_or_own().await?;
     let grace_ms = namespace.shared.options.gc.claim_grace_ms;
-    for (claim, (last_upload, _)) in pending {
+    for (claim, (last_upload, _)) in uploads_by_claim {
         let age_ms = u64::try_from(now.0.saturating_sub(last_upload.0)).unwrap_or(0);
         if let Some(kind) = state.claims.get(claim).filter(|_| age_ms >= grace_ms) {
             tracing::info!(namespace = %namespace.name, %claim, age_ms, "aborting expired claim");
@@ -342,7 +342,7 @@ async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
 }
 
 /// Returns the existing manifests that `renew_manifests` would keep.
-async fn manifests_kept(namespace: &Namespace, state: &State) -> Result<Vec<(WalSeq, Timestamp)>> {
+async fn manifests_to_keep(namespace: &Namespace, state: &State) -> Result<Vec<(WalSeq, Timestamp)>> {
     let mut manifests = list_manifests(namespace).await?;
     let now = namespace.shared.store_time_or_own().await?;
     let history_ms = namespace.shared.options.history_ms;
@@ -355,7 +355,7 @@ async fn manifests_kept(namespace: &Namespace, state: &State) -> Result<Vec<(Wal
     };
     let planned_manifests = (1..=n_new as u64)
         .rev()
-        .map(|n| (WalSeq(state.seq.0 + n), now));
+        .map(|seq_offset| (WalSeq(state.seq.0 + seq_offset), now));
     let all_manifests: Vec<_> = planned_manifests.chain(manifests.iter().copied()).collect();
     let retained_seqs = truncate::retained(&all_manifests, now, history_ms);
     manifests.retain(|(seq, _)| retained_seqs.contains(seq) || state.is_pinned(*seq));

@@ -52,14 +52,14 @@ pub(crate) async fn commit_with(
         };
         let effects = Effects::default();
         let body = Body::encode(&entry, &effects)?;
-        let (attempt, due) = guard.append(Some(batch), entry, effects, body).await?;
-        after_commit(namespace, due);
-        if let AppendAttempt::Committed(seq, applied) = attempt {
-            ensure_effective(seq, applied)?;
+        let (attempt, due_work) = guard.append(Some(batch), entry, effects, body).await?;
+        after_commit(namespace, due_work);
+        if let AppendAttempt::Committed(seq, apply_outcome) = attempt {
+            ensure_effective(seq, apply_outcome)?;
             return Ok(Some(seq));
         }
     }
-    Err(lost_race(namespace))
+    Err(lost_race_error(namespace))
 }
 
 /// Commits claimed work. Returns the resulting state, or the reason the commit had no effect.
@@ -82,7 +82,7 @@ pub(crate) async fn commit_claimed(
             AppendAttempt::Again => {}
         }
     }
-    Err(lost_race(namespace))
+    Err(lost_race_error(namespace))
 }
 
 /// Appends an entry that has no rows and never needs to be looked up again.
@@ -99,8 +99,8 @@ pub(crate) async fn append_plain(
     }
     let effects = Effects::default();
     let body = Body::encode(&entry, &effects)?;
-    let (attempt, due) = guard.append(None, entry, effects, body).boxed().await?;
-    after_commit(namespace, due);
+    let (attempt, due_work) = guard.append(None, entry, effects, body).boxed().await?;
+    after_commit(namespace, due_work);
     if let Some(append_failpoint) = &append_failpoint
         && append_failpoint.after().await.is_some()
     {
@@ -125,7 +125,7 @@ fn failpoint_around(entry: &Entry) -> Option<FailPoint> {
 }
 
 /// The error for a commit that lost every slot it tried.
-pub(super) fn lost_race(namespace: &Namespace) -> Error {
+pub(super) fn lost_race_error(namespace: &Namespace) -> Error {
     Error::unavailable(format!(
         "lost the commit race on namespace `{}` to other servers",
         namespace.name

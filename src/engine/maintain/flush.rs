@@ -27,7 +27,7 @@ use crate::telemetry::Span;
 use crate::types::{WalSeq, limits};
 
 /// Poll interval while waiting for another flusher, in milliseconds.
-const POLL_MS: u64 = 100;
+const CLAIM_POLL_MS: u64 = 100;
 /// Delay between an index status request and the flush it triggers, in milliseconds. Lets ongoing writes join the flush.
 const STATUS_FLUSH_DELAY_MS: u64 = 2_000;
 /// Minimum gap between such a flush and the previous one, in milliseconds. Otherwise a polling client would cause one
@@ -72,10 +72,10 @@ pub(crate) fn flush_soon(namespace: &Arc<Namespace>) {
 }
 
 /// Records the outcome of a flush.
-fn record_flush(namespace: &Namespace, flushed: &Result<FlushOutcome>) {
+fn record_flush(namespace: &Namespace, flush_result: &Result<FlushOutcome>) {
     let backoff = &namespace.flusher.backoff;
     let now_ms = namespace.shared.clock.monotonic_ms();
-    let Err(error) = flushed else {
+    let Err(error) = flush_result else {
         namespace
             .flusher
             .flushed_ms
@@ -203,14 +203,14 @@ async fn flush_once(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
 async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();
-    let max_polls = 2 * CLAIM_TIMEOUT_MS_MAX / POLL_MS;
+    let max_polls = 2 * CLAIM_TIMEOUT_MS_MAX / CLAIM_POLL_MS;
     // Surface read errors before claiming: a failure after that costs two slots.
     let view = namespace.view();
     namespace.changed_segments(&view, view.seq).await?;
     for _ in 0..max_polls {
         match acquire_claim(namespace, ClaimKind::Flush, |log| !log.tail.is_touched()).await? {
             ClaimOutcome::Nothing(seq) => return Ok(FlushOutcome::Nothing(seq)),
-            ClaimOutcome::Busy => sleep_ms(POLL_MS).await,
+            ClaimOutcome::Busy => sleep_ms(CLAIM_POLL_MS).await,
             ClaimOutcome::Ours(claim, view) => {
                 let links = namespace
                     .commit_spans
@@ -219,8 +219,8 @@ async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
                 span.text("db.namespace", &namespace.name)
                     .number("elacsym.rows", view.tail.live_rows);
                 namespace.segment_spans.push(claim.0, &span);
-                let flushed = match span.scope(flush_claimed(namespace, claim, &view)).await {
-                    Ok(flushed) => flushed,
+                let flush_outcome = match span.scope(flush_claimed(namespace, claim, &view)).await {
+                    Ok(flush_outcome) => flush_outcome,
                     Err(error) => {
                         span.fail(error.code().name());
                         abort_claim(namespace, ClaimKind::Flush, claim).await;
@@ -232,7 +232,7 @@ async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
                 metrics.seconds.observe(elapsed_ms as f64 / 1_000.0);
                 clean_log(namespace).await;
                 consider_collection(namespace);
-                return Ok(flushed);
+                return Ok(flush_outcome);
             }
         }
     }

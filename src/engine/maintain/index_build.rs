@@ -30,7 +30,7 @@ use crate::segment::missing;
 use crate::types::WalSeq;
 
 /// Poll interval while another node holds the claim, in milliseconds.
-const POLL_MS: u64 = 1_000;
+const CLAIM_POLL_MS: u64 = 1_000;
 /// Read attempts per document file, since corruption may happen in transit.
 const READ_ATTEMPTS_MAX: u32 = 2;
 
@@ -73,13 +73,13 @@ pub(super) fn consider_index_build(namespace: &Arc<Namespace>, view: &View) {
     }
     spawn_job(
         namespace,
-        |this| &this.builder.job,
-        |this| build_step(this).boxed(),
+        |handle| &handle.builder.job,
+        |handle| build_step(handle).boxed(),
     );
 }
 
 fn needs_index(namespace: &Namespace, view: &View) -> bool {
-    view.lacks_index() || namespace.builder.suspects.any()
+    view.lacks_index() || namespace.builder.suspects.has_any()
 }
 
 /// Builds indexes under the node-wide permit. Returns `true` if more are needed.
@@ -118,7 +118,7 @@ async fn build_step(namespace: &Arc<Namespace>) -> bool {
 async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
     let mut tried_segments: BTreeSet<SegmentId> = BTreeSet::new();
     let (mut newest, mut damage) = (None, None);
-    if namespace.builder.suspects.any() {
+    if namespace.builder.suspects.has_any() {
         // Another node may have replaced them.
         namespace.current_view().await?;
     }
@@ -161,7 +161,7 @@ async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
 
 /// Retry delay when another node holds the claim, in milliseconds.
 pub(super) fn busy_retry_ms(namespace: &Namespace) -> u64 {
-    namespace.shared.options.claim_patience_ms.max(POLL_MS)
+    namespace.shared.options.claim_patience_ms.max(CLAIM_POLL_MS)
 }
 
 /// Returns the next untried segment, suspects first.
@@ -289,8 +289,8 @@ async fn read_documents(namespace: &Namespace, segment: &Arc<Segment>) -> Result
     loop {
         let object = namespace.shared.bucket.get(&file.path).await?.into_bytes();
         let bytes = object.ok_or_else(|| missing(&file.path))?;
-        let (file_bytes, expected) = (bytes.clone(), file.clone());
-        let verify = move || codec::verify_object(&expected, &file_bytes);
+        let (file_bytes, expected_file) = (bytes.clone(), file.clone());
+        let verify = move || codec::verify_object(&expected_file, &file_bytes);
         let verification = namespace.shared.compute.run_background(verify).await?;
         reads += 1;
         match verification {

@@ -53,16 +53,16 @@ pub(crate) use self::upload::{describe_segment, seal_tail, store_deletions, uplo
 pub(crate) use self::{commit::commit_claimed, manifests::list_manifests};
 
 /// Starts the work that a commit left due. Call it before the next await, so that cancellation cannot skip it.
-pub(crate) fn after_commit(namespace: &Arc<Namespace>, due: DueAfterCommit) {
+pub(crate) fn after_commit(namespace: &Arc<Namespace>, due_work: DueAfterCommit) {
     let shared = &namespace.shared;
-    let Some(view) = due.view else {
+    let Some(view) = due_work.view else {
         return;
     };
-    if due.flush {
+    if due_work.flush {
         consider_flush(namespace, &view);
     }
     start_upkeep(namespace, &view);
-    if due.manifest {
+    if due_work.manifest {
         // A manifest only shortens the next open, so the commit does not wait for it.
         let (handle, state) = (Arc::clone(namespace), Arc::clone(&view.state));
         shared
@@ -72,8 +72,8 @@ pub(crate) fn after_commit(namespace: &Arc<Namespace>, due: DueAfterCommit) {
 }
 
 /// Starts the work that a read reports as due.
-pub(crate) fn on_read(namespace: &Arc<Namespace>, due: DueOnRead<'_>) {
-    match due {
+pub(crate) fn on_read(namespace: &Arc<Namespace>, due_work: DueOnRead<'_>) {
+    match due_work {
         DueOnRead::Upkeep(view) => {
             consider_index_build(namespace, view);
             consider_compaction_later(namespace, view);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::claims::{expired_compaction_claims, record_revocation};
-use super::commit::{append_plain, lost_race};
+use super::commit::{append_plain, lost_race_error};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::{ApplyOutcome, Entry, SegmentId, State};
@@ -84,7 +84,7 @@ pub(super) async fn claim_segments<J: Send>(
             AppendAttempt::Committed(..) | AppendAttempt::Again => {}
         }
     }
-    Err(lost_race(namespace))
+    Err(lost_race_error(namespace))
 }
 
 /// Excludes the segment that `error` reports as unreadable, if any, from upcoming claims.
@@ -104,7 +104,7 @@ pub(super) fn exclude_unreadable(namespace: &Namespace, error: &Error, view: &Vi
 /// Segments currently excluded as unreadable.
 pub(super) fn unreadable_segments(namespace: &Namespace) -> BTreeSet<SegmentId> {
     let now = namespace.shared.clock.monotonic_ms();
-    let mut damaged = namespace.compactor.damaged_segments.lock();
-    damaged.retain(|_, until_ms| *until_ms > now);
-    damaged.keys().copied().collect()
+    let mut damaged_segments = namespace.compactor.damaged_segments.lock();
+    damaged_segments.retain(|_, until_ms| *until_ms > now);
+    damaged_segments.keys().copied().collect()
 }

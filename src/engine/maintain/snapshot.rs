@@ -20,7 +20,7 @@ use crate::namespace::{HistoryBudget, Namespace, not_found, read_only, snapshot_
 use crate::types::{WalSeq, limits};
 
 /// Attempts when the schema or the segments change at the wrong moment.
-const TRIES_MAX: u32 = 8;
+const SNAPSHOT_ATTEMPTS_MAX: u32 = 8;
 /// Manifests read at once.
 const READ_CONCURRENCY: usize = 16;
 
@@ -28,15 +28,15 @@ const READ_CONCURRENCY: usize = 16;
 ///
 /// Errors: as `flush`. Cancel safe when run on its own task.
 pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint, Arc<State>)> {
-    for _ in 0..TRIES_MAX {
+    for _ in 0..SNAPSHOT_ATTEMPTS_MAX {
         let unflushed_view = namespace.live_view().await?;
         let mut view = Arc::clone(&unflushed_view);
-        if view.first_unflushed().is_some() {
+        if view.first_unflushed_seq().is_some() {
             flush(namespace).await?;
             view = namespace.view();
         }
         // Writes during the flush are left out, so the schema must not be one of theirs.
-        let seq = match view.first_unflushed() {
+        let seq = match view.first_unflushed_seq() {
             None => view.seq,
             Some(first_unflushed_seq)
                 if first_unflushed_seq > unflushed_view.seq
@@ -60,34 +60,34 @@ pub(crate) async fn create_snapshot(
     may_replace: bool,
 ) -> Result<Snapshot> {
     namespace.shared.options.check_checkpoints()?;
-    let admit = |state: &State| {
+    let check_name = |state: &State| {
         if may_replace {
             Ok(())
         } else {
             check_vacancy(namespace, state, name)
         }
     };
-    for _ in 0..TRIES_MAX {
-        let (checkpoint, flushed) = checkpoint(namespace).await?;
-        admit(&flushed)?;
+    for _ in 0..SNAPSHOT_ATTEMPTS_MAX {
+        let (checkpoint, flushed_state) = checkpoint(namespace).await?;
+        check_name(&flushed_state)?;
         // The snapshots of merges take no room.
         let budget = namespace.shared.quotas.history_budget(&namespace.name);
         let budget = budget.filter(|_| !may_replace);
         let has_budget = budget.is_some();
         if let Some(budget) = budget {
-            check_quota(namespace, budget, &flushed, &checkpoint).await?;
+            check_quota(namespace, budget, &flushed_state, &checkpoint).await?;
         }
-        create_manifest(&namespace.shared, namespace.id(), &flushed).await?;
+        create_manifest(&namespace.shared, namespace.id(), &flushed_state).await?;
         let snapshot = Snapshot {
             seq: checkpoint.seq,
-            manifest: flushed.seq,
+            manifest: flushed_state.seq,
             created_at: namespace.shared.clock.now(),
             rows: checkpoint.rows(),
         };
         let commit_result = change_snapshots(namespace, |state| {
-            admit(state)?;
+            check_name(state)?;
             let is_intact = state.covers(&checkpoint) && !state.has_released(snapshot.manifest);
-            let is_counted = !has_budget || state.snapshots == flushed.snapshots;
+            let is_counted = !has_budget || state.snapshots == flushed_state.snapshots;
             Ok((is_intact && is_counted).then(|| [(name.to_owned(), Some(snapshot))].into()))
         });
         if commit_result.await? {

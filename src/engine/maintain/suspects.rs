@@ -22,7 +22,7 @@ use crate::runtime::clock::sleep_ms;
 use crate::segment::missing;
 
 /// Time for which a verified index file is not suspected again, in milliseconds.
-const VERIFIED_TTL_MS: u64 = 60 * 1_000;
+const VERIFIED_INDEX_TTL_MS: u64 = 60 * 1_000;
 /// Read attempts before a file is declared corrupt, since corruption may happen in transit.
 const READ_ATTEMPTS_MAX: u32 = 2;
 /// Attempts of a manual repair while another node holds the claim.
@@ -63,7 +63,7 @@ pub(super) async fn is_index_damaged(
         Some(damage) => namespace.shared.report_damage(damage),
         None => {
             let now = namespace.shared.clock.monotonic_ms();
-            let until_ms = now.saturating_add(VERIFIED_TTL_MS);
+            let until_ms = now.saturating_add(VERIFIED_INDEX_TTL_MS);
             namespace
                 .builder
                 .suspects
@@ -107,14 +107,14 @@ async fn verify_index(namespace: &Namespace, segment: &Arc<Segment>) -> Result<O
 }
 
 /// Records that a segment's corrupt index file was replaced.
-pub(super) fn record_repair(namespace: &Namespace, damaged: &Segment) {
-    namespace.builder.suspects.clear(damaged);
-    namespace.compactor.forget_damaged(damaged.id);
+pub(super) fn record_repair(namespace: &Namespace, damaged_segment: &Segment) {
+    namespace.builder.suspects.clear(damaged_segment);
+    namespace.compactor.forget_damaged(damaged_segment.id);
     namespace.shared.metrics.index_build.repairs_total.inc();
     tracing::warn!(
         namespace = %namespace.name,
-        segment = %damaged.id,
-        object_key = %damaged.index.path,
+        segment = %damaged_segment.id,
+        object_key = %damaged_segment.index.path,
         "rebuilt unreadable index from the documents"
     );
 }

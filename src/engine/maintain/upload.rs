@@ -41,7 +41,7 @@ pub(crate) async fn upload_segment(
     namespace: &Namespace,
     claim: WalSeq,
     segment_number: u32,
-    sealed: SealedSegment,
+    sealed_segment: SealedSegment,
     point: FailPoint,
 ) -> Result<Segment> {
     let segment = describe_segment(
@@ -50,15 +50,15 @@ pub(crate) async fn upload_segment(
             claim,
             n: segment_number,
         },
-        &sealed,
+        &sealed_segment,
     );
-    let documents_upload = put_new(namespace, &segment.parquet.path, sealed.parquet);
+    let documents_upload = put_new(namespace, &segment.parquet.path, sealed_segment.parquet);
     let index_upload = async {
         let upload_failpoint = failpoint::reach(point);
         if upload_failpoint.before().await.is_some() {
             return Err(Error::unavailable("failpoint of an upload"));
         }
-        put_new(namespace, &segment.index.path, sealed.index).await?;
+        put_new(namespace, &segment.index.path, sealed_segment.index).await?;
         match upload_failpoint.after().await {
             Some(_) => Err(Error::outcome_unknown("failpoint of an upload")),
             None => Ok(()),
@@ -72,7 +72,7 @@ pub(crate) async fn upload_segment(
 pub(crate) fn describe_segment(
     namespace: NamespaceId,
     id: SegmentId,
-    sealed: &SealedSegment,
+    sealed_segment: &SealedSegment,
 ) -> Segment {
     let reference = |path, file: &Bytes, hash| ObjectRef {
         path,
@@ -83,20 +83,20 @@ pub(crate) fn describe_segment(
         id,
         parquet: reference(
             path::segment_parquet(namespace, id.claim, id.n),
-            &sealed.parquet,
-            sealed.hashes[0],
+            &sealed_segment.parquet,
+            sealed_segment.hashes[0],
         ),
         index: reference(
             path::segment_index(namespace, id.claim, id.n),
-            &sealed.index,
-            sealed.hashes[1],
+            &sealed_segment.index,
+            sealed_segment.hashes[1],
         ),
-        footer: sealed.footer,
-        rows: sealed.rows,
-        logical_bytes: sealed.logical_bytes,
-        stats: sealed.stats.clone(),
-        unindexed: sealed.unindexed.clone(),
-        texts: Some(sealed.texts.clone()),
+        footer: sealed_segment.footer,
+        rows: sealed_segment.rows,
+        logical_bytes: sealed_segment.logical_bytes,
+        stats: sealed_segment.stats.clone(),
+        unindexed: sealed_segment.unindexed.clone(),
+        texts: Some(sealed_segment.texts.clone()),
         deletions: Deletions::default(),
         vector_indexes: Vec::new(),
     }
@@ -106,13 +106,13 @@ pub(crate) async fn store_deletions(
     namespace: &Namespace,
     claim: WalSeq,
     attempt: u32,
-    changed: SegmentDeletes,
+    segment_deletes: SegmentDeletes,
 ) -> Result<DeletionUpdate> {
-    let bitmap = store_bitmap(namespace, claim, attempt, &changed.rows).await?;
+    let bitmap = store_bitmap(namespace, claim, attempt, &segment_deletes.rows).await?;
     Ok(DeletionUpdate {
-        segment: changed.segment,
-        base: changed.base,
-        rows: changed.rows.len(),
+        segment: segment_deletes.segment,
+        base: segment_deletes.base,
+        rows: segment_deletes.rows.len(),
         bitmap,
     })
 }

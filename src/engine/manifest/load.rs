@@ -50,10 +50,10 @@ pub async fn load_newest(
     id: NamespaceId,
     options: LoadOptions,
 ) -> Result<LoadOutcome<Option<(State, Origin)>>> {
-    let LoadOutcome { states, damaged } = list_newest(bucket, id, 1, options.below).await?;
+    let LoadOutcome { states, damaged: damaged_manifests } = list_newest(bucket, id, 1, options.below).await?;
     let mut newest_state = states.into_iter().next();
     let mut origin = Origin::Manifest;
-    if !damaged.is_empty()
+    if !damaged_manifests.is_empty()
         && options.head
         && let Some(copy) = load_head(bucket, id).await?
         && newest_state
@@ -66,7 +66,7 @@ pub async fn load_newest(
     }
     Ok(LoadOutcome {
         states: newest_state.map(|state| (state, origin)),
-        damaged,
+        damaged: damaged_manifests,
     })
 }
 

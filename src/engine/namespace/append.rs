@@ -114,7 +114,7 @@ impl LogGuard<'_> {
         anchor: Anchor,
     ) -> Result<AppendAttempt> {
         match self.catch_up().await {
-            Ok(caught_up) if caught_up.reopened => {
+            Ok(caught_up) if caught_up.was_reopened => {
                 self.reopen_and_find_batch(batch, from_seq).await
             }
             Ok(_) => Ok(AppendAttempt::Again),
@@ -142,27 +142,27 @@ impl LogGuard<'_> {
             .spawn(async move { bucket.evict_hint(&key).await });
     }
 
-    /// Applies this node's own commit to its in-memory state and sets `due`. An error discards the log.
+    /// Applies this node's own commit to its in-memory state and sets `due_work`. An error discards the log.
     async fn apply(
         &mut self,
         mut log: Log,
         state: State,
-        committed: Slot,
-        applied: ApplyOutcome,
-        due: &mut DueAfterCommit,
+        committed_slot: Slot,
+        apply_outcome: ApplyOutcome,
+        due_work: &mut DueAfterCommit,
     ) -> Result<()> {
         let shared = &self.namespace.shared;
         let apply_failpoint = failpoint::reach(FailPoint::W5);
         if apply_failpoint.before().await.is_some() {
             return Err(Error::internal("failpoint w5"));
         }
-        let slot = committed.header.slot;
-        let has_rows = matches!(committed.entry, Entry::Write(_));
+        let slot = committed_slot.header.slot;
+        let has_rows = matches!(committed_slot.entry, Entry::Write(_));
         let changed_segments = matches!(
-            committed.entry,
+            committed_slot.entry,
             Entry::Flush { .. } | Entry::Compact { .. } | Entry::Restore { .. }
         );
-        log.adopt(Arc::new(state), &[(committed, applied)])?;
+        log.adopt(Arc::new(state), &[(committed_slot, apply_outcome)])?;
         let view = self.namespace.publish(&log);
         self.namespace.note_dirty(&view);
         if changed_segments {
@@ -173,7 +173,7 @@ impl LogGuard<'_> {
                 .segments
                 .observe(n_segments as f64);
         }
-        *due = DueAfterCommit {
+        *due_work = DueAfterCommit {
             view: Some(view),
             // Not after a flush's own entries: a failing flush would keep triggering the next.
             flush: has_rows,
@@ -225,8 +225,8 @@ impl LogGuard<'_> {
 }
 
 /// Fails if a commit was a no-op.
-pub(crate) fn ensure_effective(seq: WalSeq, applied: ApplyOutcome) -> Result<()> {
-    match applied {
+pub(crate) fn ensure_effective(seq: WalSeq, apply_outcome: ApplyOutcome) -> Result<()> {
+    match apply_outcome {
         ApplyOutcome::Effective => Ok(()),
         ApplyOutcome::NoOp(reason) => Err(Error::internal(format!(
             "commit {seq} had no effect: {reason}"

@@ -35,12 +35,12 @@ pub(crate) struct DeletedRows(Mutex<DeleteCache>);
 #[derive(Debug, Default)]
 struct DeleteCache {
     /// The flushed seq that pending deletions are relative to.
-    flushed: WalSeq,
-    /// The seq up to which each segment is resolved. A merge adds segments without a flush, and all entries since `flushed`
+    flushed_seq: WalSeq,
+    /// The seq up to which each segment is resolved. A merge adds segments without a flush, and all entries since `flushed_seq`
     /// must still be looked up in those.
     resolved_seqs: BTreeMap<SegmentId, WalSeq>,
     pending_deletes: BTreeMap<SegmentId, Vec<PendingDelete>>,
-    committed: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
+    committed_bitmaps: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
 }
 
 /// A segment with new deletions that a flush must commit.
@@ -63,19 +63,19 @@ impl Namespace {
         live_masks.await.cloned()
     }
 
-    /// Like `live_rows`, but segments in `skipped` are not read and have no visible rows.
+    /// Like `live_rows`, but segments in `skipped_segments` are not read and have no visible rows.
     ///
     /// This resurrects no rows elsewhere: each segment has its own bitmap, and the tail's ids are looked up in each
     /// independently.
     pub(crate) async fn live_rows_without(
         &self,
         view: &View,
-        skipped: &BTreeSet<SegmentId>,
+        skipped_segments: &BTreeSet<SegmentId>,
     ) -> Result<Arc<[Arc<RowMask>]>> {
         // Computed for this query only: the cache must cover every segment.
-        let mut private_cache = self.deletes.0.lock().await.rebased(view.state.flushed_seq);
-        self.resolve(&mut private_cache, view, skipped).await?;
-        private_cache.masks(view, skipped)
+        let mut private_cache = self.deletes.0.lock().await.with_flushed_seq(view.state.flushed_seq);
+        self.resolve(&mut private_cache, view, skipped_segments).await?;
+        private_cache.masks(view, skipped_segments)
     }
 
     /// Returns the number of visible segment rows and their approximate logical bytes.
@@ -100,19 +100,19 @@ impl Namespace {
         })
     }
 
-    /// Returns the segments with rows deleted between the last flush and `up_to`, which must not exceed the view's seq.
+    /// Returns the segments with rows deleted between the last flush and `up_to_seq`, which must not exceed the view's seq.
     pub(crate) async fn changed_segments(
         &self,
         view: &View,
-        up_to: WalSeq,
+        up_to_seq: WalSeq,
     ) -> Result<Vec<SegmentDeletes>> {
         let find_changed = |cache: &DeleteCache| {
             let changed_segments = view.state.segments.iter().filter_map(|segment| {
                 let pending_deletes = cache.pending_deletes.get(&segment.id)?;
-                if !pending_deletes.iter().any(|(_, seq)| *seq <= up_to) {
+                if !pending_deletes.iter().any(|(_, seq)| *seq <= up_to_seq) {
                     return None;
                 }
-                let rows = cache.deleted_rows(segment, up_to);
+                let rows = cache.deleted_rows(segment, up_to_seq);
                 // A touched id's row may have been deleted already.
                 (rows.len() > segment.deletions.rows).then(|| SegmentDeletes {
                     segment: segment.id,
@@ -132,9 +132,9 @@ impl Namespace {
         inspect: impl FnOnce(&DeleteCache) -> Result<T>,
     ) -> Result<T> {
         let mut guard = self.deletes.0.lock().await;
-        if guard.flushed > view.state.flushed_seq {
+        if guard.flushed_seq > view.state.flushed_seq {
             // An older view is still being read: resolve it without caching.
-            let mut private_cache = guard.rebased(view.state.flushed_seq);
+            let mut private_cache = guard.with_flushed_seq(view.state.flushed_seq);
             drop(guard);
             self.resolve(&mut private_cache, view, &BTreeSet::new())
                 .await?;
@@ -142,8 +142,8 @@ impl Namespace {
         }
         // Take the cache, so that a failure or cancellation leaves no partial result in it.
         let mut cache = std::mem::take(&mut *guard);
-        if cache.flushed < view.state.flushed_seq {
-            cache = cache.rebased(view.state.flushed_seq);
+        if cache.flushed_seq < view.state.flushed_seq {
+            cache = cache.with_flushed_seq(view.state.flushed_seq);
         }
         self.resolve(&mut cache, view, &BTreeSet::new()).await?;
         let result = inspect(&cache);
@@ -155,10 +155,10 @@ impl Namespace {
         &self,
         cache: &mut DeleteCache,
         view: &View,
-        skipped: &BTreeSet<SegmentId>,
+        skipped_segments: &BTreeSet<SegmentId>,
     ) -> Result<()> {
         let segments = view.state.segments.iter();
-        for segment in segments.filter(|segment| !skipped.contains(&segment.id)) {
+        for segment in segments.filter(|segment| !skipped_segments.contains(&segment.id)) {
             let load_result = self.load_committed(cache, segment).await;
             load_result.map_err(|error| with_segment_context(error, segment))?;
         }
@@ -171,8 +171,8 @@ impl Namespace {
                 .resolved_seqs
                 .get(&id)
                 .copied()
-                .unwrap_or(cache.flushed);
-            if resolved_seq < view.seq && !skipped.contains(&id) {
+                .unwrap_or(cache.flushed_seq);
+            if resolved_seq < view.seq && !skipped_segments.contains(&id) {
                 readers_by_seq.entry(resolved_seq).or_default().push(reader);
             }
         }
@@ -199,14 +199,14 @@ impl Namespace {
 
     async fn load_committed(&self, cache: &mut DeleteCache, segment: &Segment) -> Result<()> {
         let generation = segment.deletions.generation;
-        if let Some((cached_generation, _)) = cache.committed.get(&segment.id)
+        if let Some((cached_generation, _)) = cache.committed_bitmaps.get(&segment.id)
             && *cached_generation == generation
         {
             return Ok(());
         }
         let deleted_rows = self.read_deletions(segment).await?;
         cache
-            .committed
+            .committed_bitmaps
             .insert(segment.id, (generation, Arc::new(deleted_rows)));
         Ok(())
     }
@@ -234,18 +234,18 @@ impl Namespace {
 
 impl DeleteCache {
     /// Returns a copy for another flushed seq, with the committed bitmaps but no pending deletions.
-    fn rebased(&self, flushed: WalSeq) -> Self {
+    fn with_flushed_seq(&self, flushed_seq: WalSeq) -> Self {
         Self {
-            flushed,
+            flushed_seq,
             resolved_seqs: BTreeMap::new(),
             pending_deletes: BTreeMap::new(),
-            committed: self.committed.clone(),
+            committed_bitmaps: self.committed_bitmaps.clone(),
         }
     }
 
     fn retain_segments(&mut self, live_segments: &[Arc<Segment>]) {
         let is_live = |id: &SegmentId| live_segments.iter().any(|segment| segment.id == *id);
-        self.committed.retain(|id, _| is_live(id));
+        self.committed_bitmaps.retain(|id, _| is_live(id));
         self.pending_deletes.retain(|id, _| is_live(id));
         self.resolved_seqs.retain(|id, _| is_live(id));
     }
@@ -277,11 +277,11 @@ impl DeleteCache {
         Ok(())
     }
 
-    /// Returns the visible rows of each segment. Masks of `skipped` segments are empty.
-    fn masks(&self, view: &View, skipped: &BTreeSet<SegmentId>) -> Result<Arc<[Arc<RowMask>]>> {
+    /// Returns the visible rows of each segment. Masks of `skipped_segments` segments are empty.
+    fn masks(&self, view: &View, skipped_segments: &BTreeSet<SegmentId>) -> Result<Arc<[Arc<RowMask>]>> {
         let masks = view.state.segments.iter().map(|segment| {
             let rows = row_count(segment)?;
-            if skipped.contains(&segment.id) {
+            if skipped_segments.contains(&segment.id) {
                 return Ok(Arc::new(RowMask::none(rows)));
             }
             let mut mask = RowMask::all(rows);
@@ -295,7 +295,7 @@ impl DeleteCache {
 
     /// The rows of a segment that a view at `seq` does not see.
     fn deleted_rows(&self, segment: &Segment, seq: WalSeq) -> RoaringBitmap {
-        let committed_deletes = self.committed.get(&segment.id);
+        let committed_deletes = self.committed_bitmaps.get(&segment.id);
         let mut deleted_rows =
             committed_deletes.map_or_else(RoaringBitmap::new, |(_, rows)| (**rows).clone());
         let pending_deletes = self.pending_deletes.get(&segment.id).into_iter().flatten();

@@ -78,24 +78,24 @@ impl Default for DirtyTracker {
 }
 
 /// Returns the view's flushed seq if it has unflushed rows.
-pub(crate) fn unflushed_after(view: &View) -> Option<WalSeq> {
+pub(crate) fn flushed_seq_if_dirty(view: &View) -> Option<WalSeq> {
     (view.state.life == Lifecycle::Live && view.tail.is_touched()).then_some(view.state.flushed_seq)
 }
 
 impl Namespace {
     /// Tracks the age of unflushed rows as views are published.
     pub(super) fn track_dirty_age(&self, view: &View) {
-        let first_unflushed =
-            unflushed_after(view).map_or(0, |flushed| flushed.0.saturating_add(1));
+        let first_unflushed_seq =
+            flushed_seq_if_dirty(view).map_or(0, |flushed_seq| flushed_seq.0.saturating_add(1));
         if self
             .dirty
             .first_unflushed_seq
-            .swap(first_unflushed, Ordering::AcqRel)
-            == first_unflushed
+            .swap(first_unflushed_seq, Ordering::AcqRel)
+            == first_unflushed_seq
         {
             return;
         }
-        let since_ms = match first_unflushed {
+        let since_ms = match first_unflushed_seq {
             0 => NO_UNFLUSHED_ROWS,
             _ => self.shared.clock.monotonic_ms(),
         };
@@ -109,14 +109,14 @@ impl Namespace {
 
     /// Records, once per flush, that this node committed unflushed rows. Makes no store requests.
     pub(super) fn note_dirty(&self, view: &View) {
-        if let Some(flushed) = unflushed_after(view) {
-            self.note_maybe_dirty(flushed);
+        if let Some(flushed_seq) = flushed_seq_if_dirty(view) {
+            self.note_maybe_dirty(flushed_seq);
         }
     }
 
     /// Like `note_dirty`, for a commit with an unknown outcome.
-    pub(super) fn note_maybe_dirty(&self, flushed: WalSeq) {
-        let next_seq = flushed.0.saturating_add(1);
+    pub(super) fn note_maybe_dirty(&self, flushed_seq: WalSeq) {
+        let next_seq = flushed_seq.0.saturating_add(1);
         if self.dirty.noted_seq.swap(next_seq, Ordering::AcqRel) == next_seq {
             return;
         }
@@ -124,7 +124,7 @@ impl Namespace {
         let note = DirtyNote {
             name: self.name.clone(),
             since_ms: i64::try_from(now).unwrap_or(i64::MAX),
-            flushed,
+            flushed: flushed_seq,
         };
         self.shared.dirty.add(self.id(), note);
     }

@@ -28,7 +28,7 @@ use crate::telemetry::Span;
 use crate::wal::ProbeOutcome;
 
 type ProbeResult = Result<Arc<View>, Arc<Error>>;
-type Round = Shared<BoxFuture<'static, ProbeResult>>;
+type ProbeRound = Shared<BoxFuture<'static, ProbeResult>>;
 
 /// The shared probes of a namespace.
 #[derive(Debug, Default)]
@@ -125,7 +125,7 @@ impl Namespace {
     }
 
     /// Returns the probe that has not begun yet, creating it if needed.
-    fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> Round {
+    fn next_round(self: &Arc<Self>, thread: Option<ThreadId>) -> ProbeRound {
         let mut probes = self.probe.latest_rounds.lock();
         let last_round = probes.iter().find(|last_round| last_round.thread == thread);
         let running_round = last_round.and_then(|last_round| last_round.round.upgrade());

@@ -150,11 +150,11 @@ impl Namespace {
 
     fn update_tail_gauges(&self, old_rows: u64, old_bytes: u64, view: &View) {
         let gauges = &self.shared.metrics.namespace;
-        let change = |new: u64, old: u64| new as i64 - old as i64;
-        gauges.tail_rows.add(change(view.tail.live_rows, old_rows));
+        let delta = |new_value: u64, old_value: u64| new_value as i64 - old_value as i64;
+        gauges.tail_rows.add(delta(view.tail.live_rows, old_rows));
         gauges
             .tail_bytes
-            .add(change(view.tail.memory_bytes, old_bytes));
+            .add(delta(view.tail.memory_bytes, old_bytes));
     }
 }
 

@@ -54,12 +54,12 @@ impl Namespace {
         let mut visibility = Visibility::all_live(live_masks);
         visibility.period.cutoffs = cutoffs;
         let mut due_segments = Vec::new();
-        for (number, reader) in view.segments.iter().enumerate() {
+        for (segment_number, reader) in view.segments.iter().enumerate() {
             for cutoff in cutoffs.iter() {
                 match reader.segment().stats.earliest(cutoff.attr) {
                     Some(time) if time > cutoff.until => visibility.limit_validity(time),
-                    Some(_) if visibility.segments[number].count() > 0 => {
-                        due_segments.push((number, cutoff))
+                    Some(_) if visibility.segments[segment_number].count() > 0 => {
+                        due_segments.push((segment_number, cutoff))
                     }
                     _ => {}
                 }
@@ -67,9 +67,9 @@ impl Namespace {
         }
         let compute = &self.shared.compute;
         for segments in due_segments.chunks(SEGMENT_CONCURRENCY) {
-            let loads = segments.iter().map(|&(number, cutoff)| async move {
-                let schedule = self.schedule(&view.segments[number], cutoff).await?;
-                Ok::<_, Error>((number, cutoff, schedule))
+            let loads = segments.iter().map(|&(segment_number, cutoff)| async move {
+                let schedule = self.schedule(&view.segments[segment_number], cutoff).await?;
+                Ok::<_, Error>((segment_number, cutoff, schedule))
             });
             let schedules = future::try_join_all(loads).await?;
             let n_bytes = schedules
@@ -77,8 +77,8 @@ impl Namespace {
                 .map(|(.., schedule)| schedule.memory_bytes())
                 .sum();
             let apply = move || {
-                for (number, cutoff, schedule) in schedules {
-                    visibility.hide_in_segment(number, cutoff, &schedule);
+                for (segment_number, cutoff, schedule) in schedules {
+                    visibility.hide_in_segment(segment_number, cutoff, &schedule);
                 }
                 visibility
             };

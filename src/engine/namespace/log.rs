@@ -37,14 +37,14 @@ impl Log {
     pub(crate) fn adopt(
         &mut self,
         state: Arc<State>,
-        adopted: &[(Slot, ApplyOutcome)],
+        adopted_slots: &[(Slot, ApplyOutcome)],
     ) -> Result<()> {
         self.state = state;
         let schema = &self.state.schema;
         // Rows before a restore are discarded unread: they may not fit its schema.
         let reset = self.state.reset_seq();
-        let effective_slots = adopted.iter().filter(|(slot, applied)| {
-            *applied == ApplyOutcome::Effective && slot.header.seq >= reset
+        let effective_slots = adopted_slots.iter().filter(|(slot, apply_outcome)| {
+            *apply_outcome == ApplyOutcome::Effective && slot.header.seq >= reset
         });
         for (slot, _) in effective_slots {
             match &slot.entry {
@@ -68,7 +68,7 @@ impl Log {
 pub(crate) struct CatchUpOutcome {
     pub(crate) view: Arc<View>,
     /// Whether the log was truncated past this node's position, which voids its knowledge of lost slot races.
-    pub(crate) reopened: bool,
+    pub(crate) was_reopened: bool,
 }
 
 /// Exclusive access to the log of a namespace.
@@ -114,7 +114,7 @@ impl LogGuard<'_> {
     /// Catches up with the bucket and publishes a view. An error never leaves the log partly updated.
     pub(crate) async fn catch_up(&mut self) -> Result<CatchUpOutcome> {
         let namespace = self.namespace;
-        let mut reopened = false;
+        let mut was_reopened = false;
         let began_ms = namespace.shared.clock.monotonic_ms();
         let mut log = self.take().await?;
         // `log` stays unchanged until everything has been read.
@@ -133,27 +133,27 @@ impl LogGuard<'_> {
         match advance_outcome {
             AdvanceOutcome::Current {
                 state,
-                adopted,
+                adopted: adopted_slots,
                 proof,
             } => {
                 if let Err(error) = namespace.resume(&state) {
                     self.keep(log);
                     return Err(error);
                 }
-                let _span = namespace.observe_replay(&adopted);
-                log.adopt(Arc::from(state), &adopted)?;
+                let _span = namespace.observe_replay(&adopted_slots);
+                log.adopt(Arc::from(state), &adopted_slots)?;
                 log.proof = proof;
             }
             AdvanceOutcome::Reopen => {
                 namespace.shared.metrics.wal.anchor_failures_total.inc();
                 log = namespace.reopen_log().await?;
-                reopened = true;
+                was_reopened = true;
             }
         }
         let view = namespace.publish(&log);
         self.keep(log);
         namespace.mark_proven(began_ms);
-        Ok(CatchUpOutcome { view, reopened })
+        Ok(CatchUpOutcome { view, was_reopened })
     }
 
     /// Moves the log out, reopening it if it was discarded. It stays discarded unless passed to `keep`.
@@ -202,14 +202,14 @@ impl Namespace {
     }
 
     /// Records the replication lag and starts a span for the adopted slots.
-    fn observe_replay(&self, adopted: &[(Slot, ApplyOutcome)]) -> Option<Span> {
-        let (first, last) = (&adopted.first()?.0.header, &adopted.last()?.0.header);
+    fn observe_replay(&self, adopted_slots: &[(Slot, ApplyOutcome)]) -> Option<Span> {
+        let (first_header, last_header) = (&adopted_slots.first()?.0.header, &adopted_slots.last()?.0.header);
         let lag_ms = self
             .shared
             .clock
             .now()
             .0
-            .saturating_sub(first.written_at.0)
+            .saturating_sub(first_header.written_at.0)
             .max(0);
         self.shared
             .metrics
@@ -217,8 +217,8 @@ impl Namespace {
             .replication_lag_seconds
             .observe(lag_ms as f64 / 1e3);
         let span = Span::child("log.replay");
-        span.number("elacsym.first_seq", first.seq.0)
-            .number("elacsym.seq", last.seq.0);
+        span.number("elacsym.first_seq", first_header.seq.0)
+            .number("elacsym.seq", last_header.seq.0);
         Some(span)
     }
 
@@ -245,7 +245,7 @@ impl Namespace {
             .and_then(|key| path::parse_slot(self.id(), key).ok());
         if let Some(slot) = slot {
             let outcome: Result<()> = Err(error.duplicate());
-            self.shared.unreadable.record_outcome(&self.name, &outcome);
+            self.shared.unreadable_namespaces.record_outcome(&self.name, &outcome);
             let mut unreadable_slot = self.unreadable_slot.lock();
             *unreadable_slot = (*unreadable_slot).max(Some(slot));
         }
@@ -267,7 +267,7 @@ impl Namespace {
             }
             _ => {
                 if unreadable_slot.take().is_some() {
-                    self.shared.unreadable.record_outcome(&self.name, &Ok(()));
+                    self.shared.unreadable_namespaces.record_outcome(&self.name, &Ok(()));
                 }
                 Ok(())
             }

@@ -47,7 +47,7 @@ impl Namespace {
         }
         match self.diagnose_missing(error).await {
             Ok(MissingObject::Replaced(newest)) => {
-                self.with_oldest(not_retained(&self.name, seq, newest.seq), &newest.state)
+                self.with_oldest_position(not_retained(&self.name, seq, newest.seq), &newest.state)
                     .await
             }
             Ok(MissingObject::Lost(error)) | Err(error) => error,
@@ -98,11 +98,11 @@ pub(crate) fn segment_in(error: &Error, view: &View) -> Option<SegmentId> {
     ids.find(|id| *id == segment_id)
 }
 
-/// Describes the data missing from a response that skips the segments in `skipped`.
-pub(crate) fn degraded(view: &View, skipped: &BTreeSet<SegmentId>) -> Option<Degradation> {
+/// Describes the data missing from a response that skips the segments in `skipped_segments`.
+pub(crate) fn degraded(view: &View, skipped_segments: &BTreeSet<SegmentId>) -> Option<Degradation> {
     let segments = view.state.segments.iter();
     let lost_segments: Vec<&Arc<Segment>> = segments
-        .filter(|segment| skipped.contains(&segment.id))
+        .filter(|segment| skipped_segments.contains(&segment.id))
         .collect();
     (!lost_segments.is_empty()).then(|| Degradation {
         segments: lost_segments

@@ -29,7 +29,7 @@ mod visibility;
 pub(crate) use self::append::{AppendAttempt, ensure_effective};
 pub(crate) use self::deletes::SegmentDeletes;
 pub use self::dirty::DirtyNote;
-pub(crate) use self::dirty::unflushed_after;
+pub(crate) use self::dirty::flushed_seq_if_dirty;
 pub(crate) use self::dropped::{is_purge, purge_marker_time};
 pub(crate) use self::due::{DueAfterCommit, DueOnRead, ReportDue};
 pub(crate) use self::handle::{Namespace, not_found, read_only};

@@ -18,7 +18,7 @@ use crate::wal::{AdvanceOutcome, Wal};
 /// Slots read at once.
 const SLOTS_IN_FLIGHT: usize = 16;
 /// Attempts to open a log that is concurrently truncated or does not match the base state.
-const TRIES_MAX: u32 = 8;
+const OPEN_ATTEMPTS_MAX: u32 = 8;
 /// Sentinel for replaying to the end of the log.
 const END_OF_LOG: WalSeq = WalSeq(u64::MAX);
 
@@ -34,7 +34,7 @@ pub(crate) async fn open_log(
     let (mut hinted_state, mut options) = (hinted_state, LoadOptions::ANY);
     // The first manifest corruption, and the last manifest that did not match the log.
     let (mut damage, mut mismatched_seq): (Option<Error>, Option<WalSeq>) = (None, None);
-    for _ in 0..TRIES_MAX {
+    for _ in 0..OPEN_ATTEMPTS_MAX {
         if let Some(state) = hinted_state.take() {
             if let OpenOutcome::Opened(log) = open_from(wal, state, END_OF_LOG).await? {
                 return Ok(log);
@@ -74,7 +74,7 @@ pub(crate) async fn open_log(
     }
     Err(damage.unwrap_or_else(|| {
         Error::unavailable(format!(
-            "namespace {} was truncated {TRIES_MAX} times while it was being opened",
+            "namespace {} was truncated {OPEN_ATTEMPTS_MAX} times while it was being opened",
             wal.id()
         ))
     }))
@@ -84,7 +84,7 @@ pub(crate) async fn open_log(
 pub(crate) struct HistoricalLog {
     pub(crate) log: Log,
     /// Whether replay began at the first slot. If so, the caller must then check that the log was never truncated.
-    pub(crate) from_start: bool,
+    pub(crate) is_replayed_from_start: bool,
 }
 
 /// Opens a log at a historical state. Returns `None` if that state is no longer retained.
@@ -103,13 +103,13 @@ pub(crate) async fn open_log_at(
     for error in &loaded_manifest.damaged {
         shared.report_damage(error);
     }
-    let from_start = loaded_manifest.states.is_none();
+    let is_replayed_from_start = loaded_manifest.states.is_none();
     let base = match loaded_manifest.states {
         Some((state, _)) => state,
         None => State::initial(Rotation::default()),
     };
     Ok(match open_from(wal, base, seq).await? {
-        OpenOutcome::Opened(log) if log.state.seq == seq => Some(HistoricalLog { log, from_start }),
+        OpenOutcome::Opened(log) if log.state.seq == seq => Some(HistoricalLog { log, is_replayed_from_start }),
         OpenOutcome::Opened(_) | OpenOutcome::Mismatch(_) => None,
     })
 }
@@ -141,13 +141,13 @@ async fn open_from(wal: &Wal, base: State, until_seq: WalSeq) -> Result<OpenOutc
     }
     let next_slot = log.state.next_slot();
     let advance_outcome = wal.advance_until((*log.state).clone(), until_seq);
-    let (advance_outcome, holds) = try_join(advance_outcome, tail_anchor.holds(wal)).await?;
-    let (state, adopted, proof) = match advance_outcome {
+    let (advance_outcome, is_anchored) = try_join(advance_outcome, tail_anchor.holds(wal)).await?;
+    let (state, adopted_slots, proof) = match advance_outcome {
         AdvanceOutcome::Current {
             state,
-            adopted,
+            adopted: adopted_slots,
             proof,
-        } if holds => (state, adopted, proof),
+        } if is_anchored => (state, adopted_slots, proof),
         _ => {
             return Ok(OpenOutcome::Mismatch(anchor_slot(
                 tail_anchor.oldest_anchor,
@@ -163,7 +163,7 @@ async fn open_from(wal: &Wal, base: State, until_seq: WalSeq) -> Result<OpenOutc
         ))
         .with_fact(Fact::Object(slot)));
     }
-    log.adopt(Arc::from(state), &adopted)?;
+    log.adopt(Arc::from(state), &adopted_slots)?;
     log.proof = proof;
     Ok(OpenOutcome::Opened(log))
 }

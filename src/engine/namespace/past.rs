@@ -152,8 +152,8 @@ impl Namespace {
             Some(header) => Ok(header.seq),
             None if newest_state.floor == 0 => Ok(WalSeq(0)),
             None => Err(self
-                .with_oldest(
-                    not_retained_at(&self.name, time.to_rfc3339(), current_view.seq),
+                .with_oldest_position(
+                    not_retained_at_error(&self.name, time.to_rfc3339(), current_view.seq),
                     &current_view.state,
                 )
                 .await),
@@ -175,7 +175,7 @@ impl Namespace {
     }
 
     /// Adds the oldest retained position to an error, if it can be found.
-    pub(crate) async fn with_oldest(&self, error: Error, state: &State) -> Error {
+    pub(crate) async fn with_oldest_position(&self, error: Error, state: &State) -> Error {
         match self.retained_seqs(state).await.unwrap_or_default().first() {
             Some(oldest_seq) => error.with_fact(Fact::OldestSeq(*oldest_seq)),
             None => error,
@@ -227,16 +227,16 @@ impl Namespace {
             return Ok(newest_view);
         }
         if seq == WalSeq(0) {
-            return Err(not_created(&self.name, &newest_view.state));
+            return Err(not_created_error(&self.name, &newest_view.state));
         }
-        if as_of.namespace.is_some_and(|other| other != self.id()) {
+        if as_of.namespace.is_some_and(|cursor_namespace| cursor_namespace != self.id()) {
             return Err(not_retained(&self.name, seq, newest_view.seq));
         }
         if newest_view.seq == seq {
             return Ok(newest_view);
         }
         if newest_view.seq < seq {
-            return Err(not_reached(seq, newest_view.seq));
+            return Err(not_reached_error(seq, newest_view.seq));
         }
         let now = self.shared.clock.monotonic_ms();
         let snapshot = newest_view
@@ -251,18 +251,18 @@ impl Namespace {
                     && !self.shared.memory_indexes.has_suspect(&view.state)
             })
         };
-        if let Some(view) = self.shared.past.get(self.id(), seq, now).filter(is_held) {
+        if let Some(view) = self.shared.past_views.get(self.id(), seq, now).filter(is_held) {
             return Ok(view);
         }
         if let Some(snapshot) = snapshot.copied() {
             return self.snapshot_view(snapshot, newest_view).await;
         }
         match open_log_at(&self.shared, &self.wal, seq).await? {
-            Some(past) if !past.from_start || self.current_view().await?.state.floor == 0 => {
+            Some(past) if !past.is_replayed_from_start || self.current_view().await?.state.floor == 0 => {
                 Ok(self.past_view(&past.log, &newest_view))
             }
             _ => Err(self
-                .with_oldest(
+                .with_oldest_position(
                     not_retained(&self.name, seq, newest_view.seq),
                     &newest_view.state,
                 )
@@ -300,7 +300,7 @@ impl Namespace {
     /// Caches a view for a while.
     pub(crate) fn cache_past_view(&self, view: &Arc<View>) {
         let now = self.shared.clock.monotonic_ms();
-        self.shared.past.keep(self.id(), view, now);
+        self.shared.past_views.keep(self.id(), view, now);
     }
 }
 
@@ -318,10 +318,10 @@ pub(crate) fn snapshot_in(
 
 /// The error for a state that is no longer retained.
 pub(crate) fn not_retained(name: &NamespaceName, seq: WalSeq, newest_seq: WalSeq) -> Error {
-    not_retained_at(name, seq, newest_seq).with_fact(Fact::Seq(seq))
+    not_retained_at_error(name, seq, newest_seq).with_fact(Fact::Seq(seq))
 }
 
-fn not_retained_at(
+fn not_retained_at_error(
     name: &NamespaceName,
     point: impl std::fmt::Display,
     newest_seq: WalSeq,
@@ -335,7 +335,7 @@ fn not_retained_at(
 }
 
 /// The error for position 0, which precedes the namespace.
-fn not_created(name: &NamespaceName, newest_state: &State) -> Error {
+fn not_created_error(name: &NamespaceName, newest_state: &State) -> Error {
     let created_at = newest_state.created_at.to_rfc3339();
     Error::new(
         ErrorKind::Gone,
@@ -346,7 +346,7 @@ fn not_created(name: &NamespaceName, newest_state: &State) -> Error {
     .with_fact(Fact::Seq(WalSeq(0)))
 }
 
-fn not_reached(seq: WalSeq, newest_seq: WalSeq) -> Error {
+fn not_reached_error(seq: WalSeq, newest_seq: WalSeq) -> Error {
     Error::new(
         ErrorKind::InvalidRequest,
         Code::AsOfNotReached,

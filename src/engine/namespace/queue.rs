@@ -76,10 +76,10 @@ impl Namespace {
         let mut requests = Vec::new();
         let mut replies = Vec::new();
         let mut bytes = 0;
-        while let Some((next, _)) = queue.requests.front() {
-            bytes += next.batch.bytes;
+        while let Some((next_request, _)) = queue.requests.front() {
+            bytes += next_request.batch.bytes;
             // Filters are evaluated against the state before the group, so a write by filter must come first.
-            let needs_own_group = bytes > limits::GROUP_BYTES_MAX || next.batch.is_by_filter();
+            let needs_own_group = bytes > limits::GROUP_BYTES_MAX || next_request.batch.is_by_filter();
             if !requests.is_empty() && needs_own_group {
                 break;
             }

@@ -45,11 +45,11 @@ pub(crate) trait Speculation<T>: Sync {
     /// The indexes to fetch for the work while a namespace with this schema is being opened.
     fn prefetch(&self, schema: &NamespaceSchema) -> Prefetch;
 
-    /// Runs the work on `guess`. Returns `None` if it cannot run speculatively.
+    /// Runs the work on `guessed_view`. Returns `None` if it cannot run speculatively.
     fn speculate<'a>(
         &'a self,
         namespace: &'a Arc<Namespace>,
-        guess: &'a Arc<View>,
+        guessed_view: &'a Arc<View>,
     ) -> BoxFuture<'a, Option<T>>;
 }
 

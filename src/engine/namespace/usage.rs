@@ -9,14 +9,14 @@ use crate::lsm::state::Lifecycle;
 use crate::telemetry::metrics::usage::{Requests, Tally, Usage};
 
 /// Half-life of a request's weight in a namespace's recent activity.
-const HALF_LIFE_MS: f64 = 300_000.0;
+const ACTIVITY_HALF_LIFE_MS: f64 = 300_000.0;
 
 /// The requests to a namespace, and the monotonic time of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Activity(Mutex<(Requests, u64)>);
 
 fn decay_requests((requests, last_ms): (Requests, u64), now_ms: u64) -> Requests {
-    let half_lives = now_ms.saturating_sub(last_ms) as f64 / HALF_LIFE_MS;
+    let half_lives = now_ms.saturating_sub(last_ms) as f64 / ACTIVITY_HALF_LIFE_MS;
     Requests {
         recent: requests.recent / half_lives.exp2(),
         ..requests

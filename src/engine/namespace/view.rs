@@ -102,12 +102,12 @@ impl View {
     }
 
     /// The first entry that changed a document and is not flushed yet.
-    pub(crate) fn first_unflushed(&self) -> Option<WalSeq> {
-        self.unflushed().first().copied()
+    pub(crate) fn first_unflushed_seq(&self) -> Option<WalSeq> {
+        self.unflushed_seqs().first().copied()
     }
 
     /// The entries that changed documents and are not flushed yet, ascending.
-    pub(crate) fn unflushed(&self) -> Vec<WalSeq> {
+    pub(crate) fn unflushed_seqs(&self) -> Vec<WalSeq> {
         let touched_ids = self.tail.touched.between(self.state.flushed_seq, self.seq);
         touched_ids.iter().map(|(seq, _)| *seq).collect()
     }

@@ -90,18 +90,18 @@ impl Visibility {
     /// Counts the hidden rows of the tail.
     pub(super) fn hide_in_tail(&mut self, tail: &TailView) {
         for chunk in tail.chunks.iter() {
-            let mut hidden = RowMask::none(chunk.len());
+            let mut hidden_rows = RowMask::none(chunk.len());
             for cutoff in self.period.cutoffs.iter() {
                 for (row, time) in rows::times(chunk.rows(), cutoff.attr) {
                     if time > cutoff.until {
                         self.limit_validity(time);
-                    } else if chunk.is_visible(row, tail.seq) && !hidden.contains(row) {
-                        hidden.set(row, true);
+                    } else if chunk.is_visible(row, tail.seq) && !hidden_rows.contains(row) {
+                        hidden_rows.set(row, true);
                         self.count(cutoff, 1);
                     }
                 }
             }
-            self.hidden_in_tail += hidden.count() as u64;
+            self.hidden_in_tail += hidden_rows.count() as u64;
         }
     }
 

@@ -37,20 +37,20 @@ pub struct Node {
 impl Node {
     /// Builds a long-lived node, with the disk cache if one is configured.
     #[boxed]
-    pub async fn open(settings: &Settings, parts: &Parts) -> Result<Self> {
+    pub async fn open(settings: &Settings, node_parts: &Parts) -> Result<Self> {
         let disk = match &settings.cache.disk_path {
             Some(path) => disk_cache(Path::new(path), settings.cache.disk_bytes).await?,
             None => None,
         };
-        Self::new(settings, parts, disk)
+        Self::new(settings, node_parts, disk)
     }
 
     /// Builds a node for a short command, which leaves the disk cache to the server.
-    pub fn without_disk_cache(settings: &Settings, parts: &Parts) -> Result<Self> {
-        Self::new(settings, parts, None)
+    pub fn without_disk_cache(settings: &Settings, node_parts: &Parts) -> Result<Self> {
+        Self::new(settings, node_parts, None)
     }
 
-    fn new(settings: &Settings, parts: &Parts, disk: Option<Arc<dyn Disk>>) -> Result<Self> {
+    fn new(settings: &Settings, node_parts: &Parts, disk: Option<Arc<dyn Disk>>) -> Result<Self> {
         let compute = ComputePool::new(settings.compute.threads)?;
         let compute = compute.with_background(settings.compute.background_threads)?;
         let compute = if settings.compute.fairness {
@@ -59,12 +59,12 @@ impl Node {
             compute
         };
         let world = World {
-            bucket: Arc::clone(&parts.bucket),
+            bucket: Arc::clone(&node_parts.bucket),
             disk,
-            clock: Arc::clone(&parts.clock),
-            entropy: Arc::clone(&parts.entropy),
+            clock: Arc::clone(&node_parts.clock),
+            entropy: Arc::clone(&node_parts.entropy),
             compute: Arc::new(compute),
-            metrics: Arc::clone(&parts.metrics),
+            metrics: Arc::clone(&node_parts.metrics),
         };
         Ok(Self {
             engine: Engine::new(world.clone(), engine_options(settings)),

@@ -90,31 +90,31 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
 
 /// The settings for other buckets. The endpoint and keys of `[storage]` apply only together, and only to its own provider.
 fn remote_options(settings: &Settings) -> RemoteOptions {
-    let (remote, primary) = (&settings.remote, store_options(settings));
+    let (remote_settings, primary_options) = (&settings.remote, store_options(settings));
     let other_provider = StoreOptions {
-        endpoint: remote.endpoint.clone(),
-        region: remote.region.clone(),
-        access_key_id: remote.access_key_id.clone(),
-        secret_access_key: remote
+        endpoint: remote_settings.endpoint.clone(),
+        region: remote_settings.region.clone(),
+        access_key_id: remote_settings.access_key_id.clone(),
+        secret_access_key: remote_settings
             .secret_access_key
             .as_ref()
             .map(Secret::expose)
             .map(str::to_owned),
-        ..primary.clone()
+        ..primary_options.clone()
     };
-    let regions = remote
+    let regions = remote_settings
         .regions
         .iter()
         .filter_map(|entry| entry.split_once('='));
     RemoteOptions {
-        allowed_urls: remote.allowed_urls.clone(),
+        allowed_urls: remote_settings.allowed_urls.clone(),
         regions: regions
             .map(|(region, url)| (region.to_owned(), url.to_owned()))
             .collect(),
-        same_provider: match (&remote.endpoint, &remote.access_key_id) {
+        same_provider: match (&remote_settings.endpoint, &remote_settings.access_key_id) {
             (None, None) => StoreOptions {
-                region: remote.region.clone().or(primary.region),
-                ..primary
+                region: remote_settings.region.clone().or(primary_options.region),
+                ..primary_options
             },
             _ => other_provider.clone(),
         },

@@ -46,7 +46,7 @@ impl Parts {
         let backend = open(&storage.url, &options).await?;
         let location = open::location(backend.url(), &options);
         let store_metrics = StoreMetrics::register(metrics.registry())?;
-        let instrumented = Arc::new(TelemetryLayer::new(
+        let instrumented_bucket = Arc::new(TelemetryLayer::new(
             backend,
             store_metrics,
             Arc::clone(&clock),
@@ -56,13 +56,13 @@ impl Parts {
             total_ms_max: storage.retry_budget_ms,
             ..RetryPolicy::default()
         };
-        let hedged: Arc<dyn Bucket> = match instrumented.kind() {
-            StoreKind::Http => Arc::new(HedgeLayer::new(instrumented, Arc::clone(&clock))),
-            StoreKind::Local | StoreKind::Memory => instrumented,
+        let hedged_bucket: Arc<dyn Bucket> = match instrumented_bucket.kind() {
+            StoreKind::Http => Arc::new(HedgeLayer::new(instrumented_bucket, Arc::clone(&clock))),
+            StoreKind::Local | StoreKind::Memory => instrumented_bucket,
         };
-        let retrying = RetryLayer::new(hedged, policy, Arc::clone(&clock), Arc::clone(&entropy));
+        let retrying_bucket = RetryLayer::new(hedged_bucket, policy, Arc::clone(&clock), Arc::clone(&entropy));
         Ok(Self {
-            bucket: Arc::new(CountingLayer::new(Arc::new(retrying))),
+            bucket: Arc::new(CountingLayer::new(Arc::new(retrying_bucket))),
             location,
             clock,
             entropy,

@@ -31,9 +31,9 @@ impl Parts {
     /// Opens the store and checks that it is safe to write to. Errors: `Unavailable` naming the store and the failed check.
     #[boxed]
     pub async fn open(settings: &Settings) -> Result<Self> {
-        let mut parts = Self::open_unchecked(settings).await?;
-        check(&mut parts, &settings.storage).await?;
-        Ok(parts)
+        let mut node_parts = Self::open_unchecked(settings).await?;
+        check(&mut node_parts, &settings.storage).await?;
+        Ok(node_parts)
     }
 }
 
@@ -41,14 +41,14 @@ impl Parts {
 /// write.
 ///
 /// Errors: `Unavailable` naming the store and the failed check.
-async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
-    let bucket = &*parts.bucket;
+async fn check(node_parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
+    let bucket = &*node_parts.bucket;
     let record = bucket.get(path::STORE).await?.into_bytes();
     let is_in_use = record
         .map(|bytes| record::decode::<StoreRecord>(path::STORE, &bytes))
         .transpose()?
         .is_some();
-    match check_file_system(parts, storage) {
+    match check_file_system(node_parts, storage) {
         Err(error) if is_in_use => tracing::warn!(
             error = error.message(),
             "store is served on an unsafe file system"
@@ -60,12 +60,12 @@ async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
     if is_in_use && !needs_certificate {
         return Ok(());
     }
-    let certificate = path::certificate(CONFORMANCE_VERSION, &parts.location);
+    let certificate = path::certificate(CONFORMANCE_VERSION, &node_parts.location);
     let is_certified = is_in_use && !bucket.get(&certificate).await?.is_missing();
     let outcome = if is_certified {
-        check_put_if_absent(parts, &certificate).await
+        check_put_if_absent(node_parts, &certificate).await
     } else {
-        check_conformance(parts).await
+        check_conformance(node_parts).await
     };
     // Outages are transient, so an uncertified store fails this start and is checked on the next.
     let may_serve = |error: &Error| match error.code() {
@@ -79,10 +79,10 @@ async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
                 error = error.message(),
                 "store was not checked; it will be checked once it accepts writes"
             );
-            let probe_key = path::probe(parts.entropy.next_u128());
-            parts.bucket = Arc::new(Gate::new(
-                Arc::clone(&parts.bucket),
-                Arc::clone(&parts.entropy),
+            let probe_key = path::probe(node_parts.entropy.next_u128());
+            node_parts.bucket = Arc::new(Gate::new(
+                Arc::clone(&node_parts.bucket),
+                Arc::clone(&node_parts.entropy),
                 probe_key,
             ));
             return Ok(());
@@ -91,7 +91,7 @@ async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
     }
     if !is_in_use {
         let record = StoreRecord {
-            store: NamespaceId(Uuid::from_u128(parts.entropy.next_u128())),
+            store: NamespaceId(Uuid::from_u128(node_parts.entropy.next_u128())),
             conformance: CONFORMANCE_VERSION,
         };
         // Another node may pass the same test at the same time: either record will do.
@@ -104,8 +104,8 @@ async fn check(parts: &mut Parts, storage: &StorageSettings) -> Result<()> {
 }
 
 /// Refuses a directory on a network file system, unless the settings allow it.
-pub fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()> {
-    let directory = parts
+pub fn check_file_system(node_parts: &Parts, storage: &StorageSettings) -> Result<()> {
+    let directory = node_parts
         .bucket
         .url()
         .strip_prefix("file://")
@@ -113,7 +113,7 @@ pub fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()>
     match directory.and_then(|directory| network_file_system(Path::new(directory))) {
         None => Ok(()),
         Some(kind) => Err(unfit_error(
-            parts,
+            node_parts,
             &format!(
                 "expected a local file system, found {kind}, where one machine can miss the writes of another; if only one machine \
              uses the directory, set `storage.allow_network_fs = true`"
@@ -124,9 +124,9 @@ pub fn check_file_system(parts: &Parts, storage: &StorageSettings) -> Result<()>
 
 /// Runs all conformance checks. Errors: `Unavailable` naming the store and the failed first write or check.
 #[boxed]
-pub async fn check_conformance(parts: &Parts) -> Result<()> {
-    let (bucket, entropy) = (&*parts.bucket, &*parts.entropy);
-    retry_write(parts, || async {
+pub async fn check_conformance(node_parts: &Parts) -> Result<()> {
+    let (bucket, entropy) = (&*node_parts.bucket, &*node_parts.entropy);
+    retry_write(node_parts, || async {
         probe(
             bucket,
             &path::probe(entropy.next_u128()),
@@ -137,20 +137,20 @@ pub async fn check_conformance(parts: &Parts) -> Result<()> {
     .await?;
     conformance::check(bucket, entropy)
         .await
-        .map_err(|violation| unfit_error(parts, &violation))
+        .map_err(|violation| unfit_error(node_parts, &violation))
 }
 
-async fn check_put_if_absent(parts: &Parts, existing: &str) -> Result<()> {
+async fn check_put_if_absent(node_parts: &Parts, existing_key: &str) -> Result<()> {
     let overwrites = || async {
-        match parts.bucket.create(existing, Bytes::new()).await? {
+        match node_parts.bucket.create(existing_key, Bytes::new()).await? {
             CreateOutcome::Created { .. } => Ok(true),
             CreateOutcome::Exists => Ok(false),
             CreateOutcome::Unknown(error) => Err(error),
         }
     };
-    if retry_write(parts, overwrites).await? {
+    if retry_write(node_parts, overwrites).await? {
         return Err(unfit_error(
-            parts,
+            node_parts,
             &"no put-if-absent: expected a conditional write to an existing key to fail, found it accepted",
         ));
     }
@@ -158,7 +158,7 @@ async fn check_put_if_absent(parts: &Parts, existing: &str) -> Result<()> {
 }
 
 /// Retries a write until its outcome is known.
-async fn retry_write<T: Send, F>(parts: &Parts, attempt: impl Fn() -> F + Send) -> Result<T>
+async fn retry_write<T: Send, F>(node_parts: &Parts, attempt: impl Fn() -> F + Send) -> Result<T>
 where
     F: Future<Output = Result<T, StoreError>> + Send,
 {
@@ -166,18 +166,18 @@ where
     loop {
         let error = match attempt().await {
             Ok(outcome) => return Ok(outcome),
-            Err(error) if error.lacks_put_if_absent() => return Err(unfit_error(parts, &error)),
+            Err(error) if error.lacks_put_if_absent() => return Err(unfit_error(node_parts, &error)),
             Err(error) => error,
         };
         attempts_left -= 1;
         if attempts_left == 0
             || !error.is_transient()
-            || !parts
+            || !node_parts
                 .bucket
                 .back_off(&mut attempts, error.retry_after_ms())
                 .await
         {
-            let message = format!("store {} does not accept writes: {error}", parts.location);
+            let message = format!("store {} does not accept writes: {error}", node_parts.location);
             return Err(if error.is_transient() {
                 Error::unavailable(message)
             } else {
@@ -187,10 +187,10 @@ where
     }
 }
 
-fn unfit_error(parts: &Parts, reason: &dyn std::fmt::Display) -> Error {
+fn unfit_error(node_parts: &Parts, reason: &dyn std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         Code::StoreUnfit,
-        format!("store {} cannot be used: {reason}", parts.location),
+        format!("store {} cannot be used: {reason}", node_parts.location),
     )
 }

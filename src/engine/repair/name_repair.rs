@@ -1,6 +1,6 @@
 //! Repair of name records. A record is reconstructed byte for byte from its neighbours or from a live log.
 
-use crate::catalog::{Catalog, TRIES_MAX, birth_name, name};
+use crate::catalog::{Catalog, NAME_ATTEMPTS_MAX, birth_name, name};
 use crate::error::{Error, Fact, Result};
 use crate::format::path::{self, NameKey};
 use crate::format::record::{self, NameRecord};
@@ -12,25 +12,25 @@ use crate::types::{NamespaceId, NamespaceName};
 ///
 /// Errors: `Corrupted` if the record cannot be reconstructed; `Unavailable`. Cancel safe.
 pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bool) -> Result<()> {
-    let (name, NameKey::Record(k)) = path::parse_name_key(key)? else {
+    let (name, NameKey::Record(record_number)) = path::parse_name_key(key)? else {
         return Err(Error::corrupted(format!(
             "object `{key}` is not a name record"
         )));
     };
-    for _ in 0..TRIES_MAX {
-        let previous_id = recorded_id(catalog, &name, k - 1).await?;
-        let next_id = recorded_id(catalog, &name, k + 1).await?;
-        let namespace = match (k.is_multiple_of(2), previous_id, next_id) {
+    for _ in 0..NAME_ATTEMPTS_MAX {
+        let previous_id = recorded_id(catalog, &name, record_number - 1).await?;
+        let next_id = recorded_id(catalog, &name, record_number + 1).await?;
+        let namespace = match (record_number.is_multiple_of(2), previous_id, next_id) {
             (true, Some(id), _) | (false, _, Some(id)) => Some(id),
             (true, None, _) => None,
             (false, _, None) => find_live_incarnation(catalog, &name, search).await?,
         };
         // Deleted meanwhile: retry with the new drop record.
-        if namespace.is_none() && recorded_id(catalog, &name, k + 1).await? != next_id {
+        if namespace.is_none() && recorded_id(catalog, &name, record_number + 1).await? != next_id {
             continue;
         }
         let Some(namespace) = namespace else { break };
-        let record = match k.is_multiple_of(2) {
+        let record = match record_number.is_multiple_of(2) {
             true => NameRecord::Dropped { namespace },
             false if previous_id == Some(namespace) => NameRecord::Restored { namespace },
             false => NameRecord::Created { namespace },
@@ -45,16 +45,16 @@ pub(super) async fn restore_name_record(catalog: &Catalog, key: &str, search: bo
     .with_fact(Fact::Object(key.into())))
 }
 
-/// Returns the incarnation in record `k`, or `None` if the record is missing or unreadable.
+/// Returns the incarnation in record `record_number`, or `None` if the record is missing or unreadable.
 async fn recorded_id(
     catalog: &Catalog,
     name: &NamespaceName,
-    k: u64,
+    record_number: u64,
 ) -> Result<Option<NamespaceId>> {
-    if k == 0 {
+    if record_number == 0 {
         return Ok(None);
     }
-    let key = path::name_record(name, k);
+    let key = path::name_record(name, record_number);
     let bytes = catalog.shared.bucket.get(&key).await?.into_bytes();
     let name_record = bytes.and_then(|bytes| record::decode::<NameRecord>(&key, &bytes).ok());
     Ok(name_record.map(|record| match record {

@@ -20,7 +20,7 @@ use crate::store::create_once;
 use crate::types::{NamespaceId, NamespaceName, NamespaceSchema, Nonce, SlotName, WalSeq};
 
 /// Maximum slots discarded per log. Beyond this, restore from a backup.
-const SLOTS_MAX: usize = 1_000;
+const DISCARDED_SLOTS_MAX: usize = 1_000;
 /// Attribute ids that a lost slot may have assigned: the per-namespace maximum.
 const RESERVED_ATTRIBUTE_IDS: u32 = 1_024;
 
@@ -44,7 +44,7 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
             },
         };
         let key = path::slot(id, slot);
-        if lost_slots.contains(&key) || lost_slots.len() == SLOTS_MAX {
+        if lost_slots.contains(&key) || lost_slots.len() == DISCARDED_SLOTS_MAX {
             return Err(error);
         }
         replace_slot(catalog, id, slot).await?;
@@ -60,8 +60,8 @@ pub(crate) async fn accept_loss(catalog: &Catalog, name: &NamespaceName) -> Resu
 /// Returns the missing slot at the apparent end of the log, if later slots exist.
 async fn find_hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<SlotName>> {
     let state = Arc::clone(&namespace.view().state);
-    let (id, next) = (namespace.id(), state.next_slot());
-    let key = path::slot(id, next);
+    let (id, next_slot) = (namespace.id(), state.next_slot());
+    let key = path::slot(id, next_slot);
     let bucket = &*catalog.shared.bucket;
     let log = path::wal_prefix(id);
     if bucket.list(&log, Some(&key), Some(1)).await?.is_empty() {
@@ -70,7 +70,7 @@ async fn find_hole(catalog: &Catalog, namespace: &Namespace) -> Result<Option<Sl
     // Slots are created in order, so one that is missing after a later one was seen has been removed.
     let is_hole = bucket.get_range(&key, 0..1).await?.is_missing()
         && catalog.shared.wal(id).anchor_holds(state.anchor()).await?;
-    Ok(is_hole.then_some(next))
+    Ok(is_hole.then_some(next_slot))
 }
 
 async fn replace_slot(catalog: &Catalog, id: NamespaceId, slot: SlotName) -> Result<()> {
@@ -133,11 +133,11 @@ async fn replacement_header(
     catalog: &Catalog,
     id: NamespaceId,
     slot: SlotName,
-    damaged: Option<&Bytes>,
+    damaged_bytes: Option<&Bytes>,
     newest_state: Option<&State>,
 ) -> Result<SlotHeader> {
     let key = path::slot(id, slot);
-    let header = damaged.and_then(|bytes| codec::decode_header(&key, bytes).ok());
+    let header = damaged_bytes.and_then(|bytes| codec::decode_header(&key, bytes).ok());
     let header = header.filter(|header| header.slot == slot);
     let mut blocks = newest_state
         .into_iter()
@@ -154,7 +154,7 @@ async fn replacement_header(
         (None, Some(header)) => header.nonce,
         (None, None) => Nonce(catalog.shared.entropy.next_u128()),
     };
-    let body_bytes = match (&header, damaged) {
+    let body_bytes = match (&header, damaged_bytes) {
         (Some(header), _) => header.body_bytes,
         (None, Some(bytes)) => bytes.len().saturating_sub(codec::HEADER_BYTES) as u64,
         (None, None) => {
@@ -207,8 +207,8 @@ async fn infer_body_bytes(
             bytes += object.size_bytes.saturating_sub(codec::HEADER_BYTES as u64);
         }
     }
-    let by_size = has_later_block && slots < rotation.slots_max;
-    Ok(if by_size {
+    let was_rotated_by_size = has_later_block && slots < rotation.slots_max;
+    Ok(if was_rotated_by_size {
         rotation.bytes_max.saturating_sub(bytes)
     } else {
         0
@@ -224,9 +224,9 @@ async fn replacement_schema(
 ) -> Result<Option<Arc<NamespaceSchema>>> {
     let wal = catalog.shared.wal(id);
     let previous_seq = WalSeq(seq.0.saturating_sub(1));
-    let past = open_log_at(&catalog.shared, &wal, previous_seq).await?;
-    Ok(past.map(|past| {
-        let mut schema = NamespaceSchema::clone(&past.log.state.schema);
+    let past_log = open_log_at(&catalog.shared, &wal, previous_seq).await?;
+    Ok(past_log.map(|past_log| {
+        let mut schema = NamespaceSchema::clone(&past_log.log.state.schema);
         schema.next_attr_id = schema.next_attr_id.saturating_add(RESERVED_ATTRIBUTE_IDS);
         Arc::new(schema)
     }))

@@ -123,7 +123,7 @@ async fn load_bypasses_the_log_and_the_last_row_of_an_id_wins() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn load_repeated_with_its_keys_writes_nothing() {
+async fn load_repeated_with_the_same_idempotency_keys_writes_nothing() {
     let bucket = memory();
     load(&loader(Arc::clone(&bucket), 1), &overlapping())
         .await
@@ -136,7 +136,7 @@ async fn load_repeated_with_its_keys_writes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_between_claim_and_commit_is_ordered_before_the_run() {
+async fn write_between_claim_and_commit_of_a_bulk_run_is_ordered_before_it() {
     let batches = [of_year(0..200, 0), of_year(150..250, 1)];
     let between = upsert([(1, 9), (160, 9), (240, 9), (900, 9)]);
     let expected = logged(&[batches[0].clone(), between.clone(), batches[1].clone()]).await;
@@ -159,7 +159,7 @@ async fn write_between_claim_and_commit_is_ordered_before_the_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_is_refused_by_a_namespace_that_became_read_only_or_was_deleted() {
+async fn bulk_run_is_refused_by_a_namespace_that_became_read_only_or_was_deleted() {
     let batches = [of_year(0..200, 0), of_year(200..300, 1)];
     let (cold, loaded) = interrupted(&batches, async |_, other| {
         let change = SettingsChange {
@@ -180,7 +180,7 @@ async fn run_is_refused_by_a_namespace_that_became_read_only_or_was_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn run_that_falls_back_to_the_log_keeps_values_of_every_type() {
+async fn bulk_run_that_falls_back_to_the_log_keeps_values_of_every_type() {
     let uuid = |n: u64| format!("00000000-0000-4000-8000-{n:012x}");
     let mut types = schema(&[
         ("at", "datetime"),
@@ -279,7 +279,7 @@ async fn load_with_a_fault_at_each_create_stores_each_row_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn crash_after_any_create_leaves_a_prefix_that_the_same_load_completes() {
+async fn load_that_crashes_at_any_upload_leaves_a_prefix_that_a_rerun_completes() {
     let (bucket, batches) = (memory(), overlapping());
     let faulty = Arc::new(FaultLayer::scripted(Arc::clone(&bucket), []));
     let (engine, mut crashes) = (loader(faulty.clone(), 1), Vec::new());

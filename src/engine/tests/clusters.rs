@@ -116,7 +116,7 @@ async fn segment_clusters_keep_their_recall_through_updates_deletes_and_compacti
 }
 
 #[tokio::test]
-async fn hot_codes_become_resident_if_they_fit_and_results_are_unchanged() {
+async fn often_searched_vector_codes_become_resident_if_they_fit_with_the_same_results() {
     for (cache_bytes, fit) in [(64 << 20, true), (256 << 10, false)] {
         let options = EngineOptions {
             cache_bytes,

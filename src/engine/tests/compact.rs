@@ -301,7 +301,7 @@ async fn overdue_compaction_runs_when_the_next_engine_opens_the_namespace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reader_takes_over_compaction_from_a_dead_writer() {
+async fn reading_engine_takes_over_compaction_from_a_dead_writer() {
     let bucket = memory();
     let writer = asked_only(&bucket, 1);
     write(&writer, upsert([(0, 0)])).await;

@@ -86,7 +86,7 @@ impl StalledFlush {
 const STAGES: [&str; 3] = [".parquet", ".idx", "/wal/000000000000/003"];
 
 #[tokio::test(start_paused = true)]
-async fn flusher_that_wakes_after_others_flushed_commits_nothing() {
+async fn stalled_flush_commits_nothing_after_another_engine_has_flushed() {
     for at in STAGES {
         let mut stalled = stalled_at(at).await;
         stalled.flush_by_other().await;

@@ -212,7 +212,7 @@ async fn write_condition_after_a_reopen_sees_documents_flushed_meanwhile() {
 }
 
 #[tokio::test]
-async fn open_after_a_flush_reads_no_row() {
+async fn opening_a_flushed_namespace_reads_no_rows() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     for id in 0..50 {

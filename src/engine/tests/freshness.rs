@@ -106,7 +106,7 @@ async fn strong_read_within_five_minutes_of_a_proof_costs_one_request() {
 }
 
 #[tokio::test]
-async fn commit_and_strong_read_renew_one_proof() {
+async fn commits_and_strong_reads_renew_and_share_the_freshness_proof() {
     let store = Store::of(StoreKind::Http);
     let engine = store.engine(1);
     write(&engine, 1).await;
@@ -161,7 +161,7 @@ async fn strong_read_without_freshness_proofs_costs_two_requests() {
 }
 
 #[tokio::test]
-async fn proof_is_dated_by_the_missing_slot_and_not_by_the_anchor() {
+async fn freshness_proof_is_dated_by_the_slot_probe_and_not_by_the_anchor_check() {
     let store = Store::of(StoreKind::Http);
     let engine = store.engine(1);
     write(&engine, 1).await;

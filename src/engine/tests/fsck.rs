@@ -91,7 +91,7 @@ async fn keys(bucket: &Arc<dyn Bucket>, part: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn check_of_an_intact_store_reads_every_object_and_finds_nothing() {
+async fn fsck_of_an_intact_store_reads_every_object_and_finds_nothing() {
     let (bucket, _) = flushed().await;
     let (done, found) = run(&bucket).await;
     assert_eq!(found, []);
@@ -100,7 +100,7 @@ async fn check_of_an_intact_store_reads_every_object_and_finds_nothing() {
 }
 
 #[tokio::test]
-async fn check_does_not_report_dirty_hints_as_orphans() {
+async fn fsck_does_not_report_dirty_hints_as_orphans() {
     let (bucket, _) = flushed().await;
     let key = |n| {
         path::dirty(path::DirtyKey {
@@ -137,7 +137,7 @@ async fn check_does_not_report_dirty_hints_as_orphans() {
 }
 
 #[tokio::test]
-async fn check_reports_each_corrupt_object() {
+async fn fsck_reports_each_corrupt_object() {
     for part in [
         "/wal/",
         "/manifest/",
@@ -166,7 +166,7 @@ async fn check_reports_each_corrupt_object() {
 }
 
 #[tokio::test]
-async fn check_reports_each_missing_object() {
+async fn fsck_reports_each_missing_object() {
     for part in [".parquet", ".idx", "/genesis", "STORE", "books!/00000001"] {
         let (bucket, _) = flushed().await;
         for key in keys(&bucket, part).await {
@@ -184,7 +184,7 @@ async fn check_reports_each_missing_object() {
 }
 
 #[tokio::test]
-async fn check_of_a_hole_in_the_log_names_the_slot() {
+async fn fsck_of_a_hole_in_the_log_names_the_slot() {
     let (bucket, _) = flushed().await;
     let slots = keys(&bucket, "/wal/").await;
     let hole = &slots[slots.len() - 2];
@@ -197,7 +197,7 @@ async fn check_of_a_hole_in_the_log_names_the_slot() {
 }
 
 #[tokio::test]
-async fn check_reports_uploads_of_an_inactive_claim_as_orphans() {
+async fn fsck_reports_uploads_of_an_inactive_claim_as_orphans() {
     let (bucket, _) = flushed().await;
     let known = &keys(&bucket, ".parquet").await[0];
     let id = known.split('/').nth(1).expect("the id");
@@ -216,7 +216,7 @@ async fn check_reports_uploads_of_an_inactive_claim_as_orphans() {
 }
 
 #[tokio::test]
-async fn check_reports_corrupt_hints_as_advisory_only() {
+async fn fsck_reports_corrupt_hints_as_advisory_only() {
     let (bucket, _) = flushed().await;
     for key in [keys(&bucket, "/head").await, keys(&bucket, "~hint").await].concat() {
         let bytes = Bytes::from_static(b"nonsense");
@@ -227,7 +227,7 @@ async fn check_reports_corrupt_hints_as_advisory_only() {
 }
 
 #[tokio::test]
-async fn check_of_an_unknown_name_is_not_found() {
+async fn fsck_of_an_unknown_name_is_not_found() {
     let (bucket, _) = flushed().await;
     let other = NamespaceName::parse("other").expect("a legal name");
     let error = check(bucket, clock(), entropy(), Some(&other), &mut |_| {}).await;
@@ -235,7 +235,7 @@ async fn check_of_an_unknown_name_is_not_found() {
 }
 
 #[tokio::test]
-async fn check_of_a_dropped_namespace_verifies_its_log_and_skips_its_segments() {
+async fn fsck_of_a_dropped_namespace_verifies_its_log_and_skips_its_segments() {
     let (bucket, engine) = flushed().await;
     engine.delete(&name()).await.expect("a drop");
     let (done, found) = run(&bucket).await;
@@ -259,14 +259,14 @@ async fn check_of_a_dropped_namespace_verifies_its_log_and_skips_its_segments() 
 }
 
 #[tokio::test]
-async fn check_of_a_store_that_no_server_has_used_finds_nothing() {
+async fn fsck_of_a_store_that_no_server_has_used_finds_nothing() {
     let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
     let (done, found) = run(&bucket).await;
     assert!(done.is_clean() && found.is_empty(), "{found:?}");
 }
 
 #[tokio::test]
-async fn check_reports_a_drop_record_that_the_log_contradicts() {
+async fn fsck_reports_a_drop_record_that_the_log_contradicts() {
     let (bucket, _) = flushed().await;
     let record = keys(&bucket, "00000001").await.remove(0);
     let bytes = bucket.get(&record).await.expect("it answers").into_bytes();
@@ -286,7 +286,7 @@ async fn check_reports_a_drop_record_that_the_log_contradicts() {
 }
 
 #[tokio::test]
-async fn check_reports_whether_quarantined_objects_are_still_corrupt() {
+async fn fsck_reports_whether_quarantined_objects_are_still_corrupt() {
     let (bucket, engine) = flushed().await;
     let key = keys(&bucket, ".parquet").await.remove(0);
     let whole = bucket.get(&key).await.expect("it answers").into_bytes();

@@ -157,7 +157,7 @@ async fn rows(engine: &Engine) -> Vec<(u64, i64)> {
 }
 
 #[tokio::test]
-async fn write_acknowledged_is_seen_by_a_second_engine_at_once() {
+async fn acknowledged_write_is_seen_by_a_second_engine_at_once() {
     let bucket = memory();
     let (a, b) = (engine_on(Arc::clone(&bucket), 1), engine_on(bucket, 2));
     for round in 0..20 {
@@ -228,7 +228,7 @@ async fn concurrent_writes_share_commits_and_all_apply() {
 }
 
 #[tokio::test]
-async fn insert_only_writes_of_one_id_apply_once() {
+async fn only_one_of_several_insert_only_writes_of_an_id_applies() {
     let bucket = memory();
     let (a, b) = (engine_on(Arc::clone(&bucket), 1), engine_on(bucket, 2));
     a.write(&name(), upsert([(0, 0)]), None)
@@ -344,7 +344,7 @@ async fn random_store_faults_leave_no_stale_or_rejected_value() {
 }
 
 #[tokio::test]
-async fn repeated_request_with_its_key_gives_the_first_outcome_on_any_engine() {
+async fn write_repeated_with_its_idempotency_key_gives_the_first_outcome_on_any_engine() {
     let bucket = memory();
     let (a, b) = (engine_on(Arc::clone(&bucket), 1), engine_on(bucket, 2));
     let key = |body| Some(IdempotencyKey { key: 9, body });
@@ -480,7 +480,7 @@ async fn corrupt_slot_is_reported_and_never_skipped() {
 }
 
 #[tokio::test]
-async fn refused_first_write_creates_nothing() {
+async fn refused_first_write_creates_no_namespace() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let mut batch = upsert([(1, 1)]);
@@ -563,7 +563,7 @@ async fn query_without_a_permit_is_refused_by_the_node_or_namespace_limit() {
 }
 
 #[tokio::test]
-async fn names_of_every_legal_form_can_be_written_on_a_local_directory() {
+async fn namespaces_with_every_legal_form_of_name_work_in_a_local_store() {
     let folder = tempfile::tempdir().expect("a folder");
     let bucket = crate::store::local::LocalBucket::open(folder.path())
         .await

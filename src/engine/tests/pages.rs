@@ -66,7 +66,7 @@ async fn change(engine: &Engine, step: i64) {
 }
 
 #[tokio::test]
-async fn pages_read_one_state_despite_writes_between_them() {
+async fn result_pages_read_one_state_despite_writes_between_them() {
     for (query, limit) in [
         (by_year(false, 10_000), 7),
         (by_year(true, 10_000), 9),
@@ -102,7 +102,7 @@ async fn pages_read_one_state_despite_writes_between_them() {
 }
 
 #[tokio::test]
-async fn pages_of_groups_read_one_state() {
+async fn all_pages_of_an_aggregation_read_the_same_state() {
     let engine = engine_on(memory(), 1);
     library(&engine).await;
     let ask = |limit, cursor: Option<Cursor>, paging| QueryRequest {

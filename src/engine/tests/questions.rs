@@ -140,7 +140,7 @@ async fn subqueries_see_one_state_despite_a_concurrent_write() {
 
 /// Documents have the vector (id, id): deleted ones, and ones that the filter keeps out, lie among the others.
 #[tokio::test]
-async fn recall_samples_live_vectors_and_applies_the_filter_to_results() {
+async fn recall_measurement_samples_live_vectors_and_filters_the_results() {
     let engine = engine_on(memory(), 1);
     let put = |ids: std::ops::Range<i64>| upsert(ids.map(|id| (id, id)));
     let steps = [

@@ -82,7 +82,7 @@ fn count() -> Query {
 }
 
 #[tokio::test]
-async fn query_whose_bitmap_is_replaced_while_it_reads_answers_from_the_new_state() {
+async fn query_whose_deletion_bitmap_is_replaced_midway_answers_from_the_new_state() {
     for restarts in 1..=2_u64 {
         let bucket = memory();
         let writer = halved(&bucket).await;
@@ -116,7 +116,7 @@ async fn query_whose_bitmap_is_replaced_while_it_reads_answers_from_the_new_stat
 }
 
 #[tokio::test]
-async fn query_whose_bitmap_is_replaced_a_third_time_is_unavailable() {
+async fn query_whose_deletion_bitmap_is_replaced_three_times_fails_as_unavailable() {
     let bucket = memory();
     let writer = halved(&bucket).await;
     let reader = reader(&bucket).await;

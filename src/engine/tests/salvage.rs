@@ -86,7 +86,7 @@ async fn accept_loss_restores_service_without_the_corrupt_slots_documents() {
 }
 
 #[tokio::test]
-async fn namespace_with_a_damaged_name_can_be_deleted() {
+async fn namespace_with_a_damaged_name_record_can_be_deleted() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     five(&engine).await;

@@ -36,7 +36,7 @@ async fn refuse_all(engine: &Engine, context: &str) {
 }
 
 #[tokio::test]
-async fn read_only_applies_on_every_engine_once_acknowledged() {
+async fn read_only_setting_applies_on_every_engine_once_acknowledged() {
     let bucket = memory();
     let (a, b) = (
         engine_on(Arc::clone(&bucket), 1),
@@ -69,7 +69,7 @@ async fn read_only_applies_on_every_engine_once_acknowledged() {
 }
 
 #[tokio::test]
-async fn settings_outlive_blocks_flushes_and_manifests() {
+async fn namespace_settings_survive_log_rotation_flushes_and_manifests() {
     let options = EngineOptions {
         rotation: crate::lsm::Rotation {
             slots_max: 4,
@@ -160,7 +160,7 @@ async fn writes_racing_read_only_commit_before_it_or_are_refused() {
 }
 
 #[tokio::test]
-async fn repeated_request_and_drop_are_answered_while_read_only() {
+async fn read_only_namespace_still_answers_a_repeated_keyed_write_and_can_be_dropped() {
     let engine = engine_on(memory(), 1);
     let key = Some(IdempotencyKey { key: 1, body: 1 });
     let first = engine

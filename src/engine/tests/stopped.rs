@@ -162,7 +162,7 @@ async fn eventual_read_behind_a_corrupt_slot_fails_beyond_max_staleness() {
 }
 
 #[tokio::test]
-async fn transiently_corrupt_read_is_retried() {
+async fn query_succeeds_after_a_transiently_corrupt_store_read() {
     let bucket = memory();
     behind(&bucket).await;
     for fault in [

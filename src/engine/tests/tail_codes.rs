@@ -94,7 +94,7 @@ async fn tail_searched_by_codes_returns_the_exact_ranking() {
 }
 
 #[tokio::test]
-async fn only_a_large_tail_searched_repeatedly_gets_codes_and_writes_keep_them() {
+async fn only_a_large_often_searched_tail_gets_vector_codes_and_writes_keep_them() {
     let (engine, metric) = (engine_on(memory(), 1), DistanceMetric::Cosine);
     let n_codes = async |seed: u64, exact: bool| {
         let query = nearest(seed, exact, None);

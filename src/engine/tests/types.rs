@@ -121,7 +121,7 @@ async fn everywhere(bucket: &Arc<dyn Bucket>, engine: &Engine, expected: &Conten
 }
 
 #[tokio::test]
-async fn bytes_round_trip_and_cannot_be_filtered_or_ordered() {
+async fn bytes_attribute_round_trips_and_cannot_be_filtered_or_ordered() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     let declared = schema(&[("b", "bytes")]);
@@ -404,7 +404,7 @@ async fn attribute_drop_among_concurrent_writes_erases_only_earlier_values() {
 }
 
 #[tokio::test]
-async fn dropping_a_vector_is_refused() {
+async fn dropping_a_vector_attribute_is_refused() {
     let engine = engine_on(memory(), 1);
     write(&engine, upsert([(1, 1)])).await;
     let refused = engine.update_schema(&name(), drops("vector")).await;

@@ -225,7 +225,7 @@ async fn too_many_vector_attributes_are_refused() {
 }
 
 #[tokio::test]
-async fn vectors_are_rounded_where_stored_and_queries_are_not() {
+async fn stored_vectors_are_rounded_but_query_vectors_are_not() {
     let bucket = memory();
     let engine = engine_on(Arc::clone(&bucket), 1);
     // Between 1 and the next f16, 1 + 2^-10, and a little above the middle.

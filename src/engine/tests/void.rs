@@ -65,7 +65,7 @@ async fn broken_hash_chain_behind_a_truncation_reopens_the_log() {
 }
 
 #[tokio::test]
-async fn truncated_tail_slots_with_another_schema_count_as_missing() {
+async fn tail_slot_with_a_wrong_schema_counts_as_missing_once_the_log_is_truncated() {
     let fork = Fork::new().await;
     let mut state = fork.states[1].clone();
     // The tail begins after the head.

@@ -136,7 +136,7 @@ async fn libraries_with(write_limits: WriteLimits) -> Vec<(&'static str, Engine)
 }
 
 #[tokio::test]
-async fn patch_changes_what_it_names_and_keeps_the_rest() {
+async fn patch_changes_the_named_attributes_and_keeps_the_others() {
     for (place, engine) in libraries().await {
         let changes = patch(vec![
             document(3, &[("title", text("x"))]),
@@ -398,7 +398,7 @@ async fn patch_by_filter_keeps_other_attributes_and_can_add_one() {
 }
 
 #[tokio::test]
-async fn parts_of_one_request_apply_filters_first_and_deletes_before_patches() {
+async fn write_request_applies_filter_operations_first_and_deletes_before_patches() {
     for (place, engine) in libraries().await {
         let any = || Filter::And(Vec::new());
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_902));

@@ -42,7 +42,7 @@ impl Wal {
         (mut advance, mut step): (Advance, AdvanceStep),
         mut proof: Proof,
     ) -> Result<AdvanceOutcome> {
-        let mut adopted = Vec::new();
+        let mut adopted_slots = Vec::new();
         let mut missing_date = None;
         let mut rejection = None;
         loop {
@@ -50,7 +50,7 @@ impl Wal {
                 AdvanceStep::ReadSlot { slot } => match self.find_slot(slot).await? {
                     ReadSlot::Found(slot) => match advance.found(&slot.header, &slot.entry) {
                         Ok((applied, next)) => {
-                            adopted.push((*slot, applied));
+                            adopted_slots.push((*slot, applied));
                             next
                         }
                         Err(error) => {
@@ -76,7 +76,7 @@ impl Wal {
                 AdvanceStep::Current => {
                     return Ok(AdvanceOutcome::Current {
                         state: Box::new(advance.into_state()),
-                        adopted,
+                        adopted: adopted_slots,
                         proof,
                     });
                 }

@@ -33,12 +33,12 @@ impl Wal {
             .bisect(blocks, |block| SlotName { block, idx: 0 }, &is_early)
             .await?;
         let Some(head) = head else { return Ok(None) };
-        let in_block = |idx| SlotName {
+        let slot_in_block = |idx| SlotName {
             idx: idx as u32,
             ..head.slot
         };
         let later_slot = self
-            .bisect(1..state.rotation.slots_max.into(), in_block, &is_early)
+            .bisect(1..state.rotation.slots_max.into(), slot_in_block, &is_early)
             .await?;
         Ok(later_slot.or(Some(head)))
     }
@@ -51,11 +51,11 @@ impl Wal {
     ) -> Result<Option<SlotHeader>> {
         let mut last_early = None;
         while !range.is_empty() {
-            let middle = range.start.midpoint(range.end);
-            let middle_slot = slot(middle);
+            let middle_index = range.start.midpoint(range.end);
+            let middle_slot = slot(middle_index);
             match self.read_header(middle_slot).await?.filter(is_early) {
-                Some(header) => (last_early, range.start) = (Some(header), middle + 1),
-                None => range.end = middle,
+                Some(header) => (last_early, range.start) = (Some(header), middle_index + 1),
+                None => range.end = middle_index,
             }
         }
         Ok(last_early)
@@ -67,23 +67,23 @@ impl Wal {
 pub struct SlotReader {
     wal: Wal,
     /// The last slot that was fetched.
-    last: SlotHeader,
+    last_header: SlotHeader,
     fetched_slots: VecDeque<Slot>,
 }
 
 impl SlotReader {
-    /// Creates a reader of the slots after `last`.
-    pub fn after(wal: Wal, last: SlotHeader) -> Self {
+    /// Creates a reader of the slots after `last_header`.
+    pub fn after(wal: Wal, last_header: SlotHeader) -> Self {
         Self {
             wal,
-            last,
+            last_header,
             fetched_slots: VecDeque::new(),
         }
     }
 
     /// Reads the next slot, which must exist by `until_seq`; `None` if it is gone. Errors: as `Wal::read_slot`.
     pub async fn next(&mut self, until_seq: WalSeq) -> Result<Option<Slot>> {
-        let SlotName { block, idx } = self.last.slot;
+        let SlotName { block, idx } = self.last_header.slot;
         // A block may end after any slot.
         for first_slot in [
             SlotName {
@@ -103,14 +103,14 @@ impl SlotReader {
     }
 
     async fn fetch(&mut self, first_slot: SlotName, until_seq: WalSeq) -> Result<()> {
-        let n_fitting = (READ_AHEAD_BYTES / self.last.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
-        let count = n_fitting.min(until_seq.0.saturating_sub(self.last.seq.0)) as u32;
+        let n_fitting = (READ_AHEAD_BYTES / self.last_header.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
+        let count = n_fitting.min(until_seq.0.saturating_sub(self.last_header.seq.0)) as u32;
         let reads = (first_slot.idx..first_slot.idx + count)
             .map(|idx| self.wal.read_slot(SlotName { idx, ..first_slot }));
         for slot in future::try_join_all(reads).await? {
-            match slot.filter(|slot| slot.header.seq == self.last.seq.next()) {
+            match slot.filter(|slot| slot.header.seq == self.last_header.seq.next()) {
                 Some(slot) => {
-                    self.last = slot.header;
+                    self.last_header = slot.header;
                     self.fetched_slots.push_back(slot);
                 }
                 None => break,

@@ -14,9 +14,9 @@ const UNDO_AUTHOR_PREFIX: &str = "$undo";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Selection {
     /// The last position before them.
-    pub(crate) since: WalSeq,
+    pub(crate) after_seq: WalSeq,
     /// The position of the last one.
-    pub(crate) until: WalSeq,
+    pub(crate) until_seq: WalSeq,
     /// Their API key; `None` for all.
     pub(crate) key: Option<Arc<str>>,
 }
@@ -24,7 +24,7 @@ pub(crate) struct Selection {
 impl Selection {
     /// Whether it includes the write of `key` at `seq`.
     pub(crate) fn contains(&self, seq: WalSeq, key: Option<&Arc<str>>) -> bool {
-        self.since < seq && seq <= self.until && (self.key.is_none() || self.key.as_ref() == key)
+        self.after_seq < seq && seq <= self.until_seq && (self.key.is_none() || self.key.as_ref() == key)
     }
 
     /// The mark in an undo's entry: an author of nothing, which changes no row's author for readers that do not know it.
@@ -34,7 +34,7 @@ impl Selection {
         Author {
             key: format!(
                 "{UNDO_AUTHOR_PREFIX} {} {}{key}",
-                self.since.0, self.until.0
+                self.after_seq.0, self.until_seq.0
             )
             .into(),
             rows: 0,
@@ -49,8 +49,8 @@ impl Selection {
             return None;
         }
         Some(Self {
-            since: WalSeq(words.next()?.parse().ok()?),
-            until: WalSeq(words.next()?.parse().ok()?),
+            after_seq: WalSeq(words.next()?.parse().ok()?),
+            until_seq: WalSeq(words.next()?.parse().ok()?),
             key: words.next().map(Arc::from),
         })
     }
@@ -72,7 +72,7 @@ impl Authors {
     /// Adds a request and its API key, if any.
     pub(super) fn add(&mut self, key: Option<&Arc<str>>) {
         let key = key.map_or_else(|| Arc::from(""), Arc::clone);
-        if self.authors.last().is_none_or(|last| last.key != key) {
+        if self.authors.last().is_none_or(|last_author| last_author.key != key) {
             self.authors.push(Author {
                 key,
                 rows: 0,

@@ -53,7 +53,7 @@ pub(super) async fn write_with_casts(
     };
     let write_result = submit(namespace, request).await;
     write_result.map_err(|error| match error.code() {
-        Code::ByFilterTooMuch => too_many(namespace, &name, kind),
+        Code::ByFilterTooMuch => too_many_to_cast_error(namespace, &name, kind),
         _ => error,
     })
 }
@@ -67,7 +67,7 @@ fn first_cast(namespace: &Namespace, batch: &WriteBatch) -> Option<(String, Attr
     Some((name.to_owned(), spec.attributes.get(name)?.kind))
 }
 
-fn too_many(namespace: &Namespace, name: &str, kind: AttributeType) -> Error {
+fn too_many_to_cast_error(namespace: &Namespace, name: &str, kind: AttributeType) -> Error {
     let limits = namespace.shared.options.write_limits;
     let (values, targets, target) = if kind.is_vector() {
         ("lists", "vectors", "a vector".to_owned())

@@ -16,7 +16,7 @@ use crate::telemetry::metrics::AppendOutcome;
 use crate::types::{WalSeq, limits};
 
 /// Groups of at least this size are evaluated and encoded on the compute pool.
-const POOL_BYTES_MIN: usize = 64 << 10;
+const COMPUTE_POOL_BYTES_MIN: usize = 64 << 10;
 
 /// Commits a group and returns the outcome of each request.
 pub(super) async fn commit_group(
@@ -45,8 +45,8 @@ pub(super) async fn commit_group(
         let matched_bytes = inputs
             .filter_matches
             .as_ref()
-            .map_or(0, |matches| size_of_val(&matches.deletes[..]));
-        let is_small = request_bytes.saturating_add(inputs.bytes + matched_bytes) < POOL_BYTES_MIN;
+            .map_or(0, |filter_matches| size_of_val(&filter_matches.deletes[..]));
+        let is_small = request_bytes.saturating_add(inputs.bytes + matched_bytes) < COMPUTE_POOL_BYTES_MIN;
         let requests = Arc::clone(requests);
         let work =
             move |log: &Log| group::evaluate(&log.state, &log.tail, inputs, &requests, batch);
@@ -74,12 +74,12 @@ pub(super) async fn commit_group(
         let Some(commit) = commit else {
             return Ok(group::outcomes(dispositions, WalSeq(0)));
         };
-        let (attempt, due) = guard
+        let (attempt, due_work) = guard
             .append(Some(batch), commit.entry, commit.effects, commit.body)
             .await?;
-        maintain::after_commit(namespace, due);
-        if let AppendAttempt::Committed(seq, applied) = attempt {
-            ensure_effective(seq, applied)?;
+        maintain::after_commit(namespace, due_work);
+        if let AppendAttempt::Committed(seq, apply_outcome) = attempt {
+            ensure_effective(seq, apply_outcome)?;
             namespace
                 .commit_spans
                 .push(seq.0, Span::current().number("elacsym.seq", seq.0));

@@ -26,7 +26,7 @@ pub(crate) fn check_first_write(
     }
     let (empty, now) = (NamespaceSchema::default(), shared.clock.now());
     let format_level = shared.options.format_level;
-    let bound = if batch.operations.is_none() {
+    let bound_write = if batch.operations.is_none() {
         bind(&empty, batch, now, format_level)?
     } else {
         let net_write = fold(&empty, batch, now, format_level, |_| Ok(None))?;
@@ -36,11 +36,11 @@ pub(crate) fn check_first_write(
         }
     };
     let footprint = Footprint {
-        rows: bound.ids.len() as u64,
-        bytes: rows::logical_bytes(&bound.rows),
+        rows: bound_write.ids.len() as u64,
+        bytes: rows::logical_bytes(&bound_write.rows),
     };
     let quotas = shared.quotas.for_name(name);
-    quotas.check_dimensions(&bound.schema)?;
+    quotas.check_dimensions(&bound_write.schema)?;
     quotas.check_growth(Footprint::default(), footprint)?;
-    check_level(&bound.schema, format_level).map(|()| None)
+    check_level(&bound_write.schema, format_level).map(|()| None)
 }

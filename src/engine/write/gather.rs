@@ -21,19 +21,19 @@ use crate::types::system::Cutoffs;
 use crate::types::{AttrId, DocId, IdKind, Timestamp};
 
 /// Documents by id, each a batch of one row.
-type Documents = HashMap<DocId, RecordBatch>;
+type DocumentsById = HashMap<DocId, RecordBatch>;
 
 /// The segment data that a group needs, as of the state it is evaluated against.
 #[derive(Debug, Default)]
 pub(super) struct GroupInputs {
     /// Documents whose ids are not in the tail.
-    pub(super) documents: Documents,
+    pub(super) documents: DocumentsById,
     /// Ids whose documents exceeded the memory budget.
-    pub(super) over_budget: BTreeSet<DocId>,
+    pub(super) ids_over_budget: BTreeSet<DocId>,
     /// The filter matches of the first request, the only one that can have filters.
     pub(super) filter_matches: Option<FilterMatches>,
     /// The first request, if it has already been bound to the state's schema.
-    pub(super) bound: Option<BoundWrite>,
+    pub(super) bound_write: Option<BoundWrite>,
     /// Logical bytes of the documents.
     pub(super) bytes: usize,
     /// The memory budget for documents, bytes.
@@ -72,7 +72,7 @@ impl GroupInputs {
     pub(super) fn find_stored(&self, id: &DocId) -> DocumentLookup {
         match self.documents.get(id) {
             Some(document) => DocumentLookup::Document(document.clone()),
-            None if self.over_budget.contains(id) => DocumentLookup::OverBudget,
+            None if self.ids_over_budget.contains(id) => DocumentLookup::OverBudget,
             None => DocumentLookup::Missing,
         }
     }
@@ -127,7 +127,7 @@ pub(super) async fn gather(
     ids_to_patch.retain(|id| !inputs.documents.contains_key(id));
     let mut ids_to_test = ids_not_in_tail(log, requests, condition_ids)?;
     ids_to_test.retain(|id| !ids_to_patch.contains(id) && !inputs.documents.contains_key(id));
-    let all_attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
+    let all_attrs: Vec<AttrId> = view.schema.attributes.values().map(|attribute| attribute.id).collect();
     let condition_attrs = condition_attributes(&view, requests);
     for (ids, attrs) in [(ids_to_patch, &all_attrs), (ids_to_test, &condition_attrs)] {
         let ids: Vec<DocId> = ids.into_iter().collect();
@@ -145,20 +145,20 @@ async fn add_matched(
     batch: &WriteBatch,
 ) -> Result<()> {
     // A request that fails to bind is rejected during evaluation.
-    let Ok(bound) = bind::bind(&log.state.schema, batch, inputs.now, inputs.format_level) else {
+    let Ok(bound_write) = bind::bind(&log.state.schema, batch, inputs.now, inputs.format_level) else {
         return Ok(());
     };
-    if let Err(refusal_error) = check_unindexed_scan(view, &bound) {
+    if let Err(refusal_error) = check_unindexed_scan(view, &bound_write) {
         inputs.filter_matches = Some(FilterMatches {
             refusal_error: Some(refusal_error),
             ..FilterMatches::default()
         });
-        inputs.bound = Some(bound);
+        inputs.bound_write = Some(bound_write);
         return Ok(());
     }
     let cutoffs = Cutoffs::at(&view.schema, inputs.now);
     let (filter_matches, documents) =
-        match_filters(namespace, log, view, batch, &bound, cutoffs).await?;
+        match_filters(namespace, log, view, batch, &bound_write, cutoffs).await?;
     inputs.filter_matches = Some(filter_matches);
     #[expect(clippy::disallowed_methods, reason = "a sum is the same in any order")]
     let bytes: u64 = documents
@@ -167,7 +167,7 @@ async fn add_matched(
         .sum();
     inputs.bytes += bytes as usize;
     inputs.documents = documents;
-    inputs.bound = Some(bound);
+    inputs.bound_write = Some(bound_write);
     Ok(())
 }
 
@@ -176,18 +176,18 @@ async fn match_filters(
     log: &Log,
     view: &View,
     batch: &WriteBatch,
-    bound: &BoundWrite,
+    bound_write: &BoundWrite,
     cutoffs: Cutoffs,
-) -> Result<(FilterMatches, Documents)> {
+) -> Result<(FilterMatches, DocumentsById)> {
     let mut filter_matches = FilterMatches::default();
-    let mut documents = Documents::default();
+    let mut documents = DocumentsById::default();
     let limits = namespace.shared.options.write_limits;
     let mut budget = limits.stored_bytes;
     if let Some(cutoff) = batch.purge.and_then(|purge| purge.cutoff(&view.schema)) {
         (filter_matches.deletes, filter_matches.has_remaining_rows) =
             purge::due_ids(namespace, log, view, cutoff).await?;
     }
-    if let (Some(filter), Some(delete)) = (&bound.delete_filter, &batch.delete_by_filter) {
+    if let (Some(filter), Some(delete)) = (&bound_write.delete_filter, &batch.delete_by_filter) {
         let max_rows = limits.delete_by_filter_rows;
         // A soft-deleted match must not survive to be restored.
         let cutoffs = Cutoffs {
@@ -214,13 +214,13 @@ async fn match_filters(
         {
             filter_matches.refusal_error =
                 Some(exceeded_limit.refusal("delete_by_filter", max_rows, limits));
-            return Ok((filter_matches, Documents::default()));
+            return Ok((filter_matches, DocumentsById::default()));
         }
         (filter_matches.deletes, filter_matches.has_remaining_rows) =
             (ids, exceeded_limit.is_some());
     }
     if let (Some((filter, patch)), Some(patch_request)) =
-        (&bound.patch_filter, &batch.patch_by_filter)
+        (&bound_write.patch_filter, &batch.patch_by_filter)
     {
         let max_rows = limits.patch_by_filter_rows;
         let cutoffs = if batch.is_derived {
@@ -253,7 +253,7 @@ async fn match_filters(
         {
             filter_matches.refusal_error =
                 Some(exceeded_limit.refusal("patch_by_filter", max_rows, limits));
-            return Ok((filter_matches, Documents::default()));
+            return Ok((filter_matches, DocumentsById::default()));
         }
         filter_matches.patches = ids;
         filter_matches.has_remaining_rows |= exceeded_limit.is_some();
@@ -269,11 +269,11 @@ async fn read_within_budget(
     ids: &[DocId],
     patch: &RecordBatch,
     mut budget: u64,
-) -> Result<(usize, Documents)> {
+) -> Result<(usize, DocumentsById)> {
     let patch_bytes = rows::logical_bytes(patch);
-    let attrs: Vec<AttrId> = view.schema.attributes.values().map(|one| one.id).collect();
+    let attrs: Vec<AttrId> = view.schema.attributes.values().map(|attribute| attribute.id).collect();
     let mut n_fit = 0;
-    let mut fitting_documents = Documents::default();
+    let mut fitting_documents = DocumentsById::default();
     for ids in ids.chunks(read::ids_at_once(view)) {
         let mut ids_to_read = Vec::new();
         let mut bytes: HashMap<&DocId, u64> = HashMap::new();
@@ -290,7 +290,7 @@ async fn read_within_budget(
             read::stored_documents(namespace, view, &ids_to_read, &attrs).await?;
         for id in ids {
             let document = stored_documents.remove_entry(id);
-            let stored_bytes = document.as_ref().map(|(_, one)| rows::row_bytes(one, 0));
+            let stored_bytes = document.as_ref().map(|(_, row)| rows::row_bytes(row, 0));
             let bytes = bytes.get(id).copied().or(stored_bytes).unwrap_or(0);
             if !try_spend(&mut budget, bytes.saturating_add(patch_bytes)) {
                 return Ok((n_fit, fitting_documents));
@@ -312,7 +312,7 @@ async fn add_documents(
 ) -> Result<()> {
     for ids in ids.chunks(read::ids_at_once(view)) {
         if inputs.bytes as u64 > inputs.max_bytes {
-            inputs.over_budget.extend(ids.iter().cloned());
+            inputs.ids_over_budget.extend(ids.iter().cloned());
             continue;
         }
         let documents = read::stored_documents(namespace, view, ids, attrs).await?;
@@ -328,13 +328,13 @@ async fn add_documents(
 
 /// Checks that a request's filters may scan the segments that lack an index they need under the request's schema. Errors:
 /// `Unavailable` with code `index_building`.
-fn check_unindexed_scan(view: &View, bound: &BoundWrite) -> Result<()> {
+fn check_unindexed_scan(view: &View, bound_write: &BoundWrite) -> Result<()> {
     let mut columns = Columns::default();
-    let patch_filters = bound.patch_filter.iter().map(|(filter, _)| filter);
-    for filter in bound.delete_filter.iter().chain(patch_filters) {
+    let patch_filters = bound_write.patch_filter.iter().map(|(filter, _)| filter);
+    for filter in bound_write.delete_filter.iter().chain(patch_filters) {
         filter.columns(&mut columns);
     }
-    indexing::permit(&view.state, &bound.schema, &columns.attrs, &columns.texts)
+    indexing::permit(&view.state, &bound_write.schema, &columns.attrs, &columns.texts)
 }
 
 /// The ids selected by `select_ids` that are not in the tail.
@@ -459,15 +459,15 @@ fn condition_attributes(view: &View, requests: &[WriteRequest]) -> Vec<AttrId> {
     let specs = requests
         .iter()
         .filter_map(|request| request.batch.schema.as_ref());
-    let declared: BTreeSet<&str> = specs
+    let declared_names: BTreeSet<&str> = specs
         .flat_map(|spec| spec.attributes.keys().map(String::as_str))
         .collect();
     let attributes = view.schema.attributes.iter();
     attributes
         .filter(|(name, attribute)| {
-            let declared = declared.contains(name.as_str()) && !attribute.kind.is_vector();
+            let is_declared = declared_names.contains(name.as_str()) && !attribute.kind.is_vector();
             let by_pattern = attribute.regex || attribute.glob || attribute.fuzzy;
-            attribute.filterable || by_pattern || attribute.full_text.is_some() || declared
+            attribute.filterable || by_pattern || attribute.full_text.is_some() || is_declared
         })
         .map(|(_, attribute)| attribute.id)
         .collect()

@@ -65,8 +65,8 @@ pub(super) fn evaluate(
     requests: &[WriteRequest],
     batch: Id16,
 ) -> Result<Group> {
-    let bound = inputs.bound.take();
-    let mut draft = Draft::new(state, tail, &inputs, bound);
+    let bound_write = inputs.bound_write.take();
+    let mut draft = Draft::new(state, tail, &inputs, bound_write);
     let dispositions = requests
         .iter()
         .map(|request| draft.add(request))
@@ -87,11 +87,11 @@ pub(super) struct Draft<'a> {
     tail: &'a Tail,
     inputs: &'a GroupInputs,
     /// The first request, if already bound.
-    bound: Option<BoundWrite>,
+    bound_write: Option<BoundWrite>,
     schema: Arc<NamespaceSchema>,
     batches: Vec<RecordBatch>,
     newest_versions: RowMap<DocId, NewestVersion>,
-    keyed: Vec<(usize, KeyedRequest)>,
+    receipts: Vec<(usize, KeyedRequest)>,
     n_requests: usize,
     /// Whether the group began with a cast, which commits alone.
     is_cast: bool,
@@ -111,17 +111,17 @@ impl<'a> Draft<'a> {
         state: &'a State,
         tail: &'a Tail,
         inputs: &'a GroupInputs,
-        bound: Option<BoundWrite>,
+        bound_write: Option<BoundWrite>,
     ) -> Self {
         Self {
             state,
             tail,
             inputs,
-            bound,
+            bound_write,
             schema: Arc::clone(&state.schema),
             batches: Vec::new(),
             newest_versions: RowMap::default(),
-            keyed: Vec::new(),
+            receipts: Vec::new(),
             n_requests: 0,
             is_cast: false,
             n_rows: 0,
@@ -164,8 +164,8 @@ impl<'a> Draft<'a> {
     }
 
     fn add_batch(&mut self, position: usize, batch: &WriteBatch) -> Result<Disposition> {
-        let bound = match self.bound.take_if(|_| position == 0) {
-            Some(bound) => bound,
+        let bound_write = match self.bound_write.take_if(|_| position == 0) {
+            Some(bound_write) => bound_write,
             None => bind::bind(
                 &self.schema,
                 batch,
@@ -173,12 +173,12 @@ impl<'a> Draft<'a> {
                 self.inputs.format_level,
             )?,
         };
-        let Some(outcome) = self.apply_bound(position, batch, bound)? else {
+        let Some(outcome) = self.apply_bound(position, batch, bound_write)? else {
             return Ok(Disposition::Deferred);
         };
         Ok(
             if batch.purge.is_some() && outcome.rows_deleted == Some(0) {
-                self.unchanged(outcome)
+                self.no_op_disposition(outcome)
             } else {
                 Disposition::Applies(outcome)
             },
@@ -191,20 +191,20 @@ impl<'a> Draft<'a> {
             self.current_document(id)
         })?;
         let Some(schema) = net_write.schema() else {
-            return Ok(self.unchanged(net_write.outcome));
+            return Ok(self.no_op_disposition(net_write.outcome));
         };
-        let mut bound = bind::bind(schema, &net_write.batch, now, format_level)?;
-        bound.schema_changed = bound.schema != *self.schema;
-        let Some(applied) = self.apply_bound(position, &net_write.batch, bound)? else {
+        let mut bound_write = bind::bind(schema, &net_write.batch, now, format_level)?;
+        bound_write.schema_changed = bound_write.schema != *self.schema;
+        let Some(applied_outcome) = self.apply_bound(position, &net_write.batch, bound_write)? else {
             return Ok(Disposition::Deferred);
         };
         Ok(Disposition::Applies(WriteOutcome {
-            bytes_written: applied.bytes_written,
+            bytes_written: applied_outcome.bytes_written,
             ..net_write.outcome
         }))
     }
 
-    fn unchanged(&self, outcome: WriteOutcome) -> Disposition {
+    fn no_op_disposition(&self, outcome: WriteOutcome) -> Disposition {
         Disposition::Unchanged(WriteOutcome {
             seq: self.state.seq,
             ..outcome
@@ -217,27 +217,27 @@ impl<'a> Draft<'a> {
             return Ok(None);
         };
         let (key_hash, body) = (Id16(key.key), Id16(key.body));
-        let group_receipt = self.keyed.iter().find(|(_, keyed)| keyed.key == key_hash);
-        if let Some((position, keyed)) = group_receipt {
-            check_body(keyed, body)?;
+        let group_receipt = self.receipts.iter().find(|(_, receipt)| receipt.key == key_hash);
+        if let Some((position, receipt)) = group_receipt {
+            check_body(receipt, body)?;
             return Ok(Some(Disposition::RepeatsInGroup(*position)));
         }
         let log_receipts = self.state.keyed.iter().rev();
-        let Some((seq, keyed)) = log_receipts
+        let Some((seq, receipt)) = log_receipts
             .into_iter()
-            .find(|(_, keyed)| keyed.key == key_hash)
+            .find(|(_, receipt)| receipt.key == key_hash)
         else {
             return Ok(None);
         };
-        self.state.check_receipt(*seq, keyed)?;
-        check_body(keyed, body)?;
+        self.state.check_receipt(*seq, receipt)?;
+        check_body(receipt, body)?;
         Ok(Some(Disposition::Repeats(WriteOutcome {
             seq: *seq,
-            rows_upserted: keyed.rows_upserted,
-            rows_patched: keyed.rows_patched,
-            rows_deleted: keyed.rows_deleted,
-            rows_remaining: keyed.rows_remaining,
-            bytes_written: keyed.bytes_written,
+            rows_upserted: receipt.rows_upserted,
+            rows_patched: receipt.rows_patched,
+            rows_deleted: receipt.rows_deleted,
+            rows_remaining: receipt.rows_remaining,
+            bytes_written: receipt.bytes_written,
             ..WriteOutcome::default()
         })))
     }
@@ -253,7 +253,7 @@ impl<'a> Draft<'a> {
                 rows_remaining: outcome.rows_remaining,
                 bytes_written: outcome.bytes_written,
             };
-            self.keyed.push((position, receipt));
+            self.receipts.push((position, receipt));
         }
     }
 
@@ -262,21 +262,21 @@ impl<'a> Draft<'a> {
         &mut self,
         position: usize,
         batch: &WriteBatch,
-        bound: BoundWrite,
+        bound_write: BoundWrite,
     ) -> Result<Option<WriteOutcome>> {
-        if bound.schema_changed {
-            check_level(&bound.schema, self.inputs.format_level)?;
+        if bound_write.schema_changed {
+            check_level(&bound_write.schema, self.inputs.format_level)?;
         }
         let filter_matches = self
             .inputs
             .filter_matches
             .as_ref()
             .filter(|_| position == 0);
-        let changes = Stage::new(self, &bound, batch).run(position, filter_matches)?;
+        let changes = Stage::new(self, &bound_write, batch).run(position, filter_matches)?;
         if self.overwrites_another_key(&changes) {
             return Ok(None);
         }
-        let footprint = self.check_quotas(batch, &bound, &changes)?;
+        let footprint = self.check_quotas(batch, &bound_write, &changes)?;
         let Changes {
             newest_versions,
             batches,
@@ -285,18 +285,18 @@ impl<'a> Draft<'a> {
         // All rows of a group are padded to its last schema. Half of the frame is left for ids, text and lists.
         let n_rows = self.n_rows + batches.iter().map(RecordBatch::num_rows).sum::<usize>();
         if !self.batches.is_empty()
-            && rows::padded_bytes(&bound.schema, n_rows) > limits::FRAME_BYTES_MAX / 2
+            && rows::padded_bytes(&bound_write.schema, n_rows) > limits::FRAME_BYTES_MAX / 2
         {
             let message = "the write does not fit one commit with concurrent writes: send it again";
             return Err(Error::unavailable(message).with_retry_after_ms(100));
         }
         (self.n_rows, self.footprint) = (n_rows, footprint);
-        self.is_cast = !bound.casts.is_empty();
+        self.is_cast = !bound_write.casts.is_empty();
         self.newest_versions.extend(newest_versions);
         self.batches.extend(batches);
         self.authors.attribute_batches(self.batches.len());
-        if bound.schema_changed {
-            self.schema = Arc::new(bound.schema);
+        if bound_write.schema_changed {
+            self.schema = Arc::new(bound_write.schema);
         }
         Ok(Some(outcome))
     }
@@ -324,12 +324,12 @@ impl<'a> Draft<'a> {
     fn check_quotas(
         &self,
         batch: &WriteBatch,
-        bound: &BoundWrite,
+        bound_write: &BoundWrite,
         changes: &Changes,
     ) -> Result<Footprint> {
         let allowance = &self.inputs.allowance;
-        if bound.schema.vectors().len() > self.schema.vectors().len() {
-            allowance.quotas.check_dimensions(&bound.schema)?;
+        if bound_write.schema.vectors().len() > self.schema.vectors().len() {
+            allowance.quotas.check_dimensions(&bound_write.schema)?;
         }
         // Soft deletes and expiry rewrite rows, but are ways to make room.
         let mut patched_attributes = batch.patches.iter().flat_map(|patch| &patch.attributes);
@@ -351,7 +351,7 @@ impl<'a> Draft<'a> {
                 growth.count(did_exist, is_row(version));
             }
         }
-        allowance.admit(self.footprint, growth, &bound.schema)
+        allowance.admit(self.footprint, growth, &bound_write.schema)
     }
 
     /// The current document of an id: from this group if it changed the id, otherwise from the state.
@@ -364,7 +364,7 @@ impl<'a> Draft<'a> {
             None => match (self.tail.get(id)?, self.inputs.find_stored(id)) {
                 (TailLookup::Document(document), _)
                 | (TailLookup::Unknown, DocumentLookup::Document(document)) => Ok(Some(document)),
-                (TailLookup::Unknown, DocumentLookup::OverBudget) => Err(self.too_large()),
+                (TailLookup::Unknown, DocumentLookup::OverBudget) => Err(self.too_large_error()),
                 _ => Ok(None),
             },
         }
@@ -372,7 +372,7 @@ impl<'a> Draft<'a> {
 
     /// The error for stored documents over the memory budget: either the request alone is too large, or others in its group used
     /// up the budget.
-    fn too_large(&self) -> Error {
+    fn too_large_error(&self) -> Error {
         let max_bytes = self.inputs.max_bytes;
         match self.n_requests {
             1 => Error::new(
@@ -423,7 +423,7 @@ impl<'a> Draft<'a> {
         let is_new_schema = self.schema != self.state.schema;
         let entry = Entry::Write(WriteEntry {
             batch,
-            keyed: self.keyed.into_iter().map(|(_, keyed)| keyed).collect(),
+            keyed: self.receipts.into_iter().map(|(_, receipt)| receipt).collect(),
             schema: is_new_schema.then_some(self.schema),
             authors: self.authors.into_entry_authors(None),
         });
@@ -446,14 +446,14 @@ impl<'a> Draft<'a> {
         for (id, version) in &self.newest_versions {
             match version {
                 NewestVersion::Row { batch, row } => rows_by_batch[*batch].push(*row),
-                NewestVersion::Deleted { by } => {
-                    deleted_ids.push((self.authors.request_author(*by), id.clone()))
+                NewestVersion::Deleted { deleter_position } => {
+                    deleted_ids.push((self.authors.request_author(*deleter_position), id.clone()))
                 }
             }
         }
         let mut kept_batches = Vec::new();
-        for (at, (batch, mut batch_rows)) in self.batches.iter().zip(rows_by_batch).enumerate() {
-            self.authors.count_rows(at, batch_rows.len());
+        for (batch_index, (batch, mut batch_rows)) in self.batches.iter().zip(rows_by_batch).enumerate() {
+            self.authors.count_rows(batch_index, batch_rows.len());
             batch_rows.sort_unstable();
             if batch_rows.len() == batch.num_rows() && !batch_rows.is_empty() {
                 kept_batches.push(batch.clone());
@@ -467,7 +467,7 @@ impl<'a> Draft<'a> {
         deleted_ids.sort_unstable();
         deleted_ids
             .iter()
-            .for_each(|(by, _)| self.authors.count_delete(*by));
+            .for_each(|(deleter_position, _)| self.authors.count_delete(*deleter_position));
         let deleted_ids: Vec<DocId> = deleted_ids.into_iter().map(|(_, id)| id).collect();
         let deletes = match (deleted_ids.is_empty(), self.schema.id_kind) {
             (false, Some(kind)) => Some(rows::id_array(kind, &deleted_ids)?),
@@ -493,8 +493,8 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
     )))
 }
 
-fn check_body(keyed: &KeyedRequest, body: Id16) -> Result<()> {
-    if keyed.body == body {
+fn check_body(receipt: &KeyedRequest, body: Id16) -> Result<()> {
+    if receipt.body == body {
         return Ok(());
     }
     Err(Error::new(
@@ -545,8 +545,8 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
         .collect()
 }
 
-fn applied_outcome(applied: &[Option<WriteOutcome>], position: usize) -> Result<WriteOutcome> {
-    applied
+fn applied_outcome(applied_outcomes: &[Option<WriteOutcome>], position: usize) -> Result<WriteOutcome> {
+    applied_outcomes
         .get(position)
         .cloned()
         .flatten()

@@ -54,21 +54,21 @@ enum Change {
     Delete,
 }
 
-struct Folder<'a> {
+struct OperationFolder<'a> {
     validator: Validator<'a>,
     changes: BTreeMap<DocId, (Presence, Change)>,
     now: Timestamp,
 }
 
-/// Applies the operations of `write` in order. `stored` looks up a document as a one-row batch, hidden or not.
+/// Applies the operations of `write` in order. `find_stored` looks up a document as a one-row batch, hidden or not.
 ///
-/// Errors: `InvalidRequest` for too many operations or an invalid declaration; those of `stored`.
+/// Errors: `InvalidRequest` for too many operations or an invalid declaration; those of `find_stored`.
 pub(crate) fn fold(
     current_schema: &NamespaceSchema,
     write: &WriteBatch,
     now: Timestamp,
     format_level: u16,
-    stored: impl Fn(&DocId) -> Result<Option<RecordBatch>>,
+    find_stored: impl Fn(&DocId) -> Result<Option<RecordBatch>>,
 ) -> Result<NetWrite> {
     let operations = write.operations.as_deref().unwrap_or_default();
     if operations.len() > limits::OPERATIONS_MAX {
@@ -77,7 +77,7 @@ pub(crate) fn fold(
             "`operations`: expected at most {max_operations}, found {n_operations}: split the batch"
         )));
     }
-    let mut folder = Folder {
+    let mut folder = OperationFolder {
         validator: Validator::new(current_schema, write, now, format_level)?,
         changes: BTreeMap::new(),
         now,
@@ -92,12 +92,12 @@ pub(crate) fn fold(
                         Some((presence, _)) => *presence,
                         None if is_upsert => Presence::Missing,
                         None => {
-                            stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs))
+                            find_stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs))
                         }
                     };
                     folder.apply(id, operation, old_presence)
                 }
-                Err(error) if is_upsert => Err(invalid(error)),
+                Err(error) if is_upsert => Err(invalid_operation(error)),
                 Err(_) => Err(OperationFailure::NotFound),
             };
         let count = match operation.kind {
@@ -113,7 +113,7 @@ pub(crate) fn fold(
     Ok(folder.finish(outcome))
 }
 
-impl Folder<'_> {
+impl OperationFolder<'_> {
     fn apply(
         &mut self,
         id: DocId,
@@ -127,7 +127,7 @@ impl Folder<'_> {
                 let attributes = self
                     .validator
                     .validate(&id, attributes, is_patch)
-                    .map_err(invalid)?;
+                    .map_err(invalid_operation)?;
                 let new_presence = if has_expired(&attributes, self.now) {
                     Presence::Missing
                 } else {
@@ -165,11 +165,11 @@ impl Folder<'_> {
         };
         match (self.changes.get_mut(&id), change) {
             (
-                Some((presence, Change::Upsert(earlier) | Change::Patch(earlier))),
-                Change::Patch(later),
+                Some((presence, Change::Upsert(earlier_attributes) | Change::Patch(earlier_attributes))),
+                Change::Patch(later_attributes),
             ) => {
-                earlier.retain(|(name, _)| later.iter().all(|(other, _)| other != name));
-                earlier.extend(later);
+                earlier_attributes.retain(|(name, _)| later_attributes.iter().all(|(later_name, _)| later_name != name));
+                earlier_attributes.extend(later_attributes);
                 *presence = new_presence;
             }
             (_, change) => drop(self.changes.insert(id, (new_presence, change))),
@@ -200,10 +200,10 @@ impl Folder<'_> {
 }
 
 fn presence(row: &RecordBatch, cutoffs: Cutoffs) -> Presence {
-    let matches = |cutoff: Option<Cutoff>| {
+    let is_due = |cutoff: Option<Cutoff>| {
         cutoff.is_some_and(|cutoff| rows::due(row, cutoff).next().is_some())
     };
-    match (matches(cutoffs.expired), matches(cutoffs.soft_deleted)) {
+    match (is_due(cutoffs.expired), is_due(cutoffs.soft_deleted)) {
         (true, _) => Presence::Missing,
         (false, true) => Presence::SoftDeleted,
         (false, false) => Presence::Visible,
@@ -221,6 +221,6 @@ fn has_expired(attributes: &RawAttributes, now: Timestamp) -> bool {
         })
 }
 
-fn invalid(error: Error) -> OperationFailure {
+fn invalid_operation(error: Error) -> OperationFailure {
     OperationFailure::Invalid(error.message().to_owned())
 }

@@ -9,7 +9,7 @@ use crate::namespace::Namespace;
 use crate::runtime::clock::sleep_ms;
 
 /// Longest delay of one write, milliseconds.
-const DELAY_MS_MAX: u64 = 500;
+const WRITE_DELAY_MS_MAX: u64 = 500;
 /// The lowest segment limit of any merge policy. Below it, the policy need not be consulted.
 const SEGMENT_LIMIT_MIN: usize = 2;
 
@@ -29,9 +29,9 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
         return Pressure::None;
     }
     let excess_bytes = tail_bytes - slow_bytes;
-    let ms = (u128::from(DELAY_MS_MAX) * u128::from(excess_bytes)
+    let delay_ms = (u128::from(WRITE_DELAY_MS_MAX) * u128::from(excess_bytes)
         / u128::from(max_bytes - slow_bytes)) as u64;
-    Pressure::Delay { ms }
+    Pressure::Delay { ms: delay_ms }
 }
 
 /// The write delay for `n_small` small segments. Never rejects: merges may be blocked by a corrupt segment, which no flush
@@ -39,7 +39,7 @@ fn pressure(tail_bytes: u64, slow_bytes: u64, max_bytes: u64) -> Pressure {
 fn backlog_delay_ms(n_small: usize, max_segments: usize) -> u64 {
     let slow_segments = max_segments.max(1).saturating_mul(2);
     let excess_segments = n_small.saturating_sub(slow_segments).min(slow_segments) as u64;
-    DELAY_MS_MAX * excess_segments / slow_segments as u64
+    WRITE_DELAY_MS_MAX * excess_segments / slow_segments as u64
 }
 
 /// The write delay due to the merge backlog, milliseconds.
@@ -70,8 +70,8 @@ pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()>
             sleep_ms_if_any(compaction_delay_ms(namespace)).await;
             Ok(())
         }
-        Pressure::Delay { ms } => {
-            sleep_ms_if_any(ms.max(compaction_delay_ms(namespace))).await;
+        Pressure::Delay { ms: delay_ms } => {
+            sleep_ms_if_any(delay_ms.max(compaction_delay_ms(namespace))).await;
             Ok(())
         }
         Pressure::Refuse => Err(Error::new(
@@ -87,9 +87,9 @@ pub(super) async fn apply_backpressure(namespace: &Arc<Namespace>) -> Result<()>
     }
 }
 
-async fn sleep_ms_if_any(ms: u64) {
-    if ms > 0 {
-        sleep_ms(ms).await;
+async fn sleep_ms_if_any(delay_ms: u64) {
+    if delay_ms > 0 {
+        sleep_ms(delay_ms).await;
     }
 }
 

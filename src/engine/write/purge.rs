@@ -19,8 +19,8 @@ pub(super) async fn due_ids(
 ) -> Result<(Vec<DocId>, bool)> {
     let mut ids = Vec::new();
     for chunk in view.tail.chunks.iter() {
-        let due = rows::due(chunk.rows(), cutoff).filter(|row| chunk.is_visible(*row, view.seq));
-        ids.extend(due.map(|row| rows::id_at(rows::id_column(chunk.rows()), row)));
+        let due_rows = rows::due(chunk.rows(), cutoff).filter(|row| chunk.is_visible(*row, view.seq));
+        ids.extend(due_rows.map(|row| rows::id_at(rows::id_column(chunk.rows()), row)));
     }
     for (segment, reader) in view.state.segments.iter().zip(view.segments.iter()) {
         if segment
@@ -33,8 +33,8 @@ pub(super) async fn due_ids(
         if ids.len() >= IDS_PER_COMMIT {
             return Ok((ids, true));
         }
-        let due = namespace.due_ids(segment, reader, cutoff).await;
-        for id in due.map_err(|error| with_segment_context(error, segment))? {
+        let due_rows = namespace.due_ids(segment, reader, cutoff).await;
+        for id in due_rows.map_err(|error| with_segment_context(error, segment))? {
             // A version in the tail supersedes the segment's. Asking the tail spares the footers that `live_rows` reads.
             if matches!(log.tail.get(&id)?, TailLookup::Unknown) {
                 ids.push(id);

@@ -84,12 +84,12 @@ pub(crate) async fn replace(
             allowance.quotas.check_dimensions(&schema)?;
         }
         allowance.admit(allowance.footprint, growth, &schema)?;
-        let (attempt, due) = guard
+        let (attempt, due_work) = guard
             .append(Some(batch), entry.clone(), effects.clone(), body.clone())
             .await?;
-        maintain::after_commit(namespace, due);
-        if let AppendAttempt::Committed(seq, applied) = attempt {
-            ensure_effective(seq, applied)?;
+        maintain::after_commit(namespace, due_work);
+        if let AppendAttempt::Committed(seq, apply_outcome) = attempt {
+            ensure_effective(seq, apply_outcome)?;
             let outcome = WriteOutcome {
                 seq,
                 rows_upserted: Some(effects.n_upserts() as u64),

@@ -18,9 +18,9 @@ pub(super) enum NewestVersion {
         batch: usize,
         row: u32,
     },
-    /// `by`: the number of the request in its group.
+    /// `deleter_position`: the number of the request in its group.
     Deleted {
-        by: usize,
+        deleter_position: usize,
     },
 }
 
@@ -39,7 +39,7 @@ type DocumentPatch<'a> = (DocId, u32, Option<&'a Document>);
 /// A request being staged.
 pub(super) struct Stage<'a> {
     draft: &'a Draft<'a>,
-    bound: &'a BoundWrite,
+    bound_write: &'a BoundWrite,
     request: &'a WriteBatch,
     /// The predicates of the documents that count as missing.
     cutoffs: Cutoffs,
@@ -50,13 +50,13 @@ pub(super) struct Stage<'a> {
 impl<'a> Stage<'a> {
     pub(super) fn new(
         draft: &'a Draft<'a>,
-        bound: &'a BoundWrite,
+        bound_write: &'a BoundWrite,
         request: &'a WriteBatch,
     ) -> Self {
         Self {
             draft,
-            bound,
-            request: bound.normalized.as_deref().unwrap_or(request),
+            bound_write,
+            request: bound_write.normalized.as_deref().unwrap_or(request),
             cutoffs: if request.is_derived {
                 Cutoffs::default()
             } else {
@@ -76,16 +76,16 @@ impl<'a> Stage<'a> {
         filter_matches: Option<&FilterMatches>,
     ) -> Result<Changes> {
         self.position = position;
-        let (request, bound) = (self.request, self.bound);
+        let (request, bound_write) = (self.request, self.bound_write);
         let outcome = &mut self.changes.outcome;
         outcome.rows_upserted = request.is_upserting().then_some(0);
         outcome.rows_patched = request.is_patching().then_some(0);
         outcome.rows_deleted = request.is_deleting().then_some(0);
         self.apply_filters(filter_matches)?;
-        let patches = bound.patches.ids.iter().zip(0..).zip(&request.patches);
-        let patches = patches.map(|((id, row), new)| (id.clone(), row, Some(new)));
-        let condition = bound.patch_condition.as_ref();
-        let patched_rows = self.apply_patches(patches, &bound.patches, condition)?;
+        let patches = bound_write.patches.ids.iter().zip(0..).zip(&request.patches);
+        let patches = patches.map(|((id, row), new_document)| (id.clone(), row, Some(new_document)));
+        let condition = bound_write.patch_condition.as_ref();
+        let patched_rows = self.apply_patches(patches, &bound_write.patches, condition)?;
         let upserted_rows = self.applying_upserts()?;
         let deleted_ids = self.applying_deletes()?;
         // Recorded last, so that no operation on ids sees another's change.
@@ -106,7 +106,7 @@ impl<'a> Stage<'a> {
         }
         self.changes.outcome.rows_remaining = filter_matches.has_remaining_rows;
         self.record_deleted(filter_matches.deletes.clone());
-        let Some((_, patch)) = &self.bound.patch_filter else {
+        let Some((_, patch)) = &self.bound_write.patch_filter else {
             return Ok(());
         };
         let patches = filter_matches
@@ -144,29 +144,29 @@ impl<'a> Stage<'a> {
         &self,
         condition: Option<&BoundCondition>,
         current_document: &RecordBatch,
-        new: Option<&Document>,
+        new_document: Option<&Document>,
     ) -> Result<bool> {
         condition.map_or(Ok(true), |condition| {
-            condition.holds(current_document, new, &self.bound.schema)
+            condition.holds(current_document, new_document, &self.bound_write.schema)
         })
     }
 
     /// The rows of an upsert that apply. A missing document is inserted unconditionally.
     fn applying_upserts(&self) -> Result<Vec<u32>> {
-        let all_rows = 0..self.bound.ids.len() as u32;
-        let Some(condition) = &self.bound.upsert_condition else {
+        let all_rows = 0..self.bound_write.ids.len() as u32;
+        let Some(condition) = &self.bound_write.upsert_condition else {
             return Ok(all_rows.collect());
         };
         let mut applying_rows = Vec::new();
-        for (row, id) in all_rows.zip(&self.bound.ids) {
+        for (row, id) in all_rows.zip(&self.bound_write.ids) {
             let new_document = self.request.upserts.get(row as usize);
-            let applies = match self.current_document(id)? {
+            let does_apply = match self.current_document(id)? {
                 None => true,
                 Some(current_document) => {
-                    condition.holds(&current_document, new_document, &self.bound.schema)?
+                    condition.holds(&current_document, new_document, &self.bound_write.schema)?
                 }
             };
-            if applies {
+            if does_apply {
                 applying_rows.push(row);
             }
         }
@@ -175,11 +175,11 @@ impl<'a> Stage<'a> {
 
     /// The ids of deletes that apply: all without a condition, present or not.
     fn applying_deletes(&self) -> Result<Vec<DocId>> {
-        let Some(condition) = &self.bound.delete_condition else {
-            return Ok(self.bound.deletes.clone());
+        let Some(condition) = &self.bound_write.delete_condition else {
+            return Ok(self.bound_write.deletes.clone());
         };
         let mut applying_ids = Vec::new();
-        for id in &self.bound.deletes {
+        for id in &self.bound_write.deletes {
             if let Some(current_document) = self.current_document(id)?
                 && self.holds(Some(condition), &current_document, None)?
             {
@@ -197,9 +197,9 @@ impl<'a> Stage<'a> {
         condition: Option<&BoundCondition>,
     ) -> Result<Option<(Vec<DocId>, RecordBatch)>> {
         let (mut ids, mut current_rows, mut patch_rows) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, row, new) in candidates {
+        for (id, row, new_document) in candidates {
             if let Some(current_document) = self.current_document(&id)?
-                && self.holds(condition, &current_document, new)?
+                && self.holds(condition, &current_document, new_document)?
             {
                 ids.push(id);
                 current_rows.push(current_document);
@@ -209,11 +209,11 @@ impl<'a> Stage<'a> {
         if ids.is_empty() {
             return Ok(None);
         }
-        let current_rows = match self.bound.casts.as_slice() {
-            [] => rows::concat(&current_rows, &self.bound.schema)?,
+        let current_rows = match self.bound_write.casts.as_slice() {
+            [] => rows::concat(&current_rows, &self.bound_write.schema)?,
             casts => {
                 let current_rows = rows::concat(&current_rows, self.draft.schema())?;
-                rows::cast(&current_rows, casts, &self.bound.schema)?
+                rows::cast(&current_rows, casts, &self.bound_write.schema)?
             }
         };
         let patched_rows =
@@ -251,7 +251,7 @@ impl<'a> Stage<'a> {
     }
 
     fn record_upserted(&mut self, applying_rows: Vec<u32>) {
-        let batch = self.push(self.bound.rows.clone());
+        let batch = self.push(self.bound_write.rows.clone());
         let Changes {
             newest_versions,
             outcome,
@@ -263,8 +263,8 @@ impl<'a> Stage<'a> {
             .then_some(applying_rows.len() as u64);
         newest_versions.reserve(applying_rows.len());
         for row in applying_rows {
-            let id = self.bound.ids[row as usize].clone();
-            outcome.bytes_written += rows::row_bytes(&self.bound.rows, row as usize);
+            let id = self.bound_write.ids[row as usize].clone();
+            outcome.bytes_written += rows::row_bytes(&self.bound_write.rows, row as usize);
             if self.request.return_affected_ids {
                 outcome.upserted_ids.push(id.clone());
             }
@@ -290,7 +290,7 @@ impl<'a> Stage<'a> {
             newest_versions.insert(
                 id,
                 NewestVersion::Deleted {
-                    by: request_position,
+                    deleter_position: request_position,
                 },
             );
         }

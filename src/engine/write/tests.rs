@@ -38,7 +38,7 @@ fn patch_over_the_read_budget_is_too_large_if_first_in_its_group_else_retryable(
         ..NamespaceSchema::default()
     });
     let inputs = GroupInputs {
-        over_budget: [DocId::Uint(7)].into(),
+        ids_over_budget: [DocId::Uint(7)].into(),
         max_bytes: 4_711,
         ..GroupInputs::default()
     };
@@ -63,7 +63,7 @@ fn patch_over_the_read_budget_is_too_large_if_first_in_its_group_else_retryable(
 }
 
 #[test]
-fn no_op_request_reports_a_seq_that_includes_the_writes_it_saw() {
+fn no_op_write_reports_a_seq_that_includes_the_writes_it_saw() {
     let at = |seq| WriteOutcome {
         seq: WalSeq(seq),
         ..WriteOutcome::default()
@@ -108,7 +108,7 @@ fn commit_of(requests: &[WriteRequest]) -> Commit {
 }
 
 #[test]
-fn entry_records_the_author_of_each_surviving_upsert_and_delete() {
+fn log_entry_records_the_author_of_each_surviving_upsert_and_delete() {
     let requests = [
         request("a", &[5, 2], &[9]),
         request("a", &[2], &[]),
@@ -139,7 +139,7 @@ fn entry_records_the_author_of_each_surviving_upsert_and_delete() {
 }
 
 #[test]
-fn entry_has_no_authors_for_anonymous_requests() {
+fn log_entry_has_no_authors_for_anonymous_writes() {
     let mut batch = WriteBatch::clone(&request("", &[1], &[2]).batch);
     batch.author = None;
     let requests = [WriteRequest {

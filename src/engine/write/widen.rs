@@ -18,7 +18,7 @@ pub(crate) fn required_change(
     format_level: u16,
 ) -> SchemaSpec {
     let mut spec = SchemaSpec::default();
-    for path in fractions(document) {
+    for path in fractional_paths(document) {
         if let Some(kind) = schema
             .get(&path)
             .and_then(|attribute| widened(attribute.kind))
@@ -42,15 +42,15 @@ pub(crate) fn required_change(
 pub(crate) fn apply_change(schema: &NamespaceSchema, spec: &SchemaSpec) -> NamespaceSchema {
     let mut wider_schema = schema.clone();
     for (name, attribute) in &mut wider_schema.attributes {
-        if let Some(declared) = spec.attributes.get(name) {
-            attribute.kind = declared.kind;
+        if let Some(declaration) = spec.attributes.get(name) {
+            attribute.kind = declaration.kind;
         }
     }
     wider_schema
 }
 
 /// The paths at which a document has a number with a fraction.
-pub(crate) fn fractions(document: &Document) -> BTreeSet<String> {
+pub(crate) fn fractional_paths(document: &Document) -> BTreeSet<String> {
     paths_where(document, |value| match value {
         RawValue::Float(number) => number.fract() != 0.0,
         RawValue::Numbers { values, .. } => values.iter().any(|number| number.fract() != 0.0),
@@ -67,30 +67,30 @@ pub(crate) fn inexact_integers(document: &Document) -> BTreeSet<String> {
     })
 }
 
-fn paths_where(document: &Document, test: fn(&RawValue) -> bool) -> BTreeSet<String> {
+fn paths_where(document: &Document, predicate: fn(&RawValue) -> bool) -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     for (name, value) in &document.attributes {
-        collect(name, value, test, &mut paths);
+        collect_paths(name, value, predicate, &mut paths);
     }
     paths
 }
 
 /// The parser's limit on depth bounds the recursion.
-fn collect(
+fn collect_paths(
     path: &str,
     value: &RawValue,
-    test: fn(&RawValue) -> bool,
+    predicate: fn(&RawValue) -> bool,
     paths: &mut BTreeSet<String>,
 ) {
     match value {
         RawValue::Object(entries) => {
             for (key, value) in entries {
-                collect(&format!("{path}.{key}"), value, test, paths);
+                collect_paths(&format!("{path}.{key}"), value, predicate, paths);
             }
         }
         RawValue::Array(items) => items
             .iter()
-            .for_each(|item| collect(path, item, test, paths)),
-        leaf => paths.extend(test(leaf).then(|| path.to_owned())),
+            .for_each(|item| collect_paths(path, item, predicate, paths)),
+        leaf => paths.extend(predicate(leaf).then(|| path.to_owned())),
     }
 }

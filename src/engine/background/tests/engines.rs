@@ -364,7 +364,7 @@ async fn sweep_recreates_a_lost_dirty_hint() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reader_that_holds_old_rows_flushes_them_without_a_hint() {
+async fn reading_node_flushes_an_overdue_tail_without_a_dirty_hint() {
     let store = Store::new();
     let no_sweep = BackgroundOptions {
         sweep_ms: 0,
@@ -420,7 +420,7 @@ async fn corrupt_hints_are_reported_and_deleted_and_unknown_ones_are_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn concurrent_finders_produce_one_segment() {
+async fn concurrent_finders_flush_a_hinted_tail_into_one_segment() {
     let store = Store::new();
     let writer = node(&store, 1);
     writer.write(1).await;
@@ -467,7 +467,7 @@ async fn hint_writer_and_finder_recover_from_a_store_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropped_namespace_needs_no_hint() {
+async fn dirty_hint_of_a_dropped_namespace_is_deleted_without_a_flush() {
     let store = Store::new();
     let writer = node(&store, 1);
     writer.write(1).await;

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::{hint, id, name, tail};
-use crate::background::own_hints::{Draft, OwnHints};
+use crate::background::own_hints::{HintDraft, OwnHints};
 use crate::engine::DirtyNote;
 use crate::format::dirty::DirtyHint;
 use crate::types::{WalSeq, limits};
@@ -14,8 +14,8 @@ fn note(since_ms: i64, flushed: u64) -> DirtyNote {
     }
 }
 
-fn put(hints: &mut OwnHints, draft: Draft) -> String {
-    let key = format!("hint {}", draft.n);
+fn put(hints: &mut OwnHints, draft: HintDraft) -> String {
+    let key = format!("hint {}", draft.hint_number);
     hints.record_sent(&draft);
     hints.record_stored(draft, key.clone());
     key
@@ -64,7 +64,7 @@ fn failed_hint_upload_is_drafted_again_under_a_new_number() {
     hints.record_sent(&lost);
     let again = hints.draft(0).expect("a note");
     assert_eq!(again.hint, lost.hint);
-    assert_ne!(again.n, lost.n);
+    assert_ne!(again.hint_number, lost.hint_number);
 }
 
 #[test]

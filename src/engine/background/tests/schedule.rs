@@ -22,7 +22,7 @@ fn learn(schedule: &mut Schedule, key: &str, ids: &[u128], now_ms: u64, round: u
 }
 
 fn due(schedule: &mut Schedule, now_ms: u64) -> Vec<u128> {
-    ids(schedule.due(now_ms, &NO_TAILS, 0))
+    ids(schedule.due_namespaces(now_ms, &NO_TAILS, 0))
 }
 
 fn ids<T>(due: Vec<(NamespaceId, T)>) -> Vec<u128> {
@@ -52,11 +52,11 @@ fn hint_is_due_after_the_remaining_flush_age_plus_slack_and_jitter() {
 }
 
 #[test]
-fn rows_held_in_memory_are_due_without_a_hint() {
+fn flush_of_a_local_tail_becomes_due_without_a_hint() {
     let mut schedule = schedule();
     let tails = BTreeMap::from([tail(1, 0, Some(500)), tail(2, 0, None)]);
-    assert!(schedule.due(1_609, &tails, 10).is_empty());
-    assert_eq!(ids(schedule.due(1_610, &tails, 10)), [1]);
+    assert!(schedule.due_namespaces(1_609, &tails, 10).is_empty());
+    assert_eq!(ids(schedule.due_namespaces(1_610, &tails, 10)), [1]);
 }
 
 #[test]

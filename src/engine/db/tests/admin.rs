@@ -36,7 +36,7 @@ async fn write_declares_and_drops_attributes() -> Result<()> {
 }
 
 #[tokio::test]
-async fn settings_are_validated_and_take_effect() -> Result<()> {
+async fn namespace_settings_are_validated_and_take_effect() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     books.set_read_only(true).await?;
     assert_code(books.write([dune()]).await, Code::NamespaceReadOnly);
@@ -57,7 +57,7 @@ async fn settings_are_validated_and_take_effect() -> Result<()> {
 }
 
 #[tokio::test]
-async fn stats_and_the_cache_follow_a_flush() -> Result<()> {
+async fn stats_show_flushed_rows_in_segments_and_warming_loads_them() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     assert_eq!(books.stats().await?.tail_rows, 4);
     books.flush().await?;

@@ -12,7 +12,7 @@ async fn set_year(namespace: &Namespace, id: u64, year: i64) -> Result<()> {
 }
 
 #[tokio::test]
-async fn merge_follows_the_conflict_rule() -> Result<()> {
+async fn conflicting_merge_is_refused_or_takes_theirs_as_requested() -> Result<()> {
     let db = open("memory://").await?;
     let (books, draft) = (books(&db).await?, db.namespace("draft"));
     assert_eq!(draft.branch_from("books").await?.rows, 4);
@@ -143,7 +143,7 @@ async fn versions_list_the_last_writes_oldest_first() -> Result<()> {
 }
 
 #[tokio::test]
-async fn invalid_history_calls_are_rejected() -> Result<()> {
+async fn history_calls_with_invalid_arguments_are_rejected() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let unlisted = dir.path().to_str().expect("UTF-8");
     let db = open("memory://").await?;

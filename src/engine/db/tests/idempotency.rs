@@ -7,7 +7,7 @@ fn keyed(write: impl Into<Write>) -> Write {
 }
 
 #[tokio::test]
-async fn retry_is_recognised_after_flush_compaction_and_reopening() -> Result<()> {
+async fn retried_keyed_write_is_recognised_after_flush_compaction_and_reopening() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let url = dir.path().to_str().expect("UTF-8");
     let db = open(url).await?;
@@ -63,7 +63,7 @@ fn key_digest_is_truncated_sha256_as_in_the_server() -> Result<()> {
 
 /// Stores hold these digests: if one changes, a retry across an upgrade is refused.
 #[test]
-fn write_digests_are_pinned() -> Result<()> {
+fn write_digests_match_their_golden_values() -> Result<()> {
     let plain = || Write::from([Document::new("a").with("count", 2_i64)]);
     let is_newer = json!(["count", "Lt", {"$ref_new": "count"}]);
     for (write, expected) in [

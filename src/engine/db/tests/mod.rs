@@ -171,7 +171,7 @@ async fn dropping_the_database_handle_frees_the_engine_and_loses_nothing() -> Re
 }
 
 #[tokio::test]
-async fn patches_and_deletes_follow_filters_and_conditions() -> Result<()> {
+async fn patches_and_deletes_change_only_documents_matching_their_filter_or_condition() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     let conditional = Write::new()
         .patch([1, 2].map(|id| Document::new(id).with("year", 2000)))
@@ -340,7 +340,7 @@ async fn invalid_queries_are_rejected() -> Result<()> {
 }
 
 #[tokio::test]
-async fn options_are_validated_and_hide_secrets() {
+async fn database_options_are_validated_and_hide_secrets() {
     let options = Options::default;
     for (options, expected) in [
         (
@@ -361,7 +361,7 @@ async fn options_are_validated_and_hide_secrets() {
 }
 
 #[tokio::test]
-async fn operations_run_on_spawned_tasks() -> Result<()> {
+async fn database_operations_can_run_on_spawned_tasks() -> Result<()> {
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(async {
         let books = books(&open("memory://").await?).await?;

@@ -23,7 +23,7 @@ async fn assert_covers(books: &Namespace, expected: &[u64]) -> Result<()> {
 }
 
 #[tokio::test]
-async fn documents_without_an_added_vector_are_never_found_by_it() -> Result<()> {
+async fn search_of_an_added_vector_attribute_skips_documents_without_it() -> Result<()> {
     let dir = tempfile::tempdir().expect("a directory");
     let url = dir.path().to_str().expect("UTF-8");
     let db = open(url).await?;
@@ -61,7 +61,7 @@ async fn documents_without_an_added_vector_are_never_found_by_it() -> Result<()>
 }
 
 #[tokio::test]
-async fn added_vector_is_merged_undone_and_restored() -> Result<()> {
+async fn added_vector_attribute_works_with_merge_undo_and_restore() -> Result<()> {
     let db = open("memory://").await?;
     let (books, draft) = (books(&db).await?, db.namespace("draft"));
     draft.branch_from("books").await?;

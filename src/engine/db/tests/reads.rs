@@ -103,7 +103,7 @@ async fn as_of_reads_a_seq_a_snapshot_or_a_time() -> Result<()> {
 }
 
 #[tokio::test]
-async fn whole_request_is_executed_estimated_and_explained() -> Result<()> {
+async fn query_request_can_be_executed_estimated_and_explained() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     let mut request = bm25("title", "sea").into_request()?;
     request
@@ -161,7 +161,7 @@ async fn invalid_query_options_are_rejected() -> Result<()> {
 }
 
 #[tokio::test]
-async fn hand_built_request_has_the_limits_of_the_server() -> Result<()> {
+async fn hand_built_query_request_over_the_server_limits_is_rejected() -> Result<()> {
     let books = books(&open("memory://").await?).await?;
     let year = || ScoreExpr::Attribute("year".to_owned());
     let ranked = |score| request::Query::new(RankBy::Score(score), 1);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
-    Capture, ContentId, Restarts, Source, Transfer, content_id, for_each_file, lost_file_error,
+    Capture, ContentId, TransferRestarts, Source, Transfer, content_id, for_each_file, lost_file_error,
     read_file,
 };
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -108,7 +108,7 @@ impl Repository {
         };
         let view = namespace.current_view().await?;
         Ok(backup.namespace == namespace.id()
-            && view.first_unflushed().is_none()
+            && view.first_unflushed_seq().is_none()
             && view.state.is_unchanged_since(&capture.checkpoint))
     }
 
@@ -146,7 +146,7 @@ impl Repository {
             .checkpoint;
         // A manifest from elsewhere must not lead to objects outside its own folder.
         let files = self.keys.files();
-        if let Some(outside) = checkpoint
+        if let Some(foreign_file) = checkpoint
             .objects()
             .find(|file| !file.path.starts_with(&files))
         {
@@ -154,7 +154,7 @@ impl Repository {
                 &key,
                 "file",
                 format_args!("a key below `{files}`"),
-                &outside.path,
+                &foreign_file.path,
             ));
         }
         Ok((
@@ -163,7 +163,7 @@ impl Repository {
                 namespace: backup.namespace,
                 checkpoint,
                 bucket: Arc::clone(&self.bucket),
-                in_memory: BTreeMap::new(),
+                files_in_memory: BTreeMap::new(),
             },
         ))
     }
@@ -236,7 +236,7 @@ impl Repository {
         quota: Option<&BackupQuota>,
         manifests: &mut Vec<Id16>,
     ) -> Result<BackupReport> {
-        let (source, mut restarts) = (Source::Own(Arc::clone(namespace)), Restarts::default());
+        let (source, mut restarts) = (Source::Own(Arc::clone(namespace)), TransferRestarts::default());
         let (mut transfer, mut base) = if is_full {
             (Transfer::default(), None)
         } else {
@@ -249,10 +249,10 @@ impl Repository {
                 self.verify_shared(&mut transfer, &capture.checkpoint)
                     .await?;
             }
-            let (id, mut numbers) = (Id16(self.shared.entropy.next_u128()), 0..);
+            let (id, mut file_numbers) = (Id16(self.shared.entropy.next_u128()), 0..);
             let checkpoint = transfer.plan(&capture.checkpoint, |file| {
                 self.keys
-                    .file(id, numbers.next().unwrap_or_default(), &file.path)
+                    .file(id, file_numbers.next().unwrap_or_default(), &file.path)
             });
             let backup = Backup {
                 manifest: id,
@@ -262,7 +262,7 @@ impl Repository {
                 rows: checkpoint.rows(),
                 bytes: checkpoint.bytes(),
             };
-            let contents: Vec<_> = checkpoint.objects().map(content_id).collect();
+            let content_ids: Vec<_> = checkpoint.objects().map(content_id).collect();
             manifests.push(id);
             let manifest = BackupManifest {
                 name: name.to_owned(),
@@ -287,7 +287,7 @@ impl Repository {
             }
             transfer
                 .present_keys
-                .retain(|content, _| contents.contains(content));
+                .retain(|id, _| content_ids.contains(id));
             match transfer
                 .run(&self.shared, &capture, &*self.bucket, true)
                 .await
@@ -323,20 +323,20 @@ impl Repository {
 
     /// Verifies the present files that a checkpoint would share, and forgets the damaged ones, which are then copied again.
     async fn verify_shared(&self, transfer: &mut Transfer, checkpoint: &Checkpoint) -> Result<()> {
-        let copy_of = |file: &ObjectRef| {
+        let find_copy = |file: &ObjectRef| {
             Some(ObjectRef {
                 path: transfer.present_keys.get(&content_id(file))?.clone(),
                 ..file.clone()
             })
         };
-        let copies: Vec<ObjectRef> = checkpoint.objects().filter_map(copy_of).collect();
+        let copies: Vec<ObjectRef> = checkpoint.objects().filter_map(find_copy).collect();
         let damaged_files = Mutex::new(Vec::new());
         for_each_file(&self.shared, &copies, &mut Vec::new(), |file| {
             self.record_if_damaged(file, &damaged_files)
         })
         .await?;
-        for content in damaged_files.into_inner() {
-            transfer.present_keys.remove(&content);
+        for damaged_id in damaged_files.into_inner() {
+            transfer.present_keys.remove(&damaged_id);
         }
         Ok(())
     }
@@ -344,12 +344,12 @@ impl Repository {
     async fn record_if_damaged(
         &self,
         file: &ObjectRef,
-        damaged: &Mutex<Vec<ContentId>>,
+        damaged_files: &Mutex<Vec<ContentId>>,
     ) -> Result<()> {
         match self.verify_file(file).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
                 tracing::warn!(namespace = %self.namespace, error = %error.chain(), "file of an earlier backup is unreadable, copying it again");
-                damaged.lock().push(content_id(file));
+                damaged_files.lock().push(content_id(file));
                 Ok(())
             }
             verified => verified,

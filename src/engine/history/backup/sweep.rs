@@ -68,14 +68,14 @@ impl Repository {
         if !records.unreadable.is_empty() {
             return Ok(listing.into_iter().map(|manifest| manifest.key).collect());
         }
-        let referenced: BTreeSet<String> = records
+        let referenced_keys: BTreeSet<String> = records
             .backups
             .iter()
             .map(|(_, backup)| self.keys.manifest(backup.manifest))
             .collect();
         let mut remaining_keys = Vec::new();
         for manifest in listing {
-            if referenced.contains(&manifest.key)
+            if referenced_keys.contains(&manifest.key)
                 || now.0.saturating_sub(manifest.last_modified.0) < ABANDONED_AGE_MS
             {
                 remaining_keys.push(manifest.key)

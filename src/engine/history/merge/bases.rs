@@ -19,17 +19,17 @@ use crate::rows::lineage::Lineage;
 use crate::types::WalSeq;
 
 /// Unfinished merges of different states that a branch may have.
-const HEADS_MAX: usize = 100;
+const UNFINISHED_MERGES_MAX: usize = 100;
 
 /// The snapshot of a merge, and its name.
-pub(super) type Head = (String, Snapshot);
+pub(super) type MergeHead = (String, Snapshot);
 
 /// The states of a branch that its source may have received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Bases {
     pub(super) base: Snapshot,
     /// The heads since then, oldest first.
-    pub(super) heads: Vec<Head>,
+    pub(super) heads: Vec<MergeHead>,
 }
 
 impl Bases {
@@ -66,10 +66,10 @@ impl Bases {
 
     /// Checks that there is room for another head. Errors: `InvalidRequest`.
     pub(super) fn check_head_limit(&self, branch: &Namespace) -> Result<()> {
-        match self.heads.first().filter(|_| self.heads.len() >= HEADS_MAX) {
+        match self.heads.first().filter(|_| self.heads.len() >= UNFINISHED_MERGES_MAX) {
             None => Ok(()),
             Some((oldest, _)) => Err(Error::invalid(format!(
-                "branch `{}` has the maximum of {HEADS_MAX} unfinished merges: delete its snapshot `{oldest}` first",
+                "branch `{}` has the maximum of {UNFINISHED_MERGES_MAX} unfinished merges: delete its snapshot `{oldest}` first",
                 branch.name
             ))),
         }
@@ -153,25 +153,25 @@ impl Bases {
     }
 
     fn outdated_lineages(&self, state: &State) -> BTreeMap<String, Option<String>> {
-        let (keys, current) = (state.config.keys(), lineage_key(&self.base));
-        keys.filter(|key| key.starts_with(MERGE_LINEAGE) && **key != current)
+        let (keys, current_key) = (state.config.keys(), lineage_key(&self.base));
+        keys.filter(|key| key.starts_with(MERGE_LINEAGE) && **key != current_key)
             .map(|key| (key.clone(), None))
             .collect()
     }
 }
 
-/// Gives a merge its head. It takes over `unfinished`, the head of a merge of the same documents, if that still exists.
+/// Gives a merge its head. It takes over `unfinished_head`, the head of a merge of the same documents, if that still exists.
 ///
 /// Also returns whether it did. Errors: as `create_snapshot`.
 pub(super) async fn take_head(
     branch: &Arc<Namespace>,
-    unfinished: Option<Head>,
-) -> Result<(Head, bool)> {
+    unfinished_head: Option<MergeHead>,
+) -> Result<(MergeHead, bool)> {
     let name = format!("{MERGE_HEAD}.{:032x}", branch.shared.entropy.next_u128());
-    if let Some((old, head)) = unfinished {
+    if let Some((old_name, head)) = unfinished_head {
         let rename = |state: &State| {
-            let exists = state.snapshots.contains_key(&old);
-            Ok(exists.then(|| [(old.clone(), None), (name.clone(), Some(head))].into()))
+            let exists = state.snapshots.contains_key(&old_name);
+            Ok(exists.then(|| [(old_name.clone(), None), (name.clone(), Some(head))].into()))
         };
         if maintain::change_snapshots(branch, rename).await? {
             return Ok(((name, head), true));
@@ -182,7 +182,7 @@ pub(super) async fn take_head(
 }
 
 /// Makes every merge that has read the source read it again, and so confirm its head.
-pub(super) async fn fence(source: &Arc<Namespace>, (name, _): &Head) -> Result<()> {
+pub(super) async fn fence(source: &Arc<Namespace>, (name, _): &MergeHead) -> Result<()> {
     let entry = |batch| Entry::Configure {
         batch,
         settings: [(MERGE_FENCE.to_owned(), Some(name.clone()))].into(),
@@ -201,9 +201,9 @@ pub(super) fn superseded_error(branch: &Namespace) -> Error {
 }
 
 /// The heads of a state, oldest first. One that is older than the base came too late to write.
-fn heads_since(base: &Snapshot, state: &State) -> Vec<Head> {
+fn heads_since(base: &Snapshot, state: &State) -> Vec<MergeHead> {
     let snapshots = state.snapshots.iter();
-    let mut heads: Vec<Head> = snapshots
+    let mut heads: Vec<MergeHead> = snapshots
         .filter(|(name, head)| is_merge_head(name) && head.seq >= base.seq)
         .map(|(name, head)| (name.clone(), *head))
         .collect();
@@ -216,16 +216,16 @@ fn lineage_key(base: &Snapshot) -> String {
 }
 
 fn check_parent(source: &Namespace, branch: &Namespace, state: &State) -> Result<()> {
-    let (from, into) = (&branch.name, &source.name);
+    let (branch_name, source_name) = (&branch.name, &source.name);
     let actual_origin = match &state.parent {
         Some(parent) if parent.namespace == source.id() => return Ok(()),
-        Some(parent) if parent.name == into.as_str() => {
+        Some(parent) if parent.name == source_name.as_str() => {
             "a branch of a deleted namespace of that name".to_owned()
         }
         Some(parent) => format!("a branch of `{}`", parent.name),
         None => "a namespace that is no branch".to_owned(),
     };
     Err(Error::invalid(format!(
-        "cannot merge `{from}`: expected a branch of `{into}`, found {actual_origin}"
+        "cannot merge `{branch_name}`: expected a branch of `{source_name}`, found {actual_origin}"
     )))
 }

@@ -28,8 +28,8 @@ impl Changes {
             states.push(Documents::including_hidden(branch, Arc::clone(view)).await?);
         }
         let mut is_direct = states.len() == 2;
-        if let Some((head, earlier)) = states.split_last() {
-            for state in earlier {
+        if let Some((head, earlier_states)) = states.split_last() {
+            for state in earlier_states {
                 // A value under a name that was dropped and used again is new, even if it equals the old one.
                 let schema = without_reused_names(&state.view.schema, &head.view.schema);
                 is_direct &= schema == *state.view.schema;
@@ -49,7 +49,7 @@ impl Changes {
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Change>>> {
         if let Some((diff, _)) = self.diffs.first_mut().filter(|_| self.is_direct) {
             let differences = diff.next(usize::MAX).await?;
-            return Ok(differences.map(|all| all.into_iter().map(to_change).collect()));
+            return Ok(differences.map(|batch| batch.into_iter().map(to_change).collect()));
         }
         let ids = self.next_ids().await?;
         let change = |id: &DocId| Change {
@@ -84,11 +84,11 @@ impl Changes {
     }
 }
 
-fn without_reused_names(old: &NamespaceSchema, new: &NamespaceSchema) -> NamespaceSchema {
-    let mut schema = old.clone();
-    schema.attributes.retain(|name, old| {
-        new.get(name)
-            .is_none_or(|new| new.id == old.id || is_conversion(old.kind, new.kind))
+fn without_reused_names(old_schema: &NamespaceSchema, new_schema: &NamespaceSchema) -> NamespaceSchema {
+    let mut schema = old_schema.clone();
+    schema.attributes.retain(|name, old_attribute| {
+        new_schema.get(name)
+            .is_none_or(|new_attribute| new_attribute.id == old_attribute.id || is_conversion(old_attribute.kind, new_attribute.kind))
     });
     schema
 }

@@ -88,9 +88,9 @@ impl Planner<'_> {
     /// Returns the effect of a change, and the version that taking it writes.
     fn resolve(&self, change: &Change, ours: Option<&Fields>) -> (Resolution, Option<Fields>) {
         let mut versions = change.versions.clone();
-        for (number, version) in versions.iter_mut().enumerate() {
+        for (position, version) in versions.iter_mut().enumerate() {
             // A base that has expired since still tells which values the branch has changed.
-            let time = if number == 0 {
+            let time = if position == 0 {
                 self.base_time
             } else {
                 self.now
@@ -119,8 +119,8 @@ impl Planner<'_> {
     fn schema<'d>(&self, documents: impl Iterator<Item = &'d Fields>) -> Result<NamespaceSchema> {
         let mut shared = self.branch[0].clone();
         // Options that an unfinished merge may have set are no change of the source.
-        for unfinished in &self.branch[1..self.branch.len() - 1] {
-            for (name, attribute) in &unfinished.attributes {
+        for unfinished_schema in &self.branch[1..self.branch.len() - 1] {
+            for (name, attribute) in &unfinished_schema.attributes {
                 let has_same_options = |existing: &AttributeSchema| {
                     *existing
                         == AttributeSchema {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roaring::RoaringBitmap;
 
 use super::discarded_error;
-use super::merge::{Input, Output};
+use super::merge::{InputSegment, OutputSegment};
 use crate::error::Result;
 use crate::lsm::{Deletions, Entry, MergeInput, Segment, State};
 use crate::maintain::commit::commit_claimed;
@@ -14,7 +14,7 @@ use crate::namespace::{Namespace, with_segment_context};
 use crate::types::WalSeq;
 
 /// Attempts when flushes win the race. Each costs a slot but repeats no other work.
-const TRIES_MAX: u32 = 8;
+const COMMIT_ATTEMPTS_MAX: u32 = 8;
 
 /// Replaces the inputs with the outputs and returns the resulting state.
 ///
@@ -23,18 +23,18 @@ const TRIES_MAX: u32 = 8;
 pub(super) async fn commit_compaction(
     namespace: &Arc<Namespace>,
     claim: WalSeq,
-    inputs: Vec<Input>,
-    outputs: &[Output],
+    inputs: Vec<InputSegment>,
+    outputs: &[OutputSegment],
 ) -> Result<Arc<State>> {
     let mut input_deletions: Vec<(u32, RoaringBitmap)> = inputs
         .into_iter()
-        .map(|input| (input.segment.deletions.generation, input.deleted))
+        .map(|input| (input.segment.deletions.generation, input.deleted_rows))
         .collect();
     let (mut has_new_deletions, mut attempt, mut last_reason) =
         (false, 0, "no commit was attempted");
     let input_ids = namespace.view().state.merging.get(&claim).cloned();
     let input_ids = input_ids.ok_or_else(|| discarded_error(namespace, "its claim was revoked"))?;
-    for _ in 0..TRIES_MAX {
+    for _ in 0..COMMIT_ATTEMPTS_MAX {
         let state = Arc::clone(&namespace.view().state);
         for (id, input_deletions) in input_ids.iter().zip(&mut input_deletions) {
             let current_segment = state.segment(*id);
@@ -65,10 +65,10 @@ pub(super) async fn commit_compaction(
             });
         let mut output_segments = Vec::with_capacity(outputs.len());
         for output in outputs {
-            let newly_deleted = output.part.gone(&deleted_rows);
-            if newly_deleted.len() < output.segment.rows {
+            let newly_deleted_rows = output.output_plan.gone(&deleted_rows);
+            if newly_deleted_rows.len() < output.segment.rows {
                 let deletions =
-                    output_deletions(namespace, claim, &mut attempt, newly_deleted).await?;
+                    output_deletions(namespace, claim, &mut attempt, newly_deleted_rows).await?;
                 output_segments.push(Segment {
                     deletions,
                     ..output.segment.clone()
@@ -95,17 +95,17 @@ async fn output_deletions(
     namespace: &Namespace,
     claim: WalSeq,
     attempt: &mut u32,
-    newly_deleted: RoaringBitmap,
+    newly_deleted_rows: RoaringBitmap,
 ) -> Result<Deletions> {
-    if newly_deleted.is_empty() {
+    if newly_deleted_rows.is_empty() {
         return Ok(Deletions::default());
     }
     // Never reuse a key for different contents.
-    let bitmap = store_bitmap(namespace, claim, *attempt, &newly_deleted).await?;
+    let bitmap = store_bitmap(namespace, claim, *attempt, &newly_deleted_rows).await?;
     *attempt += 1;
     Ok(Deletions {
         generation: 1,
-        rows: newly_deleted.len(),
+        rows: newly_deleted_rows.len(),
         bitmap,
     })
 }

@@ -28,18 +28,18 @@ use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, WalSeq};
 
 /// An input segment as of the claim.
-pub(super) struct Input {
+pub(super) struct InputSegment {
     pub(super) segment: Arc<Segment>,
     /// Deleted rows at the segment's deletion generation.
-    pub(super) deleted: RoaringBitmap,
+    pub(super) deleted_rows: RoaringBitmap,
     reader: SegmentReader,
 }
 
 /// An uploaded output segment.
-pub(super) struct Output {
+pub(super) struct OutputSegment {
     pub(super) segment: Segment,
     /// The input rows it was built from.
-    pub(super) part: MergePart,
+    pub(super) output_plan: MergePart,
 }
 
 /// Runs a claimed merge and returns the number of deleted rows removed.
@@ -55,35 +55,35 @@ pub(super) async fn run_claimed_compaction(
         let segment = segment.ok_or_else(|| discarded_error(namespace, "an input is gone"))?;
         inputs.push(open_input(namespace, segment).await?);
     }
-    let mut outputs: Vec<Output> = Vec::new();
+    let mut outputs: Vec<OutputSegment> = Vec::new();
     let began_ms = namespace.shared.clock.monotonic_ms();
-    let read: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
+    let read_bytes: u64 = inputs.iter().map(|input| input.segment.parquet.bytes).sum();
     let mut moved_bytes = 0;
     let planned_outputs = plan_outputs(namespace, &inputs).await?;
-    let read_bytes_per_part = read / (planned_outputs.len() as u64).max(1);
+    let read_bytes_per_output = read_bytes / (planned_outputs.len() as u64).max(1);
     let input_segments: Vec<Arc<Segment>> = inputs
         .iter()
         .map(|input| Arc::clone(&input.segment))
         .collect();
     let mut moved_rows = MovedRows::read(namespace, claim, &input_segments).await?;
-    for part in planned_outputs {
+    for output_plan in planned_outputs {
         ensure_active(namespace, claim)?;
-        let sealed_segment = merge_part(namespace, &inputs, &part, view).await?;
-        let n = outputs.len() as u32;
+        let sealed_segment = build_output(namespace, &inputs, &output_plan, view).await?;
+        let output_number = outputs.len() as u32;
         let mut segment =
-            upload_segment(namespace, claim, n, sealed_segment, FailPoint::K2).await?;
-        segment.vector_indexes = moved_rows.store(&part).await?;
-        moved_bytes += read_bytes_per_part + segment.parquet.bytes + segment.index.bytes;
+            upload_segment(namespace, claim, output_number, sealed_segment, FailPoint::K2).await?;
+        segment.vector_indexes = moved_rows.store(&output_plan).await?;
+        moved_bytes += read_bytes_per_output + segment.parquet.bytes + segment.index.bytes;
         throttle(namespace, began_ms, moved_bytes).await?;
-        outputs.push(Output { segment, part });
+        outputs.push(OutputSegment { segment, output_plan });
     }
-    let removed_rows: u64 = inputs.iter().map(|input| input.deleted.len()).sum();
+    let removed_rows: u64 = inputs.iter().map(|input| input.deleted_rows.len()).sum();
     let metrics = &namespace.shared.metrics.compaction;
-    let read = inputs.iter().filter(|input| input.segment.live_rows() > 0);
+    let live_inputs = inputs.iter().filter(|input| input.segment.live_rows() > 0);
     metrics
         .read_bytes_total
-        .inc_by(read.map(|input| input.segment.parquet.bytes).sum());
-    let files = |output: &Output| output.segment.parquet.bytes + output.segment.index.bytes;
+        .inc_by(live_inputs.map(|input| input.segment.parquet.bytes).sum());
+    let files = |output: &OutputSegment| output.segment.parquet.bytes + output.segment.index.bytes;
     metrics
         .written_bytes_total
         .inc_by(outputs.iter().map(files).sum());
@@ -110,10 +110,10 @@ async fn throttle(namespace: &Namespace, began_ms: u64, moved_bytes: u64) -> Res
     }
 }
 
-async fn open_input(namespace: &Namespace, segment: &Arc<Segment>) -> Result<Input> {
+async fn open_input(namespace: &Namespace, segment: &Arc<Segment>) -> Result<InputSegment> {
     let deleted_rows = namespace.read_deletions(segment).await;
-    Ok(Input {
-        deleted: deleted_rows.map_err(|error| with_segment_context(error, segment))?,
+    Ok(InputSegment {
+        deleted_rows: deleted_rows.map_err(|error| with_segment_context(error, segment))?,
         reader: namespace.shared.reader(segment).in_background(),
         segment: Arc::clone(segment),
     })
@@ -133,7 +133,7 @@ fn ensure_active(namespace: &Namespace, claim: WalSeq) -> Result<()> {
 }
 
 /// Reads all ids and assigns rows to outputs.
-async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<MergePart>> {
+async fn plan_outputs(namespace: &Namespace, inputs: &[InputSegment]) -> Result<Vec<MergePart>> {
     let shared = &namespace.shared;
     let policy = shared.options.compaction.policy;
     let mut sources = Vec::with_capacity(inputs.len());
@@ -148,14 +148,14 @@ async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<Mer
         sources.push(MergeSource {
             name: segment.id.to_string(),
             ids: ids.map_err(|error| with_segment_context(error, segment))?,
-            gone: input.deleted.clone(),
+            gone: input.deleted_rows.clone(),
             weight: policy.weight(segment),
         });
     }
-    let parts = policy.parts(rows, bytes);
+    let n_outputs = policy.parts(rows, bytes);
     let merge_plan = shared
         .compute
-        .run_background(move || codec::plan_merge(&sources, parts))
+        .run_background(move || codec::plan_merge(&sources, n_outputs))
         .await??;
     let planned_rows: u64 = merge_plan.iter().map(MergePart::rows).sum();
     if planned_rows == rows {
@@ -169,24 +169,24 @@ async fn plan_outputs(namespace: &Namespace, inputs: &[Input]) -> Result<Vec<Mer
 }
 
 /// Reads the rows of one output and seals them.
-async fn merge_part(
+async fn build_output(
     namespace: &Namespace,
-    inputs: &[Input],
-    part: &MergePart,
+    inputs: &[InputSegment],
+    output_plan: &MergePart,
     view: &View,
 ) -> Result<SealedSegment> {
     let schema = namespace.shared.options.stored_schema(&view.schema);
     let attributes = schema.attributes.values();
     let attrs: Vec<AttrId> = attributes.map(|attribute| attribute.id).collect();
     let mut batches = Vec::new();
-    for (input, input_rows) in inputs.iter().zip(part.taken(inputs.len())) {
+    for (input, input_rows) in inputs.iter().zip(output_plan.taken(inputs.len())) {
         if input_rows.is_empty() {
             continue;
         }
         let input_batches = read_batches(&input.reader, &attrs, input_rows.into()).await;
         batches.extend(input_batches.map_err(|error| with_segment_context(error, &input.segment))?);
     }
-    let rows = part.rows();
+    let rows = output_plan.rows();
     let shared = clusters_to_share(namespace, view, rows).await;
     let format_level = namespace.shared.options.format_level;
     let seal = move || codec::seal_at_level(&batches, &schema, &shared, format_level);
@@ -227,8 +227,8 @@ async fn read_batches(
     rows: Arc<[u32]>,
 ) -> Result<Vec<RecordBatch>> {
     let purpose = uncached_scan();
-    let batch_stream = reader.columns(attrs, true, Some(rows), &purpose, |decoded| {
-        Ok(decoded.batch)
+    let batch_stream = reader.columns(attrs, true, Some(rows), &purpose, |decoded_batch| {
+        Ok(decoded_batch.batch)
     });
     batch_stream.await?.try_collect().await
 }

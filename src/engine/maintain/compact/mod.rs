@@ -34,7 +34,7 @@ use crate::namespace::{CompactionScope, Namespace, RecentMerges, View};
 use crate::telemetry::Span;
 
 /// Minimum poll interval while another node has claimed the segments, in milliseconds.
-const POLL_MS: u64 = 1_000;
+const CLAIM_POLL_MS: u64 = 1_000;
 /// Maximum merges per manual compaction. Each more than halves the segments.
 const MANUAL_COMPACTIONS_MAX: usize = 1_000;
 
@@ -92,8 +92,8 @@ pub(super) fn consider_compaction(namespace: &Arc<Namespace>, view: &View) {
     if namespace.due_compaction(view).is_some() {
         spawn_job(
             namespace,
-            |this| &this.compactor.job,
-            |this| compaction_step(this).boxed(),
+            |handle| &handle.compactor.job,
+            |handle| compaction_step(handle).boxed(),
         );
     }
 }
@@ -109,7 +109,7 @@ pub(super) fn consider_compaction_later(namespace: &Arc<Namespace>, view: &View)
         Some(CompactionScope::Small) => {}
         Some(CompactionScope::Due | CompactionScope::All) => {
             let now = namespace.shared.clock.monotonic_ms();
-            let wait_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
+            let wait_ms = namespace.shared.options.claim_patience_ms.max(CLAIM_POLL_MS);
             if namespace.compactor.job.backoff.remaining_ms(now) < wait_ms {
                 namespace
                     .compactor
@@ -148,7 +148,7 @@ async fn compaction_step(namespace: &Arc<Namespace>) -> bool {
         // Segments still due are claimed or unreadable, so check again later.
         Ok(CompactionOutcome::Nothing | CompactionOutcome::Busy) => {
             let now = namespace.shared.clock.monotonic_ms();
-            let retry_ms = namespace.shared.options.claim_patience_ms.max(POLL_MS);
+            let retry_ms = namespace.shared.options.claim_patience_ms.max(CLAIM_POLL_MS);
             namespace
                 .compactor
                 .job

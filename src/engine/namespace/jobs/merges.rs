@@ -66,7 +66,7 @@ impl Compactor {
         let mut automatic_merges = self.automatic_merges.lock();
         let earlier_rows = automatic_merges
             .as_ref()
-            .map_or(0, |earlier| earlier.removed_rows);
+            .map_or(0, |earlier_merges| earlier_merges.removed_rows);
         *automatic_merges = Some(RecentMerges {
             removed_rows: earlier_rows.saturating_add(removed),
             ago_ms: now_ms,

@@ -21,7 +21,7 @@ struct SuspectFiles {
 
 impl Suspects {
     /// Whether any file is suspect.
-    pub(crate) fn any(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         !self.0.lock().index_paths.is_empty()
     }
 

@@ -8,7 +8,7 @@ use crate::runtime::{FairPermit, FairSemaphore, Rejection, SemaphoreLimits};
 use crate::types::NamespaceName;
 
 /// Maximum queued queries per permit. Any more would time out anyway.
-const QUEUED_PER_PERMIT: usize = 16;
+const QUEUED_QUERIES_PER_PERMIT: usize = 16;
 
 /// Retry delay for a rejected query, in milliseconds.
 const RETRY_AFTER_MS: u64 = 1_000;
@@ -22,12 +22,12 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(crate) fn new(options: &EngineOptions) -> Self {
-        let total = options.max_concurrent_queries;
+        let node_permits = options.max_concurrent_queries;
         let limits = SemaphoreLimits {
-            total,
+            total: node_permits,
             // Reserve a quarter for other namespaces, however slow this one's queries are.
-            per_key: total - total / 4,
-            waiting: total.saturating_mul(QUEUED_PER_PERMIT),
+            per_key: node_permits - node_permits / 4,
+            waiting: node_permits.saturating_mul(QUEUED_QUERIES_PER_PERMIT),
             wait_ms: options.query_queue_ms,
         };
         Self {

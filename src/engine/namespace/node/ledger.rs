@@ -110,7 +110,7 @@ impl Ledger {
 /// A bucket layer that adds requests to a ledger. Deletes are free at all providers.
 #[derive(Debug)]
 pub(super) struct LedgerLayer {
-    pub(super) inner: Arc<dyn Bucket>,
+    pub(super) wrapped_bucket: Arc<dyn Bucket>,
     pub(super) ledger: Arc<Ledger>,
 }
 
@@ -145,28 +145,28 @@ impl LedgerLayer {
 #[async_trait]
 impl Layer for LedgerLayer {
     fn wrapped(&self) -> &dyn Bucket {
-        &*self.inner
+        &*self.wrapped_bucket
     }
 
     async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
         self.add_write(key, bytes.len());
-        self.inner.create(key, bytes).await
+        self.wrapped_bucket.create(key, bytes).await
     }
 
     async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
         self.add_write(key, bytes.len());
-        self.inner.put(key, bytes).await
+        self.wrapped_bucket.put(key, bytes).await
     }
 
     async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.inner
+        self.wrapped_bucket
             .get(key)
             .await
             .inspect(|outcome| self.add_read(key, outcome))
     }
 
     async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        self.inner
+        self.wrapped_bucket
             .get_range(key, range)
             .await
             .inspect(|outcome| self.add_read(key, outcome))
@@ -179,6 +179,6 @@ impl Layer for LedgerLayer {
         limit: Option<usize>,
     ) -> Result<Vec<ListEntry>, StoreError> {
         self.add_write(prefix, 0);
-        self.inner.list(prefix, start_after, limit).await
+        self.wrapped_bucket.list(prefix, start_after, limit).await
     }
 }

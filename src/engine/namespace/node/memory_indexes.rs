@@ -23,9 +23,9 @@ use crate::types::{NamespaceSchema, ObjectRef};
 /// The end of the key of a file in memory. No stored key has it.
 const MEMORY_KEY_SUFFIX: &str = ".memory";
 /// Failed files that are remembered. A forgotten one costs another failed attempt.
-const SUSPECTS_MAX: usize = 1_024;
+const SUSPECT_FILES_MAX: usize = 1_024;
 /// Repeats of one request, each for at least one more failed file.
-const RETRIES_MAX: u32 = 8;
+const REQUEST_RETRIES_MAX: u32 = 8;
 
 /// The index files that reads have failed on, and their replacements.
 #[derive(Debug, Default)]
@@ -39,10 +39,10 @@ pub(crate) struct MemoryIndexes {
 #[derive(Debug)]
 struct MemoryIndex {
     /// The key of the file that it replaces.
-    original: String,
+    original_path: String,
     schema: Arc<NamespaceSchema>,
     file: ObjectRef,
-    built: RebuiltIndex,
+    rebuilt_index: RebuiltIndex,
 }
 
 impl MemoryIndexes {
@@ -55,7 +55,7 @@ impl MemoryIndexes {
         };
         let mut suspects = self.suspects.lock();
         if !suspects.iter().any(|suspect| suspect == key) {
-            if suspects.len() == SUSPECTS_MAX {
+            if suspects.len() == SUSPECT_FILES_MAX {
                 suspects.pop_front();
             }
             suspects.push_back(key.to_owned());
@@ -89,10 +89,10 @@ impl MemoryIndexes {
     fn attach(&self, segment: &Segment, index: Arc<MemoryIndex>) -> Arc<Segment> {
         let segment = Arc::new(Segment {
             index: index.file.clone(),
-            footer: index.built.footer,
-            stats: index.built.stats.clone(),
-            unindexed: index.built.unindexed.clone(),
-            texts: Some(index.built.texts.clone()),
+            footer: index.rebuilt_index.footer,
+            stats: index.rebuilt_index.stats.clone(),
+            unindexed: index.rebuilt_index.unindexed.clone(),
+            texts: Some(index.rebuilt_index.texts.clone()),
             ..segment.clone()
         });
         self.release_unused();
@@ -109,7 +109,7 @@ impl MemoryIndexes {
         let end = range.end.min(index.file.bytes);
         let range = range.start.min(end) as usize..end as usize;
         Some(GetOutcome::Found(ObjectData {
-            bytes: index.built.index.slice(range),
+            bytes: index.rebuilt_index.index.slice(range),
             store_date: None,
         }))
     }
@@ -134,7 +134,7 @@ impl NodeState {
             indexes.record_damage(&error);
             let is_commit_count = |fact: &Fact| matches!(fact, Fact::Commits(_));
             if indexes.n_suspects_added.load(Ordering::Acquire) == n_suspects_added
-                || retries == RETRIES_MAX
+                || retries == REQUEST_RETRIES_MAX
                 || error.kind() == ErrorKind::OutcomeUnknown
                 || error.facts().iter().any(is_commit_count)
             {
@@ -176,17 +176,17 @@ impl NodeState {
         segment: &Arc<Segment>,
         schema: &Arc<NamespaceSchema>,
     ) -> Result<Option<Arc<MemoryIndex>>> {
-        let (indexes, original) = (&self.memory_indexes, &segment.index.path);
+        let (indexes, original_path) = (&self.memory_indexes, &segment.index.path);
         let existing_index =
-            indexes.find(|index| index.original == *original && index.schema == *schema);
+            indexes.find(|index| index.original_path == *original_path && index.schema == *schema);
         if existing_index.is_some() {
             return Ok(existing_index);
         }
-        if let Some(bytes) = self.bucket.get(original).await?.into_bytes() {
+        if let Some(bytes) = self.bucket.get(original_path).await?.into_bytes() {
             let file = segment.index.clone();
             let is_intact = move || codec::verify_object(&file, &bytes).is_ok();
             if self.compute.run_background(is_intact).await? {
-                indexes.suspects.lock().retain(|key| key != original);
+                indexes.suspects.lock().retain(|key| key != original_path);
                 return Ok(None);
             }
         }
@@ -196,19 +196,19 @@ impl NodeState {
         let (segment, schema) = (Arc::clone(segment), Arc::clone(schema));
         let build = move || {
             let new_index = codec::reindex(&segment, &documents, &schema, &SharedClusters::new())?;
-            let original = segment.index.path.clone();
+            let original_path = segment.index.path.clone();
             let mut file = codec::object_ref(String::new(), &new_index.index);
             // Caches rely on a key never having two contents.
-            file.path = format!("{original}.{:032x}{MEMORY_KEY_SUFFIX}", file.hash);
+            file.path = format!("{original_path}.{:032x}{MEMORY_KEY_SUFFIX}", file.hash);
             Ok::<_, Error>(MemoryIndex {
-                original,
+                original_path,
                 schema,
                 file,
-                built: new_index,
+                rebuilt_index: new_index,
             })
         };
         let index = self.compute.run_background(build).await??;
-        tracing::warn!(object_key = %original, "rebuilt unreadable index of a snapshot in memory");
+        tracing::warn!(object_key = %original_path, "rebuilt unreadable index of a snapshot in memory");
         Ok(Some(Arc::new(index)))
     }
 }
@@ -216,27 +216,27 @@ impl NodeState {
 /// A bucket layer that serves the index files in memory.
 #[derive(Debug)]
 pub(super) struct MemoryIndexLayer {
-    pub(super) inner: Arc<dyn Bucket>,
+    pub(super) wrapped_bucket: Arc<dyn Bucket>,
     pub(super) indexes: Arc<MemoryIndexes>,
 }
 
 #[async_trait]
 impl Layer for MemoryIndexLayer {
     fn wrapped(&self) -> &dyn Bucket {
-        &*self.inner
+        &*self.wrapped_bucket
     }
 
     async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
         match self.indexes.read(key, &(0..u64::MAX)) {
             Some(outcome) => Ok(outcome),
-            None => self.inner.get(key).await,
+            None => self.wrapped_bucket.get(key).await,
         }
     }
 
     async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         match self.indexes.read(key, &range) {
             Some(outcome) => Ok(outcome),
-            None => self.inner.get_range(key, range).await,
+            None => self.wrapped_bucket.get_range(key, range).await,
         }
     }
 }

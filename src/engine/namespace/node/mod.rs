@@ -23,7 +23,7 @@ use self::memory_indexes::{MemoryIndexLayer, MemoryIndexes};
 use self::quarantine::{Quarantine, UnreadableNamespaces};
 use self::quotas::NodeQuotas;
 use self::recall_sample::RecallSample;
-use self::warm::Passes;
+use self::warm::WarmupPasses;
 use self::writable::WriteHealth;
 use super::dirty::DirtyNotes;
 use super::options::EngineOptions;
@@ -57,7 +57,7 @@ pub use self::warm::WarmProgress;
 const PAST_VIEWS_BUDGET_DIVISOR: u64 = 8;
 
 /// Maximum segments prefetched for a query, which may not need them all.
-const SEGMENTS_AHEAD_MAX: usize = 64;
+const PREFETCHED_SEGMENTS_MAX: usize = 64;
 
 /// Segments read concurrently. Above the usual segment count, so that none has to queue.
 pub(crate) const SEGMENT_CONCURRENCY: usize = 32;
@@ -95,7 +95,7 @@ pub(crate) struct NodeState {
     /// Dirty namespaces to announce to other nodes.
     pub(crate) dirty: DirtyNotes,
     pub(crate) quarantine: Quarantine,
-    pub(crate) unreadable: UnreadableNamespaces,
+    pub(crate) unreadable_namespaces: UnreadableNamespaces,
     pub(crate) options: EngineOptions,
     /// Memory for the runs of bulk loads, and for copies, merges and undos.
     pub(crate) bulk: MemoryBudget,
@@ -104,7 +104,7 @@ pub(crate) struct NodeState {
     pub(crate) quotas: NodeQuotas,
     pub(crate) ledger: Arc<Ledger>,
     /// Historical views kept for pagination.
-    pub(crate) past: PastViews,
+    pub(crate) past_views: PastViews,
     /// Replacements for the damaged index files of snapshots.
     pub(crate) memory_indexes: Arc<MemoryIndexes>,
     /// The node-wide index build permit.
@@ -120,7 +120,7 @@ pub(crate) struct NodeState {
     /// Measured recall by segment.
     pub(crate) recall_floor: Arc<RecallFloor>,
     /// Cache warm-up passes.
-    pub(crate) warmup_passes: Passes,
+    pub(crate) warmup_passes: WarmupPasses,
     /// Blocks of segments.
     pub(crate) cache: Arc<BlockCache>,
     /// Responses to recent queries.
@@ -134,8 +134,8 @@ impl NodeState {
         let ledger = Arc::<Ledger>::default();
         let memory_indexes = Arc::<MemoryIndexes>::default();
         let bucket: Arc<dyn Bucket> = Arc::new(MemoryIndexLayer {
-            inner: Arc::new(LedgerLayer {
-                inner: world.bucket,
+            wrapped_bucket: Arc::new(LedgerLayer {
+                wrapped_bucket: world.bucket,
                 ledger: Arc::clone(&ledger),
             }),
             indexes: Arc::clone(&memory_indexes),
@@ -151,7 +151,7 @@ impl NodeState {
             writable: WriteHealth::default(),
             dirty: DirtyNotes::default(),
             quarantine: Quarantine::default(),
-            unreadable: UnreadableNamespaces::default(),
+            unreadable_namespaces: UnreadableNamespaces::default(),
             results: ResultCache::new(options.result_cache_bytes, cache_metrics.clone()),
             cache: Arc::new(BlockCache::new(
                 Arc::clone(&bucket),
@@ -166,12 +166,12 @@ impl NodeState {
             ledger,
             memory_indexes,
             index_builds: Semaphore::new(1),
-            past: PastViews::new(options.node_tail_bytes / PAST_VIEWS_BUDGET_DIVISOR),
+            past_views: PastViews::new(options.node_tail_bytes / PAST_VIEWS_BUDGET_DIVISOR),
             vector_index_builds: Semaphore::new(1),
             compactions: Semaphore::new(1),
             collections: Semaphore::new(1),
             recall_sample: Arc::default(),
-            warmup_passes: Passes::default(),
+            warmup_passes: WarmupPasses::default(),
             recall_floor: Arc::default(),
             options,
         }
@@ -206,7 +206,7 @@ impl NodeState {
         }
     }
 
-    /// Prefetches the footers of up to `SEGMENTS_AHEAD_MAX` segments, and the vector indexes that a query will search. Errors are
+    /// Prefetches the footers of up to `PREFETCHED_SEGMENTS_MAX` segments, and the vector indexes that a query will search. Errors are
     /// left to later reads. Cancel safe.
     pub(crate) async fn open_segments(&self, state: &State, prefetch: &Prefetch) {
         let mut reads: Vec<BoxFuture<'static, ()>> = Vec::new();
@@ -218,7 +218,7 @@ impl NodeState {
                 reads.push(async move { drop(reader.open().await) }.boxed());
             }
         }
-        for segment in state.segments.iter().take(SEGMENTS_AHEAD_MAX) {
+        for segment in state.segments.iter().take(PREFETCHED_SEGMENTS_MAX) {
             let reader = self.reader(segment);
             reads.push(if prefetch.needs_lead(segment) {
                 async move { drop(reader.footer().await) }.boxed()
@@ -244,14 +244,14 @@ impl NodeState {
             Err(corrupt(&file.path, "length", file.bytes, bytes.len()))
         };
         if let Some(cached_bytes) = self.cache.source(file.hash, 0).await
-            && let Ok(decoded) = verify_and_decode(cached_bytes)
+            && let Ok(decoded_object) = verify_and_decode(cached_bytes)
         {
-            return Ok(decoded);
+            return Ok(decoded_object);
         }
         let decode_keeping_bytes = |bytes: Bytes| {
-            let decoded = verify_and_decode(bytes.clone())?;
+            let decoded_object = verify_and_decode(bytes.clone())?;
             self.cache.keep_source(file.hash, 0, &bytes);
-            Ok(decoded)
+            Ok(decoded_object)
         };
         let read_result = read_verified(
             &file.path,

@@ -22,7 +22,7 @@ const TRACKED_OBJECTS_MAX: usize = 1_024;
 /// Delay before an object is marked again. Its marker may have been removed after a restore.
 const MARK_INTERVAL_MS: u64 = 10 * 60 * 1_000;
 /// Retry delay after a failed marker write.
-const RETRY_MS: u64 = 10 * 1_000;
+const MARKER_RETRY_MS: u64 = 10 * 1_000;
 /// Maximum characters per text field of a marker.
 const MARKER_TEXT_CHARS_MAX: usize = 1_024;
 
@@ -61,7 +61,7 @@ impl Quarantine {
 
     fn schedule_retry(&self, object: &str, now_ms: u64) {
         if let Some(deadline_ms) = self.next_mark_ms.lock().get_mut(object) {
-            *deadline_ms = now_ms.saturating_add(RETRY_MS);
+            *deadline_ms = now_ms.saturating_add(MARKER_RETRY_MS);
         }
     }
 }
@@ -92,7 +92,7 @@ impl UnreadableNamespaces {
     }
 
     /// Returns all entries, sorted by name.
-    pub(crate) fn all(&self) -> Vec<(NamespaceName, String)> {
+    pub(crate) fn entries(&self) -> Vec<(NamespaceName, String)> {
         let namespaces = self.0.lock();
         namespaces
             .iter()
@@ -181,14 +181,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn object_is_marked_again_only_after_the_repeat_or_retry_interval() {
+    fn quarantine_marker_is_rewritten_only_after_the_repeat_or_retry_interval() {
         let quarantine = Quarantine::default();
         assert_eq!(quarantine.try_mark("a", 0), Some(true));
         assert_eq!(quarantine.try_mark("a", MARK_INTERVAL_MS - 1), None);
         assert_eq!(quarantine.try_mark("a", MARK_INTERVAL_MS), Some(false));
         assert_eq!(quarantine.try_mark("b", 5), Some(true));
         quarantine.schedule_retry("b", 5);
-        assert_eq!(quarantine.try_mark("b", 5 + RETRY_MS), Some(false));
+        assert_eq!(quarantine.try_mark("b", 5 + MARKER_RETRY_MS), Some(false));
         assert_eq!(quarantine.objects(), 2);
     }
 

@@ -12,9 +12,9 @@ const RECALL_MIN: f64 = 0.95;
 /// True nearest neighbours to sample in a segment before its recall is evaluated.
 const SAMPLE_ROWS_MIN: u64 = 200;
 /// Maximum number of times the target miss rate is halved: down to 1/32.
-const HALVINGS_MAX: i32 = 5;
+const MISS_RATE_HALVINGS_MAX: i32 = 5;
 /// Maximum segments tracked. Beyond that, an arbitrary one is evicted and measured again.
-const SEGMENTS_MAX: usize = 4_096;
+const TRACKED_SEGMENTS_MAX: usize = 4_096;
 
 /// The hash of a segment's index file, and a vector attribute.
 type IndexKey = (u128, AttrId);
@@ -22,13 +22,13 @@ type IndexKey = (u128, AttrId);
 /// Recall measurements per segment.
 #[derive(Debug, Default)]
 pub(crate) struct RecallFloor {
-    tallies: Mutex<BTreeMap<IndexKey, Tally>>,
+    tallies: Mutex<BTreeMap<IndexKey, RecallTally>>,
     /// Whether any segment's search has been widened. Until then, searches skip the lock.
     is_widened: AtomicBool,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
-struct Tally {
+struct RecallTally {
     n_found: u64,
     n_expected: u64,
     halvings: i32,
@@ -52,7 +52,7 @@ impl RecallFloor {
     /// widens later searches and returns that recall.
     pub(crate) fn count(&self, index_key: IndexKey, n_found: u64, n_expected: u64) -> Option<f64> {
         let mut tallies = self.tallies.lock();
-        if tallies.len() >= SEGMENTS_MAX && !tallies.contains_key(&index_key) {
+        if tallies.len() >= TRACKED_SEGMENTS_MAX && !tallies.contains_key(&index_key) {
             tallies.pop_first();
         }
         let tally = tallies.entry(index_key).or_default();
@@ -64,7 +64,7 @@ impl RecallFloor {
         let recall = tally.n_found as f64 / tally.n_expected as f64;
         // Start a new sample: the search width may change.
         (tally.n_found, tally.n_expected) = (0, 0);
-        let is_low = recall < RECALL_MIN && tally.halvings < HALVINGS_MAX;
+        let is_low = recall < RECALL_MIN && tally.halvings < MISS_RATE_HALVINGS_MAX;
         tally.halvings += i32::from(is_low);
         self.is_widened.fetch_or(is_low, Ordering::Relaxed);
         is_low.then_some(recall)
@@ -104,10 +104,10 @@ mod tests {
     #[test]
     fn recall_tallies_are_kept_for_a_bounded_number_of_segments() {
         let floor = RecallFloor::default();
-        for hash in 0..2 * SEGMENTS_MAX as u128 {
+        for hash in 0..2 * TRACKED_SEGMENTS_MAX as u128 {
             // Samples too small to evaluate are tracked too.
             floor.count((hash, AttrId(1)), 0, 1);
         }
-        assert_eq!(floor.tallies.lock().len(), SEGMENTS_MAX);
+        assert_eq!(floor.tallies.lock().len(), TRACKED_SEGMENTS_MAX);
     }
 }

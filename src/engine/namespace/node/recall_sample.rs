@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_search_in_a_thousand_is_measured_and_never_two_at_a_time() {
+    fn recall_is_sampled_for_one_search_in_a_thousand_and_never_concurrently() {
         let sample = Arc::new(RecallSample::default());
         let permits = |searches: u64| -> Vec<SamplePermit> {
             let permits = (0..searches).filter_map(|_| sample.permit(1 << 20));
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn large_searches_are_sampled_less_often() {
+    fn recall_of_large_searches_is_sampled_less_often() {
         let sample = Arc::new(RecallSample::default());
         let n_bytes = 5 * SAMPLE_INTERVAL_MIN * READ_BYTES_PER_SEARCH;
         let measured = (0..20 * SAMPLE_INTERVAL_MIN).filter(|_| sample.permit(n_bytes).is_some());

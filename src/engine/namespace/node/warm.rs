@@ -15,7 +15,7 @@ use crate::store::cache::Admission;
 use crate::types::NamespaceName;
 
 /// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
-const FINISHED_TTL_MS: u64 = 60_000;
+const FINISHED_PASS_TTL_MS: u64 = 60_000;
 
 /// Namespaces warmed concurrently. The others queue.
 const WARM_CONCURRENCY: usize = 2;
@@ -35,36 +35,36 @@ pub struct WarmProgress {
 
 /// A warm-up pass over the files of a namespace.
 #[derive(Debug)]
-struct Pass {
+struct WarmupPass {
     /// Hashes of the index files, which change with flushes, merges and builds.
     segments: Vec<u128>,
     bytes_total: u64,
     bytes_ready: AtomicU64,
-    done: AtomicBool,
+    is_done: AtomicBool,
     /// Start time, or end time once done, in monotonic milliseconds.
     at_ms: AtomicU64,
 }
 
 /// Running and recently finished passes.
 #[derive(Debug)]
-pub(crate) struct Passes {
-    by_name: Mutex<BTreeMap<NamespaceName, Arc<Pass>>>,
+pub(crate) struct WarmupPasses {
+    passes_by_name: Mutex<BTreeMap<NamespaceName, Arc<WarmupPass>>>,
     permits: tokio::sync::Semaphore,
 }
 
-impl Default for Passes {
+impl Default for WarmupPasses {
     fn default() -> Self {
         Self {
-            by_name: Mutex::default(),
+            passes_by_name: Mutex::default(),
             permits: tokio::sync::Semaphore::new(WARM_CONCURRENCY),
         }
     }
 }
 
-impl Pass {
+impl WarmupPass {
     fn progress(&self, now_ms: u64) -> WarmProgress {
         let bytes_ready = self.bytes_ready.load(Ordering::Relaxed);
-        let is_pass_done = self.done.load(Ordering::Acquire);
+        let is_pass_done = self.is_done.load(Ordering::Acquire);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
         let remaining_bytes = u128::from(self.bytes_total.saturating_sub(bytes_ready));
         let estimated_ms =
@@ -82,7 +82,7 @@ impl Pass {
     }
 }
 
-impl Passes {
+impl WarmupPasses {
     /// Acquires a permit to load data into memory.
     pub(crate) async fn acquire(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
         self.permits.acquire().await.ok()
@@ -95,20 +95,20 @@ impl Passes {
         view: &View,
         capacity_bytes: u64,
         now_ms: u64,
-    ) -> (Arc<Pass>, bool) {
+    ) -> (Arc<WarmupPass>, bool) {
         let segments = view.state.segments.iter();
         let indexes = view.vector_indexes.iter();
         let hashes: Vec<u128> = segments
             .map(|segment| segment.index.hash)
             .chain(indexes.map(|reader| reader.index().directory.hash))
             .collect();
-        let mut by_name = self.by_name.lock();
-        by_name.retain(|_, pass| {
+        let mut passes_by_name = self.passes_by_name.lock();
+        passes_by_name.retain(|_, pass| {
             let age_ms = now_ms.saturating_sub(pass.at_ms.load(Ordering::Relaxed));
-            !pass.done.load(Ordering::Acquire) || age_ms < FINISHED_TTL_MS
+            !pass.is_done.load(Ordering::Acquire) || age_ms < FINISHED_PASS_TTL_MS
         });
-        if let Some(pass) = by_name.get(name)
-            && (pass.segments == hashes || !pass.done.load(Ordering::Acquire))
+        if let Some(pass) = passes_by_name.get(name)
+            && (pass.segments == hashes || !pass.is_done.load(Ordering::Acquire))
         {
             return (Arc::clone(pass), false);
         }
@@ -121,14 +121,14 @@ impl Passes {
         let indexes = view.vector_indexes.iter();
         let leaf_files = indexes.flat_map(|reader| &reader.index().leaves);
         let bytes = bytes.chain(leaf_files.map(|file| file.bytes));
-        let pass = Arc::new(Pass {
-            done: AtomicBool::new(hashes.is_empty()),
+        let pass = Arc::new(WarmupPass {
+            is_done: AtomicBool::new(hashes.is_empty()),
             segments: hashes,
             bytes_total: bytes.fold(0, u64::saturating_add).min(capacity_bytes),
             bytes_ready: AtomicU64::new(0),
             at_ms: AtomicU64::new(now_ms),
         });
-        by_name.insert(name.clone(), Arc::clone(&pass));
+        passes_by_name.insert(name.clone(), Arc::clone(&pass));
         (pass, true)
     }
 }
@@ -150,7 +150,7 @@ impl NodeState {
                 }
                 pass.at_ms
                     .store(shared.clock.monotonic_ms(), Ordering::Relaxed);
-                pass.done.store(true, Ordering::Release);
+                pass.is_done.store(true, Ordering::Release);
             });
         }
         pass.progress(now_ms)
@@ -165,11 +165,11 @@ impl NodeState {
                 .vector_index_files()
                 .for_each(|file| self.cache.evict(file));
         }
-        self.warmup_passes.by_name.lock().remove(name);
+        self.warmup_passes.passes_by_name.lock().remove(name);
     }
 
     /// Reads the leaves of a vector index, as far as there is room.
-    async fn load_leaves(&self, reader: &VectorIndexReader, pass: &Pass) -> Result<()> {
+    async fn load_leaves(&self, reader: &VectorIndexReader, pass: &WarmupPass) -> Result<()> {
         let Some(leaves) = reader.open().await?.leaves else {
             return Ok(());
         };
@@ -189,7 +189,7 @@ impl NodeState {
     }
 
     /// Reads the files of a view: vector indexes, the indexes of segments, then documents, as far as there is room.
-    async fn load_files(&self, view: &View, pass: &Pass) -> Result<()> {
+    async fn load_files(&self, view: &View, pass: &WarmupPass) -> Result<()> {
         let _permit = self.warmup_passes.acquire().await;
         for reader in view.vector_indexes.iter() {
             match self.load_leaves(reader, pass).await {

@@ -15,14 +15,14 @@ const PROBE_INTERVAL_MS: u64 = 1_000;
 /// The store's write health.
 #[derive(Debug, Default)]
 pub(crate) struct WriteHealth {
-    fault: Mutex<Option<Fault>>,
+    fault: Mutex<Option<WriteFault>>,
     /// Start of the last probe, in monotonic milliseconds. Locked while a probe runs.
     probed_at_ms: tokio::sync::Mutex<Option<u64>>,
 }
 
 /// The failure of the latest write.
 #[derive(Debug, Clone)]
-struct Fault {
+struct WriteFault {
     error: String,
     bytes: usize,
     /// Distinguishes this failure from a later one with the same message.
@@ -42,7 +42,7 @@ impl WriteHealth {
                 ) =>
             {
                 let fault_number = fault.as_ref().map_or(0, |fault| fault.fault_number + 1);
-                *fault = Some(Fault {
+                *fault = Some(WriteFault {
                     error: error.message().to_owned(),
                     bytes,
                     fault_number,

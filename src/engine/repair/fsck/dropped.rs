@@ -7,8 +7,8 @@ use crate::lsm::state::Lifecycle;
 use crate::types::{NamespaceId, WalSeq};
 
 impl Checker<'_> {
-    /// Checks that the log agrees with the drop record `named_by`. The log is authoritative.
-    pub(super) async fn check_dropped(&mut self, id: NamespaceId, named_by: &str) -> Result<()> {
+    /// Checks that the log agrees with the drop record `referrer`. The log is authoritative.
+    pub(super) async fn check_dropped(&mut self, id: NamespaceId, referrer: &str) -> Result<()> {
         self.summary.dropped += 1;
         let scan = self.stable_scan(id).await?;
         for finding in &scan.findings {
@@ -20,7 +20,7 @@ impl Checker<'_> {
             Some(newest_state) if newest_state.seq == WalSeq(0) => "its log is gone",
             Some(newest_state) if newest_state.life == Lifecycle::Live => {
                 self.report(Finding::Damaged {
-                    object: named_by.to_owned(),
+                    object: referrer.to_owned(),
                     error: format!(
                         "record marks namespace {id} as dropped: expected a log that ends with the drop, found a live one at {}",
                         newest_state.seq

@@ -26,22 +26,22 @@ pub enum QuarantineStatus {
 #[derive(Debug, Default)]
 pub(super) struct Markers {
     /// Keys of markers by the object they name.
-    by_object: BTreeMap<String, String>,
-    read: BTreeSet<String>,
+    markers_by_object: BTreeMap<String, String>,
+    read_objects: BTreeSet<String>,
     damaged_objects: BTreeSet<String>,
 }
 
 impl Markers {
     /// Records that an object was read.
     pub(super) fn record_read(&mut self, object: &str) {
-        if self.by_object.contains_key(object) {
-            self.read.insert(object.to_owned());
+        if self.markers_by_object.contains_key(object) {
+            self.read_objects.insert(object.to_owned());
         }
     }
 
     /// Records that an object is corrupt or missing.
     pub(super) fn record_damage(&mut self, object: &str) {
-        if self.by_object.contains_key(object) {
+        if self.markers_by_object.contains_key(object) {
             self.damaged_objects.insert(object.to_owned());
         }
     }
@@ -49,7 +49,7 @@ impl Markers {
     fn status(&self, object: &str) -> QuarantineStatus {
         match (
             self.damaged_objects.contains(object),
-            self.read.contains(object),
+            self.read_objects.contains(object),
         ) {
             (true, _) => QuarantineStatus::Damaged,
             (false, true) => QuarantineStatus::Whole,
@@ -60,8 +60,8 @@ impl Markers {
 
 impl Checker<'_> {
     /// Reads the markers of one namespace or all, before anything else is read.
-    pub(super) async fn load_markers(&mut self, only: Option<NamespaceId>) -> Result<()> {
-        let prefix = only.map_or_else(|| path::QUARANTINE.to_owned(), path::quarantine_prefix);
+    pub(super) async fn load_markers(&mut self, only_namespace: Option<NamespaceId>) -> Result<()> {
+        let prefix = only_namespace.map_or_else(|| path::QUARANTINE.to_owned(), path::quarantine_prefix);
         let mut start_after: Option<String> = None;
         loop {
             let listing = self
@@ -69,7 +69,7 @@ impl Checker<'_> {
                 .list(&prefix, start_after.as_deref(), Some(KEYS_PER_REQUEST))
                 .await?;
             for object in &listing {
-                if self.markers.by_object.len() >= MARKERS_MAX {
+                if self.markers.markers_by_object.len() >= MARKERS_MAX {
                     let object = prefix;
                     let reason = format!("more than {MARKERS_MAX} quarantine markers");
                     self.report(Finding::Skipped {
@@ -105,7 +105,7 @@ impl Checker<'_> {
             // Removed since it was listed.
             None => {}
             Some(Ok(marker)) => {
-                self.markers.by_object.insert(marker.object, key.to_owned());
+                self.markers.markers_by_object.insert(marker.object, key.to_owned());
             }
             Some(Err(error)) => {
                 let (object, error) = (key.to_owned(), error.chain());
@@ -118,7 +118,7 @@ impl Checker<'_> {
     /// Reports the status of each quarantined object at the end of the check.
     pub(super) fn report_markers(&mut self) {
         let markers = std::mem::take(&mut self.markers);
-        for (object, marker) in &markers.by_object {
+        for (object, marker) in &markers.markers_by_object {
             self.report(Finding::Quarantined {
                 object: object.clone(),
                 marker: marker.clone(),

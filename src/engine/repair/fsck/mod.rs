@@ -32,7 +32,7 @@ pub(crate) use repair::check_and_repair;
 use survey::StateScan;
 
 /// Attempts to check a namespace that changes concurrently.
-const TRIES_MAX: u32 = 4;
+const CHECK_ATTEMPTS_MAX: u32 = 4;
 /// Keys per list request.
 const KEYS_PER_REQUEST: usize = 1_000;
 
@@ -315,7 +315,7 @@ impl Checker<'_> {
         &mut self,
         id: NamespaceId,
         name: &NamespaceName,
-        named_by: &str,
+        referrer: &str,
     ) -> Result<()> {
         self.summary.namespaces += 1;
         let genesis = path::genesis(id);
@@ -323,17 +323,17 @@ impl Checker<'_> {
             .read_decoded(&genesis, record::decode::<Genesis>)
             .await?
         {
-            None => self.report_missing(&genesis, named_by),
+            None => self.report_missing(&genesis, referrer),
             Some(Err(error)) => self.report_damaged(&genesis, &error),
             Some(Ok(birth)) if birth.name() != name.as_str() => {
                 let error = corrupt(
-                    named_by,
+                    referrer,
                     "name",
                     name,
                     format_args!("the birth record of `{}`", birth.name()),
                 );
                 // One of the two is misplaced, but there is no telling which.
-                self.report_damaged(named_by, &error);
+                self.report_damaged(referrer, &error);
                 self.report_damaged(&genesis, &error);
             }
             Some(Ok(_)) => {}
@@ -352,7 +352,7 @@ impl Checker<'_> {
             let fresh = self.stable_scan(id).await?;
             for (key, needed_by) in &missing_files {
                 match fresh.references.contains(key) {
-                    true if fresh.is_past(key) => {
+                    true if fresh.is_only_historical(key) => {
                         let error = format!("missing, referenced by {needed_by}");
                         let object = key.clone();
                         self.report(Finding::Past { object, error });
@@ -373,13 +373,13 @@ impl Checker<'_> {
 
     /// Repeats the scan until no truncation interferes.
     async fn stable_scan(&mut self, id: NamespaceId) -> Result<StateScan> {
-        for tries_left in (0..TRIES_MAX).rev() {
+        for tries_left in (0..CHECK_ATTEMPTS_MAX).rev() {
             if let Some(scan) = self.scan_states(id, tries_left == 0).await? {
                 return Ok(scan);
             }
         }
         Err(Error::unavailable(format!(
-            "namespace {id} was truncated {TRIES_MAX} times while it was being checked"
+            "namespace {id} was truncated {CHECK_ATTEMPTS_MAX} times while it was being checked"
         )))
     }
 

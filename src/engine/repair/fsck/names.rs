@@ -12,13 +12,13 @@ struct NameScan {
     newest_record: u64,
     live_incarnation: Option<(NamespaceId, String)>,
     /// Incarnations dropped and not restored, with their drop records.
-    dropped: Vec<(NamespaceId, String)>,
+    dropped_incarnations: Vec<(NamespaceId, String)>,
 }
 
 impl Checker<'_> {
     /// Checks the records and namespaces of one name or all. Returns whether a live one was found.
-    pub(super) async fn check_names(&mut self, only: Option<&NamespaceName>) -> Result<bool> {
-        let prefix = only.map_or_else(|| path::NAMES.to_owned(), path::name_prefix);
+    pub(super) async fn check_names(&mut self, only_name: Option<&NamespaceName>) -> Result<bool> {
+        let prefix = only_name.map_or_else(|| path::NAMES.to_owned(), path::name_prefix);
         let mut start_after: Option<String> = None;
         let mut current_name: Option<NameScan> = None;
         let mut has_live_name = false;
@@ -44,7 +44,7 @@ impl Checker<'_> {
                         name,
                         newest_record: 0,
                         live_incarnation: None,
-                        dropped: Vec::new(),
+                        dropped_incarnations: Vec::new(),
                     });
                 }
                 if let Some(name_scan) = current_name.as_mut() {
@@ -68,7 +68,7 @@ impl Checker<'_> {
         key: &str,
         name_key: NameKey,
     ) -> Result<()> {
-        let k = match name_key {
+        let record_number = match name_key {
             NameKey::Hint => {
                 return self
                     .check_advisory(key, |key, bytes| {
@@ -76,24 +76,24 @@ impl Checker<'_> {
                     })
                     .await;
             }
-            NameKey::Record(k) => k,
+            NameKey::Record(record_number) => record_number,
         };
-        for gap in name_scan.newest_record + 1..k {
+        for gap in name_scan.newest_record + 1..record_number {
             self.report_missing(&path::name_record(&name_scan.name, gap), key);
         }
-        name_scan.newest_record = k;
+        name_scan.newest_record = record_number;
         name_scan.live_incarnation = None;
         match self.read_decoded(key, record::decode::<NameRecord>).await? {
             None => self.report_missing(key, "the listing of names"),
             Some(Err(error)) => self.report_damaged(key, &error),
             Some(Ok(NameRecord::Created { namespace } | NameRecord::Restored { namespace }))
-                if k % 2 == 1 =>
+                if record_number % 2 == 1 =>
             {
-                name_scan.dropped.retain(|(id, _)| *id != namespace);
+                name_scan.dropped_incarnations.retain(|(id, _)| *id != namespace);
                 name_scan.live_incarnation = Some((namespace, key.to_owned()));
             }
-            Some(Ok(NameRecord::Dropped { namespace })) if k % 2 == 0 => {
-                name_scan.dropped.push((namespace, key.to_owned()));
+            Some(Ok(NameRecord::Dropped { namespace })) if record_number % 2 == 0 => {
+                name_scan.dropped_incarnations.push((namespace, key.to_owned()));
             }
             Some(Ok(_)) => {
                 let error = "expected odd records to create and even ones to drop".to_owned();
@@ -116,7 +116,7 @@ impl Checker<'_> {
             self.report_missing(&record, &hint);
             return Ok(true);
         }
-        for (id, record) in &name.dropped {
+        for (id, record) in &name.dropped_incarnations {
             self.check_dropped(*id, record).await?;
         }
         if let Some((id, record)) = &name.live_incarnation {

@@ -16,7 +16,7 @@ impl Checker<'_> {
         let references = &scan.references;
         let mut missing_files = Vec::new();
         let mut last_path: Option<&str> = None;
-        for (segment, named_by) in references.segments() {
+        for (segment, referrer) in references.segments() {
             let footer = match read_footer(&*self.bucket, segment).await {
                 Ok(footer) => Some(footer),
                 Err(error) if is_object_error(&error) => None,
@@ -34,7 +34,7 @@ impl Checker<'_> {
                 },
                 (verdict, _) => verdict,
             };
-            self.report_verdict(scan, &segment.index, named_by, index, &mut missing_files);
+            self.report_verdict(scan, &segment.index, referrer, index, &mut missing_files);
             let path = segment.parquet.path.as_str();
             // A segment with two index files has only one document file.
             if last_path.replace(path) == Some(path) {
@@ -45,14 +45,14 @@ impl Checker<'_> {
             self.report_verdict(
                 scan,
                 &segment.parquet,
-                named_by,
+                referrer,
                 documents,
                 &mut missing_files,
             );
         }
-        for (file, named_by) in references.vector_index_files() {
+        for (file, referrer) in references.vector_index_files() {
             let verdict = self.check_file(file, None).await?;
-            self.report_verdict(scan, file, named_by, verdict, &mut missing_files);
+            self.report_verdict(scan, file, referrer, verdict, &mut missing_files);
         }
         for bitmap in references.bitmaps() {
             self.check_bitmap(scan, bitmap, &mut missing_files).await?;
@@ -64,14 +64,14 @@ impl Checker<'_> {
         &mut self,
         scan: &StateScan,
         file: &ObjectRef,
-        named_by: &str,
+        referrer: &str,
         verdict: Verdict,
         missing_files: &mut Vec<(String, String)>,
     ) {
         match verdict {
             Verdict::Intact => {}
-            Verdict::Missing => missing_files.push((file.path.clone(), named_by.to_owned())),
-            Verdict::Damaged(error) if scan.is_past(&file.path) => {
+            Verdict::Missing => missing_files.push((file.path.clone(), referrer.to_owned())),
+            Verdict::Damaged(error) if scan.is_only_historical(&file.path) => {
                 let (object, error) = (file.path.clone(), error.chain());
                 self.report(Finding::Past { object, error });
             }
@@ -127,12 +127,12 @@ impl Checker<'_> {
         match &deletions.bitmap {
             BitmapLocation::Empty => {}
             BitmapLocation::Inline(text) => {
-                let named_by = &bitmap.named_by;
-                let decode_result = deletions::from_text(named_by, text).and_then(|bytes| {
-                    deletions::decode(named_by, &bytes, bitmap.rows, deletions.rows)
+                let referrer = &bitmap.referrer;
+                let decode_result = deletions::from_text(referrer, text).and_then(|bytes| {
+                    deletions::decode(referrer, &bytes, bitmap.rows, deletions.rows)
                 });
                 if let Err(error) = decode_result {
-                    self.report_damaged(named_by, &error);
+                    self.report_damaged(referrer, &error);
                 }
             }
             BitmapLocation::Stored(object) => {
@@ -140,7 +140,7 @@ impl Checker<'_> {
                     Verdict::Intact => check_stored_bitmap(&*self.bucket, object, bitmap).await?,
                     verdict => verdict,
                 };
-                self.report_verdict(scan, object, &bitmap.named_by, verdict, missing_files);
+                self.report_verdict(scan, object, &bitmap.referrer, verdict, missing_files);
             }
         }
         Ok(())

@@ -69,7 +69,7 @@ pub(crate) async fn check_and_repair(
     .await?;
     let mut repairer = Repairer {
         catalog,
-        only: only_name,
+        only_name,
         names: BTreeMap::new(),
         rewritten_names: BTreeSet::new(),
         unrepaired_objects: BTreeSet::new(),
@@ -115,7 +115,7 @@ fn push_if_relevant(findings: &mut Vec<Finding>, finding: &Finding) {
 /// A repair in progress.
 struct Repairer<'a> {
     catalog: &'a Catalog,
-    only: Option<&'a NamespaceName>,
+    only_name: Option<&'a NamespaceName>,
     /// Namespace names by birth record key. `None` if the record is unreadable.
     names: BTreeMap<String, Option<NamespaceName>>,
     /// Names whose advisory copies have been written.
@@ -128,10 +128,10 @@ struct Repairer<'a> {
 }
 
 impl Repairer<'_> {
-    fn report_unrepaired(&mut self, object: &str, why: &str) {
+    fn report_unrepaired(&mut self, object: &str, reason: &str) {
         if self.unrepaired_objects.insert(object.to_owned()) {
-            let (object, why) = (object.to_owned(), why.to_owned());
-            (self.on_repair)(&Repair::Left { object, why });
+            let (object, reason) = (object.to_owned(), reason.to_owned());
+            (self.on_repair)(&Repair::Left { object, why: reason });
         }
     }
 
@@ -198,17 +198,17 @@ impl Repairer<'_> {
 
     /// The checked namespaces that may reference a file: its owner, and the branches that descend from it.
     async fn referring_namespaces(&mut self, object: &str) -> Result<Vec<NamespaceName>> {
-        if let Some(only_name) = self.only {
+        if let Some(only_name) = self.only_name {
             return Ok(vec![only_name.clone()]);
         }
-        let (mut pending, mut seen) = (vec![path::namespace_of(object)], BTreeSet::new());
+        let (mut pending_ids, mut seen_ids) = (vec![path::namespace_of(object)], BTreeSet::new());
         let mut names = Vec::new();
-        while let Some(id) = pending.pop() {
-            if seen.insert(id) {
+        while let Some(id) = pending_ids.pop() {
+            if seen_ids.insert(id) {
                 names.extend(self.owner_name(&path::genesis(id)).await?);
                 let bucket = &self.catalog.shared.bucket;
                 let pins = bucket.list(&path::pin_prefix(id), None, None).await?;
-                pending.extend(pins.iter().filter_map(|pin| path::parse_pin(id, &pin.key)));
+                pending_ids.extend(pins.iter().filter_map(|pin| path::parse_pin(id, &pin.key)));
             }
         }
         Ok(names)

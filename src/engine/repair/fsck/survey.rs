@@ -34,7 +34,7 @@ pub(super) struct StateScan {
 impl StateScan {
     /// Whether only historical states that can do without an object reference it: unpinned ones, or any for an index file,
     /// which servers rebuild in memory for a snapshot.
-    pub(super) fn is_past(&self, object: &str) -> bool {
+    pub(super) fn is_only_historical(&self, object: &str) -> bool {
         let is_needed = |newest_state: &State| match path::kind_of(object) {
             KeyKind::Index => newest_state.objects().any(|file| file.path == object),
             _ => self.needed_references.contains(object),
@@ -88,7 +88,7 @@ impl StateScan {
 }
 
 impl Checker<'_> {
-    fn log(&self, id: NamespaceId) -> Wal {
+    fn wal(&self, id: NamespaceId) -> Wal {
         let bucket = std::sync::Arc::clone(&self.bucket);
         let (clock, entropy) = (&self.clock, &self.entropy);
         Wal::new(
@@ -131,7 +131,7 @@ impl Checker<'_> {
         if !scan.add_snapshots(id, needed_state, is_last_attempt) {
             return Ok(None);
         }
-        match self.log(id).anchor_holds(anchor).await {
+        match self.wal(id).anchor_holds(anchor).await {
             Ok(true) => scan.newest_state = newest_state,
             Ok(false) if !is_last_attempt => return Ok(None),
             Ok(false) => {
@@ -346,19 +346,19 @@ impl Checker<'_> {
         &mut self,
         id: NamespaceId,
         scan: &StateScan,
-        later: &str,
+        later_key: &str,
     ) -> Result<()> {
         let Some(newest_state) = &scan.newest_state else {
             return Ok(());
         };
         let next_key = path::slot(id, newest_state.next_slot());
         let header = 0..codec::HEADER_BYTES as u64;
-        let wal = self.log(id);
+        let wal = self.wal(id);
         // Slots are created in order, and a later one existed before this read.
         if self.bucket.get_range(&next_key, header).await?.is_missing()
             && wal.anchor_holds(newest_state.anchor()).await?
         {
-            self.report_missing(&next_key, later);
+            self.report_missing(&next_key, later_key);
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ async fn vector_index_survives_compactions_until_enough_new_rows_replace_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn little_build_memory_gives_several_indexes_or_several_files_of_leaves() {
+async fn vector_index_build_with_little_memory_splits_into_several_indexes_or_leaf_files() {
     let options = || {
         let mut options = manual();
         // Enough for an index of 438 rows, but a segment is never split.

@@ -96,7 +96,7 @@ async fn patch_of_a_document_that_predates_attributes_leaves_them_absent() {
 }
 
 #[tokio::test]
-async fn condition_on_an_attribute_newer_than_the_document_finds_it_missing() {
+async fn write_condition_treats_an_attribute_added_after_the_document_as_missing() {
     for (place, engine) in veterans().await {
         let contains = Filter::List {
             attribute: "tags".to_owned(),

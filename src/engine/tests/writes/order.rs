@@ -15,7 +15,7 @@ fn key(key: u128) -> Option<IdempotencyKey> {
 }
 
 #[tokio::test]
-async fn operations_by_id_see_what_filters_of_the_same_request_did() {
+async fn operations_by_id_see_the_effects_of_filter_operations_in_the_same_write() {
     for (place, engine) in libraries().await {
         let mut batch = delete_where(compare("year", CompareOp::Lt, 1_902));
         batch.patch_by_filter = patch_where(

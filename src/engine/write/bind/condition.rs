@@ -43,29 +43,29 @@ pub(super) fn bind(
 }
 
 impl BoundCondition {
-    /// Whether the condition holds for `current_document`, a one-row batch. `new` is the incoming document, `None` for a delete. Errors:
-    /// from binding, if a value of `new` has the wrong type for its comparison.
+    /// Whether the condition holds for `current_document`, a one-row batch. `new_document` is the incoming document, `None` for a
+    /// delete. Errors: from binding, if a value of `new_document` has the wrong type for its comparison.
     pub fn holds(
         &self,
         current_document: &RecordBatch,
-        new: Option<&Document>,
+        new_document: Option<&Document>,
         schema: &NamespaceSchema,
     ) -> Result<bool> {
         let is_match = |filter: &BoundFilter| filter::eval(filter, current_document).contains(0);
         match self {
             Self::Fixed(filter) => Ok(is_match(filter)),
-            Self::Referring(template) => Ok(is_match(&filter_for(&**template, new, schema)?)),
+            Self::Referring(template) => Ok(is_match(&filter_for(&**template, new_document, schema)?)),
         }
     }
 }
 
 fn filter_for(
     template: &dyn Template,
-    new: Option<&Document>,
+    new_document: Option<&Document>,
     schema: &NamespaceSchema,
 ) -> Result<BoundFilter> {
     let value = |name: &str| {
-        let Some(document) = new else {
+        let Some(document) = new_document else {
             return RawValue::Null;
         };
         if name == "id" {

@@ -14,10 +14,10 @@ pub(super) fn resolve(name: &str, value: &RawValue, now: Timestamp) -> Result<Ra
     if *value == RawValue::Null {
         return Ok(RawValue::Null);
     }
-    let (time, expected) = match name {
+    let (time, expected_form) = match name {
         // Zero means "never" to some stores and "at once" to others.
         TTL_SECONDS => (
-            millis(value)
+            seconds_to_ms(value)
                 .filter(|ms| *ms > 0)
                 .map(|ms| Timestamp(now.0.saturating_add(ms)).min(LATEST_EXPIRY)),
             "seconds above 0",
@@ -27,19 +27,19 @@ pub(super) fn resolve(name: &str, value: &RawValue, now: Timestamp) -> Result<Ra
             "Unix seconds (not milliseconds) above 0, ISO 8601 text",
         ),
     };
-    let invalid = || {
+    let invalid_error = || {
         Error::invalid(format!(
-            "`{name}`: expected {expected}, or null for no expiry, found {}",
+            "`{name}`: expected {expected_form}, or null for no expiry, found {}",
             raw::show(value)
         ))
     };
     Ok(RawValue::String(
-        time.ok_or_else(invalid)?.to_rfc3339().into(),
+        time.ok_or_else(invalid_error)?.to_rfc3339().into(),
     ))
 }
 
 fn point_in_time(value: &RawValue) -> Option<Timestamp> {
-    let time = match (millis(value), value) {
+    let time = match (seconds_to_ms(value), value) {
         (Some(ms), _) => Timestamp(ms),
         (None, RawValue::String(text)) => raw::datetime(text.trim())?,
         (None, _) => return None,
@@ -48,7 +48,7 @@ fn point_in_time(value: &RawValue) -> Option<Timestamp> {
 }
 
 /// Converts a number of seconds, which a CSV file sends as text. Saturates.
-fn millis(value: &RawValue) -> Option<i64> {
+fn seconds_to_ms(value: &RawValue) -> Option<i64> {
     let seconds = match value {
         RawValue::Int(seconds) => *seconds as f64,
         RawValue::Uint(seconds) => *seconds as f64,

@@ -6,14 +6,14 @@ use crate::error::{Error, Fact, Result};
 use crate::rows::raw::{self, Mismatch};
 use crate::types::document::{Document, RawValue};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, VectorElement, schema};
-use crate::write::widen::fractions;
+use crate::write::widen::fractional_paths;
 
 /// The only attribute name that is inferred as a vector.
 pub(super) const VECTOR_ATTRIBUTE_NAME: &str = "vector";
 
 /// Attributes inferred as integers or integer lists from the current request. A later float in the request widens them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Integers(RowSet<Arc<str>>);
+pub(super) struct InferredIntegers(RowSet<Arc<str>>);
 
 /// Adds unknown attributes to the schema, and infers the element type of lists that were empty so far. Mismatches in later values
 /// are detected when rows are built.
@@ -23,7 +23,7 @@ pub(super) fn infer(
     new_schema: &mut NamespaceSchema,
     label: &str,
     documents: &[Document],
-    integers: &mut Integers,
+    integers: &mut InferredIntegers,
 ) -> Result<()> {
     // Fast path for most cells: names whose type is final.
     let final_names: Vec<String> = new_schema
@@ -48,7 +48,7 @@ pub(super) fn infer(
                 continue;
             }
             schema::validate_attribute_name(name)
-                .map_err(|error| with_row(label, row, document, &error))?;
+                .map_err(|error| with_row_context(label, row, document, &error))?;
             if *value == RawValue::Null {
                 continue;
             }
@@ -59,7 +59,7 @@ pub(super) fn infer(
                 (None, kind) => {
                     new_schema
                         .add(name, kind, true)
-                        .map_err(|error| with_row(label, row, document, &error))?;
+                        .map_err(|error| with_row_context(label, row, document, &error))?;
                 }
                 (Some(AttributeType::ArrayUnknown), AttributeType::Array(_)) => {
                     if let Some(attribute) = new_schema.attributes.get_mut(name) {
@@ -143,13 +143,13 @@ fn infer_type(name: &str, value: &RawValue, is_declared: bool) -> Result<Attribu
                 RawValue::Array(_) => format!("array of {found_type}"),
                 _ => found_type.to_owned(),
             };
-            let expected = "a string, number, bool or list of one of them, or a declared type";
-            Mismatch::new(expected, found_type)
+            let expected_types = "a string, number, bool or list of one of them, or a declared type";
+            Mismatch::new(expected_types, found_type)
         })
 }
 
 /// Adds the row to an error.
-pub(super) fn with_row(label: &str, row: usize, document: &Document, error: &Error) -> Error {
+pub(super) fn with_row_context(label: &str, row: usize, document: &Document, error: &Error) -> Error {
     Error::new(
         error.kind(),
         error.code(),
@@ -187,7 +187,7 @@ fn widening_advice(document: &Document, name: &str, type_mismatch: &Mismatch) ->
         None => "float",
     };
     let is_fraction = type_mismatch.expected.starts_with(ScalarType::Int.name())
-        && fractions(document).contains(name);
+        && fractional_paths(document).contains(name);
     is_fraction.then(|| {
         let schema = serde_json::json!({ name: kind });
         format!(": to store fractions, first send a write with only \"schema\": {schema}")

@@ -83,21 +83,21 @@ pub fn bind(
     now: Timestamp,
     format_level: u16,
 ) -> Result<BoundWrite> {
-    check_parts(write)?;
+    check_request_fields(write)?;
     let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), write.casts_lists)?;
-    let normalized = normalize::write(&mut new_schema, write, now)?;
-    let write = normalized.as_deref().unwrap_or(write);
+    let normalized_write = normalize::write(&mut new_schema, write, now)?;
+    let write = normalized_write.as_deref().unwrap_or(write);
     let casts = casts(current_schema, &new_schema, write);
     let ids = bind_ids(&mut new_schema, write)?;
-    let mut integers = infer::Integers::default();
+    let mut integers = infer::InferredIntegers::default();
     infer::infer(&mut new_schema, UPSERT_LABEL, &write.upserts, &mut integers)?;
-    let by_filter: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
+    let filter_patch: Option<Document> = write.patch_by_filter.as_ref().map(|patch| Document {
         id: RawValue::Null,
         attributes: patch.attributes.clone(),
     });
     for (label, patches) in [
         (PATCH_LABEL, write.patches.as_slice()),
-        (PATCH_BY_FILTER_LABEL, by_filter.as_slice()),
+        (PATCH_BY_FILTER_LABEL, filter_patch.as_slice()),
     ] {
         infer::infer(&mut new_schema, label, patches, &mut integers)?;
         if !write.is_derived {
@@ -115,7 +115,7 @@ pub fn bind(
     };
     let delete_filter = write.delete_by_filter.as_ref();
     let delete_filter = delete_filter.map(|delete| filter::bind(&delete.filter, &new_schema));
-    let patch_filter = match (&write.patch_by_filter, &by_filter) {
+    let patch_filter = match (&write.patch_by_filter, &filter_patch) {
         (Some(patch), Some(document)) => {
             let filter = if write.casts_lists {
                 schema::documents_to_cast(&new_schema, &casts)
@@ -144,7 +144,7 @@ pub fn bind(
         patch_condition: condition(&write.patch_condition, write.patches.first())?,
         delete_condition: condition(&write.delete_condition, None)?,
         schema: new_schema,
-        normalized,
+        normalized: normalized_write,
     })
 }
 
@@ -154,7 +154,7 @@ const PATCH_LABEL: &str = "patch row";
 const PATCH_BY_FILTER_LABEL: &str = "`patch_by_filter` patch";
 
 /// Checks for missing or superfluous request fields, independently of the schema.
-fn check_parts(write: &WriteBatch) -> Result<()> {
+fn check_request_fields(write: &WriteBatch) -> Result<()> {
     let has_changes = write.is_upserting() || write.is_patching() || write.is_deleting();
     if !has_changes && write.schema.is_none() {
         return Err(Error::invalid(
@@ -208,10 +208,10 @@ fn casts(
     let lists = spec.flat_map(|spec| {
         lists_to_cast(current_schema, spec).chain(integers_to_widen(current_schema, spec))
     });
-    let cast = |(name, from): (&str, AttrId)| {
+    let cast = |(name, old_id): (&str, AttrId)| {
         Some(Cast {
             name: name.to_owned(),
-            from,
+            from: old_id,
             to: new_schema.get(name)?.id,
         })
     };
@@ -228,7 +228,7 @@ fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -
         let mut names = patch.attributes.iter().map(|(name, _)| name.as_ref());
         if let Some(name) = names.find(|name| vectors.contains(name)) {
             let text = format!("attribute `{name}`: a vector cannot be patched");
-            return Err(infer::with_row(label, row, patch, &Error::invalid(text)));
+            return Err(infer::with_row_context(label, row, patch, &Error::invalid(text)));
         }
     }
     Ok(())
@@ -245,19 +245,19 @@ fn bind_patches(
         id_kind: Some(ids.first().map_or(IdKind::Uint, DocId::kind)),
         ..schema.clone()
     };
-    let (ids, rows, given) = rows::build_patches(&patch_schema, label, patches, ids)?;
-    Ok(BoundPatches { ids, rows, given })
+    let (ids, rows, patched_attributes) = rows::build_patches(&patch_schema, label, patches, ids)?;
+    Ok(BoundPatches { ids, rows, given: patched_attributes })
 }
 
 /// All ids of a request.
-struct Ids {
+struct RequestIds {
     upserts: Vec<DocId>,
     patches: Vec<DocId>,
     deletes: Vec<DocId>,
 }
 
 /// Binds all ids; the first upsert of a namespace decides their kind if nothing declared it.
-fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
+fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<RequestIds> {
     let mut kind = schema.id_kind;
     let mut seen_ids = RowSet::default();
     seen_ids.reserve(write.upserts.len() + write.patches.len() + write.deletes.len());
@@ -296,7 +296,7 @@ fn bind_ids(schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<Ids> {
     if let Some(first_id) = upserts.first() {
         schema.id_kind = Some(first_id.kind());
     }
-    Ok(Ids {
+    Ok(RequestIds {
         upserts,
         patches,
         deletes,

@@ -11,7 +11,7 @@ use crate::types::nesting::{Container, is_below};
 use crate::types::{AttributeType, NamespaceSchema, RowSet, ScalarType, limits, schema};
 
 /// The type that holds the elements of a list of objects.
-const JSON_LIST: AttributeType = AttributeType::Array(ScalarType::String);
+const OBJECT_LIST_TYPE: AttributeType = AttributeType::Array(ScalarType::String);
 
 /// Whether a value is stored as it is.
 pub(super) fn is_flat(schema: &NamespaceSchema, name: &str, value: &RawValue) -> bool {
@@ -34,7 +34,7 @@ fn detect_container(schema: &NamespaceSchema, name: &str, value: &RawValue) -> O
             // A copied schema declares the stored type.
             let may_be_container = schema.get(name).is_none_or(|existing| {
                 existing.kind == AttributeType::ArrayUnknown
-                    || (existing.kind == JSON_LIST
+                    || (existing.kind == OBJECT_LIST_TYPE
                         && !existing.filterable
                         && existing.full_text.is_none())
             });
@@ -72,7 +72,7 @@ pub(super) struct Flattener<'a> {
     pub(super) schema: &'a mut NamespaceSchema,
     /// Interned paths, shared among documents.
     pub(super) paths: &'a mut RowSet<Arc<str>>,
-    pub(super) flat: &'a mut RawAttributes,
+    pub(super) flat_attributes: &'a mut RawAttributes,
     /// Whether values that the document replaces must be removed explicitly.
     pub(super) is_patch: bool,
 }
@@ -94,10 +94,10 @@ impl Flattener<'_> {
             .get(&name)
             .or_else(|| detect_container(self.schema, &name, &value));
         match (container, value) {
-            (None, value) => self.flat.push((name, value)),
+            (None, value) => self.flat_attributes.push((name, value)),
             (Some(_), RawValue::Null) => {
-                let removed_names = self.replaced_below(&name)?.into_iter().chain([name]);
-                self.flat
+                let removed_names = self.attributes_to_reset(&name)?.into_iter().chain([name]);
+                self.flat_attributes
                     .extend(removed_names.map(|name| (name, RawValue::Null)));
             }
             (Some(Container::Object), RawValue::Object(entries)) => {
@@ -129,22 +129,22 @@ impl Flattener<'_> {
     fn add_list(&mut self, name: Arc<str>, items: Vec<RawValue>) -> Result<()> {
         self.declare(&name, Container::List)?;
         match self.schema.attributes.get_mut(&*name) {
-            Some(existing) => (existing.kind, existing.filterable) = (JSON_LIST, false),
-            None => drop(self.schema.add(&name, JSON_LIST, false)?),
+            Some(existing) => (existing.kind, existing.filterable) = (OBJECT_LIST_TYPE, false),
+            None => drop(self.schema.add(&name, OBJECT_LIST_TYPE, false)?),
         }
         let mut leaves = self
-            .replaced_below(&name)?
+            .attributes_to_reset(&name)?
             .into_iter()
             .map(|path| (path, Vec::new()))
             .collect();
         for item in &items {
-            self.collect(&name, item, &mut leaves)?;
+            self.collect_leaves(&name, item, &mut leaves)?;
         }
         let texts = items
             .iter()
             .map(|item| RawValue::String(item.to_string().into()));
-        self.flat.push((name, RawValue::Array(texts.collect())));
-        self.flat.extend(leaves.into_iter().map(|(path, values)| {
+        self.flat_attributes.push((name, RawValue::Array(texts.collect())));
+        self.flat_attributes.extend(leaves.into_iter().map(|(path, values)| {
             if values.is_empty() {
                 (path, RawValue::Null)
             } else {
@@ -155,7 +155,7 @@ impl Flattener<'_> {
     }
 
     /// Collects the scalars inside a list element by path.
-    fn collect(
+    fn collect_leaves(
         &mut self,
         path: &Arc<str>,
         value: &RawValue,
@@ -166,12 +166,12 @@ impl Flattener<'_> {
             RawValue::Object(entries) => {
                 for (key, value) in entries {
                     let path = self.intern(&format!("{path}.{key}"))?;
-                    self.collect(&path, value, leaves)?;
+                    self.collect_leaves(&path, value, leaves)?;
                 }
             }
             RawValue::Array(items) => items
                 .iter()
-                .try_for_each(|item| self.collect(path, item, leaves))?,
+                .try_for_each(|item| self.collect_leaves(path, item, leaves))?,
             RawValue::Numbers { values, integers } => {
                 let numbers = values.iter().map(|number| {
                     if *integers {
@@ -191,7 +191,7 @@ impl Flattener<'_> {
     }
 
     /// The attributes that a patch of a whole container must reset.
-    fn replaced_below(&mut self, path: &str) -> Result<Vec<Arc<str>>> {
+    fn attributes_to_reset(&mut self, path: &str) -> Result<Vec<Arc<str>>> {
         if !self.is_patch {
             return Ok(Vec::new());
         }
@@ -209,7 +209,7 @@ impl Flattener<'_> {
         let containers = &mut self.schema.nesting.0;
         if !containers.contains_key(path) {
             if containers.len() >= limits::ATTRIBUTES_MAX {
-                return Err(too_many(path));
+                return Err(too_many_attributes_error(path));
             }
             containers.insert(path.to_owned(), container);
         }
@@ -224,7 +224,7 @@ impl Flattener<'_> {
         // Room for all attributes and all containers. This also rejects an object that the parser truncated.
         if self.paths.len() >= 2 * limits::ATTRIBUTES_MAX {
             self.paths.clear();
-            return Err(too_many(path));
+            return Err(too_many_attributes_error(path));
         }
         let path: Arc<str> = path.into();
         self.paths.insert(Arc::clone(&path));
@@ -232,7 +232,7 @@ impl Flattener<'_> {
     }
 }
 
-fn too_many(path: &str) -> Error {
+fn too_many_attributes_error(path: &str) -> Error {
     Error::invalid(format!(
         "too many attributes at `{path}`: expected at most {}, and each key of an object is one; send objects with arbitrary \
          keys as text, or declare them as sparse vectors",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::infer::with_row;
+use super::infer::with_row_context;
 use super::nested::{self, Flattener};
 use super::{PATCH_BY_FILTER_LABEL, PATCH_LABEL, UPSERT_LABEL, expiry};
 use crate::error::{Error, Result};
@@ -39,7 +39,7 @@ pub(super) fn write(
         for (row, document) in documents.iter_mut().enumerate() {
             let normalize_result =
                 normalizer.apply(new_schema, &mut document.attributes, label == PATCH_LABEL);
-            normalize_result.map_err(|error| with_row(label, row, document, &error))?;
+            normalize_result.map_err(|error| with_row_context(label, row, document, &error))?;
         }
     }
     if let Some(patch) = &mut write.patch_by_filter {
@@ -82,7 +82,7 @@ impl Normalizer {
         let mut flattener = Flattener {
             schema,
             paths: &mut self.paths,
-            flat: attributes,
+            flat_attributes: attributes,
             is_patch,
         };
         let mut own_expiry = None;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use arrow_array::RecordBatch;
 
 use super::UPSERT_LABEL;
-use super::infer::{mismatch, row_label, with_row};
+use super::infer::{mismatch, row_label, with_row_context};
 use crate::error::{Error, Fact, Result};
 use crate::format::wal::check_frame_size;
 use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
@@ -114,7 +114,7 @@ pub(super) fn build_rows(
                 .ok_or_else(|| Error::internal("an attribute has no column"))?;
             if column.len() > row {
                 let error = Error::invalid(format!("attribute `{name}` occurs twice"));
-                return Err(with_row(label, row, document, &error));
+                return Err(with_row_context(label, row, document, &error));
             }
             if let Some(set_rows) = &mut set_rows {
                 set_rows.entry(target.attr).or_default().push(row as u32);
@@ -126,7 +126,7 @@ pub(super) fn build_rows(
                     }
                     Refusal::Other(error) => {
                         let text = format!("attribute `{name}`: {}", error.message());
-                        with_row(
+                        with_row_context(
                             label,
                             row,
                             document,
@@ -140,7 +140,7 @@ pub(super) fn build_rows(
                 .column(*position)
                 .is_none_or(|column| column.len() == row);
             if is_missing {
-                let type_mismatch = no_vector(targets[name].kind);
+                let type_mismatch = missing_vector_mismatch(targets[name].kind);
                 return Err(mismatch(label, row, document, name, &type_mismatch));
             }
         }
@@ -166,7 +166,7 @@ fn push(
 ) -> Result<usize, Refusal> {
     if *value == RawValue::Null {
         if target.is_required {
-            return Err(no_vector(target.kind).into());
+            return Err(missing_vector_mismatch(target.kind).into());
         }
         column.push_null();
         return Ok(0);
@@ -220,21 +220,21 @@ fn push(
     Ok(bytes)
 }
 
-fn no_vector(kind: AttributeType) -> Mismatch {
+fn missing_vector_mismatch(kind: AttributeType) -> Mismatch {
     Mismatch::new(format!("{kind}: every row carries every vector"), "nothing")
 }
 
-fn check_size(element: usize, total: usize, filterable: bool) -> Result<(), Error> {
-    if filterable && element > limits::FILTERABLE_VALUE_BYTES_MAX {
+fn check_size(element_bytes: usize, total_bytes: usize, filterable: bool) -> Result<(), Error> {
+    if filterable && element_bytes > limits::FILTERABLE_VALUE_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "a filterable value has at most {} bytes, found {element}: declare it in `schema` with \"filterable\": false, \
+            "a filterable value has at most {} bytes, found {element_bytes}: declare it in `schema` with \"filterable\": false, \
              and with \"full_text_search\": true to search it as text",
             limits::FILTERABLE_VALUE_BYTES_MAX
         )));
     }
-    if total > limits::ATTRIBUTE_VALUE_BYTES_MAX {
+    if total_bytes > limits::ATTRIBUTE_VALUE_BYTES_MAX {
         return Err(Error::invalid(format!(
-            "a value has at most {} bytes, found {total}",
+            "a value has at most {} bytes, found {total_bytes}",
             limits::ATTRIBUTE_VALUE_BYTES_MAX
         )));
     }

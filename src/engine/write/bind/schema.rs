@@ -51,13 +51,13 @@ pub(crate) fn integers_to_widen<'a>(
     current_schema: &'a NamespaceSchema,
     spec: &'a SchemaSpec,
 ) -> impl Iterator<Item = (&'a str, AttrId)> {
-    spec.attributes.iter().filter_map(|(name, declared)| {
+    spec.attributes.iter().filter_map(|(name, declaration)| {
         let stored_attribute = current_schema.get(name)?;
         let is_dropped = spec
             .drops
             .iter()
             .any(|path| current_schema.nesting.covers(path, name));
-        (widened(stored_attribute.kind) == Some(declared.kind) && !is_dropped)
+        (widened(stored_attribute.kind) == Some(declaration.kind) && !is_dropped)
             .then_some((name.as_str(), stored_attribute.id))
     })
 }
@@ -87,13 +87,13 @@ pub(super) fn declare(
     let Some(spec) = spec else {
         return Ok(new_schema);
     };
-    if let Some(declared) = spec.id_kind {
-        let kind = *new_schema.id_kind.get_or_insert(declared);
-        if kind != declared {
+    if let Some(declared_kind) = spec.id_kind {
+        let kind = *new_schema.id_kind.get_or_insert(declared_kind);
+        if kind != declared_kind {
             return Err(Error::invalid(format!(
                 "the kind of `id` cannot change: expected {}, found {}",
                 kind.name(),
-                declared.name()
+                declared_kind.name()
             )));
         }
     }
@@ -105,8 +105,8 @@ pub(super) fn declare(
     }
     for (name, _) in integers_to_widen(current_schema, spec).filter(|_| casts) {
         // Stored columns keep their type, so the floats get a new id.
-        if let Some(old) = new_schema.attributes.remove(name) {
-            new_schema.add(name, spec.attributes[name].kind, old.filterable)?;
+        if let Some(old_attribute) = new_schema.attributes.remove(name) {
+            new_schema.add(name, spec.attributes[name].kind, old_attribute.filterable)?;
         }
     }
     // Copied and inferred schemas mention the expiry, whose type is fixed.
@@ -129,7 +129,7 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
         )));
     }
     let nesting = new_schema.nesting.clone();
-    let is_dropped = |other: &str| nesting.covers(name, other);
+    let is_dropped = |other_name: &str| nesting.covers(name, other_name);
     if let Some((name, _)) = new_schema
         .vectors()
         .into_iter()
@@ -139,8 +139,8 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
             "vector attribute `{name}` cannot be dropped: write the documents to a namespace without it"
         )));
     }
-    new_schema.attributes.retain(|other, _| !is_dropped(other));
-    new_schema.nesting.0.retain(|other, _| !is_dropped(other));
+    new_schema.attributes.retain(|other_name, _| !is_dropped(other_name));
+    new_schema.nesting.0.retain(|other_name, _| !is_dropped(other_name));
     Ok(())
 }
 

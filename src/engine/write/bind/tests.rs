@@ -73,7 +73,7 @@ fn json(text: &str) -> serde_json::Value {
 }
 
 #[test]
-fn attributes_undeclared_are_inferred_from_first_value() {
+fn type_of_an_undeclared_attribute_is_inferred_from_its_first_value() {
     let rows = r#"[{"id":1,"s":"x","i":1,"f":1.5,"b":true,"as":["x"],"ai":[1],"af":[1,2.5],"ab":[true],"e":[],"late":[],"n":null,"vector":[1,2]},
                    {"id":2,"f":2,"late":["y"],"vector":"AACAPwAAAEA="}]"#;
     let bound = bind(
@@ -124,7 +124,7 @@ fn attributes_undeclared_are_inferred_from_first_value() {
 }
 
 #[test]
-fn values_of_declared_types_are_stored_in_them() {
+fn values_are_converted_to_their_declared_attribute_types() {
     let rows = r#"[{"id":18446744073709551615,"u":18446744073709551615,"t":"2024-03-02","d":"6ba7b810-9dad-11d1-80b4-00c04fd430c8","f":7}]"#;
     let types = [
         ("u", "uint"),
@@ -302,7 +302,7 @@ fn invalid_ids_and_values_are_refused_with_a_specific_message() {
 }
 
 #[test]
-fn empty_write_condition_without_upserts_and_duplicate_id_are_refused() {
+fn write_is_refused_if_empty_or_with_a_duplicate_id_or_an_unused_upsert_condition() {
     let empty = NamespaceSchema::default();
     assert!(bind(&empty, &WriteBatch::default()).is_err());
     let mut deletes = WriteBatch {

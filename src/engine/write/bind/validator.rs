@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::infer::{self, Integers};
+use super::infer::{self, InferredIntegers};
 use super::normalize::Normalizer;
 use super::vectors::NewVectors;
 use super::{rows, schema};
@@ -18,7 +18,7 @@ const DOCUMENT_LABEL: &str = "document";
 pub(crate) struct Validator<'a> {
     pub(crate) schema: NamespaceSchema,
     write: &'a WriteBatch,
-    integers: Integers,
+    integers: InferredIntegers,
     normalizer: Normalizer,
     new_vectors: NewVectors,
 }
@@ -38,7 +38,7 @@ impl<'a> Validator<'a> {
         Ok(Self {
             schema: new_schema,
             write,
-            integers: Integers::default(),
+            integers: InferredIntegers::default(),
             normalizer: Normalizer::new(write.ttl_seconds, now)?,
             new_vectors,
         })

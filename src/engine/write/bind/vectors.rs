@@ -36,7 +36,7 @@ impl NewVectors {
             let was_vector = || {
                 previous_schema
                     .get(name)
-                    .is_some_and(|old| old.kind.is_vector())
+                    .is_some_and(|old_attribute| old_attribute.kind.is_vector())
             };
             if !attribute.kind.is_vector() || was_vector() {
                 continue;

@@ -15,7 +15,7 @@ use crate::write::bind;
 
 /// Memory that a run reserves, as a multiple of its rows: they are sorted, encoded as Parquet, and indexed. Measured with
 /// shuffled ids, the allocator's reserve included.
-const MEMORY_FACTOR: u64 = 6;
+const RUN_MEMORY_FACTOR: u64 = 6;
 /// Bytes of the first runs on a local directory, where a commit costs no round trips and larger runs are no faster.
 const LOCAL_RUN_BYTES: u64 = 12 << 20;
 /// Later runs are this fraction of the load so far, so that a large load leaves fewer segments to compact.
@@ -24,7 +24,7 @@ const LOCAL_RUN_DIVISOR: u64 = 40;
 /// other loads.
 const RUN_AGE_MS_MAX: u64 = 20_000;
 /// Consecutive runs that may fall back to the log, due to concurrent writers, before the rest of the load is logged.
-const FALLBACKS_MAX: u32 = 2;
+const LOG_FALLBACKS_MAX: u32 = 2;
 
 /// The run that a load is filling, and the history of the load that decides about the next batch.
 #[derive(Debug)]
@@ -78,7 +78,7 @@ impl RunBuffer {
         let is_large = self.logged_bytes + self.submitted_bytes > self.run_bytes_max() / 4;
         !needs_log(&self.shared, &self.name)
             && is_large
-            && self.fallbacks < FALLBACKS_MAX
+            && self.fallbacks < LOG_FALLBACKS_MAX
             && !self.is_slow
             && is_plain_upsert(batch)
     }
@@ -95,7 +95,7 @@ impl RunBuffer {
             state
                 .keyed
                 .iter()
-                .any(|(_, stored)| stored.key.0 == key.key)
+                .any(|(_, receipt)| receipt.key.0 == key.key)
         }) {
             return Ok(None);
         }
@@ -106,42 +106,42 @@ impl RunBuffer {
             allocator::purge();
             bind::bind(&schema, &documents, now, format_level)
         };
-        let bound = self.shared.compute.run(bind_batch).await??;
-        if bound.schema_changed {
+        let bound_write = self.shared.compute.run(bind_batch).await??;
+        if bound_write.schema_changed {
             return Ok(None);
         }
         let author = batch.author.clone();
         Ok(Some(PendingBatch {
-            batch: Batch::new(bound, key),
+            batch: Batch::new(bound_write, key),
             schema: Arc::clone(&state.schema),
             author: author.filter(|_| self.shared.options.records_authors()),
         }))
     }
 
     /// Whether a batch can be pushed without taking the current run first.
-    pub(crate) fn fits(&self, pending: &PendingBatch) -> bool {
+    pub(crate) fn fits(&self, pending_batch: &PendingBatch) -> bool {
         self.run.as_ref().is_none_or(|run| {
-            run.schema == pending.schema
-                && run.author == pending.author
-                && run.bytes() + pending.batch.memory_bytes <= self.run_bytes_max()
+            run.schema == pending_batch.schema
+                && run.author == pending_batch.author
+                && run.bytes() + pending_batch.batch.memory_bytes <= self.run_bytes_max()
         })
     }
 
     /// Adds a batch that fits, and pauses compaction; `false` if there is no memory for a new run.
-    pub(crate) async fn push(&mut self, namespace: &Arc<Namespace>, pending: PendingBatch) -> bool {
+    pub(crate) async fn push(&mut self, namespace: &Arc<Namespace>, pending_batch: PendingBatch) -> bool {
         let mut run = match self.run.take() {
             Some(run) => run,
             None => {
-                let bytes = MEMORY_FACTOR * self.run_bytes_max();
+                let bytes = RUN_MEMORY_FACTOR * self.run_bytes_max();
                 let Ok(memory) = self.shared.bulk.reserve_clamped(bytes).await else {
                     self.is_slow = true;
                     return false;
                 };
                 let now_ms = self.shared.clock.monotonic_ms();
-                Run::new(pending.schema, pending.author, now_ms, memory)
+                Run::new(pending_batch.schema, pending_batch.author, now_ms, memory)
             }
         };
-        run.batches.push(pending.batch);
+        run.batches.push(pending_batch.batch);
         self.is_slow = self.shared.clock.monotonic_ms() >= run.began_ms + RUN_AGE_MS_MAX;
         self.run = Some(run);
         self.pause
@@ -182,7 +182,7 @@ impl RunBuffer {
         let options = &self.shared.options;
         let max_bytes = options
             .flush_bytes
-            .min(options.bulk_bytes / (2 * MEMORY_FACTOR));
+            .min(options.bulk_bytes / (2 * RUN_MEMORY_FACTOR));
         match self.shared.bucket.kind() {
             StoreKind::Local => {
                 max_bytes.min(LOCAL_RUN_BYTES.max(self.submitted_bytes / LOCAL_RUN_DIVISOR))

@@ -44,15 +44,15 @@ pub(crate) async fn commit_run(
     namespace.touch();
     // Rows in the tail are older than the run, and would hide its rows.
     let (_, _turn) = maintain::flush_and_hold(namespace).await?;
-    let accepts = |state: &State| state.schema == run.schema && is_writable(state);
-    let is_unfit = |log: &Log| log.tail.is_touched() || !accepts(&log.state);
+    let accepts_run = |state: &State| state.schema == run.schema && is_writable(state);
+    let is_unfit = |log: &Log| log.tail.is_touched() || !accepts_run(&log.state);
     let ClaimOutcome::Ours(claim, view) =
         maintain::acquire_claim(namespace, ClaimKind::Flush, is_unfit).await?
     else {
         return Err(overtaken_error(namespace));
     };
     // Checked again: to abort a dead claim, `acquire_claim` may have caught up with other writers.
-    let is_fit = !view.tail.is_touched() && accepts(&view.state);
+    let is_fit = !view.tail.is_touched() && accepts_run(&view.state);
     let result = if is_fit && view.seq == claim {
         upload_and_commit(namespace, run, draft, &view).await
     } else {
@@ -137,7 +137,7 @@ async fn delete_replaced_rows(
     for (segment, reader) in view.state.segments.iter().zip(view.segments.iter()) {
         let mut replaced_rows = Vec::new();
         for (batch, range) in run.batches.iter().zip(&ranges) {
-            if range.is_some_and(|(min, max)| reader.overlaps(min, max)) {
+            if range.is_some_and(|(min_id, max_id)| reader.overlaps(min_id, max_id)) {
                 let positions = reader
                     .find(&batch.ids)
                     .await

@@ -19,7 +19,7 @@ fn schema_without_vector() -> NamespaceSchema {
 }
 
 #[test]
-fn rows_may_lack_an_added_vector_but_not_one_of_the_first_write() {
+fn vector_attribute_is_optional_if_added_later_and_required_if_in_the_first_write() {
     let first = schema_with_vector();
     let schema = bind_schema(&first, &spec(&[("w", "[2]f32")]), None).expect("binds");
     assert_eq!((first.level(), schema.level()), (1, 6));
@@ -31,7 +31,7 @@ fn rows_may_lack_an_added_vector_but_not_one_of_the_first_write() {
 }
 
 #[test]
-fn first_added_vector_needs_a_metric_and_sets_it() {
+fn first_vector_attribute_added_to_a_namespace_needs_a_metric_and_sets_it() {
     let (first, added) = (schema_without_vector(), spec(&[("w", "[2]f32")]));
     let error = bind_schema(&first, &added, None).expect_err("no metric");
     assert!(error.message().contains("is required"), "{error}");
@@ -41,7 +41,7 @@ fn first_added_vector_needs_a_metric_and_sets_it() {
 }
 
 #[test]
-fn older_format_level_gets_no_optional_vector() {
+fn optional_vector_attribute_is_refused_below_format_level_6() {
     let rows = json(r#"[{"id":2,"vector":[1],"w":[1,2]}]"#);
     let request = with_metric(write(rows, &[("w", "[2]f32")]));
     let bind_at =
