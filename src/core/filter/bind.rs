@@ -228,13 +228,13 @@ impl<'a> Leaf<'a> {
 
     /// A missing value equals null and sorts below every other.
     fn compare_null(&self, op: CompareOp) -> BoundFilter {
-        let missing = match self.target {
+        let missing_filter = match self.target {
             Target::Id => BoundFilter::Constant(false),
             Target::Attribute(attr) => BoundFilter::Missing(attr),
         };
         match op {
-            CompareOp::Eq | CompareOp::Lte => missing,
-            CompareOp::NotEq | CompareOp::Gt => not(missing),
+            CompareOp::Eq | CompareOp::Lte => missing_filter,
+            CompareOp::NotEq | CompareOp::Gt => not(missing_filter),
             CompareOp::Lt => BoundFilter::Constant(false),
             CompareOp::Gte => BoundFilter::Constant(true),
         }
@@ -245,16 +245,16 @@ impl<'a> Leaf<'a> {
         match self.shape {
             Shape::Array(element) => {
                 let mut items = Vec::new();
-                let push = |item| {
+                let push_item = |item| {
                     items.push(item);
                     Ok(())
                 };
-                let expected = format!("[]{}", element.name());
+                let expected_type = format!("[]{}", element.name());
                 if raw::list_len(value).is_none() {
-                    return Err(self.mismatch(&expected, &format_operand(value)));
+                    return Err(self.mismatch(&expected_type, &format_operand(value)));
                 }
-                raw::elements(element, value, push, |actual| {
-                    self.mismatch(&expected, &actual.found)
+                raw::elements(element, value, push_item, |actual| {
+                    self.mismatch(&expected_type, &actual.found)
                 })?;
                 Ok(Some(Value::Array(items.into())))
             }
@@ -431,8 +431,8 @@ impl<'a> Leaf<'a> {
             return Err(self.mismatch("string", &format_operand(value)));
         };
         let n_chars = query.chars().count();
-        let applicable = edits.iter().filter(|(min_chars, _)| *min_chars <= n_chars);
-        match applicable.map(|(_, edits)| *edits).max() {
+        let applicable_edits = edits.iter().filter(|(min_chars, _)| *min_chars <= n_chars);
+        match applicable_edits.map(|(_, edits)| *edits).max() {
             // The query is shorter than every `min_query_chars`.
             None => Ok(BoundFilter::Constant(false)),
             Some(edits) => self.matches(query, Syntax::Fuzzy { edits, fold_case }),

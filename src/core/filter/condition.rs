@@ -131,12 +131,12 @@ fn to_json(value: &RawValue) -> Value {
         RawValue::Float(value) => float(*value),
         RawValue::String(text) => Value::String(text.to_string()),
         RawValue::Numbers { values, integers } => {
-            let number = |value: &f64| match integers {
+            let number_to_json = |value: &f64| match integers {
                 true if *value < 0.0 => Value::from(*value as i64),
                 true => Value::from(*value as u64),
                 false => float(*value),
             };
-            Value::Array(values.iter().map(number).collect())
+            Value::Array(values.iter().map(number_to_json).collect())
         }
         RawValue::Array(items) => Value::Array(items.iter().map(to_json).collect()),
         RawValue::Object(entries) => {

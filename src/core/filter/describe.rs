@@ -83,8 +83,8 @@ pub fn conditions(filter: &Filter) -> Vec<(&Filter, bool)> {
     match filter {
         Filter::And(children) | Filter::Or(children) if null_guarded(children).is_none() => {
             let is_required = matches!(filter, Filter::And(_)) || children.len() == 1;
-            let inner = children.iter().flat_map(conditions);
-            inner
+            let child_conditions = children.iter().flat_map(conditions);
+            child_conditions
                 .map(|(condition, is_implied)| (condition, is_implied && is_required))
                 .collect()
         }

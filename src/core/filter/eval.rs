@@ -112,9 +112,9 @@ fn compare(column: &dyn Array, comparison: Comparison, operand: &Value) -> RowMa
     if let Some(nulls) = column.nulls() {
         let valid_rows = validity(nulls);
         if matches_missing(comparison) {
-            let mut missing = valid_rows;
-            missing.not();
-            mask.or(&missing);
+            let mut missing_rows = valid_rows;
+            missing_rows.not();
+            mask.or(&missing_rows);
         } else {
             mask.and(&valid_rows);
         }
@@ -225,17 +225,17 @@ fn list_equals(list: &ListArray, row: usize, expected: &[Value]) -> bool {
 }
 
 fn is_in(column: &dyn Array, members: &Members) -> RowMask {
-    present_where(column, |slots, scan| with_member_test(slots, members, scan))
+    present_rows_where(column, |slots, scan| with_member_test(slots, members, scan))
 }
 
 fn any_element(column: &dyn Array, comparison: Comparison, operand: &Value) -> RowMask {
-    present_where(column, |slots, scan| {
+    present_rows_where(column, |slots, scan| {
         with_order_test(slots, operand, &|order| holds(comparison, order), scan)
     })
 }
 
 fn matches_pattern(column: &dyn Array, pattern: &Pattern) -> RowMask {
-    present_where(column, |slots, scan| match slots {
+    present_rows_where(column, |slots, scan| match slots {
         ScalarColumn::String(array) => Some(scan(&|slot| pattern.matches(array.value(slot)))),
         _ => None,
     })
@@ -266,7 +266,7 @@ type Scan<'a> = &'a dyn Fn(&dyn Fn(usize) -> bool) -> RowMask;
 
 /// Finds the non-null rows whose value, or any list element, satisfies a predicate. `with_test` receives the value array
 /// and a scan to run its predicate with; it returns `None` on a type mismatch.
-fn present_where(
+fn present_rows_where(
     column: &dyn Array,
     with_test: impl FnOnce(ScalarColumn<'_>, Scan<'_>) -> Option<RowMask>,
 ) -> RowMask {

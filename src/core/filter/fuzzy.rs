@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn case_folding_applies_to_both_query_and_text() {
+    fn fuzzy_match_folds_the_case_of_both_query_and_text() {
         for (query, text) in [
             ("turbo", "a TURBO"),
             ("TURBO", "a turbo"),

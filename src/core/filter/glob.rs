@@ -71,7 +71,7 @@ impl Parser<'_> {
                 '?' => self.tokens.push(Token::AnyChar),
                 '*' => last_char = self.parse_stars(),
                 '[' => {
-                    let class = self.class()?;
+                    let class = self.parse_class()?;
                     self.tokens.push(Token::Expression(class));
                     last_char = ']';
                 }
@@ -123,8 +123,8 @@ impl Parser<'_> {
         slash.unwrap_or('*')
     }
 
-    fn class(&mut self) -> Result<String, &'static str> {
-        let negated = self
+    fn parse_class(&mut self) -> Result<String, &'static str> {
+        let is_negated = self
             .remaining_chars
             .next_if(|next| matches!(next, '!' | '^'))
             .is_some();
@@ -151,7 +151,7 @@ impl Parser<'_> {
         if in_range {
             ranges.push(('-', '-'));
         }
-        let mut class = String::from(if negated { "[^" } else { "[" });
+        let mut class = String::from(if is_negated { "[^" } else { "[" });
         for (low, high) in ranges {
             class.push_str(&format!(
                 "\\x{{{:x}}}-\\x{{{:x}}}",
@@ -222,21 +222,21 @@ fn anchor(tokens: &[Token]) -> GlobRegex {
         _ => None,
     });
     let prefix = literals.collect();
-    let (mut inner, mut start, mut end) = (tokens, "^", "$");
+    let (mut middle_tokens, mut start, mut end) = (tokens, "^", "$");
     if tokens == [Token::AnyFolders] {
-        (inner, start, end) = (&[], "", "");
+        (middle_tokens, start, end) = (&[], "", "");
     }
-    if let [Token::AnyText, rest @ ..] = inner {
-        (inner, start) = (rest, "");
+    if let [Token::AnyText, rest @ ..] = middle_tokens {
+        (middle_tokens, start) = (rest, "");
     }
-    if let [rest @ .., Token::AnyText] = inner {
-        (inner, end) = (rest, "");
-    } else if inner.is_empty() && start.is_empty() {
+    if let [rest @ .., Token::AnyText] = middle_tokens {
+        (middle_tokens, end) = (rest, "");
+    } else if middle_tokens.is_empty() && start.is_empty() {
         end = "";
     }
-    let inner: String = inner.iter().map(expression).collect();
+    let inner_regex: String = middle_tokens.iter().map(expression).collect();
     GlobRegex {
-        expression: format!("{start}{inner}{end}"),
+        expression: format!("{start}{inner_regex}{end}"),
         prefix,
     }
 }

@@ -135,9 +135,9 @@ impl RowMask {
 
     /// Clears bits beyond the length and recomputes `count`.
     fn trim_and_recount(&mut self) {
-        let used = self.len % 64;
-        if let Some(last) = self.bits.last_mut().filter(|_| used != 0) {
-            *last &= (1 << used) - 1;
+        let n_used_bits = self.len % 64;
+        if let Some(last) = self.bits.last_mut().filter(|_| n_used_bits != 0) {
+            *last &= (1 << n_used_bits) - 1;
         }
         let counts = self.bits.iter().map(|word| word.count_ones() as usize);
         self.count = counts.sum();

@@ -81,7 +81,7 @@ pub fn raw(json: &Json) -> RawValue {
                 .collect(),
         ),
         Json::Array(items) => {
-            numbers(items).unwrap_or_else(|| RawValue::Array(items.iter().map(raw).collect()))
+            number_array(items).unwrap_or_else(|| RawValue::Array(items.iter().map(raw).collect()))
         }
     }
 }
@@ -97,7 +97,7 @@ fn raw_number(number: &serde_json::Number) -> RawValue {
     }
 }
 
-fn numbers(items: &[Json]) -> Option<RawValue> {
+fn number_array(items: &[Json]) -> Option<RawValue> {
     let mut integers = true;
     let mut values = Vec::with_capacity(items.len());
     for item in items {
@@ -135,7 +135,7 @@ impl Parser {
         if depth > limits::FILTER_DEPTH_MAX {
             return Err(self.limit_error("levels", limits::FILTER_DEPTH_MAX));
         }
-        self.count(1)?;
+        self.count_nodes(1)?;
         let Json::Array(parts) = json else {
             return Err(self.malformed("a filter array", type_name(json)));
         };
@@ -218,8 +218,8 @@ impl Parser {
 
     fn fuzzy(&mut self, attribute: &str, operands: &[Json]) -> Result<Filter> {
         let [operand, Json::Object(options)] = operands else {
-            let expected = "[attribute, \"Fuzzy\", text, {\"max_edit_distance\": [...]}]";
-            return Err(self.malformed(expected, &format!("{} elements", operands.len() + 2)));
+            let expected_form = "[attribute, \"Fuzzy\", text, {\"max_edit_distance\": [...]}]";
+            return Err(self.malformed(expected_form, &format!("{} elements", operands.len() + 2)));
         };
         self.count_pattern()?;
         let names = ["max_edit_distance", "case_sensitive"];
@@ -234,11 +234,11 @@ impl Parser {
         }
         let Some(Json::Array(steps)) = options.get("max_edit_distance") else {
             return self.with_path_index(3, |parser| {
-                let expected = "`max_edit_distance`, a list of {\"min_query_chars\", \"distance\"}";
-                Err(parser.malformed(expected, "none"))
+                let expected_form = "`max_edit_distance`, a list of {\"min_query_chars\", \"distance\"}";
+                Err(parser.malformed(expected_form, "none"))
             });
         };
-        self.count(steps.len())?;
+        self.count_nodes(steps.len())?;
         let case_sensitive = match options.get("case_sensitive") {
             None | Some(Json::Null) => true,
             Some(Json::Bool(flag)) => *flag,
@@ -250,11 +250,11 @@ impl Parser {
         };
         let mut edits = Vec::with_capacity(steps.len());
         for step in steps {
-            let number = |name: &str| step.get(name).and_then(Json::as_u64);
-            let Some((chars, distance)) = number("min_query_chars").zip(number("distance")) else {
+            let read_u64 = |name: &str| step.get(name).and_then(Json::as_u64);
+            let Some((chars, distance)) = read_u64("min_query_chars").zip(read_u64("distance")) else {
                 return self.with_path_index(3, |parser| {
-                    let expected = "numbers `min_query_chars` and `distance`";
-                    Err(parser.malformed(expected, type_name(step)))
+                    let expected_form = "numbers `min_query_chars` and `distance`";
+                    Err(parser.malformed(expected_form, type_name(step)))
                 });
             };
             // Guarantees that at least one trigram survives the edits.
@@ -343,7 +343,7 @@ impl Parser {
             }
             Json::Object(_) => Err(self.malformed("a value, a list or null", "object")),
             Json::Array(items) => {
-                self.count(items.len())?;
+                self.count_nodes(items.len())?;
                 Ok(raw(json))
             }
             _ => Ok(raw(json)),
@@ -359,11 +359,11 @@ impl Parser {
                 _ => Ok(vec![self.operand(json)?]),
             };
         };
-        self.count(items.len())?;
-        let first = items.first().map(type_name);
+        self.count_nodes(items.len())?;
+        let first_type = items.first().map(type_name);
         for (index, item) in items.iter().enumerate() {
             let found_text = type_name(item);
-            if Some(found_text) != first || matches!(found_text, "null" | "array" | "object") {
+            if Some(found_text) != first_type || matches!(found_text, "null" | "array" | "object") {
                 return self.with_path_index(index, |parser| {
                     Err(parser.malformed("values of one type, none of them null", found_text))
                 });
@@ -372,7 +372,7 @@ impl Parser {
         Ok(items.iter().map(raw).collect())
     }
 
-    fn count(&mut self, nodes: usize) -> Result<()> {
+    fn count_nodes(&mut self, nodes: usize) -> Result<()> {
         self.nodes = self.nodes.saturating_add(nodes);
         if self.nodes > limits::FILTER_NODES_MAX {
             return Err(self.limit_error("nodes", limits::FILTER_NODES_MAX));

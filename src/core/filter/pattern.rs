@@ -63,13 +63,13 @@ impl Pattern {
             }
             Syntax::Regex => (Test::Regex(build(source, false, false)?), String::new()),
             Syntax::Glob { fold_case } => {
-                let translated = glob::translate(source)?;
+                let glob_regex = glob::translate(source)?;
                 let prefix = if fold_case {
                     String::new()
                 } else {
-                    translated.prefix
+                    glob_regex.prefix
                 };
-                let regex = build(&translated.expression, fold_case, true)?;
+                let regex = build(&glob_regex.expression, fold_case, true)?;
                 (Test::Regex(regex), prefix)
             }
         };

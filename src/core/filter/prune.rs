@@ -152,8 +152,8 @@ impl<'a> Range<'a> {
 
     /// The verdict for non-null rows.
     fn compare(&self, comparison: Comparison, operand: &Value) -> Verdict {
-        let min = self.min.and_then(|min| order(min, operand));
-        let max = self.max.and_then(|max| order(max, operand));
+        let min = self.min.and_then(|min| compare_bound(min, operand));
+        let max = self.max.and_then(|max| compare_bound(max, operand));
         let is_below = |end: Option<Ordering>| end.map(Ordering::is_lt);
         let is_above = |end: Option<Ordering>| end.map(Ordering::is_gt);
         match comparison {
@@ -195,7 +195,7 @@ impl<'a> Range<'a> {
     /// Tests only the first member not below the minimum: if any member is in the range, that one is.
     fn any_in_range<T>(&self, sorted: &[T], value: impl Fn(&T) -> Value) -> Verdict {
         let first_index = sorted.partition_point(|member| {
-            let order = self.min.and_then(|min| order(min, &value(member)));
+            let order = self.min.and_then(|min| compare_bound(min, &value(member)));
             order == Some(Ordering::Greater)
         });
         self.any_of(sorted.iter().skip(first_index).take(1).map(value))
@@ -237,7 +237,7 @@ fn one_sided(all_match: Option<bool>, any_match: Option<bool>) -> Verdict {
 
 /// Evaluates a comparison; `None` on a type mismatch.
 fn compare_value(value: &Bound, comparison: Comparison, operand: &Value) -> Option<bool> {
-    let order = order(value, operand)?;
+    let order = compare_bound(value, operand)?;
     Some(match comparison {
         Comparison::Eq => order.is_eq(),
         Comparison::Lt => order.is_lt(),
@@ -274,7 +274,7 @@ fn contains(members: &Members, value: &Bound) -> Option<bool> {
 }
 
 /// Compares a bound with an operand; `None` if they are of different types or not comparable.
-fn order(bound: &Bound, operand: &Value) -> Option<Ordering> {
+fn compare_bound(bound: &Bound, operand: &Value) -> Option<Ordering> {
     match (bound, operand) {
         (Bound::Bool(a), Value::Bool(b)) => Some(a.cmp(b)),
         (Bound::Int(a), Value::Int(b)) => Some(a.cmp(b)),

@@ -68,9 +68,9 @@ impl Parser<'_> {
             return Ok(json!(["Not", self.unary(depth + 1)?]));
         }
         if self.lexer.take_symbol("(")? {
-            let inner = self.disjunction(depth)?;
+            let inner_filter = self.disjunction(depth)?;
             self.lexer.expect_symbol(")")?;
-            return Ok(inner);
+            return Ok(inner_filter);
         }
         if self.lexer.take_word("ANY")? {
             let name = self.name()?;
@@ -103,7 +103,7 @@ impl Parser<'_> {
             }
             return Ok(json!([name, op, null]));
         }
-        let negated = self.lexer.take_word("NOT")?;
+        let is_negated = self.lexer.take_word("NOT")?;
         let test = if self.lexer.take_word("IN")? {
             json!([name, "In", self.list()?])
         } else if self.lexer.take_word("CONTAINS")? {
@@ -123,7 +123,7 @@ impl Parser<'_> {
                              `IGLOB`, `REGEX`)";
             return Err(self.lexer.expected(operators));
         };
-        Ok(if negated { json!(["Not", test]) } else { test })
+        Ok(if is_negated { json!(["Not", test]) } else { test })
     }
 
     fn comparison(&mut self) -> Result<Option<&'static str>> {

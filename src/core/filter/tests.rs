@@ -473,7 +473,7 @@ fn json_number_array_is_stored_as_f64_only_when_lossless() {
 }
 
 #[test]
-fn mask_of_partial_word_keeps_bits_within_length() {
+fn row_mask_sets_no_bits_beyond_its_length() {
     let mut mask = RowMask::none(70);
     mask.not();
     assert_eq!(mask, RowMask::all(70));
@@ -488,7 +488,7 @@ fn mask_of_partial_word_keeps_bits_within_length() {
 }
 
 #[test]
-fn prefix_mask_contains_only_the_first_rows() {
+fn row_mask_of_first_n_rows_contains_only_those() {
     for len in [0, 1, 63, 64, 65, 200] {
         for count in [0, 1, 63, 64, 65, 127, 128, 200, 500] {
             let expected = RowMask::from_fn(len, |row| row < count);

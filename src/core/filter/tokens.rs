@@ -152,22 +152,22 @@ fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
         .map(|first| (*first, 0))
         .collect();
     for token in tokens {
-        let extend = |next: &Occurrence| {
-            let expected = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
+        let extend_match = |next: &Occurrence| {
+            let due_position = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
             let first_candidate =
-                partial_matches.partition_point(|(last, _)| expected(last) + slop < next.position);
+                partial_matches.partition_point(|(last, _)| due_position(last) + slop < next.position);
             let within_slop = partial_matches[first_candidate..]
                 .iter()
-                .take_while(|(last, _)| expected(last) <= next.position + slop);
+                .take_while(|(last, _)| due_position(last) <= next.position + slop);
             // A repeated word needs two occurrences.
             let within_slop = within_slop
                 .filter(|(last, _)| last.position != next.position || last.token.0 == next.token.0);
             let used_slop = within_slop
-                .map(|(last, used_slop)| used_slop + expected(last).abs_diff(next.position))
+                .map(|(last, used_slop)| used_slop + due_position(last).abs_diff(next.position))
                 .min()?;
             (used_slop <= slop).then_some((*next, used_slop))
         };
-        partial_matches = token.iter().filter_map(extend).collect();
+        partial_matches = token.iter().filter_map(extend_match).collect();
     }
     !partial_matches.is_empty()
 }

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bitmap_round_trips_as_text_and_as_object() {
+    fn deletion_bitmap_round_trips_as_text_and_as_object() {
         let rows: RoaringBitmap = [0, 7, 70_000].into_iter().collect();
         let bytes = encode(&rows);
         assert_eq!(decode("s", &bytes, 70_001, 3).ok(), Some(rows.clone()));
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn bitmap_with_wrong_range_count_or_length_is_refused() {
+    fn deletion_bitmap_with_wrong_range_count_or_length_is_refused() {
         let bytes = encode(&[1, 5].into_iter().collect());
         let padded_bytes = [bytes.as_slice(), &[0]].concat();
         let cases: [(&[u8], u64, u64, &str); 4] = [
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn bitmap_of_any_damaged_bytes_is_refused_or_legal_but_never_panics() {
+    fn damaged_deletion_bitmap_is_refused_or_valid_and_never_panics() {
         let bytes = encode(&(0..2_000).step_by(3).collect());
         for at in 0..bytes.len() {
             for bit in 0..8 {

@@ -44,18 +44,18 @@ pub fn encode(hint: &DirtyHint) -> Vec<u8> {
 pub fn decode(key: &str, bytes: &[u8]) -> Result<DirtyHint> {
     let max_namespaces = limits::DIRTY_NAMESPACES_MAX;
     if bytes.len() as u64 > limits::DIRTY_HINT_BYTES_MAX {
-        let expected = format_args!("at most {}", limits::DIRTY_HINT_BYTES_MAX);
-        return Err(corrupt(key, "length", expected, bytes.len()));
+        let expectation = format_args!("at most {}", limits::DIRTY_HINT_BYTES_MAX);
+        return Err(corrupt(key, "length", expectation, bytes.len()));
     }
     let hint: DirtyHint = record::decode(key, bytes)?;
     let n_namespaces = hint.namespaces.len();
     if !(1..=max_namespaces).contains(&n_namespaces) {
-        let expected = format_args!("1 to {max_namespaces}");
-        return Err(corrupt(key, "number of namespaces", expected, n_namespaces));
+        let expectation = format_args!("1 to {max_namespaces}");
+        return Err(corrupt(key, "number of namespaces", expectation, n_namespaces));
     }
     if !is_ascending(&hint) {
-        let expected = "ascending ids, each once";
-        return Err(corrupt(key, "order of namespaces", expected, "another"));
+        let expectation = "ascending ids, each once";
+        return Err(corrupt(key, "order of namespaces", expectation, "another"));
     }
     Ok(hint)
 }
@@ -128,7 +128,7 @@ mod tests {
         }
 
         #[test]
-        fn hint_with_any_bytes_changed_is_refused(at in any::<prop::sample::Index>(), flip in 1_u8..) {
+        fn dirty_hint_with_any_bytes_changed_is_refused(at in any::<prop::sample::Index>(), flip in 1_u8..) {
             let mut bytes = encode(&hint(1..5));
             let at = at.index(bytes.len());
             *bytes.get_mut(at).expect("within") ^= flip;
@@ -136,13 +136,13 @@ mod tests {
         }
 
         #[test]
-        fn random_bytes_are_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn random_bytes_are_refused_as_a_dirty_hint(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             prop_assert!(decode(KEY, &bytes).is_err());
         }
     }
 
     #[test]
-    fn hint_of_too_many_or_no_namespaces_is_refused() {
+    fn dirty_hint_of_too_many_or_no_namespaces_is_refused() {
         let most = limits::DIRTY_NAMESPACES_MAX as u128;
         assert!(decode(KEY, &encode(&hint(1..=most))).is_ok());
         for n in [0, most + 1] {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn largest_hint_fits_the_size_limit() {
+    fn largest_dirty_hint_fits_the_size_limit() {
         let longest = "n".repeat(limits::NAMESPACE_NAME_BYTES_MAX);
         let most = limits::DIRTY_NAMESPACES_MAX as u128;
         let namespaces = (1..=most).map(|id| namespace(id, &longest, u64::MAX));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn hint_with_unsorted_or_duplicate_ids_or_invalid_name_is_refused() {
+    fn dirty_hint_with_unsorted_or_duplicate_ids_or_invalid_name_is_refused() {
         for ids in [vec![2, 1], vec![1, 1]] {
             assert_eq!(code_of(&record::encode(&hint(ids))), ErrorKind::Corrupted);
         }

@@ -216,11 +216,11 @@ impl<'a> Cursor<'a> {
 
     pub(super) fn bytes(&mut self, n: usize) -> Result<&'a [u8]> {
         let Some((head, unread_bytes)) = self.unread_bytes.split_at_checked(n) else {
-            let expected = self.n_read.saturating_add(n);
+            let needed_bytes = self.n_read.saturating_add(n);
             let available_bytes = self.n_read + self.unread_bytes.len();
             return Err(self.corrupt(
                 "length",
-                format_args!("{expected} bytes or more"),
+                format_args!("{needed_bytes} bytes or more"),
                 available_bytes,
             ));
         };

@@ -27,16 +27,16 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
 ) -> Result<T> {
     let value: T = serde_json::from_slice(bytes)
         .map_err(|error| corrupt(key, what, "JSON in this version's format", error))?;
-    let expected = encode(&value)?;
-    if expected == bytes {
+    let canonical = encode(&value)?;
+    if canonical == bytes {
         return Ok(value);
     }
     let values = (
-        serde_json::from_slice::<Value>(&expected),
+        serde_json::from_slice::<Value>(&canonical),
         serde_json::from_slice::<Value>(bytes),
     );
-    if let (Ok(expected), Ok(found)) = values
-        && let Some(difference) = difference(what, Some(&expected), Some(&found))
+    if let (Ok(canonical), Ok(found)) = values
+        && let Some(difference) = difference(what, Some(&canonical), Some(&found))
     {
         let Difference {
             path,
@@ -45,7 +45,7 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
         } = difference;
         return Err(corrupt(key, &format!("field `{path}`"), expected, found));
     }
-    let common_prefix = expected.iter().zip(bytes).take_while(|(a, b)| a == b);
+    let common_prefix = canonical.iter().zip(bytes).take_while(|(a, b)| a == b);
     let offset = common_prefix.count();
     Err(corrupt(
         key,
@@ -92,8 +92,8 @@ fn field_names<'a>(
     expected: &'a Map<String, Value>,
     found: &'a Map<String, Value>,
 ) -> impl Iterator<Item = &'a String> {
-    let unexpected = found.keys().filter(|name| !expected.contains_key(*name));
-    unexpected.chain(expected.keys())
+    let unexpected_names = found.keys().filter(|name| !expected.contains_key(*name));
+    unexpected_names.chain(expected.keys())
 }
 
 fn display_value(value: Option<&Value>) -> String {

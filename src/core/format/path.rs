@@ -409,14 +409,14 @@ pub fn dirty(key: DirtyKey) -> String {
 
 /// Parses the key of a dirty hint.
 pub fn parse_dirty(key: &str) -> Result<DirtyKey> {
-    let parse = || {
-        let mut parts = key.strip_prefix(DIRTY)?.split('-');
-        let hour = parts.next()?.parse().ok()?;
-        let node = u128::from_str_radix(parts.next()?, 16).ok()?;
-        let n = parts.next()?.parse().ok()?;
+    let parse_key = || {
+        let mut key_fields = key.strip_prefix(DIRTY)?.split('-');
+        let hour = key_fields.next()?.parse().ok()?;
+        let node = u128::from_str_radix(key_fields.next()?, 16).ok()?;
+        let n = key_fields.next()?.parse().ok()?;
         Some(DirtyKey { hour, node, n })
     };
-    parse()
+    parse_key()
         .filter(|parsed| dirty(*parsed) == key)
         .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a dirty hint")))
 }
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn segment_file_parses_back() {
+    fn segment_file_key_round_trips_through_parsing() {
         for (claim, n) in [(0, 0), (7, 3), (u64::MAX, u32::MAX)] {
             for file in [
                 SegmentFile::Parquet,
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn deletions_key_parses_back() {
+    fn deletion_bitmap_key_round_trips_through_parsing() {
         let key = deletions(id(), WalSeq(12), 3);
         assert!(key.ends_with("/dv/00000000000000000012/0003.dvs"), "{key}");
         assert_eq!(parse_deletions(id(), &key).ok(), Some((WalSeq(12), 3)));

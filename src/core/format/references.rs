@@ -68,28 +68,28 @@ impl References {
                 self.vector_index_files.insert(file.path.clone(), reference);
             }
         }
-        let without_deletions = Segment {
+        let bare_segment = Segment {
             deletions: Deletions::default(),
             vector_indexes: Vec::new(),
             ..segment.clone()
         };
-        let from_segment = (segment.id, String::new())..;
-        let mut later_segments = self.segments.range(from_segment);
+        let key_range = (segment.id, String::new())..;
+        let mut later_segments = self.segments.range(key_range);
         if let Some(((id, _), (existing, existing_named_by))) = later_segments.next()
             && *id == segment.id
-            && document_fields(existing) != document_fields(&without_deletions)
+            && document_fields(existing) != document_fields(&bare_segment)
         {
             return Err(conflict(existing_named_by, "the documents"));
         }
-        let key = (segment.id, without_deletions.index.path.clone());
+        let key = (segment.id, bare_segment.index.path.clone());
         match self.segments.get(&key) {
-            Some((existing, _)) if *existing == without_deletions => {}
+            Some((existing, _)) if *existing == bare_segment => {}
             Some((_, existing_named_by)) => return Err(conflict(existing_named_by, "the files")),
             None => {
-                self.paths.insert(without_deletions.parquet.path.clone());
-                self.paths.insert(without_deletions.index.path.clone());
+                self.paths.insert(bare_segment.parquet.path.clone());
+                self.paths.insert(bare_segment.index.path.clone());
                 self.segments
-                    .insert(key, (without_deletions, named_by.to_owned()));
+                    .insert(key, (bare_segment, named_by.to_owned()));
             }
         }
         let deletions = &segment.deletions;
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn object_of_a_claim_is_referenced_pending_newer_or_an_orphan() {
+    fn uploaded_object_is_classed_as_referenced_pending_newer_or_orphan() {
         let newest_state = state(vec![Segment {
             deletions: stored(12),
             ..segment(10)
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn slot_below_the_floor_is_an_orphan_and_one_after_the_state_is_newer() {
+    fn log_slot_is_an_orphan_below_the_floor_and_newer_past_the_state() {
         let (references, newest_state) = (References::default(), state(Vec::new()));
         for (block, idx, want) in [
             (3, 511, Reachability::Orphan),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn states_that_disagree_about_a_segment_are_corrupted() {
+    fn states_that_disagree_about_a_segment_are_reported_as_corrupt() {
         let mut references = References::default();
         let first = state(vec![segment(10)]);
         references.add_state("m1", &first).expect("the first");

@@ -86,8 +86,8 @@ impl LeafDirectory {
             return Ok(None);
         }
         let checksums = cursor.bytes(n_leaves.saturating_mul(4))?;
-        let rest = payload.get(4 + checksums.len()..).unwrap_or_default();
-        let directory = Directory::from_bytes(metric, dims, rest).map_err(|error| {
+        let directory_bytes = payload.get(4 + checksums.len()..).unwrap_or_default();
+        let directory = Directory::from_bytes(metric, dims, directory_bytes).map_err(|error| {
             let error = error.within(&format!("object `{key}`"));
             error.with_fact(Fact::Object(key.into()))
         })?;
@@ -148,9 +148,9 @@ pub fn encode_row_map(mut rows: Vec<NumberedRow>) -> Vec<u8> {
     rows.sort_unstable();
     let mut payload = Vec::new();
     for run in rows.chunk_by(|a, b| a.row < b.row) {
-        let numbers: RoaringBitmap = run.iter().map(|entry| entry.number).collect();
+        let row_numbers: RoaringBitmap = run.iter().map(|entry| entry.number).collect();
         let rows: RoaringBitmap = run.iter().map(|entry| entry.row).collect();
-        for mut bitmap in [numbers, rows] {
+        for mut bitmap in [row_numbers, rows] {
             bitmap.optimize();
             let bytes = deletions::encode(&bitmap);
             payload.extend((bytes.len() as u32).to_le_bytes());
@@ -182,10 +182,10 @@ pub fn decode_row_map(
                 _ => Ok(bitmap),
             }
         };
-        let numbers = next_bitmap("row number", indexed.index.numbers.into())?;
+        let row_numbers = next_bitmap("row number", indexed.index.numbers.into())?;
         let rows = next_bitmap("row", segment_rows)?;
-        let is_ascending = entries.last().map(|last| last.number) < numbers.min();
-        if numbers.len() != rows.len() || !is_ascending || !all_rows.is_disjoint(&rows) {
+        let is_ascending = entries.last().map(|last| last.number) < row_numbers.min();
+        if row_numbers.len() != rows.len() || !is_ascending || !all_rows.is_disjoint(&rows) {
             return Err(corrupt(
                 key,
                 "run",
@@ -193,7 +193,7 @@ pub fn decode_row_map(
                 "others",
             ));
         }
-        let pairs = numbers.iter().zip(&rows);
+        let pairs = row_numbers.iter().zip(&rows);
         entries.extend(pairs.map(|(number, row)| NumberedRow { number, row }));
         all_rows |= rows;
     }

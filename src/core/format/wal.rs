@@ -125,8 +125,8 @@ impl Body {
         header_bytes.extend_from_slice(&header.written_at.0.to_le_bytes());
         header_bytes.extend_from_slice(&(self.len() as u64).to_le_bytes());
         header_bytes.extend_from_slice(&self.hash.to_le_bytes());
-        let previous = header.link.and_then(|link| link.previous);
-        header_bytes.extend_from_slice(&previous.map_or([0; 32], |previous| previous.0));
+        let previous_hash = header.link.and_then(|link| link.previous);
+        header_bytes.extend_from_slice(&previous_hash.map_or([0; 32], |hash| hash.0));
         header_bytes.resize(CHECKED_BYTES, 0);
         let crc = crc32c::crc32c(&header_bytes);
         header_bytes.extend_from_slice(&crc.to_le_bytes());
@@ -171,7 +171,7 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
     let seq = WalSeq(cursor.u64()?);
     let block = cursor.u64()?;
     let idx = cursor.u32()?;
-    let reserved = cursor.u32()?;
+    let reserved_word = cursor.u32()?;
     let written_at = Timestamp(i64::from_le_bytes(cursor.u64()?.to_le_bytes()));
     let body_bytes = cursor.u64()?;
     let hash = cursor.u128()?;
@@ -183,8 +183,8 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
         _ => return Err(cursor.corrupt("header checksum", "a matching crc32c", "another")),
     }
     frame::check_known(key, level, flags)?;
-    if reserved != 0 {
-        return Err(unknown_format(key, "reserved bytes 52 to 55", 0, reserved));
+    if reserved_word != 0 {
+        return Err(unknown_format(key, "reserved bytes 52 to 55", 0, reserved_word));
     }
     let link = match level {
         Link::LEVEL.. => {
@@ -266,8 +266,8 @@ fn decode_body(key: &str, header: &Header, body: &[u8]) -> Result<Slot> {
     let mut cursor = Cursor::new(key, body);
     let first_frame = read_frame(key, &mut cursor)?;
     if first_frame.kind != FRAME_ENTRY {
-        let expected = "1, the entry, as the first frame";
-        return Err(corrupt(key, "frame type", expected, first_frame.kind));
+        let expected_frame = "1, the entry, as the first frame";
+        return Err(corrupt(key, "frame type", expected_frame, first_frame.kind));
     }
     check_no_attribute(key, &first_frame)?;
     let entry: Entry = json::decode(key, "entry", &first_frame.bytes)?;
@@ -291,7 +291,7 @@ fn decode_body(key: &str, header: &Header, body: &[u8]) -> Result<Slot> {
 fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<Effects> {
     let mut effects = Effects::default();
     // Rank and attribute of the previous frame. The pair must strictly increase, which rules out duplicates.
-    let mut last = (0, 0);
+    let mut previous_key = (0, 0);
     while !cursor.is_empty() {
         let frame = read_frame(key, cursor)?;
         if !matches!(entry, Entry::Write(_)) {
@@ -311,12 +311,12 @@ fn decode_effects(key: &str, entry: &Entry, cursor: &mut Cursor<'_>) -> Result<E
             other => return Err(corrupt(key, "frame type", "2 to 6 after the entry", other)),
         };
         let order_key = (rank, frame.attr);
-        if order_key <= last {
-            let expected = format_args!("rows, vectors by attribute, deletes, each once");
+        if order_key <= previous_key {
+            let frame_order = format_args!("rows, vectors by attribute, deletes, each once");
             let found_frame = format_args!("type {} attribute {}", frame.kind, frame.attr);
-            return Err(corrupt(key, "frame order", expected, found_frame));
+            return Err(corrupt(key, "frame order", frame_order, found_frame));
         }
-        last = order_key;
+        previous_key = order_key;
         match (frame.kind, element) {
             (_, Some(element)) => {
                 let rows = effects
@@ -414,13 +414,13 @@ struct Frame {
 /// Frame header, 24 bytes: type u16, codec u16, attribute u32, raw length u64, stored length u64.
 fn push_frame(out: &mut Vec<u8>, kind: u16, attr: u32, raw: &[u8]) -> Result<()> {
     check_frame_size(raw.len())?;
-    let compressed = if frame_element(kind).is_none() && raw.len() >= COMPRESS_BYTES_MIN {
+    let zstd_bytes = if frame_element(kind).is_none() && raw.len() >= COMPRESS_BYTES_MIN {
         Some(zstd::bulk::compress(raw, ZSTD_LEVEL).map_err(encode_error)?)
     } else {
         None
     };
-    let (codec, stored_bytes) = match &compressed {
-        Some(compressed) if compressed.len() < raw.len() => (CODEC_ZSTD, compressed.as_slice()),
+    let (codec, stored_bytes) = match &zstd_bytes {
+        Some(zstd_bytes) if zstd_bytes.len() < raw.len() => (CODEC_ZSTD, zstd_bytes.as_slice()),
         _ => (CODEC_RAW, raw),
     };
     out.extend_from_slice(&kind.to_le_bytes());
@@ -484,7 +484,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oversized_frame_is_never_written_but_its_length_is_readable() {
+    fn oversized_log_frame_is_refused_on_write_but_accepted_on_read() {
         let (mut out, length) = (Vec::new(), limits::FRAME_BYTES_MAX + 1);
         let error = push_frame(&mut out, 1, 0, &vec![0; length]).expect_err("too large");
         assert_eq!((error.code(), out.len()), (Code::TooLarge, 0));

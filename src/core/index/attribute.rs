@@ -110,17 +110,17 @@ impl AttributeIndex {
 
     /// Encodes the directory.
     pub fn encode(&self) -> Vec<u8> {
-        let mut encoded = Vec::new();
+        let mut encoded_bytes = Vec::new();
         if let Some(column) = &self.column {
-            column.encode(&mut encoded);
+            column.encode(&mut encoded_bytes);
         }
         if let Some(dictionary) = &self.dictionary {
-            dictionary.encode(&mut encoded);
+            dictionary.encode(&mut encoded_bytes);
         }
         if let Some(missing) = &self.missing {
-            encoded.push(u8::from(missing.form == ListForm::Roaring));
+            encoded_bytes.push(u8::from(missing.form == ListForm::Roaring));
         }
-        encoded
+        encoded_bytes
     }
 
     /// Decodes the directory of an attribute that is missing in `n_missing` of `n_rows` rows. `locate_section` locates the sections.

@@ -108,10 +108,10 @@ impl Block<'_> {
             None => {}
         }
         let bytes = self.bytes()?;
-        let packed = self.packed(&bytes)?;
+        let packed_codes = self.packed(&bytes)?;
         let mut hits = [0_u8; BLOCK_VALUES];
         // Matching codes are `first..=first + span`; none match if the range does not overlap the block.
-        let (first, span) = if overlaps {
+        let (first_code, span) = if overlaps {
             let (low, high) = (low.max(zone.min), high.min(zone.max));
             (low - zone.min + zone.base(), high - low)
         } else {
@@ -119,23 +119,23 @@ impl Block<'_> {
         };
         if zone.width <= 32 {
             let mut codes = [0; BLOCK_VALUES];
-            pack::unpack_narrow(packed, zone.width, &mut codes)
-                .ok_or_else(|| self.truncated_error(packed))?;
+            pack::unpack_narrow(packed_codes, zone.width, &mut codes)
+                .ok_or_else(|| self.truncated_error(packed_codes))?;
             // Codes fit in 32 bits here.
-            let first = u32::try_from(first).unwrap_or(u32::MAX);
+            let first_code = u32::try_from(first_code).unwrap_or(u32::MAX);
             let span = if overlaps { span as u32 } else { 0 };
             let matches_null_code = missing && zone.missing == NullEncoding::Zero;
             for (hit, code) in hits.iter_mut().zip(&codes) {
-                let is_in_range = overlaps && code.wrapping_sub(first) <= span;
+                let is_in_range = overlaps && code.wrapping_sub(first_code) <= span;
                 *hit = u8::from(is_in_range) | u8::from(matches_null_code && *code == 0);
             }
         } else {
             let mut codes = [0; BLOCK_VALUES];
-            pack::unpack(packed, zone.width, &mut codes)
-                .ok_or_else(|| self.truncated_error(packed))?;
+            pack::unpack(packed_codes, zone.width, &mut codes)
+                .ok_or_else(|| self.truncated_error(packed_codes))?;
             let matches_null_code = missing && zone.missing == NullEncoding::Zero;
             for (hit, code) in hits.iter_mut().zip(&codes) {
-                let is_in_range = overlaps && code.wrapping_sub(first) <= span;
+                let is_in_range = overlaps && code.wrapping_sub(first_code) <= span;
                 *hit = u8::from(is_in_range) | u8::from(matches_null_code && *code == 0);
             }
         }
@@ -159,9 +159,9 @@ impl Block<'_> {
     pub fn read(&self, into: &mut Values) -> Result<()> {
         let zone = &self.zone;
         let bytes = self.bytes()?;
-        let packed = self.packed(&bytes)?;
-        pack::unpack(packed, zone.width, &mut into.numbers)
-            .ok_or_else(|| self.truncated_error(packed))?;
+        let packed_codes = self.packed(&bytes)?;
+        pack::unpack(packed_codes, zone.width, &mut into.numbers)
+            .ok_or_else(|| self.truncated_error(packed_codes))?;
         into.present = self.row_bitmap();
         match zone.missing {
             NullEncoding::None => {}
@@ -197,20 +197,20 @@ impl Block<'_> {
     ) -> Result<()> {
         let zone = &self.zone;
         let bytes = self.bytes()?;
-        let packed = self.packed(&bytes)?;
+        let packed_codes = self.packed(&bytes)?;
         let missing_mask = match zone.missing {
             NullEncoding::Bits => self.missing_bits(&bytes),
             _ => [0; BLOCK_WORDS],
         };
         let count: u32 = rows.iter().map(|word| word.count_ones()).sum();
-        let mut unpacked = None;
+        let mut unpacked_codes = None;
         if count as usize * SPARSE_READ_DIVISOR >= BLOCK_VALUES {
-            let codes = unpacked.insert([0; BLOCK_VALUES]);
-            pack::unpack(packed, zone.width, codes).ok_or_else(|| self.truncated_error(packed))?;
+            let codes = unpacked_codes.insert([0; BLOCK_VALUES]);
+            pack::unpack(packed_codes, zone.width, codes).ok_or_else(|| self.truncated_error(packed_codes))?;
         }
-        let code_at = |row: usize| match &unpacked {
+        let code_at = |row: usize| match &unpacked_codes {
             Some(codes) => codes.get(row).copied(),
-            None => pack::unpack_one(packed, zone.width, row),
+            None => pack::unpack_one(packed_codes, zone.width, row),
         };
         for (word_index, ((word, valid), missing_mask)) in rows
             .iter()
@@ -223,7 +223,7 @@ impl Block<'_> {
                 let bit = remaining_bits.trailing_zeros();
                 remaining_bits &= remaining_bits - 1;
                 let row = word_index * 64 + bit as usize;
-                let code = code_at(row).ok_or_else(|| self.truncated_error(packed))?;
+                let code = code_at(row).ok_or_else(|| self.truncated_error(packed_codes))?;
                 let is_missing = match zone.missing {
                     NullEncoding::None => false,
                     NullEncoding::Zero => code == 0,
@@ -257,9 +257,9 @@ impl Block<'_> {
         words
     }
 
-    fn truncated_error(&self, packed: &[u8]) -> Error {
-        let expected = pack::packed_bytes(self.zone.width);
-        corrupt("bytes of a block", expected, packed.len())
+    fn truncated_error(&self, packed_codes: &[u8]) -> Error {
+        let expected_len = pack::packed_bytes(self.zone.width);
+        corrupt("bytes of a block", expected_len, packed_codes.len())
     }
 }
 
@@ -270,8 +270,8 @@ fn pack_low_bits(hits: &[u8; BLOCK_VALUES]) -> [u64; BLOCK_WORDS] {
     for (word, chunk) in words.iter_mut().zip(chunks) {
         for (byte_index, eight) in chunk.as_chunks::<8>().0.iter().enumerate() {
             // Gathers the lowest bits of eight bytes in the highest byte.
-            let gathered = u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) >> 56;
-            *word |= gathered << (byte_index * 8);
+            let low_bits = u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) >> 56;
+            *word |= low_bits << (byte_index * 8);
         }
     }
     words

@@ -317,16 +317,16 @@ impl<'a> Terms<'a> {
                 }
             }
         }
-        let mut distinct: Vec<u32> = Vec::new();
+        let mut distinct_terms: Vec<u32> = Vec::new();
         for (key, term_id) in &self.keys {
             let term_offset =
                 |term_id: usize| starts.get(term_id).map_or(0, |start| *start as usize);
             let range = term_offset(*term_id as usize)..term_offset(*term_id as usize + 1);
             let rows = rows.get(range).unwrap_or_default();
-            distinct.clear();
-            distinct.extend(rows);
-            distinct.dedup();
-            visit(key.bytes(), &distinct)?;
+            distinct_terms.clear();
+            distinct_terms.extend(rows);
+            distinct_terms.dedup();
+            visit(key.bytes(), &distinct_terms)?;
         }
         Ok(())
     }

@@ -34,13 +34,13 @@ pub(super) struct ColumnWriter {
     bytes: Vec<u8>,
     groups: Vec<Group>,
     rows: u64,
-    pending: Vec<Option<u64>>,
+    open_group: Vec<Option<u64>>,
 }
 
 impl ColumnWriter {
     pub(super) fn push(&mut self, number: Option<u64>) {
-        self.pending.push(number);
-        if self.pending.len() == GROUP_ROWS {
+        self.open_group.push(number);
+        if self.open_group.len() == GROUP_ROWS {
             self.close_group();
         }
     }
@@ -48,14 +48,14 @@ impl ColumnWriter {
     fn close_group(&mut self) {
         let offset = self.bytes.len() as u64;
         let zones: Vec<Zone> = self
-            .pending
+            .open_group
             .chunks(BLOCK_ROWS)
             .map(Zone::from_numbers)
             .collect();
         for zone in &zones {
             zone.encode(&mut self.bytes);
         }
-        for (zone, numbers) in zones.iter().zip(self.pending.chunks(BLOCK_ROWS)) {
+        for (zone, numbers) in zones.iter().zip(self.open_group.chunks(BLOCK_ROWS)) {
             let mut codes = [0; BLOCK_VALUES];
             let mut missing_bitmap = [0_u64; BLOCK_WORDS];
             for (row_in_block, (code, number)) in codes.iter_mut().zip(numbers).enumerate() {
@@ -74,20 +74,20 @@ impl ColumnWriter {
                 self.bytes.extend(words);
             }
         }
-        let (min, max) = min_max(self.pending.iter().flatten().copied());
+        let (min, max) = min_max(self.open_group.iter().flatten().copied());
         self.groups.push(Group {
             offset,
             min,
             max,
-            has_missing: self.pending.iter().any(Option::is_none),
+            has_missing: self.open_group.iter().any(Option::is_none),
         });
-        self.rows += self.pending.len() as u64;
-        self.pending.clear();
+        self.rows += self.open_group.len() as u64;
+        self.open_group.clear();
     }
 
     /// Returns the bytes and the directory, for a section at file offset `start`.
     pub(super) fn finish(mut self, start: u64) -> (Vec<u8>, Column) {
-        if !self.pending.is_empty() {
+        if !self.open_group.is_empty() {
             self.close_group();
         }
         let end = start + self.bytes.len() as u64;
@@ -221,7 +221,7 @@ impl Column {
     pub(super) fn decode(reader: &mut Reader<'_>, rows: u32, section: Range<u64>) -> Result<Self> {
         let rows = rows as usize;
         let mut groups = Vec::with_capacity(rows.div_ceil(GROUP_ROWS));
-        let mut last = 0;
+        let mut previous_offset = 0;
         for group_index in 0..rows.div_ceil(GROUP_ROWS) {
             let group = Group {
                 offset: reader.u64()?,
@@ -233,19 +233,19 @@ impl Column {
                     other => return Err(corrupt("mark of missing values", "0 or 1", other)),
                 },
             };
-            let ascends = if group_index == 0 {
+            let is_ascending = if group_index == 0 {
                 group.offset == 0
             } else {
-                group.offset > last
+                group.offset > previous_offset
             };
-            if !ascends || group.offset >= section.end - section.start {
+            if !is_ascending || group.offset >= section.end - section.start {
                 return Err(corrupt(
                     "offset of a group",
                     "an ascending one",
                     group.offset,
                 ));
             }
-            last = group.offset;
+            previous_offset = group.offset;
             groups.push(group);
         }
         Ok(Self {

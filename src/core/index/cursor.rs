@@ -78,16 +78,16 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn varint(&mut self) -> Result<u64> {
-        let mut number = 0;
+        let mut value = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.u8()?;
             let bits = u64::from(byte & 0x7f);
             if bits << shift >> shift != bits {
                 break;
             }
-            number |= bits << shift;
+            value |= bits << shift;
             if byte < 0x80 {
-                return Ok(number);
+                return Ok(value);
             }
         }
         Err(corrupt(self.what, "a number of 64 bits", "a longer one"))
@@ -95,8 +95,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a varint as a `usize`.
     pub(super) fn count(&mut self) -> Result<usize> {
-        let number = self.varint()?;
-        usize::try_from(number).map_err(|_| corrupt(self.what, "a count", number))
+        let value = self.varint()?;
+        usize::try_from(value).map_err(|_| corrupt(self.what, "a count", value))
     }
 
     /// Errors: `Corrupted` if there are trailing bytes.

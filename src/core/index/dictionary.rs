@@ -43,36 +43,36 @@ fn shared_bytes(a: &[u8], b: &[u8]) -> usize {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeyRange {
     /// Inclusive lower bound.
-    pub(super) from: Vec<u8>,
+    pub(super) start_key: Vec<u8>,
     /// Exclusive upper bound; `None` if unbounded.
-    pub(super) until: Option<Vec<u8>>,
+    pub(super) end_key: Option<Vec<u8>>,
 }
 
 impl KeyRange {
     pub(super) fn all() -> Self {
         Self {
-            from: Vec::new(),
-            until: None,
+            start_key: Vec::new(),
+            end_key: None,
         }
     }
 
     /// All keys that start with `prefix`.
     pub(super) fn prefix(prefix: &[u8]) -> Self {
-        let mut until = prefix.to_vec();
+        let mut end_key = prefix.to_vec();
         // Increment the last byte below 0xff and drop everything after it.
-        while until.pop_if(|last| *last == u8::MAX).is_some() {}
-        let until = until.pop().map(|last| {
-            until.push(last + 1);
-            until
+        while end_key.pop_if(|last| *last == u8::MAX).is_some() {}
+        let end_key = end_key.pop().map(|last| {
+            end_key.push(last + 1);
+            end_key
         });
         Self {
-            from: prefix.to_vec(),
-            until,
+            start_key: prefix.to_vec(),
+            end_key,
         }
     }
 
     fn is_past(&self, key: &[u8]) -> bool {
-        self.until.as_deref().is_some_and(|until| key >= until)
+        self.end_key.as_deref().is_some_and(|end_key| key >= end_key)
     }
 }
 
@@ -128,12 +128,12 @@ impl Dictionary {
     pub(super) fn blocks(&self, keys: &KeyRange) -> Range<usize> {
         let first_block = self
             .block_metas
-            .partition_point(|meta| *meta.separator <= *keys.from);
-        let end_block = match &keys.until {
+            .partition_point(|meta| *meta.separator <= *keys.start_key);
+        let end_block = match &keys.end_key {
             None => self.block_metas.len(),
-            Some(until) => self
+            Some(end_key) => self
                 .block_metas
-                .partition_point(|meta| *meta.separator < **until),
+                .partition_point(|meta| *meta.separator < **end_key),
         };
         let first_block = first_block.saturating_sub(1);
         first_block..end_block.max(first_block)
@@ -193,13 +193,13 @@ impl Dictionary {
         bytes: &[u8],
         mut visit: impl FnMut(&[u8], Entry<'_>) -> Result<bool>,
     ) -> Result<()> {
-        let parsed = self.parse(block, bytes)?;
-        let group = parsed.restart_group(&keys.from)?;
-        parsed.walk(group, |key, entry| {
+        let parsed_block = self.parse(block, bytes)?;
+        let group = parsed_block.restart_group(&keys.start_key)?;
+        parsed_block.walk(group, |key, entry| {
             if keys.is_past(key) {
                 return Ok(false);
             }
-            if key < keys.from.as_slice() {
+            if key < keys.start_key.as_slice() {
                 return Ok(true);
             }
             visit(key, entry)
@@ -218,10 +218,10 @@ impl Dictionary {
             .filter(|_| ordinal < self.n_values);
         let block = block.ok_or_else(|| corrupt("number of a value", self.n_values, ordinal))?;
         let bytes = pages.get(self.range(block))?;
-        let parsed = self.parse(block, &bytes)?;
-        let group = (ordinal - parsed.meta.ordinal) as usize / RESTART_INTERVAL;
+        let parsed_block = self.parse(block, &bytes)?;
+        let group = (ordinal - parsed_block.meta.ordinal) as usize / RESTART_INTERVAL;
         let mut visit = Some(visit);
-        parsed.walk(group, |key, entry| {
+        parsed_block.walk(group, |key, entry| {
             if entry.ordinal == ordinal
                 && let Some(visit) = visit.take()
             {
@@ -243,8 +243,8 @@ impl Dictionary {
         let next_meta = self.block_metas.get(block + 1);
         let mut n_below = next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal);
         let keys = KeyRange {
-            from: key.to_vec(),
-            until: None,
+            start_key: key.to_vec(),
+            end_key: None,
         };
         self.walk(block, &keys, pages, |_, entry| {
             n_below = entry.ordinal;
@@ -257,14 +257,14 @@ impl Dictionary {
         let meta = self.block_metas.get(block);
         let meta = meta.ok_or_else(|| corrupt(ERROR_SUBJECT, "a block", block))?;
         let next_meta = self.block_metas.get(block + 1);
-        let expected =
+        let n_entries =
             next_meta.map_or(self.n_values, |next_meta| next_meta.ordinal) - meta.ordinal;
         let (rest, count) = bytes
             .split_last_chunk::<4>()
             .ok_or_else(|| corrupt(ERROR_SUBJECT, "4 bytes", bytes.len()))?;
         let count = u32::from_le_bytes(*count);
-        if count != expected {
-            return Err(corrupt("values of a block", expected, count));
+        if count != n_entries {
+            return Err(corrupt("values of a block", n_entries, count));
         }
         let restarts = (count as usize).div_ceil(RESTART_INTERVAL) * RESTART_BYTES;
         let (entries, restarts) = rest
@@ -290,10 +290,10 @@ impl Dictionary {
         let mut previous_key: &[u8] = &[];
         let (mut offset, mut ordinal, mut lists) = (0, 0, 0);
         for meta in &self.block_metas {
-            let shared = shared_bytes(previous_key, &meta.separator);
-            put_varint(out, shared as u64);
-            put_varint(out, (meta.separator.len() - shared) as u64);
-            out.extend(meta.separator.iter().skip(shared));
+            let prefix_len = shared_bytes(previous_key, &meta.separator);
+            put_varint(out, prefix_len as u64);
+            put_varint(out, (meta.separator.len() - prefix_len) as u64);
+            out.extend(meta.separator.iter().skip(prefix_len));
             put_varint(out, meta.offset - offset);
             put_varint(out, u64::from(meta.ordinal - ordinal));
             put_varint(out, meta.lists - lists);
@@ -435,9 +435,9 @@ impl<'a> ParsedBlock<'a> {
                     self.entries.len() - reader.remaining(),
                     list_start - self.lists.start,
                 );
-                let expected = self.restart(entry_index / RESTART_INTERVAL)?;
-                if position != expected {
-                    return Err(corrupt("restart of a block", expected.0, position.0));
+                let restart = self.restart(entry_index / RESTART_INTERVAL)?;
+                if position != restart {
+                    return Err(corrupt("restart of a block", restart.0, position.0));
                 }
             }
             let (shared, suffix_len) = (reader.count()?, reader.count()?);

@@ -181,12 +181,12 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
 
 fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
     let n_rows = f64::from(index.n_rows.max(1));
-    let missing = f64::from(index.n_missing) / n_rows;
-    let present_share = 1.0 - missing;
+    let null_share = f64::from(index.n_missing) / n_rows;
+    let present_share = 1.0 - null_share;
     let missing_list = index.missing.as_ref();
     let missing_bytes = missing_list.map_or(0, |list| list.range.end - list.range.start);
     match (rule, &index.column, &index.dictionary) {
-        (Rule::Missing, ..) => Estimate::new(missing, missing_bytes),
+        (Rule::Missing, ..) => Estimate::new(null_share, missing_bytes),
         (Rule::Numbers { low, high, missing }, Some(column), _) => {
             let estimate = estimate_range(column, index.kind, (*low, *high));
             let missing_share = if *missing { 1.0 - present_share } else { 0.0 };
@@ -237,9 +237,9 @@ fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {
 
 fn estimate_range(column: &Column, kind: ScalarType, (low, high): (u64, u64)) -> Estimate {
     // The width of an inclusive range.
-    let width = |from: u64, until: u64| match kind {
-        ScalarType::Float => order_bits::to_float(until) - order_bits::to_float(from),
-        _ => (until - from) as f64 + 1.0,
+    let width = |lower: u64, upper: u64| match kind {
+        ScalarType::Float => order_bits::to_float(upper) - order_bits::to_float(lower),
+        _ => (upper - lower) as f64 + 1.0,
     };
     let (mut rows, mut bytes) = (0.0, 0_u64);
     for group in 0..column.n_groups() {

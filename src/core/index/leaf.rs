@@ -210,18 +210,18 @@ impl Leaf {
 
     /// The rows of a block that match.
     fn select(&self, block: &Block<'_>, values: &mut Values) -> Result<[u64; 16]> {
-        let numbers = match &self.rule {
+        let member_numbers = match &self.rule {
             Rule::Numbers { low, high, missing } => return block.select(*low, *high, *missing),
-            Rule::NumberSet(numbers) => numbers,
+            Rule::NumberSet(member_numbers) => member_numbers,
             _ => return Ok([0; 16]),
         };
         let Some((min, max)) = block.ends() else {
             return Ok([0; 16]);
         };
-        let numbers = slice_between(numbers, min, max);
+        let member_numbers = slice_between(member_numbers, min, max);
         let mut matches = [0; 16];
-        if numbers.len() <= SCANS_MAX {
-            for number in numbers {
+        if member_numbers.len() <= SCANS_MAX {
+            for number in member_numbers {
                 let rows = block.select(*number, *number, false)?;
                 matches
                     .iter_mut()
@@ -247,7 +247,7 @@ impl Leaf {
                 let bit = candidates.trailing_zeros();
                 candidates &= candidates - 1;
                 let number = chunk.get(bit as usize);
-                let is_member = number.is_some_and(|number| numbers.binary_search(number).is_ok());
+                let is_member = number.is_some_and(|number| member_numbers.binary_search(number).is_ok());
                 *matches |= u64::from(is_member) << bit;
             }
         }
@@ -277,8 +277,8 @@ impl Leaf {
                 ranges.push(range);
             }
             let key_range = KeyRange {
-                from: key.clone(),
-                until: Some([key.as_slice(), &[0]].concat()),
+                start_key: key.clone(),
+                end_key: Some([key.as_slice(), &[0]].concat()),
             };
             window.push((block, key_range));
         }
@@ -383,7 +383,7 @@ impl Leaf {
         missing: bool,
         pages: &mut Pages,
     ) -> Result<Progress> {
-        let bounds = [Some(range.from.as_slice()), range.until.as_deref()];
+        let bounds = [Some(range.start_key.as_slice()), range.end_key.as_deref()];
         let blocks = bounds
             .into_iter()
             .flatten()
@@ -391,10 +391,10 @@ impl Leaf {
         if !pages.request(blocks.map(|block| dictionary.range(block))) {
             return Ok(Progress::NeedsBytes);
         }
-        let first_ordinal = dictionary.count_below(&range.from, pages)?;
-        let end = match &range.until {
+        let first_ordinal = dictionary.count_below(&range.start_key, pages)?;
+        let end = match &range.end_key {
             None => dictionary.n_values(),
-            Some(until) => dictionary.count_below(until, pages)?,
+            Some(end_key) => dictionary.count_below(end_key, pages)?,
         };
         // An inverted range is empty.
         let (low, high) = match end.checked_sub(1).filter(|_| first_ordinal < end) {

@@ -37,11 +37,11 @@ pub(super) fn pack(numbers: &[u64; BLOCK_VALUES], width: u32, out: &mut Vec<u8>)
         let (lane_position, lane) = (position / lanes, position % lanes);
         let bit = lane_position as u32 * width;
         // A value spans one or two words.
-        let spread = u128::from(*number) << (bit % word_bits);
-        let words = spread.to_le_bytes();
-        let first = (bit / word_bits) as usize;
+        let shifted_value = u128::from(*number) << (bit % word_bits);
+        let words = shifted_value.to_le_bytes();
+        let first_line = (bit / word_bits) as usize;
         for (line_offset, word) in words.chunks(word_bytes).take(2).enumerate() {
-            let offset = ((first + line_offset) * lanes + lane) * word_bytes;
+            let offset = ((first_line + line_offset) * lanes + lane) * word_bytes;
             for (target, source) in bytes.iter_mut().skip(offset).zip(word) {
                 *target |= source;
             }
@@ -81,8 +81,8 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK_VALU
         if shift + width > 32 {
             let high = &lines[offset + 1];
             for (lane, number) in numbers.iter_mut().enumerate() {
-                let merged = (word(low, lane) >> shift) | (word(high, lane) << (32 - shift));
-                *number = merged & mask;
+                let joined_bits = (word(low, lane) >> shift) | (word(high, lane) << (32 - shift));
+                *number = joined_bits & mask;
             }
         } else {
             for (lane, number) in numbers.iter_mut().enumerate() {
@@ -96,10 +96,10 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK_VALU
 /// Unpacks a block of any width; `None` if it is malformed.
 pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK_VALUES]) -> Option<()> {
     if width <= NARROW_MAX {
-        let mut narrow = [0; BLOCK_VALUES];
-        unpack_narrow(bytes, width, &mut narrow)?;
-        for (number, narrow) in out.iter_mut().zip(&narrow) {
-            *number = u64::from(*narrow);
+        let mut narrow_values = [0; BLOCK_VALUES];
+        unpack_narrow(bytes, width, &mut narrow_values)?;
+        for (number, value) in out.iter_mut().zip(&narrow_values) {
+            *number = u64::from(*value);
         }
         return Some(());
     }
@@ -112,9 +112,9 @@ pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK_VALUES]) ->
         if shift + width > 64 {
             let high = &lines[line_index + 1];
             for (lane, number) in numbers.iter_mut().enumerate() {
-                let merged =
+                let joined_bits =
                     (wide_word(low, lane) >> shift) | (wide_word(high, lane) << (64 - shift));
-                *number = merged & mask;
+                *number = joined_bits & mask;
             }
         } else {
             for (lane, number) in numbers.iter_mut().enumerate() {
@@ -147,12 +147,12 @@ pub(super) fn unpack_one(bytes: &[u8], width: u32, position: usize) -> Option<u6
         }
         _ => wide_word(line, lane),
     };
-    let mut merged = u128::from(word(&lines[line]));
+    let mut joined_bits = u128::from(word(&lines[line]));
     if shift + width > word_bits {
-        merged |= u128::from(word(&lines[line + 1])) << word_bits;
+        joined_bits |= u128::from(word(&lines[line + 1])) << word_bits;
     }
     let mask = u64::MAX >> (64 - width);
-    Some((merged >> shift) as u64 & mask)
+    Some((joined_bits >> shift) as u64 & mask)
 }
 
 fn wide_word(line: &Line, lane: usize) -> u64 {

@@ -21,7 +21,7 @@ const ROUND_BYTES: u64 = 16 << 20;
 #[derive(Debug, Default)]
 pub struct Pages {
     blocks: BTreeMap<u32, Bytes>,
-    requested: Vec<Range<u64>>,
+    pending_ranges: Vec<Range<u64>>,
     requested_bytes: u64,
 }
 
@@ -67,7 +67,7 @@ impl Pages {
             }
             is_loaded &= touched_blocks(&range).all(|block| self.blocks.contains_key(&block));
             self.requested_bytes += range.end - range.start;
-            self.requested.push(range);
+            self.pending_ranges.push(range);
         }
         is_loaded
     }
@@ -75,7 +75,7 @@ impl Pages {
     /// Ends a round and returns the ranges to fetch.
     pub fn end_round(&mut self) -> Vec<Range<u64>> {
         self.requested_bytes = 0;
-        std::mem::take(&mut self.requested)
+        std::mem::take(&mut self.pending_ranges)
     }
 
     /// Replaces the loaded blocks with those fetched for the next round, [`FILE_BLOCK_BYTES`] each, keyed by block number.
@@ -118,12 +118,12 @@ pub trait Work {
 
 /// The numbers of the blocks that a range touches. A file has fewer than 2^32 of them.
 fn touched_blocks(range: &Range<u64>) -> Range<u32> {
-    let number = |block: u64| u32::try_from(block).unwrap_or(u32::MAX);
+    let to_u32 = |block: u64| u32::try_from(block).unwrap_or(u32::MAX);
     if range.is_empty() {
         0..0
     } else {
-        let end = number(range.end.div_ceil(FILE_BLOCK_BYTES));
-        number(range.start / FILE_BLOCK_BYTES)..end
+        let end = to_u32(range.end.div_ceil(FILE_BLOCK_BYTES));
+        to_u32(range.start / FILE_BLOCK_BYTES)..end
     }
 }
 
@@ -148,14 +148,14 @@ mod tests {
         let n_bytes = FILE_BLOCK_BYTES as usize * 2 + 10;
         let file: Bytes = (0..n_bytes).map(|at| (at / 7) as u8).collect();
         let mut pages = Pages::new();
-        let across = FILE_BLOCK_BYTES - 3..2 * FILE_BLOCK_BYTES + 2;
-        assert!(!pages.request([across.clone(), 5..5]));
-        assert_eq!(pages.end_round().as_slice(), std::slice::from_ref(&across));
-        assert!(pages.get(across.clone()).is_err());
+        let wide_range = FILE_BLOCK_BYTES - 3..2 * FILE_BLOCK_BYTES + 2;
+        assert!(!pages.request([wide_range.clone(), 5..5]));
+        assert_eq!(pages.end_round().as_slice(), std::slice::from_ref(&wide_range));
+        assert!(pages.get(wide_range.clone()).is_err());
         pages.feed(Pages::whole(&file).blocks);
-        assert!(pages.request([across.clone()]));
-        let expected = &file[across.start as usize..across.end as usize];
-        assert_eq!(pages.get(across).expect("there"), expected);
+        assert!(pages.request([wide_range.clone()]));
+        let expected_bytes = &file[wide_range.start as usize..wide_range.end as usize];
+        assert_eq!(pages.get(wide_range).expect("there"), expected_bytes);
         let end = n_bytes as u64;
         assert!(matches!(
             pages.get(end - 4..end).expect("there"),

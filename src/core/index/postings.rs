@@ -182,14 +182,14 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
     }
     let u16_at = |pair: &[u8; 2]| usize::from(u16::from_le_bytes(*pair));
     let mut total_rows = 0;
-    let mut last = None;
+    let mut previous_key = None;
     for (container_index, header) in headers.as_chunks::<4>().0.iter().enumerate() {
         let [a, b, c, d] = *header;
         let (key, n_rows) = (u16_at(&[a, b]), u16_at(&[c, d]) + 1);
-        if last.is_some_and(|last| key <= last) {
+        if previous_key.is_some_and(|previous_key| key <= previous_key) {
             return Err(corrupt(ERROR_SUBJECT, "containers in order", key));
         }
-        last = Some(key);
+        previous_key = Some(key);
         total_rows += n_rows;
         let base = key << 16;
         let is_runs = runs
@@ -199,8 +199,8 @@ fn add_roaring(bytes: &[u8], count: u32, rows: &mut Rows<'_>) -> Result<()> {
             let pair = reader.bytes(2)?.first_chunk::<2>().map(u16_at);
             for run in reader.bytes(4 * pair.unwrap_or(0))?.as_chunks::<4>().0 {
                 let [a, b, c, d] = *run;
-                let first = base + u16_at(&[a, b]);
-                rows.add_run(first, first + u16_at(&[c, d]))?;
+                let run_start = base + u16_at(&[a, b]);
+                rows.add_run(run_start, run_start + u16_at(&[c, d]))?;
             }
         } else if n_rows > ARRAY_CONTAINER_MAX {
             rows.add_words(base, reader.bytes(BITMAP_BYTES)?)?;
@@ -228,8 +228,8 @@ mod tests {
             n_rows,
         };
         add(form, bytes, count as u32, &mut rows)?;
-        let all = (0..n_rows as u32).filter(|row| words[*row as usize / 64] >> (row % 64) & 1 == 1);
-        Ok(all.collect())
+        let set_rows = (0..n_rows as u32).filter(|row| words[*row as usize / 64] >> (row % 64) & 1 == 1);
+        Ok(set_rows.collect())
     }
 
     /// Lists of each form: scattered, dense, runs, one and all containers.
@@ -255,8 +255,8 @@ mod tests {
             assert_eq!(form, expected, "{} rows", rows.len());
             let n_rows = rows[rows.len() - 1] as usize + 1;
             for n_rows in [n_rows, n_rows + 63, 300_000] {
-                let found = read(form, &bytes[1..], rows.len(), n_rows).expect("reads");
-                assert!(found == rows, "{} rows of {n_rows}", rows.len());
+                let read_rows = read(form, &bytes[1..], rows.len(), n_rows).expect("reads");
+                assert!(read_rows == rows, "{} rows of {n_rows}", rows.len());
             }
             let error = read(form, &bytes[1..], rows.len(), n_rows - 1);
             assert!(error.is_err(), "{} rows", rows.len());
@@ -271,9 +271,9 @@ mod tests {
             let form = put(&mut bytes, rows).expect("ascending");
             let step = bytes.len().div_ceil(300);
             for at in (0..bytes.len()).step_by(step) {
-                let mut damaged = bytes.clone();
-                damaged[at] ^= 0x81;
-                let _ = read(form, &damaged, rows.len(), 300_000);
+                let mut damaged_bytes = bytes.clone();
+                damaged_bytes[at] ^= 0x81;
+                let _ = read(form, &damaged_bytes, rows.len(), 300_000);
                 assert!(read(form, &bytes[..at], rows.len(), 300_000).is_err());
             }
         }

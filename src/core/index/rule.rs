@@ -132,17 +132,17 @@ fn number_rule(
     operand: &Value,
     missing: bool,
 ) -> Option<Rule> {
-    let number = term::encode_number(kind, operand)?;
+    let pivot = term::encode_number(kind, operand)?;
     // An inverted range is empty.
     const EMPTY_RANGE: (u64, u64) = (1, 0);
     let (low, high) = match comparison {
-        Comparison::Eq => (number, number),
-        Comparison::Lt => number.checked_sub(1).map_or(EMPTY_RANGE, |high| (0, high)),
-        Comparison::Lte => (0, number),
-        Comparison::Gt => number
+        Comparison::Eq => (pivot, pivot),
+        Comparison::Lt => pivot.checked_sub(1).map_or(EMPTY_RANGE, |high| (0, high)),
+        Comparison::Lte => (0, pivot),
+        Comparison::Gt => pivot
             .checked_add(1)
             .map_or(EMPTY_RANGE, |low| (low, u64::MAX)),
-        Comparison::Gte => (number, u64::MAX),
+        Comparison::Gte => (pivot, u64::MAX),
     };
     Some(Rule::Numbers { low, high, missing })
 }
@@ -156,7 +156,7 @@ fn key_rule(
     let key = term::encode_key(kind, operand)?;
     // The key's immediate successor.
     let successor_key = [key.as_slice(), &[0]].concat();
-    let (from, until) = match comparison {
+    let (start_key, end_key) = match comparison {
         Comparison::Eq => return Some(Rule::KeySet(vec![key])),
         Comparison::Lt => (Vec::new(), Some(key)),
         Comparison::Lte => (Vec::new(), Some(successor_key)),
@@ -164,7 +164,7 @@ fn key_rule(
         Comparison::Gte => (key, None),
     };
     Some(Rule::Keys {
-        range: KeyRange { from, until },
+        range: KeyRange { start_key, end_key },
         pattern: None,
         missing,
     })

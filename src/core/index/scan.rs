@@ -84,9 +84,9 @@ impl ColumnScan {
         let blocks = columns.map(|column| column.map(|column| column.blocks(group, pages)));
         let blocks: Vec<Option<Vec<Block<'_>>>> =
             blocks.map(Option::transpose).collect::<Result<_>>()?;
-        let first = group * GROUP_ROWS;
-        let end = self.rows.len().min(first + GROUP_ROWS);
-        for (block_index, first_row) in (first..end).step_by(BLOCK_ROWS).enumerate() {
+        let group_start = group * GROUP_ROWS;
+        let end = self.rows.len().min(group_start + GROUP_ROWS);
+        for (block_index, first_row) in (group_start..end).step_by(BLOCK_ROWS).enumerate() {
             let words = block_words(&self.rows, first_row);
             list_rows(&words, &mut self.picked);
             if self.picked.is_empty() {

@@ -76,7 +76,7 @@ fn range_of(leaf: &BoundFilter, lookup: Lookup<'_>) -> Option<NumberRange> {
 /// The values of a column in row order.
 #[derive(Debug)]
 pub struct ColumnValues {
-    numbers: Vec<u64>,
+    order_bits: Vec<u64>,
     present_rows: RowMask,
 }
 
@@ -84,7 +84,7 @@ pub struct ColumnValues {
 #[derive(Debug)]
 pub struct ColumnRead {
     scan: ColumnScan,
-    numbers: Vec<u64>,
+    order_bits: Vec<u64>,
     present_rows: RowMask,
 }
 
@@ -95,7 +95,7 @@ impl ColumnRead {
         let columns = vec![Some(Arc::clone(&range.index))];
         Self {
             scan: ColumnScan::new(columns, Arc::new(RowMask::all(n_rows))),
-            numbers: Vec::with_capacity(n_rows),
+            order_bits: Vec::with_capacity(n_rows),
             present_rows: RowMask::none(n_rows),
         }
     }
@@ -107,15 +107,15 @@ impl Work for ColumnRead {
     fn resume(&mut self, pages: &mut Pages) -> Result<Option<ColumnValues>> {
         let is_complete = self.scan.resume(pages, |block| {
             for offset in block.picked.iter().map(|offset| usize::from(*offset)) {
-                let number = block.columns.first().and_then(|values| values.get(offset));
-                self.numbers.push(number.unwrap_or(0));
+                let value = block.columns.first().and_then(|values| values.get(offset));
+                self.order_bits.push(value.unwrap_or(0));
                 self.present_rows
-                    .set(block.first_row + offset, number.is_some());
+                    .set(block.first_row + offset, value.is_some());
             }
             Ok(())
         })?;
         Ok(is_complete.then(|| ColumnValues {
-            numbers: std::mem::take(&mut self.numbers),
+            order_bits: std::mem::take(&mut self.order_bits),
             present_rows: std::mem::replace(&mut self.present_rows, RowMask::none(0)),
         }))
     }
@@ -136,7 +136,7 @@ impl SortedColumn {
     /// Sorts the rows.
     pub fn new(values: ColumnValues) -> Self {
         let (mut entries, mut missing_rows) = (Vec::new(), Vec::new());
-        for (number, row) in values.numbers.iter().zip(0_u32..) {
+        for (number, row) in values.order_bits.iter().zip(0_u32..) {
             if values.present_rows.contains(row as usize) {
                 entries.push((*number, row));
             } else {
@@ -155,7 +155,7 @@ impl SortedColumn {
     fn get(&self, row: u32) -> Option<u64> {
         let (values, row) = (&self.values, row as usize);
         let is_present = self.missing_rows.is_empty() || values.present_rows.contains(row);
-        values.numbers.get(row).copied().filter(|_| is_present)
+        values.order_bits.get(row).copied().filter(|_| is_present)
     }
 
     /// The rows in a range: those with a value, and those without.
@@ -171,40 +171,40 @@ impl SortedColumn {
 /// A conjunction of ranges over sorted columns.
 #[derive(Debug)]
 pub struct RangeFilter {
-    narrowest: (NumberRange, Arc<SortedColumn>),
-    others: Vec<(NumberRange, Arc<SortedColumn>)>,
+    narrowest_range: (NumberRange, Arc<SortedColumn>),
+    wider_ranges: Vec<(NumberRange, Arc<SortedColumn>)>,
 }
 
 impl RangeFilter {
     /// Combines ranges, each with the column of its attribute; `None` without any.
     pub fn new(mut ranges: Vec<(NumberRange, Arc<SortedColumn>)>) -> Option<Self> {
         ranges
-            .sort_by_cached_key(|(range, column)| std::cmp::Reverse(count(column.rows_in(range))));
+            .sort_by_cached_key(|(range, column)| std::cmp::Reverse(total_len(column.rows_in(range))));
         Some(Self {
-            narrowest: ranges.pop()?,
-            others: ranges,
+            narrowest_range: ranges.pop()?,
+            wider_ranges: ranges,
         })
     }
 
     /// Whether a row lies in all ranges.
     #[inline]
     pub fn matches(&self, row: u32) -> bool {
-        let contains = |(range, column): &(NumberRange, Arc<SortedColumn>)| {
+        let contains_row = |(range, column): &(NumberRange, Arc<SortedColumn>)| {
             let is_inside = |number| (range.low..=range.high).contains(&number);
             column.get(row).map_or(range.matches_missing, is_inside)
         };
-        contains(&self.narrowest) && self.others.iter().all(contains)
+        contains_row(&self.narrowest_range) && self.wider_ranges.iter().all(contains_row)
     }
 
     /// Estimates the matches among `rows` from a sample. Also returns the rows that [`Self::narrow`] would test.
     pub fn estimate(&self, rows: &RowMask) -> (usize, usize) {
-        let candidates = self.narrowest.1.rows_in(&self.narrowest.0);
-        let n_candidates = count(candidates);
+        let candidates = self.narrowest_range.1.rows_in(&self.narrowest_range.0);
+        let n_candidates = total_len(candidates);
         let [with_value, without_value] = candidates;
         let step = n_candidates.div_ceil(SAMPLE_ROWS).max(1);
         let sample = with_value.iter().chain(without_value).step_by(step);
         let is_match = |row: &&u32| {
-            rows.contains(**row as usize) && (self.others.is_empty() || self.matches(**row))
+            rows.contains(**row as usize) && (self.wider_ranges.is_empty() || self.matches(**row))
         };
         let n_matches = (step * sample.filter(is_match).count()).min(n_candidates);
         (n_matches.min(rows.count()), n_candidates.min(rows.count()))
@@ -212,15 +212,15 @@ impl RangeFilter {
 
     /// The matches among `rows`. Tests either those, or the rows of the narrowest range, whichever are fewer.
     pub fn narrow(&self, rows: &RowMask) -> RowMask {
-        let candidates = self.narrowest.1.rows_in(&self.narrowest.0);
+        let candidates = self.narrowest_range.1.rows_in(&self.narrowest_range.0);
         let mut matches = RowMask::none(rows.len());
-        if rows.count() < count(candidates) {
+        if rows.count() < total_len(candidates) {
             // A segment's row count fits in a u32.
             rows.iter()
                 .for_each(|row| matches.set(row, self.matches(row as u32)));
         } else {
             for row in candidates.into_iter().flatten() {
-                let is_match = self.others.is_empty() || self.matches(*row);
+                let is_match = self.wider_ranges.is_empty() || self.matches(*row);
                 matches.set(*row as usize, is_match && rows.contains(*row as usize));
             }
         }
@@ -228,6 +228,6 @@ impl RangeFilter {
     }
 }
 
-fn count(rows: [&[u32]; 2]) -> usize {
+fn total_len(rows: [&[u32]; 2]) -> usize {
     rows.iter().map(|rows| rows.len()).sum()
 }

@@ -90,8 +90,8 @@ pub(super) fn encode_numbers(kind: ScalarType, members: &Members) -> Option<Vec<
         }
         (ScalarType::Uint, Members::Uints(sorted)) => sorted.clone(),
         (ScalarType::Float, Members::Floats(sorted)) => {
-            let ordered = sorted.iter().copied().filter(|value| !value.is_nan());
-            ordered.map(order_bits::of_float).collect()
+            let non_nan_values = sorted.iter().copied().filter(|value| !value.is_nan());
+            non_nan_values.map(order_bits::of_float).collect()
         }
         (ScalarType::Bool, Members::Bools(is_member)) => {
             let flags = [0, 1].into_iter().zip(is_member);

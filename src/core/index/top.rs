@@ -61,7 +61,7 @@ fn best_rank(stats: GroupStats, descending: bool) -> Rank {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     first_rank: Rank,
-    others: Box<[Rank]>,
+    later_ranks: Box<[Rank]>,
     row: u32,
 }
 
@@ -70,7 +70,7 @@ struct Candidate {
 pub struct ColumnTop {
     primary_index: Arc<AttributeIndex>,
     descending: bool,
-    others: Vec<TopKey>,
+    later_keys: Vec<TopKey>,
     rows: Arc<RowMask>,
     k: usize,
     /// The top-k heap, worst on top.
@@ -95,7 +95,7 @@ impl ColumnTop {
         Some(Self {
             primary_index: index,
             descending,
-            others: keys.collect(),
+            later_keys: keys.collect(),
             rows,
             k,
             heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
@@ -111,8 +111,8 @@ impl ColumnTop {
 
     fn read_group(&mut self, group: usize, pages: &Pages) -> Result<()> {
         let index = Arc::clone(&self.primary_index);
-        let keys = self.others.clone();
-        let first = column_of(&index)?.blocks(group, pages)?;
+        let keys = self.later_keys.clone();
+        let primary_blocks = column_of(&index)?.blocks(group, pages)?;
         let mut secondary_keys: Vec<SecondaryKey<'_>> = Vec::with_capacity(keys.len());
         for key in &keys {
             secondary_keys.push(match key {
@@ -124,7 +124,7 @@ impl ColumnTop {
         }
         let mut row_offsets = Vec::with_capacity(BLOCK_ROWS);
         let mut competitive_rows: Vec<(Rank, u16)> = Vec::new();
-        for (position, block) in first.iter().enumerate() {
+        for (position, block) in primary_blocks.iter().enumerate() {
             let words = block_words(&self.rows, block.first_row);
             let block_bound = best_rank(block.stats(), self.descending);
             if words.iter().all(|word| *word == 0)
@@ -147,24 +147,24 @@ impl ColumnTop {
                 continue;
             }
             // Read the secondary keys only for competitive rows.
-            let mut selected = [0; BLOCK_ROWS / 64];
+            let mut selected_bits = [0; BLOCK_ROWS / 64];
             for (_, row) in &competitive_rows {
-                if let Some(word) = selected.get_mut(usize::from(*row) / 64) {
+                if let Some(word) = selected_bits.get_mut(usize::from(*row) / 64) {
                     *word |= 1 << (row % 64);
                 }
             }
-            list_rows(&selected, &mut row_offsets);
+            list_rows(&selected_bits, &mut row_offsets);
             let mut ranks: Vec<Vec<Rank>> = Vec::with_capacity(secondary_keys.len());
             for other in &secondary_keys {
-                ranks.push(other.ranks(position, block, &selected)?);
+                ranks.push(other.ranks(position, block, &selected_bits)?);
             }
-            for (position, (first, row)) in competitive_rows.iter().enumerate() {
+            for (position, (first_rank, row)) in competitive_rows.iter().enumerate() {
                 let secondary_ranks = ranks
                     .iter()
                     .filter_map(|ranks| ranks.get(position).copied());
                 self.offer(Candidate {
-                    first_rank: *first,
-                    others: secondary_ranks.collect(),
+                    first_rank: *first_rank,
+                    later_ranks: secondary_ranks.collect(),
                     row: (block.first_row + usize::from(*row)) as u32,
                 });
             }
@@ -242,7 +242,7 @@ impl Work for ColumnTop {
                     break;
                 }
                 window.push(*group);
-                let secondary_indexes = self.others.iter().filter_map(|key| match key {
+                let secondary_indexes = self.later_keys.iter().filter_map(|key| match key {
                     TopKey::Column { index, .. } => Some(index),
                     TopKey::Row { .. } => None,
                 });

@@ -43,16 +43,16 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
     let mut previous_key: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
-            let ascends = previous_key
+            let is_ascending = previous_key
                 .as_deref()
                 .is_none_or(|previous_key| previous_key < key);
-            if !ascends || entry.ordinal as usize != hashes.len() {
+            if !is_ascending || entry.ordinal as usize != hashes.len() {
                 return Err(mismatch("order of values"));
             }
             previous_key = Some(key.to_vec());
             let hash = xxh3_64(key);
             hashes.push(hash);
-            let mut add = |row: usize| match sums.get_mut(row) {
+            let mut add_row = |row: usize| match sums.get_mut(row) {
                 Some(sum) => {
                     *sum = sum.wrapping_add(hash);
                     Ok(())
@@ -60,9 +60,9 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
                 None => Err(mismatch("row of a value")),
             };
             match entry.list {
-                List::Inline(bytes) => postings::each_varint(bytes, entry.count, add)?,
+                List::Inline(bytes) => postings::each_varint(bytes, entry.count, add_row)?,
                 List::Stored(ListForm::Varints, range) => {
-                    postings::each_varint(&pages.get(range)?, entry.count, add)?;
+                    postings::each_varint(&pages.get(range)?, entry.count, add_row)?;
                 }
                 List::Stored(form, range) => {
                     let mut rows = Rows {
@@ -73,7 +73,7 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
                     for (word_index, word) in words.iter_mut().enumerate() {
                         let mut remaining_bits = std::mem::take(word);
                         while remaining_bits != 0 {
-                            add(word_index * 64 + remaining_bits.trailing_zeros() as usize)?;
+                            add_row(word_index * 64 + remaining_bits.trailing_zeros() as usize)?;
                             remaining_bits &= remaining_bits - 1;
                         }
                     }
@@ -92,10 +92,10 @@ fn verify_lists(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -> 
         row_hashes.extend(keys.map(|key| xxh3_64(key.bytes())));
         row_hashes.sort_unstable();
         row_hashes.dedup();
-        let expected = row_hashes
+        let expected_sum = row_hashes
             .iter()
             .fold(0_u64, |sum, hash| sum.wrapping_add(*hash));
-        if sums.get(row) == Some(&expected) {
+        if sums.get(row) == Some(&expected_sum) {
             Ok(())
         } else {
             Err(mismatch("rows of values"))
@@ -114,13 +114,13 @@ fn verify_column(
     let Some(column) = &index.column else {
         return Ok(());
     };
-    let mut actual: Vec<Option<u64>> = Vec::with_capacity(index.n_rows());
+    let mut stored_values: Vec<Option<u64>> = Vec::with_capacity(index.n_rows());
     let mut values = Values::default();
     for group in 0..column.n_groups() {
         for block in column.blocks(group, pages)? {
             block.read(&mut values)?;
-            let numbers = values.numbers.iter().take(block.rows).enumerate();
-            actual.extend(numbers.map(|(row, number)| {
+            let block_values = values.numbers.iter().take(block.rows).enumerate();
+            stored_values.extend(block_values.map(|(row, number)| {
                 let word = values.present.get(row / 64).copied().unwrap_or(0);
                 (word >> (row % 64) & 1 == 1).then_some(*number)
             }));
@@ -129,20 +129,20 @@ fn verify_column(
     let has_dictionary = index.dictionary.is_some();
     columns.each_row(|row, column, slots| {
         let slot = slots.into_iter().next();
-        let expected = slot.zip(column).and_then(|(slot, column)| {
+        let source_value = slot.zip(column).and_then(|(slot, column)| {
             if has_dictionary {
                 term::key_at(column, slot).map(|key| xxh3_64(key.bytes()))
             } else {
                 term::number_at(column, slot)
             }
         });
-        let actual = actual.get(row).copied().flatten();
-        let actual = if has_dictionary {
-            actual.and_then(|ordinal| hashes.get(usize::try_from(ordinal).ok()?).copied())
+        let stored_value = stored_values.get(row).copied().flatten();
+        let stored_value = if has_dictionary {
+            stored_value.and_then(|ordinal| hashes.get(usize::try_from(ordinal).ok()?).copied())
         } else {
-            actual
+            stored_value
         };
-        if actual == expected {
+        if stored_value == source_value {
             Ok(())
         } else {
             Err(mismatch("column"))
@@ -160,12 +160,12 @@ fn verify_missing(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -
     if let Some(missing) = &index.missing {
         missing.add(pages, &mut rows)?;
     }
-    let expected = columns.missing();
+    let missing_rows = columns.missing();
     let listed_rows = match &index.missing {
-        Some(_) => expected.as_slice(),
+        Some(_) => missing_rows.as_slice(),
         None => &[],
     };
-    let is_equal = expected.len() == index.n_missing as usize
+    let are_rows_equal = missing_rows.len() == index.n_missing as usize
         && words
             .iter()
             .map(|word| word.count_ones() as usize)
@@ -175,7 +175,7 @@ fn verify_missing(index: &AttributeIndex, columns: &Chunks<'_>, pages: &Pages) -
             let word = words.get(*row as usize / 64).copied().unwrap_or(0);
             word >> (row % 64) & 1 == 1
         });
-    if is_equal {
+    if are_rows_equal {
         Ok(())
     } else {
         Err(mismatch("rows without a value"))

@@ -16,15 +16,15 @@ impl State {
     ///
     /// Errors: `Corrupted` if the slot is not the next one or violates an invariant; the state must then be discarded.
     pub fn apply(&mut self, header: &SlotHeader, entry: &Entry) -> Result<ApplyOutcome> {
-        let previous = match entry {
+        let previous_seq = match entry {
             Entry::Fork { checkpoint, .. } if self.seq == WalSeq(0) => checkpoint.seq,
             _ => self.seq,
         };
-        let expected = (previous.next(), self.next_slot());
-        if (header.seq, header.slot) != expected {
+        let next_position = (previous_seq.next(), self.next_slot());
+        if (header.seq, header.slot) != next_position {
             return Err(Error::corrupted(format!(
                 "log slot out of place: expected seq {} at {}, found seq {} at {}",
-                expected.0, expected.1, header.seq, header.slot
+                next_position.0, next_position.1, header.seq, header.slot
             )));
         }
         chain::check(self.slot_hash, header)?;
@@ -45,8 +45,8 @@ impl State {
     }
 
     fn advance_position(&mut self, header: &SlotHeader, bytes: u64) {
-        let opens_block = header.slot.idx == 0;
-        if opens_block {
+        let is_block_head = header.slot.idx == 0;
+        if is_block_head {
             self.blocks.push(Block {
                 number: header.slot.block,
                 first_seq: header.seq,
@@ -283,8 +283,8 @@ impl State {
             return ApplyOutcome::NoOp("the blocks are still needed");
         }
         // A released manifest stays released even if listed again: it may already be deleted.
-        let may_stay = |seq: &WalSeq| *seq < self.seq && self.retains(*seq);
-        let retained: BTreeSet<WalSeq> = retained.iter().copied().filter(may_stay).collect();
+        let is_retainable = |seq: &WalSeq| *seq < self.seq && self.retains(*seq);
+        let retained: BTreeSet<WalSeq> = retained.iter().copied().filter(is_retainable).collect();
         if retained.last() < self.retained.last() {
             return ApplyOutcome::NoOp("a newer truncation came first");
         }
@@ -329,7 +329,7 @@ impl State {
     fn remember_keyed(&mut self, seq: WalSeq, keyed: &[KeyedRequest]) {
         self.keyed
             .extend(keyed.iter().map(|request| (seq, request.clone())));
-        let surplus = self.keyed.len().saturating_sub(limits::KEYED_REQUESTS_KEPT);
-        self.keyed.drain(..surplus);
+        let n_surplus = self.keyed.len().saturating_sub(limits::KEYED_REQUESTS_KEPT);
+        self.keyed.drain(..n_surplus);
     }
 }

@@ -152,11 +152,11 @@ impl State {
 
     /// Whether the state references every object of a checkpoint, so that none of them has become garbage.
     pub fn covers(&self, checkpoint: &Checkpoint) -> bool {
-        let referenced: BTreeSet<&str> =
+        let own_paths: BTreeSet<&str> =
             self.objects().map(|object| object.path.as_str()).collect();
         checkpoint
             .objects()
-            .all(|object| referenced.contains(object.path.as_str()))
+            .all(|object| own_paths.contains(object.path.as_str()))
     }
 
     /// Whether the segments still hold the contents of a checkpoint of this log, whatever was merged or indexed since.
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_holds_its_manifest_past_truncations_and_cannot_revive_a_released_one() {
+    fn snapshot_retains_its_manifest_across_truncation_unless_already_released() {
         let (mut state, Checkpoint { seq, .. }) = flushed();
         assert_eq!(
             step(&mut state, &set("kept", Some(seq))),

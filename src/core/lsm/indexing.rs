@@ -25,7 +25,7 @@ pub fn lacking(state: &State) -> impl Iterator<Item = &Arc<Segment>> {
     let segments = state.segments.iter();
     segments.filter(move |segment| {
         let mut texts = state.schema.texts();
-        segment.lacks(&filterable_attrs)
+        segment.lacks_index(&filterable_attrs)
             || texts.any(|(attr, text)| !segment.serves_text(attr, &text.analysis))
     })
 }
@@ -43,15 +43,15 @@ impl Segment {
     }
 
     /// Whether the segment has values but no index for any of `attrs`.
-    fn lacks(&self, attrs: &BTreeSet<AttrId>) -> bool {
+    fn lacks_index(&self, attrs: &BTreeSet<AttrId>) -> bool {
         self.unindexed.iter().any(|attr| attrs.contains(attr))
     }
 }
 
 fn filterable(schema: &NamespaceSchema) -> BTreeSet<AttrId> {
     let attributes = schema.attributes.values();
-    let filterable = attributes.filter(|attribute| attribute.filterable);
-    filterable.map(|attribute| attribute.id).collect()
+    let filterable_attrs = attributes.filter(|attribute| attribute.filterable);
+    filterable_attrs.map(|attribute| attribute.id).collect()
 }
 
 /// Checks that a read may fall back to scanning the segments that lack a filter index for `needed_attrs` or a text index for
@@ -65,15 +65,15 @@ pub fn check_unindexed_scan(
     needed_attrs: &BTreeSet<AttrId>,
     texts: &BTreeSet<AttrId>,
 ) -> Result<()> {
-    let mut counted = needed_attrs.clone();
-    counted.retain(|attr| {
+    let mut counted_attrs = needed_attrs.clone();
+    counted_attrs.retain(|attr| {
         let attribute = schema.by_id(*attr);
         attribute.is_some_and(|attribute| attribute.filterable)
     });
     let count_rows = |is_counted: &dyn Fn(&Segment) -> bool| {
         let segments = state.segments.iter();
-        let counted = segments.filter(|segment| is_counted(segment));
-        counted
+        let counted_segments = segments.filter(|segment| is_counted(segment));
+        counted_segments
             .map(|segment| segment.live_rows())
             .fold(0, u64::saturating_add)
     };
@@ -84,7 +84,7 @@ pub fn check_unindexed_scan(
         text.is_some_and(|text| !segment.serves_text(*attr, &text.analysis))
     };
     let unindexed_rows = count_rows(&|segment| {
-        segment.lacks(&counted) || texts.iter().any(|attr| lacks_text(segment, attr))
+        segment.lacks_index(&counted_attrs) || texts.iter().any(|attr| lacks_text(segment, attr))
     });
     if unindexed_rows <= limits::UNINDEXED_ROWS_MAX {
         return Ok(());
@@ -95,10 +95,10 @@ pub fn check_unindexed_scan(
         let single_attr = BTreeSet::from([**attr]);
         let mut segments = state.segments.iter();
         segments.any(|segment| {
-            segment.lacks(&single_attr) || (texts.contains(*attr) && lacks_text(segment, attr))
+            segment.lacks_index(&single_attr) || (texts.contains(*attr) && lacks_text(segment, attr))
         })
     };
-    let names = counted.union(texts).filter(lacks_index);
+    let names = counted_attrs.union(texts).filter(lacks_index);
     let names: Vec<&str> = names.filter_map(|attr| schema.name_of(*attr)).collect();
     let names = names.join("`, `");
     Err(Error::new(

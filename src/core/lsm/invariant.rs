@@ -124,8 +124,8 @@ const STEP_RULES: &[StepRule] = &[
         name: "released manifests are not retained again",
         holds: |before, after| {
             let newest_retained_seq = before.retained.last();
-            let mut added = after.retained.difference(&before.retained);
-            added.all(|seq| {
+            let mut added_seqs = after.retained.difference(&before.retained);
+            added_seqs.all(|seq| {
                 newest_retained_seq.is_none_or(|newest_retained_seq| seq > newest_retained_seq)
             })
         },
@@ -167,13 +167,13 @@ const STEP_RULES: &[StepRule] = &[
     StepRule {
         name: "only a flush changes the live row count, and a flush removes no segment",
         holds: |before, after| {
-            let live = |state: &State| {
+            let live_total = |state: &State| {
                 let rows = state.segments.iter().map(|segment| segment.live_rows());
                 rows.fold(0_u64, u64::saturating_add)
             };
             match after.flushed_seq == before.flushed_seq {
                 _ if after.reset_at != before.reset_at => true,
-                true => live(after) == live(before),
+                true => live_total(after) == live_total(before),
                 false => {
                     let mut old = before.segments.iter();
                     old.all(|segment| after.segment(segment.id).is_some())

@@ -91,8 +91,8 @@ impl State {
             .iter()
             .map(|output| Arc::new(self.without_removed_indexes(output)))
             .collect();
-        let is_kept = |id: SegmentId| inputs.iter().all(|input| input.segment != id);
-        self.segments.retain(|segment| is_kept(segment.id));
+        let is_not_input = |id: SegmentId| inputs.iter().all(|input| input.segment != id);
+        self.segments.retain(|segment| is_not_input(segment.id));
         self.segments.extend(outputs);
         self.segments.sort_unstable_by_key(|segment| segment.id);
         self.end_claim(claim);

@@ -116,7 +116,7 @@ impl Shape {
 
     /// Normalised live size: the larger of the live bytes and the live row count scaled to `target_bytes`.
     fn size(&self, policy: &Policy) -> u64 {
-        self.live_bytes.max(scaled(
+        self.live_bytes.max(mul_div(
             self.live_rows,
             policy.target_bytes,
             policy.target_rows.max(1),
@@ -127,14 +127,14 @@ impl Shape {
 impl Segment {
     /// Estimated logical bytes of the live rows, assuming that deleted rows are of average size.
     pub fn live_bytes(&self) -> u64 {
-        scaled(self.live_rows(), self.logical_bytes, self.rows.max(1))
+        mul_div(self.live_rows(), self.logical_bytes, self.rows.max(1))
     }
 }
 
 /// Computes `numerator * n / denominator` without overflow.
-fn scaled(n: u64, numerator: u64, denominator: u64) -> u64 {
-    let scaled = u128::from(n) * u128::from(numerator) / u128::from(denominator);
-    u64::try_from(scaled).unwrap_or(u64::MAX)
+fn mul_div(n: u64, numerator: u64, denominator: u64) -> u64 {
+    let quotient = u128::from(n) * u128::from(numerator) / u128::from(denominator);
+    u64::try_from(quotient).unwrap_or(u64::MAX)
 }
 
 impl Policy {
@@ -150,13 +150,13 @@ impl Policy {
 
     /// Normalised size of a segment in bytes, including deleted rows.
     pub fn weight(&self, segment: &Segment) -> u64 {
-        let with_dead_rows = Shape {
+        let full_shape = Shape {
             id: None,
             rows: segment.rows,
             live_rows: segment.rows,
             live_bytes: segment.logical_bytes,
         };
-        with_dead_rows.size(self)
+        full_shape.size(self)
     }
 
     /// The level of a segment: 0 up to 64 KiB of live rows, plus one for each factor of `fan_in`.
@@ -184,14 +184,14 @@ impl Policy {
 
 /// Picks the most urgent merge, if any. Ignores segments that are already claimed or in `skipped`.
 pub fn pick(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
-    let unclaimed = unclaimed(state, skipped);
+    let unclaimed = unclaimed_shapes(state, skipped);
     let (chosen_inputs, reason) = choose(&unclaimed, policy)?;
-    job(&unclaimed, &chosen_inputs, reason)
+    to_job(&unclaimed, &chosen_inputs, reason)
 }
 
 /// Picks the next merge of a full compaction (fewest segments, no deleted rows); `None` once that is complete.
 pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
-    let unclaimed = unclaimed(state, skipped);
+    let unclaimed = unclaimed_shapes(state, skipped);
     let mut candidates: Vec<usize> = (0..unclaimed.len())
         .filter(|position| {
             !policy.is_whole(&unclaimed[*position]) || unclaimed[*position].dead_rows() > 0
@@ -202,13 +202,13 @@ pub fn pick_all(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -
     match candidates.as_slice() {
         [] => None,
         [only] if unclaimed[*only].dead_rows() == 0 => None,
-        chosen_inputs => job(&unclaimed, chosen_inputs, Reason::Asked),
+        chosen_inputs => to_job(&unclaimed, chosen_inputs, Reason::Asked),
     }
 }
 
 /// Picks the smallest of the small segments, however much their sizes differ; `None` if there are fewer than two.
 pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>) -> Option<Job> {
-    let unclaimed = unclaimed(state, skipped);
+    let unclaimed = unclaimed_shapes(state, skipped);
     let mut small_segments: Vec<usize> = (0..unclaimed.len())
         .filter(|position| !policy.is_whole(&unclaimed[*position]))
         .collect();
@@ -217,7 +217,7 @@ pub fn pick_small(state: &State, policy: &Policy, skipped: &BTreeSet<SegmentId>)
     small_segments.truncate(policy.fan_in.max(2));
     match small_segments.len() {
         0 | 1 => None,
-        _ => job(&unclaimed, &small_segments, Reason::Reads),
+        _ => to_job(&unclaimed, &small_segments, Reason::Reads),
     }
 }
 
@@ -272,14 +272,14 @@ pub fn debt(state: &State, policy: &Policy) -> u64 {
         if rows == 0 {
             continue;
         }
-        let parts = policy.parts(rows, bytes);
+        let n_outputs = policy.parts(rows, bytes);
         let output_shape = Shape {
             id: None,
-            rows: rows / parts,
-            live_rows: rows / parts,
-            live_bytes: bytes / parts,
+            rows: rows / n_outputs,
+            live_rows: rows / n_outputs,
+            live_bytes: bytes / n_outputs,
         };
-        shapes.extend((0..parts).map(|_| output_shape));
+        shapes.extend((0..n_outputs).map(|_| output_shape));
     }
     debt
 }
@@ -291,7 +291,7 @@ fn all_shapes(state: &State) -> Vec<Shape> {
         .collect()
 }
 
-fn unclaimed(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
+fn unclaimed_shapes(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
     let segments = state.segments.iter();
     let free_segments = segments.filter(|s| !skipped.contains(&s.id) && !state.is_merging(s.id));
     free_segments
@@ -299,7 +299,7 @@ fn unclaimed(state: &State, skipped: &BTreeSet<SegmentId>) -> Vec<Shape> {
         .collect()
 }
 
-fn job(shapes: &[Shape], chosen_inputs: &[usize], reason: Reason) -> Option<Job> {
+fn to_job(shapes: &[Shape], chosen_inputs: &[usize], reason: Reason) -> Option<Job> {
     let ids = chosen_inputs
         .iter()
         .map(|position| shapes.get(*position)?.id);
@@ -370,12 +370,12 @@ fn cheapest_window(sizes: &[u64], policy: &Policy) -> Option<std::ops::Range<usi
             let bytes = u128::from(bytes.clamp(1, COST_MAX));
             // bytes / (k - 1)^1.5, squared, as a fraction.
             let cost = (bytes * bytes, (k as u128 - 1).pow(3));
-            let is_better = best_window
+            let is_cheaper = best_window
                 .as_ref()
                 .is_none_or(|((numerator, denominator), _)| {
                     cost.0 * denominator < numerator * cost.1
                 });
-            if is_better {
+            if is_cheaper {
                 best_window = Some((cost, window_start..window_start + k));
             }
         }

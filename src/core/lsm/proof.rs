@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn proof_is_fresh_only_within_five_minutes_of_one_clock() {
+    fn freshness_proof_holds_only_for_five_minutes_on_the_same_clock() {
         let at = |seconds: i64| Some(Timestamp(seconds * 1_000));
         let mut proof = Proof::default();
         assert!(!proof.is_fresh(at(0)), "nothing proven yet");

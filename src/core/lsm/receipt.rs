@@ -49,12 +49,12 @@ impl State {
 
     /// The positions and keys of the receipts that stand for their writes, newest first.
     pub fn standing_receipts(&self) -> impl Iterator<Item = (WalSeq, Id16)> {
-        let mut seen = BTreeSet::new();
+        let mut seen_keys = BTreeSet::new();
         self.keyed
             .iter()
             .rev()
             .filter(move |(seq, receipt)| {
-                seen.insert(receipt.key) && self.check_receipt(*seq, receipt).is_ok()
+                seen_keys.insert(receipt.key) && self.check_receipt(*seq, receipt).is_ok()
             })
             .map(|(seq, receipt)| (*seq, receipt.key))
     }

@@ -42,9 +42,9 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
 
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.
 pub fn inherited(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let mut inherited = config.clone();
-    inherited.retain(|key, _| key != PINNING && !key.starts_with(MERGE_KEY_PREFIX));
-    inherited
+    let mut fork_config = config.clone();
+    fork_config.retain(|key, _| key != PINNING && !key.starts_with(MERGE_KEY_PREFIX));
+    fork_config
 }
 
 fn parse_setting<T: FromStr>(config: &BTreeMap<String, String>, name: &str) -> Option<T> {

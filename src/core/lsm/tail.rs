@@ -449,8 +449,8 @@ impl Tail {
 
     fn merge_small(&mut self, schema: &NamespaceSchema) -> Result<()> {
         while let [.., left, right] = self.chunks.as_slice() {
-            let fits = left.len() + right.len() <= limits::CHUNK_ROWS_MAX;
-            if left.len() > right.len() || left.len() >= UNMERGED_CHUNK_ROWS_MIN || !fits {
+            let fits_chunk = left.len() + right.len() <= limits::CHUNK_ROWS_MAX;
+            if left.len() > right.len() || left.len() >= UNMERGED_CHUNK_ROWS_MIN || !fits_chunk {
                 break;
             }
             let merged_chunk = Chunk::merge(left, right, schema)?;

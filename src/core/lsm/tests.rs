@@ -373,7 +373,7 @@ fn invalid_index_build_is_a_no_op_and_keeps_its_claim() {
 }
 
 #[test]
-fn stale_truncation_cannot_retain_a_released_manifest() {
+fn stale_log_truncation_cannot_retain_a_released_manifest() {
     let mut state = claimed();
     let truncate = |retained: &[u64]| Entry::Truncate {
         floor: None,

@@ -75,9 +75,9 @@ impl Segment {
     /// Whether the segment lists each index once, and no more rows than it has.
     pub(super) fn has_consistent_vector_indexes(&self) -> bool {
         self.vector_indexes.iter().all(|indexed| {
-            let others = self.vector_indexes.iter();
+            let all_indexes = self.vector_indexes.iter();
             let same_attribute =
-                others.filter(|other| other.index.attribute == indexed.index.attribute);
+                all_indexes.filter(|other| other.index.attribute == indexed.index.attribute);
             let rows = same_attribute.clone().map(|other| other.rows);
             let same_index =
                 same_attribute.filter(|other| other.index.key() == indexed.index.key());
@@ -176,11 +176,11 @@ pub(super) fn remove_indexes(
     segments: &mut [Arc<Segment>],
     is_removed: impl Fn(&str) -> bool,
 ) -> bool {
-    let is_kept = |indexed: &IndexedRows| !is_removed(indexed.index.key());
+    let keeps_index = |indexed: &IndexedRows| !is_removed(indexed.index.key());
     let mut has_removed = false;
     for segment in segments {
-        if !segment.vector_indexes.iter().all(is_kept) {
-            Arc::make_mut(segment).vector_indexes.retain(is_kept);
+        if !segment.vector_indexes.iter().all(keeps_index) {
+            Arc::make_mut(segment).vector_indexes.retain(keeps_index);
             has_removed = true;
         }
     }

@@ -95,14 +95,14 @@ fn pick_for(
     sizes: IndexSizes,
     is_available: &dyn Fn(SegmentId) -> bool,
 ) -> Option<IndexJob> {
-    let mut unindexed = Tier::default();
+    let mut new_tier = Tier::default();
     for segment in &state.segments {
         let rows = live_share(segment, segment.rows_without_index(attribute));
-        let fits =
-            unindexed.live_rows < sizes.min_rows || unindexed.live_rows + rows <= sizes.max_rows;
-        if rows > 0 && fits && is_available(segment.id) {
-            unindexed.segments.push(segment.id);
-            unindexed.live_rows += rows;
+        let fits_tier =
+            new_tier.live_rows < sizes.min_rows || new_tier.live_rows + rows <= sizes.max_rows;
+        if rows > 0 && fits_tier && is_available(segment.id) {
+            new_tier.segments.push(segment.id);
+            new_tier.live_rows += rows;
         }
     }
     let indexes = state.vector_indexes().into_iter();
@@ -112,13 +112,13 @@ fn pick_for(
         .filter(|tier| tier.segments.iter().all(|id| is_available(*id)))
         .collect();
     tiers.sort_by_key(|tier| tier.live_rows);
-    let mut n_merged = usize::from(unindexed.live_rows >= sizes.min_rows);
-    tiers.insert(0, unindexed);
+    let mut n_merged = usize::from(new_tier.live_rows >= sizes.min_rows);
+    tiers.insert(0, new_tier);
     let mut rows_below = 0_u64;
     for (position, tier) in tiers.iter().enumerate() {
-        let is_close = tier.live_rows <= rows_below.saturating_mul(TIER_RATIO) && position > 0;
+        let is_within_ratio = tier.live_rows <= rows_below.saturating_mul(TIER_RATIO) && position > 0;
         rows_below += tier.live_rows;
-        if (is_close || tier.is_worn()) && (sizes.min_rows..=sizes.max_rows).contains(&rows_below) {
+        if (is_within_ratio || tier.is_worn()) && (sizes.min_rows..=sizes.max_rows).contains(&rows_below) {
             n_merged = position + 1;
         }
     }
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn new_rows_absorb_indexes_up_to_ten_times_their_size_within_the_limits() {
+    fn vector_index_build_merges_indexes_up_to_ten_times_its_rows_within_limits() {
         let cases: [(&[Shape], &str); 11] = [
             (&[(60, 0, ""), (39, 0, "")], ""),
             (&[(60, 0, ""), (40, 0, "")], "01"),
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn build_leaves_out_claimed_segments_and_their_indexes() {
+    fn vector_index_build_skips_claimed_segments_and_their_indexes() {
         let state = state(&[(1_000, 0, "a"), (500, 0, ""), (500, 0, "")]);
         let without = |n| summary(pick_build(&state, SIZES, |id| id.n != n));
         assert_eq!((without(0), without(1)), ("12".into(), "02a".into()));

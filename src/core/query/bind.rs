@@ -137,11 +137,11 @@ fn page_keys(query: &Query, rank: &BoundRank, schema: &NamespaceSchema) -> Resul
     if query.offset > 0 {
         return Err(pagination_unsupported("`offset`"));
     }
-    let by_id = BoundKey {
+    let id_key = BoundKey {
         target: Target::Id,
         descending: false,
     };
-    let keys = keys.iter().chain([&by_id]);
+    let keys = keys.iter().chain([&id_key]);
     keys.map(|key| PageKey::resolve(key.target, key.descending, schema))
         .collect()
 }

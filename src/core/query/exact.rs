@@ -14,7 +14,7 @@ const STICKY_BIT: f64 = f64::from_bits((1_023 - 160) << 52);
 /// floats that do not overlap (Shewchuk's expansion): rarely more than three.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ExactSum {
-    parts: Vec<f64>,
+    terms: Vec<f64>,
     large: Vec<f64>,
 }
 
@@ -22,7 +22,7 @@ impl ExactSum {
     /// Adds a finite number.
     pub fn add(&mut self, value: f64) {
         if value.abs() < LARGE_VALUE_MIN {
-            grow_expansion(&mut self.parts, value);
+            grow_expansion(&mut self.terms, value);
         } else {
             grow_expansion(&mut self.large, value * SCALE_DOWN);
         }
@@ -31,85 +31,85 @@ impl ExactSum {
     /// Adds everything another sum holds.
     pub fn merge(&mut self, other: &Self) {
         other
-            .parts
+            .terms
             .iter()
-            .for_each(|part| grow_expansion(&mut self.parts, *part));
+            .for_each(|term| grow_expansion(&mut self.terms, *term));
         other
             .large
             .iter()
-            .for_each(|part| grow_expansion(&mut self.large, *part));
+            .for_each(|term| grow_expansion(&mut self.large, *term));
     }
 
     /// The sum rounded to the nearest float; infinite on overflow.
     pub fn value(&self) -> f64 {
-        if self.large.iter().all(|part| *part == 0.0) {
+        if self.large.iter().all(|term| *term == 0.0) {
             // Normalize -0: not every read path preserves the sign of zero.
-            return round_expansion(&self.parts) + 0.0;
+            return round_expansion(&self.terms) + 0.0;
         }
         // Values below 1 could lose bits when scaled down.
-        let (mut small_parts, other_parts): (Vec<f64>, Vec<f64>) =
-            self.parts.iter().partition(|part| part.abs() < 1.0);
-        let mut scaled = self.large.clone();
-        other_parts
+        let (mut small_terms, other_terms): (Vec<f64>, Vec<f64>) =
+            self.terms.iter().partition(|term| term.abs() < 1.0);
+        let mut scaled_terms = self.large.clone();
+        other_terms
             .iter()
-            .for_each(|part| grow_expansion(&mut scaled, part * SCALE_DOWN));
-        if scaled
+            .for_each(|term| grow_expansion(&mut scaled_terms, term * SCALE_DOWN));
+        if scaled_terms
             .last()
             .is_none_or(|top| top.abs() < LARGE_VALUE_MIN * SCALE_DOWN)
         {
             // The large parts cancelled out, so the rest needs no scaling.
-            scaled
+            scaled_terms
                 .iter()
-                .for_each(|part| grow_expansion(&mut small_parts, part * SCALE_UP));
-            return round_expansion(&small_parts);
+                .for_each(|term| grow_expansion(&mut small_terms, term * SCALE_UP));
+            return round_expansion(&small_terms);
         }
         // Parts this small only break rounding ties, by their sign.
-        let small_sum = round_expansion(&small_parts);
+        let small_sum = round_expansion(&small_terms);
         if small_sum != 0.0 {
-            grow_expansion(&mut scaled, STICKY_BIT.copysign(small_sum));
+            grow_expansion(&mut scaled_terms, STICKY_BIT.copysign(small_sum));
         }
-        round_expansion(&scaled) * SCALE_UP
+        round_expansion(&scaled_terms) * SCALE_UP
     }
 }
 
 /// Adds a value to an expansion, keeping its parts non-overlapping and ascending in magnitude.
-fn grow_expansion(parts: &mut Vec<f64>, value: f64) {
+fn grow_expansion(terms: &mut Vec<f64>, value: f64) {
     let mut high = value;
     let mut n_kept = 0;
-    for index in 0..parts.len() {
-        let mut low = parts[index];
+    for index in 0..terms.len() {
+        let mut low = terms[index];
         if high.abs() < low.abs() {
             (high, low) = (low, high);
         }
         let sum = high + low;
         let error = low - (sum - high);
         if error != 0.0 {
-            parts[n_kept] = error;
+            terms[n_kept] = error;
             n_kept += 1;
         }
         high = sum;
     }
-    parts.truncate(n_kept);
-    parts.push(high);
+    terms.truncate(n_kept);
+    terms.push(high);
 }
 
-fn round_expansion(parts: &[f64]) -> f64 {
-    let Some((last, mut lower_parts)) = parts.split_last() else {
+fn round_expansion(terms: &[f64]) -> f64 {
+    let Some((top_term, mut lower_terms)) = terms.split_last() else {
         return 0.0;
     };
-    let mut high = *last;
+    let mut high = *top_term;
     let mut low = 0.0;
-    while let Some((next, remaining_parts)) = lower_parts.split_last() {
+    while let Some((next, remaining_terms)) = lower_terms.split_last() {
         let sum = high + next;
         low = next - (sum - high);
-        (high, lower_parts) = (sum, remaining_parts);
+        (high, lower_terms) = (sum, remaining_terms);
         if low != 0.0 {
             break;
         }
     }
     // On a rounding tie, the lower parts decide.
-    let next_part = lower_parts.last().copied().unwrap_or(0.0);
-    if (low < 0.0 && next_part < 0.0) || (low > 0.0 && next_part > 0.0) {
+    let next_term = lower_terms.last().copied().unwrap_or(0.0);
+    if (low < 0.0 && next_term < 0.0) || (low > 0.0 && next_term > 0.0) {
         let doubled_low = low * 2.0;
         let sum = high + doubled_low;
         if sum - high == doubled_low {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn combining_partial_sums_preserves_tiny_terms() {
+    fn merging_partial_float_sums_preserves_tiny_terms() {
         let rests = [1e-17, -1e-17, 5e-324, -1e300];
         for (rest, above) in rests.into_iter().zip([1.0, 1e16, 1e280, f64::MAX]) {
             let mut merged = ExactSum::default();

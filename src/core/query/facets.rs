@@ -144,7 +144,7 @@ pub fn most_frequent(facet: Facet, result: SubqueryResult) -> FacetValues {
             }
         }
     }
-    let distinct = (values.len() <= limits::FACET_VALUES_MAX).then_some(values.len() as u64);
+    let n_distinct = (values.len() <= limits::FACET_VALUES_MAX).then_some(values.len() as u64);
     // The sort is stable, and the groups are ascending.
     values.sort_by_key(|(_, count)| Reverse(*count));
     values.truncate(facet.limit);
@@ -153,6 +153,6 @@ pub fn most_frequent(facet: Facet, result: SubqueryResult) -> FacetValues {
         attribute: facet.attribute,
         values,
         missing,
-        distinct,
+        distinct: n_distinct,
     }
 }

@@ -27,8 +27,8 @@ pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
         FuseBy::Scores => (1.0, true),
     };
     let is_valid = |number: f64| number > 0.0 || (allows_zero && number == 0.0);
-    let mut numbers = fuse.weights.iter().copied().chain([constant]);
-    if let Some(invalid) = numbers.find(|number| !(number.is_finite() && is_valid(*number))) {
+    let mut parameters = fuse.weights.iter().copied().chain([constant]);
+    if let Some(invalid) = parameters.find(|number| !(number.is_finite() && is_valid(*number))) {
         return Err(Error::invalid(format!(
             "`rerank_by`: expected numbers above 0, found {invalid}"
         )));
@@ -47,7 +47,7 @@ pub fn check(fuse: &Fuse, n_lists: usize) -> Result<()> {
 /// A row gets the union of its attributes across lists; the first list wins a conflict.
 pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
     let mut positions: HashMap<DocId, usize> = HashMap::new();
-    let mut fused: Vec<(f64, Row)> = Vec::new();
+    let mut fused_rows: Vec<(f64, Row)> = Vec::new();
     for (list, weight) in lists.into_iter().zip(&by.weights) {
         if *weight == 0.0 {
             continue;
@@ -57,21 +57,21 @@ pub fn fuse(lists: Vec<Vec<Row>>, by: &Fuse) -> Vec<Row> {
             let score = weight * score;
             match positions.get(&row.id) {
                 Some(position) => {
-                    let (sum, fused_row) = &mut fused[*position];
+                    let (sum, fused_row) = &mut fused_rows[*position];
                     *sum += score;
                     join(fused_row, row);
                 }
                 None => {
-                    positions.insert(row.id.clone(), fused.len());
-                    fused.push((score, row));
+                    positions.insert(row.id.clone(), fused_rows.len());
+                    fused_rows.push((score, row));
                 }
             }
         }
     }
-    fused.sort_unstable_by(|(a, row), (b, other)| {
+    fused_rows.sort_unstable_by(|(a, row), (b, other)| {
         b.total_cmp(a).then_with(|| row.id.cmp(&other.id))
     });
-    let page = fused.into_iter().skip(by.offset).take(by.limit);
+    let page = fused_rows.into_iter().skip(by.offset).take(by.limit);
     page.map(|(score, row)| Row {
         dist: Some(Dist::Score(score)),
         ..row

@@ -54,11 +54,11 @@ pub(super) fn decode(kind: ScalarType, key: &mut &[u8]) -> Option<Value> {
     if take_bytes::<1>(key)? == [0] {
         return Some(Value::Null);
     }
-    let from_signed = |bytes| order_bits::to_int(u64::from_be_bytes(bytes));
+    let decode_int = |bytes| order_bits::to_int(u64::from_be_bytes(bytes));
     Some(match kind {
         ScalarType::Bool => Value::Bool(take_bytes::<1>(key)? == [1]),
-        ScalarType::Int => Value::Int(from_signed(take_bytes(key)?)),
-        ScalarType::Datetime => Value::Datetime(Timestamp(from_signed(take_bytes(key)?))),
+        ScalarType::Int => Value::Int(decode_int(take_bytes(key)?)),
+        ScalarType::Datetime => Value::Datetime(Timestamp(decode_int(take_bytes(key)?))),
         ScalarType::Uint => Value::Uint(u64::from_be_bytes(take_bytes(key)?)),
         ScalarType::Float => {
             Value::Float(order_bits::to_float(u64::from_be_bytes(take_bytes(key)?)))

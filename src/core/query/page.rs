@@ -70,12 +70,12 @@ pub(super) fn narrow(
 
 /// Decodes a position into one value per key; `None` if it does not fit the keys.
 fn decode(keys: &[PageKey], position: &[u8]) -> Option<Vec<Value>> {
-    let inverted: Vec<u8> = position.iter().map(|byte| !byte).collect();
+    let inverted_key: Vec<u8> = position.iter().map(|byte| !byte).collect();
     let mut offset = 0;
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
         // A descending value is inverted bit by bit.
-        let bytes: &[u8] = if key.descending { &inverted } else { position };
+        let bytes: &[u8] = if key.descending { &inverted_key } else { position };
         let mut unread_bytes = bytes.get(offset..)?;
         let value = key::decode(key.kind, &mut unread_bytes)?;
         offset = position.len() - unread_bytes.len();

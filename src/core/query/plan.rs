@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn forced_plan_is_used_if_feasible() {
+    fn planner_uses_a_forced_plan_if_it_is_feasible() {
         let no_order = CostInputs {
             rank_bytes: None,
             ..KNOWN

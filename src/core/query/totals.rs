@@ -302,10 +302,10 @@ impl Totals {
             .iter()
             .map(|group| KeyColumn::resolve(group, batch))
             .collect();
-        let list = keys.iter().position(KeyColumn::is_each);
+        let list_key = keys.iter().position(KeyColumn::is_each);
         let mut scratch = Scratch::default();
         for row in mask {
-            let Some(list_key_index) = list else {
+            let Some(list_key_index) = list_key else {
                 scratch.key.clear();
                 keys.iter()
                     .for_each(|column| column.encode(row, &mut scratch.key));
@@ -404,11 +404,11 @@ impl Totals {
     /// Errors: `InvalidRequest` if a float sum overflows.
     pub fn finish(mut self) -> Result<(SubqueryResult, Option<Arc<[u8]>>)> {
         let plan = Arc::clone(&self.plan);
-        let is_last = self.groups.len() < plan.limit;
-        if plan.paged && !is_last {
+        let is_last_page = self.groups.len() < plan.limit;
+        if plan.paged && !is_last_page {
             self.groups.pop_last();
         }
-        let next = (plan.paged && !is_last).then(|| self.groups.last_key().map(Arc::from));
+        let next_key = (plan.paged && !is_last_page).then(|| self.groups.last_key().map(Arc::from));
         if plan.groups.is_empty() {
             let totals = finish_group(self.single_group(&plan), &plan)?;
             let labels = plan.labels.iter().map(Arc::clone);
@@ -417,8 +417,8 @@ impl Totals {
         let groups = self.groups.iter().skip(plan.offset);
         let groups = groups.map(|(key, group)| {
             let mut unread_key = &**key;
-            let parts = plan.groups.iter();
-            let key = parts.map(|part| key::decode(part.kind, &mut unread_key));
+            let group_keys = plan.groups.iter();
+            let key = group_keys.map(|by| key::decode(by.kind, &mut unread_key));
             let key: Option<Vec<_>> = key.collect();
             Ok(Group {
                 key: key.ok_or_else(|| Error::internal("the key of a group does not decode"))?,
@@ -430,7 +430,7 @@ impl Totals {
             labels: Arc::clone(&plan.labels),
             groups: groups.collect::<Result<_>>()?,
         };
-        Ok((result, next.flatten()))
+        Ok((result, next_key.flatten()))
     }
 }
 

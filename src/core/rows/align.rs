@@ -58,14 +58,14 @@ fn align_to(
 /// Errors: as `align`, and `Internal` if a column would exceed 2 GiB.
 pub fn concat(batches: &[RecordBatch], schema: &NamespaceSchema) -> Result<RecordBatch> {
     let target = layout::arrow_schema(schema);
-    let aligned = batches
+    let aligned_batches = batches
         .iter()
         .map(|batch| align_to(batch, schema, Arc::clone(&target)))
         .collect::<Result<Vec<_>>>()?;
-    if let [only] = aligned.as_slice() {
+    if let [only] = aligned_batches.as_slice() {
         return Ok(only.clone());
     }
-    concat::concat_batches(&target, &aligned).map_err(arrow_error)
+    concat::concat_batches(&target, &aligned_batches).map_err(arrow_error)
 }
 
 /// Copies the given rows, in the given order. Errors: `Internal` if a row is out of range.
@@ -98,13 +98,13 @@ fn retype(column: &ArrayRef, name: &str, attribute: &AttributeSchema) -> Result<
     if list.value_type() != DataType::Boolean || offsets.first() != offsets.last() {
         return Err(mismatch());
     }
-    let empty = ListArray::try_new(
+    let empty_lists = ListArray::try_new(
         Arc::clone(item),
         OffsetBuffer::new_zeroed(list.len()),
         new_empty_array(item.data_type()),
         list.nulls().cloned(),
     );
-    Ok(Arc::new(empty.map_err(arrow_error)?))
+    Ok(Arc::new(empty_lists.map_err(arrow_error)?))
 }
 
 fn null_column(attribute: &AttributeSchema, rows: usize) -> Result<ArrayRef> {

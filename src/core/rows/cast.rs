@@ -38,38 +38,38 @@ pub fn is_exact(integer: i64) -> bool {
 /// Errors: `InvalidRequest` naming the first row whose list is missing or not a valid vector, or whose integer is no exact
 /// float; `Internal` if `schema` lacks a cast's target.
 pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Result<RecordBatch> {
-    let aligned = align(rows, schema)?;
-    let mut columns = aligned.columns().to_vec();
+    let aligned_rows = align(rows, schema)?;
+    let mut columns = aligned_rows.columns().to_vec();
     for cast in casts {
         let missing_column =
             || Error::internal(format!("no column for the cast of `{}`", cast.name));
         let kind = schema.by_id(cast.to).ok_or_else(missing_column)?.kind;
-        let column_index = aligned.schema_ref().index_of(&layout::column_name(cast.to));
+        let column_index = aligned_rows.schema_ref().index_of(&layout::column_name(cast.to));
         let column = column_index
             .ok()
             .and_then(|column_index| columns.get_mut(column_index));
         let mut values = ColumnBuilder::new(kind, rows.num_rows());
         for row in 0..rows.num_rows() {
             let old_value = cell::value_at(rows, cast.from, row);
-            let new = if kind.is_vector() {
+            let new_value = if kind.is_vector() {
                 list_to_vector(kind, &old_value)
                     .map_err(|found| format!("a vector: expected {kind}, found {found}"))
             } else {
                 floats_of(&old_value)
                     .map_err(|found| format!("{kind}: expected integers up to 2^53, found {found}"))
             };
-            let new = new.map_err(|reason| {
+            let new_value = new_value.map_err(|reason| {
                 let id = ids::id_at(layout::id_column(rows), row);
                 Error::invalid(format!(
                     "document `{id}`: attribute `{}` cannot become {reason}",
                     cast.name
                 ))
             })?;
-            values.push(&new)?;
+            values.push(&new_value)?;
         }
         *column.ok_or_else(missing_column)? = values.finish()?;
     }
-    RecordBatch::try_new(aligned.schema(), columns)
+    RecordBatch::try_new(aligned_rows.schema(), columns)
         .map_err(|error| Error::internal("cannot cast attributes").with_source(error))
 }
 
@@ -93,18 +93,18 @@ pub(super) fn list_to_vector(kind: AttributeType, list: &Value) -> Result<Value,
     if items.len() != dims as usize {
         return Err(format!("{} numbers", items.len()));
     }
-    let numbers = items.iter().map(|item| match item {
+    let components = items.iter().map(|item| match item {
         Value::Int(value) => *value as f32,
         Value::Uint(value) => *value as f32,
         Value::Float(value) => *value as f32,
         _ => f32::NAN,
     });
-    let numbers: Vec<f32> = numbers.collect();
-    match numbers
+    let components: Vec<f32> = components.collect();
+    match components
         .iter()
         .find(|number| !number.is_finite() || !holds(element, **number))
     {
-        None => Ok(Value::Vector(numbers.into())),
+        None => Ok(Value::Vector(components.into())),
         Some(number) => Err(format!("{number}")),
     }
 }

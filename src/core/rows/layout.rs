@@ -168,19 +168,19 @@ pub fn check(batch: &RecordBatch) -> Result<()> {
             id.data_type()
         )));
     }
-    let mut last = None;
+    let mut previous_attr = None;
     for field in &fields[1..] {
         let attr = attr_of(field.name());
         let is_attribute_field =
             attr.is_some_and(|attr| **field == field_of(attr, field.data_type().clone()));
-        if !is_attribute_field || attr <= last || !is_valid_type(field.data_type()) {
+        if !is_attribute_field || attr <= previous_attr || !is_valid_type(field.data_type()) {
             return Err(Error::corrupted(format!(
                 "column `{}` of type {} is invalid or out of order in a batch of rows",
                 field.name(),
                 field.data_type()
             )));
         }
-        last = attr;
+        previous_attr = attr;
     }
     Ok(())
 }

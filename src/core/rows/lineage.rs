@@ -68,12 +68,12 @@ impl Lineage {
         let mut lineage = self.clone();
         lineage.dropped_by_branch.extend(dropped_names(branch));
         for (name, id) in self.ids.iter().filter(|_| reset <= self.seq) {
-            let shared = branch.first().and_then(|base| base.get(name));
-            let is_kept = ours.get(name).is_some_and(|our_attribute| {
+            let base_attribute = branch.first().and_then(|base| base.get(name));
+            let is_still_ours = ours.get(name).is_some_and(|our_attribute| {
                 our_attribute.id == *id
-                    || shared.is_some_and(|shared| is_conversion(shared.kind, our_attribute.kind))
+                    || base_attribute.is_some_and(|base| is_conversion(base.kind, our_attribute.kind))
             });
-            if !is_kept {
+            if !is_still_ours {
                 lineage.dropped_by_source.insert(name.clone());
                 lineage.dropped_by_branch.remove(name);
             }
@@ -165,13 +165,13 @@ fn droppable_names(schema: &NamespaceSchema) -> impl Iterator<Item = &String> {
 
 /// The attributes of earlier schemas of a branch that its last one has lost.
 fn dropped_names(branch: &[&NamespaceSchema]) -> BTreeSet<String> {
-    let last = branch.len().saturating_sub(1);
+    let last_index = branch.len().saturating_sub(1);
     let lost_names = branch
         .iter()
         .enumerate()
         .flat_map(|(version_index, schema)| {
             droppable_names(schema)
-                .filter(move |name| !is_same_attribute(branch, version_index, last, name))
+                .filter(move |name| !is_same_attribute(branch, version_index, last_index, name))
         });
     lost_names.cloned().collect()
 }
@@ -180,8 +180,8 @@ fn dropped_names(branch: &[&NamespaceSchema]) -> BTreeSet<String> {
 fn is_same_attribute(branch: &[&NamespaceSchema], first: usize, second: usize, name: &str) -> bool {
     let attribute =
         |version_index: usize| -> Option<&AttributeSchema> { branch.get(version_index)?.get(name) };
-    let old_and_new = attribute(first.min(second)).zip(attribute(first.max(second)));
-    old_and_new.is_some_and(|(old, new)| old.id == new.id || is_conversion(old.kind, new.kind))
+    let attribute_pair = attribute(first.min(second)).zip(attribute(first.max(second)));
+    attribute_pair.is_some_and(|(old, new)| old.id == new.id || is_conversion(old.kind, new.kind))
 }
 
 fn value<'a>(fields: Option<&'a Fields>, name: &str) -> Option<&'a Value> {

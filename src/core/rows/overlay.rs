@@ -17,26 +17,26 @@ pub struct PatchedAttribute {
     pub rows: Vec<u32>,
 }
 
-/// Returns `current` with the patches applied; `patch_rows` maps each row of `current` to its row in `patches`.
+/// Returns `batch` with the patches applied; `patch_rows` maps each row of `batch` to its row in `patches`.
 ///
 /// Both batches must have the same schema. Errors: `Internal` if they do not, or if a row is out of range.
 pub fn overlay(
-    current: &RecordBatch,
+    batch: &RecordBatch,
     patches: &RecordBatch,
     patched: &[PatchedAttribute],
     patch_rows: &[u32],
 ) -> Result<RecordBatch> {
-    if patch_rows.len() != current.num_rows() {
+    if patch_rows.len() != batch.num_rows() {
         return Err(Error::internal(format!(
             "{} patches for {} rows",
             patch_rows.len(),
-            current.num_rows()
+            batch.num_rows()
         )));
     }
-    let mut columns = current.columns().to_vec();
+    let mut columns = batch.columns().to_vec();
     for attribute in patched {
         let name = layout::column_name(attribute.attr);
-        let column_index = current.schema_ref().index_of(&name).map_err(arrow_error)?;
+        let column_index = batch.schema_ref().index_of(&name).map_err(arrow_error)?;
         let source = layout::column(patches, attribute.attr)
             .ok_or_else(|| Error::internal(format!("patches have no column `{name}`")))?;
         let is_patched = |row: u32| attribute.rows.binary_search(&row).is_ok();
@@ -61,7 +61,7 @@ pub fn overlay(
         let sources = [columns[column_index].as_ref(), source.as_ref()];
         columns[column_index] = interleave::interleave(&sources, &indices).map_err(arrow_error)?;
     }
-    RecordBatch::try_new(current.schema(), columns).map_err(arrow_error)
+    RecordBatch::try_new(batch.schema(), columns).map_err(arrow_error)
 }
 
 fn arrow_error(error: ArrowError) -> Error {

@@ -208,14 +208,14 @@ pub fn vector_of(
     out: &mut Vec<f32>,
 ) -> Result<(), Mismatch> {
     vector(raw, out)?;
-    let expected = match element {
+    let expectation = match element {
         VectorElement::F32 => return Ok(()),
         VectorElement::F16 => "numbers that round to finite 16-bit floats",
         VectorElement::I8 => "whole numbers from -128 to 127",
     };
-    let reject = |found: &dyn std::fmt::Display, position: usize| {
+    let to_mismatch = |found: &dyn std::fmt::Display, position: usize| {
         Err(Mismatch::new(
-            expected,
+            expectation,
             format!("{found} at position {position}"),
         ))
     };
@@ -226,12 +226,12 @@ pub fn vector_of(
             .enumerate()
             .find(|(_, number)| number.fract() != 0.0)
     {
-        return reject(number, position);
+        return to_mismatch(number, position);
     }
-    let mut numbers = out.iter().enumerate();
-    match numbers.find(|(_, number)| !holds(element, **number)) {
+    let mut components = out.iter().enumerate();
+    match components.find(|(_, number)| !holds(element, **number)) {
         None => Ok(()),
-        Some((position, number)) => reject(number, position),
+        Some((position, number)) => to_mismatch(number, position),
     }
 }
 
@@ -302,12 +302,12 @@ pub fn sparse_query(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
         return Err(Mismatch::new(EXPECTED_FORM, show(raw)));
     };
     if entries.len() > limits::SPARSE_ENTRIES_MAX {
-        let expected = format!("at most {} entries", limits::SPARSE_ENTRIES_MAX);
-        return Err(Mismatch::new(expected, "more"));
+        let expectation = format!("at most {} entries", limits::SPARSE_ENTRIES_MAX);
+        return Err(Mismatch::new(expectation, "more"));
     }
     let mut sparse = Vec::with_capacity(entries.len());
     for (name, weight) in entries {
-        let number = match weight {
+        let float_weight = match weight {
             RawValue::Int(value) => *value as f32,
             RawValue::Uint(value) => *value as f32,
             RawValue::Float(value) => *value as f32,
@@ -316,11 +316,11 @@ pub fn sparse_query(raw: &RawValue) -> Result<Vec<(Arc<str>, f32)>, Mismatch> {
                 return Err(Mismatch::new(EXPECTED_FORM, found_text));
             }
         };
-        if !number.is_finite() {
-            let found_text = format!("{number} under `{}`", clip(name));
+        if !float_weight.is_finite() {
+            let found_text = format!("{float_weight} under `{}`", clip(name));
             return Err(Mismatch::new("finite 32-bit floats", found_text));
         }
-        sparse.push((Arc::clone(name), number));
+        sparse.push((Arc::clone(name), float_weight));
     }
     sparse.sort_unstable_by(|a, b| a.0.cmp(&b.0));
     let mut pairs = sparse.iter().zip(sparse.iter().skip(1));
@@ -423,18 +423,18 @@ pub fn datetime(text: &str) -> Option<Timestamp> {
         Some((clock, fraction)) => (clock, fraction_ms(fraction)?),
         None => (time, 0),
     };
-    let mut parts = clock.split(':').map(two_digits);
-    let (hour, minute) = (parts.next()??, parts.next()??);
-    let second = match parts.next() {
+    let mut clock_fields = clock.split(':').map(two_digits);
+    let (hour, minute) = (clock_fields.next()??, clock_fields.next()??);
+    let second = match clock_fields.next() {
         None if time.len() == clock.len() => 0,
         None => return None,
         Some(second) => second?,
     };
-    if parts.next().is_some() {
+    if clock_fields.next().is_some() {
         return None;
     }
-    let local = date.and_hms_milli_opt(hour, minute, second, millis)?;
-    let utc_ms = local.and_utc().timestamp_millis();
+    let local_time = date.and_hms_milli_opt(hour, minute, second, millis)?;
+    let utc_ms = local_time.and_utc().timestamp_millis();
     Some(Timestamp(utc_ms - zone_ms(zone)?))
 }
 
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn vector_as_broken_base64_is_refused_with_what_was_found() {
+    fn vector_in_invalid_base64_is_refused_with_a_description_of_the_input() {
         let cases = [
             ("AAAAA!==", "Invalid symbol 33, offset 5"),
             ("AAAA AAAAAAAAAAA", "Invalid symbol 32, offset 4"),

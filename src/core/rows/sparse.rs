@@ -26,11 +26,11 @@ static DATA_TYPE: LazyLock<DataType> = LazyLock::new(|| map_type(NAMES));
 
 /// The Arrow type of a sparse vector column with the given field names.
 pub fn map_type([entries, key, value]: MapNames) -> DataType {
-    let parts = Fields::from(vec![
+    let entry_fields = Fields::from(vec![
         Field::new(key, DataType::Utf8, false),
         Field::new(value, DataType::Float16, false),
     ]);
-    let entries = Field::new(entries, DataType::Struct(parts), false);
+    let entries = Field::new(entries, DataType::Struct(entry_fields), false);
     DataType::Map(Arc::new(entries), false)
 }
 

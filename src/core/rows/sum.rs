@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn different_values_have_different_hashes() {
+    fn row_checksum_hashes_different_values_differently() {
         let text = |text: &str| Value::String(text.into());
         let values = [
             Value::Bool(false),

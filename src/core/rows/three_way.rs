@@ -167,9 +167,9 @@ fn check_lists(
                 .get(name)
                 .is_some_and(|attribute| attribute.kind != AttributeType::ArrayUnknown)
         };
-        let is_moved = merged_schema.nesting.source_list(name) != ours.nesting.source_list(name);
+        let changes_list = merged_schema.nesting.source_list(name) != ours.nesting.source_list(name);
         let subject = || format!("attribute `{name}`");
-        if has_values(ours) && is_moved {
+        if has_values(ours) && changes_list {
             return Err(mismatch(
                 &subject(),
                 role(ours, name),
@@ -311,12 +311,12 @@ fn mismatch(subject: &str, ours: impl std::fmt::Display, theirs: impl std::fmt::
 #[derive(Debug, Clone, PartialEq)]
 pub struct Revert {
     actual_version: Option<Fields>,
-    reverted: Option<Fields>,
+    reverted_version: Option<Fields>,
     is_touched: bool,
     has_later_writes: bool,
     /// The time of the next version.
     now: Timestamp,
-    /// Whether a write that is left out has replaced the hidden `reverted`, which then counts as missing.
+    /// Whether a write that is left out has replaced the hidden `reverted_version`, which then counts as missing.
     is_replaced: bool,
 }
 
@@ -325,7 +325,7 @@ impl Revert {
     pub fn new(first: Option<Fields>) -> Self {
         Self {
             actual_version: first.clone(),
-            reverted: first,
+            reverted_version: first,
             is_touched: false,
             has_later_writes: false,
             now: Timestamp(0),
@@ -346,12 +346,12 @@ impl Revert {
 
     /// Leaves out a version that is neither taken back now nor kept: an earlier undo wrote it, or has taken it back.
     pub fn skip(&mut self, version: Option<Fields>) {
-        let hides = |fields: &Option<Fields>| {
+        let is_hidden_now = |fields: &Option<Fields>| {
             fields
                 .as_ref()
                 .map(|document| is_hidden(document, self.now))
         };
-        self.is_replaced |= hides(&self.reverted) == Some(true) && hides(&version) == Some(false);
+        self.is_replaced |= is_hidden_now(&self.reverted_version) == Some(true) && is_hidden_now(&version) == Some(false);
         self.actual_version = version;
     }
 
@@ -361,8 +361,8 @@ impl Revert {
     pub fn keep(&mut self, version: Option<Fields>, nesting: &Containers) {
         self.has_later_writes |= self.is_touched;
         let is_replaced = std::mem::take(&mut self.is_replaced);
-        match (&mut self.reverted, &self.actual_version, &version) {
-            (Some(reverted), Some(before), Some(after))
+        match (&mut self.reverted_version, &self.actual_version, &version) {
+            (Some(reverted_version), Some(before), Some(after))
                 if !is_replaced && (!is_hidden(before, self.now) || is_restore(before, after)) =>
             {
                 // Attributes derived from a list of objects change with it.
@@ -370,11 +370,11 @@ impl Revert {
                     let unit = nesting.source_list(name).unwrap_or(name);
                     before.get(unit) != after.get(unit)
                 };
-                reverted.retain(|name, _| !is_changed(name));
+                reverted_version.retain(|name, _| !is_changed(name));
                 let changed_fields = after.iter().filter(|(name, _)| is_changed(name));
-                reverted.extend(changed_fields.map(|(name, value)| (name.clone(), value.clone())));
+                reverted_version.extend(changed_fields.map(|(name, value)| (name.clone(), value.clone())));
             }
-            _ => self.reverted.clone_from(&version),
+            _ => self.reverted_version.clone_from(&version),
         }
         self.actual_version = version;
     }
@@ -391,16 +391,16 @@ impl Revert {
 
     /// The version to write, unless the document already has it.
     pub fn change(&self) -> Option<Option<&Fields>> {
-        (self.reverted != self.actual_version).then_some(self.reverted.as_ref())
+        (self.reverted_version != self.actual_version).then_some(self.reverted_version.as_ref())
     }
 }
 
 /// Whether `after` only ends the soft delete of `before`.
 fn is_restore(before: &Fields, after: &Fields) -> bool {
-    let visible = before
+    let visible_fields = before
         .iter()
         .filter(|(name, _)| &***name != system::DELETED_AT);
-    before.contains_key(system::DELETED_AT) && visible.eq(after)
+    before.contains_key(system::DELETED_AT) && visible_fields.eq(after)
 }
 
 #[cfg(test)]
@@ -418,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn only_different_changes_on_both_sides_conflict() {
+    fn three_way_merge_conflicts_only_if_both_sides_changed_differently() {
         for (base, ours, theirs, expected) in [
             ("a1", "a2", "a1", Resolution::Unchanged),
             ("a1", "a2", "a2", Resolution::Unchanged),
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn revert_takes_back_marked_writes_and_keeps_the_attributes_that_others_changed() {
+    fn revert_undoes_the_chosen_writes_and_keeps_changes_by_other_writes() {
         let nesting = Containers([("l".to_owned(), Container::List)].into());
         for (versions, expected) in [
             ("a1 b1, !a2 b1", "a1 b1"),
@@ -464,12 +464,12 @@ mod tests {
                     None => revert.keep(version(step), &nesting),
                 }
             }
-            assert_eq!(revert.reverted, version(expected), "{versions}");
+            assert_eq!(revert.reverted_version, version(expected), "{versions}");
         }
     }
 
     #[test]
-    fn schemas_merge_by_name_and_refuse_two_types_of_one_attribute() {
+    fn schema_merge_matches_attributes_by_name_and_refuses_conflicting_types() {
         let (text, number) = (
             AttributeType::Scalar(ScalarType::String),
             AttributeType::Scalar(ScalarType::Int),

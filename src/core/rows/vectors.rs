@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn f16_rounds_to_nearest_even_and_refuses_overflow() {
+    fn f16_vector_rounds_to_nearest_even_and_refuses_overflow() {
         let mut numbers = vec![
             0.0,
             0.1,
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn i8_holds_whole_numbers_of_its_range() {
+    fn i8_vector_accepts_only_whole_numbers_in_the_i8_range() {
         for (number, fits) in [
             (-129.0, false),
             (-128.0, true),

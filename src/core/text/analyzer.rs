@@ -99,7 +99,7 @@ impl Analyzer {
             Tokenizer::CjkBigram => {
                 let mut n_added_positions = 0;
                 self.pipeline.analyze(text, &mut self.buffer, |token| {
-                    pairs(token.text, |pair, number| {
+                    each_bigram(token.text, |pair, number| {
                         n_added_positions += usize::from(number > 0);
                         visit(Token {
                             text: pair,
@@ -130,34 +130,34 @@ impl Analyzer {
             Tokenizer::WordV0 | Tokenizer::WordV1 => false,
         };
         let emoji = self.tokenizer != Tokenizer::WordV0;
-        let mut next = 0;
+        let mut next_position = 0;
         for piece in pieces::split(text, ideographs_alone, emoji) {
             let start = piece.range.start;
             let piece_text = text.get(piece.range.clone()).unwrap_or_default();
             if piece.bypasses_pipeline {
-                let folded = if self.case_sensitive {
+                let folded_text = if self.case_sensitive {
                     piece_text.to_owned()
                 } else {
                     piece_text.to_lowercase()
                 };
                 let token = Token {
-                    text: &folded,
-                    position: next,
+                    text: &folded_text,
+                    position: next_position,
                     position_length: 1,
                     range: piece.range,
                 };
-                next += 1;
+                next_position += 1;
                 if !visit(token) {
                     return;
                 }
                 continue;
             }
-            let (first, mut should_continue) = (next, true);
+            let (first, mut should_continue) = (next_position, true);
             // A removed token still takes a position.
-            next += 1;
+            next_position += 1;
             self.pipeline
                 .analyze(piece_text, &mut self.buffer, |token| {
-                    next = next.max(first + token.position + 1);
+                    next_position = next_position.max(first + token.position + 1);
                     should_continue = visit(Token {
                         text: token.text,
                         position: first + token.position,
@@ -176,32 +176,32 @@ impl Analyzer {
     fn each_filtered(&mut self, text: &str, mut visit: impl FnMut(Token<'_>) -> bool) {
         self.filter.read(text);
         let (filter, grams) = (&self.filter, self.grams);
-        let filtered = filter.text();
+        let filtered_text = filter.text();
         // Replace each unspaced run with a placeholder word, so that the pipeline counts positions across the whole text.
-        let parts = (0..filter.n_parts()).map(|part| match part % 2 {
-            0 => &filtered[filter.part_range(part)],
+        let inputs = (0..filter.n_parts()).map(|index| match index % 2 {
+            0 => &filtered_text[filter.part_range(index)],
             _ => "0",
         });
         let mut n_added_positions = 0;
         self.pipeline
-            .analyze_inputs(parts, &mut self.buffer, |token| {
-                let part = filter.part_range(token.input_index);
+            .analyze_inputs(inputs, &mut self.buffer, |token| {
+                let span = filter.part_range(token.input_index);
                 let position = token.position + n_added_positions;
-                let mut emit = |text, position, position_length, range: Range<usize>| {
+                let mut emit_token = |text, position, position_length, range: Range<usize>| {
                     visit(Token {
                         text,
                         position,
                         position_length,
-                        range: filter.original(part.start + range.start..part.start + range.end),
+                        range: filter.original_range(span.start + range.start..span.start + range.end),
                     })
                 };
                 if token.input_index % 2 == 0 {
-                    return emit(token.text, position, 1, token.byte_range);
+                    return emit_token(token.text, position, 1, token.byte_range);
                 }
-                let run = &filtered[part.clone()];
+                let run = &filtered_text[span.clone()];
                 let letters = each_gram(run, grams, |gram: Gram| {
                     let text = &run[gram.range.clone()];
-                    emit(text, position + gram.position, gram.length, gram.range)
+                    emit_token(text, position + gram.position, gram.length, gram.range)
                 });
                 n_added_positions += letters.unwrap_or(1) - 1;
                 letters.is_some()
@@ -218,7 +218,7 @@ impl fmt::Debug for Analyzer {
 }
 
 /// Emits the bigrams of a Hangul or Katakana word, or any other word unchanged. Stops and returns false when `visit` does.
-fn pairs(word: &str, mut visit: impl FnMut(&str, usize) -> bool) -> bool {
+fn each_bigram(word: &str, mut visit: impl FnMut(&str, usize) -> bool) -> bool {
     let is_paired =
         |letter: char| matches!(letter, '\u{ac00}'..='\u{d7a3}' | '\u{30a0}'..='\u{30ff}');
     if !word.chars().all(is_paired) || word.chars().nth(2).is_none() {
@@ -226,8 +226,8 @@ fn pairs(word: &str, mut visit: impl FnMut(&str, usize) -> bool) -> bool {
     }
     let starts = word.char_indices().map(|(start, _)| start);
     let ends = starts.clone().skip(2).chain([word.len()]);
-    let mut pairs = starts.zip(ends).enumerate();
-    pairs.all(|(number, (start, end))| visit(&word[start..end], number))
+    let mut bigrams = starts.zip(ends).enumerate();
+    bigrams.all(|(position, (start, end))| visit(&word[start..end], position))
 }
 
 /// Whether `alyze` has a stop word list for the language.

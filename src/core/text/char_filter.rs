@@ -65,10 +65,10 @@ impl Edits {
             Some(edit) => edit.old.end + (new.start - edit.new.end),
         };
         // Characters removed after a letter belong to that letter.
-        let is_before = |edit: &Edit| {
+        let precedes_end = |edit: &Edit| {
             edit.new.start < new.end || edit.new.start == new.end && edit.new.is_empty()
         };
-        let count = self.0.partition_point(is_before);
+        let count = self.0.partition_point(precedes_end);
         let end = match self.0[..count].last() {
             None => new.end,
             Some(edit) if new.end <= edit.new.end => edit.old.end,
@@ -89,12 +89,12 @@ pub(super) struct CharFilter {
     /// ASCII characters that may need rewriting; 0xff if unused.
     special_bytes: [u8; 2],
     /// The NFC form of the input, if it was not already normalised.
-    composed: String,
+    nfc_text: String,
     compositions: Edits,
     text: String,
     edits: Edits,
     /// Ranges of letters of scripts without spaces.
-    runs: Vec<Range<usize>>,
+    unspaced_runs: Vec<Range<usize>>,
 }
 
 impl CharFilter {
@@ -112,11 +112,11 @@ impl CharFilter {
             strips_marks: analysis.ascii_folding,
             stems_arabic: analysis.stemming && analysis.language == Language::Arabic,
             special_bytes,
-            composed: String::new(),
+            nfc_text: String::new(),
             compositions: Edits::default(),
             text: String::new(),
             edits: Edits::default(),
-            runs: Vec::new(),
+            unspaced_runs: Vec::new(),
         }
     }
 
@@ -144,31 +144,31 @@ impl CharFilter {
     pub(super) fn read(&mut self, text: &str) {
         self.compositions.0.clear();
         self.edits.0.clear();
-        self.runs.clear();
+        self.unspaced_runs.clear();
         self.text.clear();
         if NFC.is_normalized(text) {
             return self.fold(text);
         }
-        let mut composed = std::mem::take(&mut self.composed);
-        composed.clear();
-        compose(text, &mut composed, &mut self.compositions);
-        self.fold(&composed);
-        self.composed = composed;
+        let mut nfc_text = std::mem::take(&mut self.nfc_text);
+        nfc_text.clear();
+        compose(text, &mut nfc_text, &mut self.compositions);
+        self.fold(&nfc_text);
+        self.nfc_text = nfc_text;
     }
 
     /// Number of parts; the odd-numbered ones are runs in scripts without spaces.
     pub(super) fn n_parts(&self) -> usize {
-        2 * self.runs.len() + 1
+        2 * self.unspaced_runs.len() + 1
     }
 
     /// Byte range of a part, by its number.
     pub(super) fn part_range(&self, index: usize) -> Range<usize> {
         let run = index / 2;
         if index % 2 == 1 {
-            return self.runs[run].clone();
+            return self.unspaced_runs[run].clone();
         }
-        let start = run.checked_sub(1).map_or(0, |before| self.runs[before].end);
-        start..self.runs.get(run).map_or(self.text.len(), |run| run.start)
+        let start = run.checked_sub(1).map_or(0, |before| self.unspaced_runs[before].end);
+        start..self.unspaced_runs.get(run).map_or(self.text.len(), |run| run.start)
     }
 
     /// The filtered text.
@@ -177,7 +177,7 @@ impl CharFilter {
     }
 
     /// Maps a byte range of the filtered text to the original text.
-    pub(super) fn original(&self, range: Range<usize>) -> Range<usize> {
+    pub(super) fn original_range(&self, range: Range<usize>) -> Range<usize> {
         self.compositions
             .to_old_range(self.edits.to_old_range(range))
     }
@@ -190,14 +190,14 @@ impl CharFilter {
             let Some(letter) = text[offset..].chars().next() else {
                 break;
             };
-            let (end, new) = (offset + letter.len_utf8(), self.text.len());
+            let (end, new_start) = (offset + letter.len_utf8(), self.text.len());
             offset = match letter {
                 '\'' | '\u{2019}' | '\u{2bc}' | '\u{ff07}' if self.folds_letters => {
                     self.push_apostrophe(offset, end, &text[end..])
                 }
                 _ => {
                     self.push(letter);
-                    self.edits.add(offset..end, new..self.text.len());
+                    self.edits.add(offset..end, new_start..self.text.len());
                     end
                 }
             };
@@ -207,23 +207,23 @@ impl CharFilter {
 
     /// Applies the language's apostrophe rules and returns the input offset at which to resume.
     fn push_apostrophe(&mut self, offset: usize, end: usize, following_text: &str) -> usize {
-        let new = self.text.len();
+        let new_start = self.text.len();
         let elisions = match self.language {
             Language::French => FRENCH_ELISIONS,
             Language::Italian => ITALIAN_ELISIONS,
             _ => &[],
         };
-        let is_followed = following_text
+        let precedes_letter = following_text
             .chars()
             .next()
             .is_some_and(char::is_alphabetic);
         let preceding_letters = self.text.char_indices().rev();
         let word = preceding_letters.take_while(|(_, letter)| letter.is_alphanumeric());
         let word = word.take(ELISION_MAX + 1).map(|(start, _)| start);
-        let start = word.last().unwrap_or(new);
+        let start = word.last().unwrap_or(new_start);
         let is_elided = |elided: &&str| self.text[start..].eq_ignore_ascii_case(elided);
-        if is_followed && elisions.iter().any(is_elided) {
-            let original_start = self.edits.to_old_range(start..new).start;
+        if precedes_letter && elisions.iter().any(is_elided) {
+            let original_start = self.edits.to_old_range(start..new_start).start;
             let n_kept = self.edits.0.partition_point(|edit| edit.new.start < start);
             self.edits.0.truncate(n_kept);
             self.text.truncate(start);
@@ -233,13 +233,13 @@ impl CharFilter {
         }
         // Turkish separates a name from its suffix with an apostrophe; a single letter before it indicates a foreign name.
         if self.language == Language::Turkish && self.text[start..].chars().nth(1).is_some() {
-            let ending = following_text.find(|letter: char| !letter.is_alphanumeric());
-            let end = end + ending.unwrap_or(following_text.len());
-            self.edits.add(offset..end, new..new);
+            let suffix_end = following_text.find(|letter: char| !letter.is_alphanumeric());
+            let end = end + suffix_end.unwrap_or(following_text.len());
+            self.edits.add(offset..end, new_start..new_start);
             return end;
         }
         self.text.push('\'');
-        self.edits.add(offset..end, new..new + 1);
+        self.edits.add(offset..end, new_start..new_start + 1);
         end
     }
 
@@ -258,7 +258,7 @@ impl CharFilter {
             return self.text.push(letter);
         }
         let is_turkish = self.language == Language::Turkish;
-        let folded = match letter {
+        let folded_letter = match letter {
             'I' if is_turkish => 'ı',
             'İ' => 'i',
             'ı' if !is_turkish => 'i',
@@ -272,8 +272,8 @@ impl CharFilter {
                 return self.push_case_folded(letter);
             }
             '\u{370}'..='\u{3ff}' | '\u{1f00}'..='\u{1fff}' => {
-                let parts = NFD.normalize_iter(std::iter::once(letter));
-                return parts.for_each(|part| self.push_case_folded(part));
+                let decomposition = NFD.normalize_iter(std::iter::once(letter));
+                return decomposition.for_each(|part| self.push_case_folded(part));
             }
             'Ё' | 'ё' => 'е',
             // Vowel points, which are usually omitted.
@@ -288,8 +288,8 @@ impl CharFilter {
             'ى' | 'ی' | 'ے' => 'ي',
             'ک' => 'ك',
             '\u{fb00}'..='\u{fdff}' | '\u{fe70}'..='\u{fefc}' | '\u{ff01}'..='\u{ffef}' => {
-                let parts = NFKC.normalize_iter(std::iter::once(letter));
-                return parts.for_each(|part| {
+                let decomposition = NFKC.normalize_iter(std::iter::once(letter));
+                return decomposition.for_each(|part| {
                     if part == letter {
                         self.text.push(part)
                     } else {
@@ -300,13 +300,13 @@ impl CharFilter {
             '\u{660}'..='\u{17e9}' => digit(letter).unwrap_or(letter),
             _ => letter,
         };
-        self.text.push(folded);
+        self.text.push(folded_letter);
     }
 
     /// Appends a letter with full Unicode case folding.
     fn push_case_folded(&mut self, letter: char) {
-        let upper = letter.to_lowercase().flat_map(char::to_uppercase);
-        upper
+        let uppercase = letter.to_lowercase().flat_map(char::to_uppercase);
+        uppercase
             .flat_map(char::to_lowercase)
             .for_each(|part| match part {
                 '\u{300}'..='\u{36f}' => self.push_mark(part),
@@ -336,24 +336,24 @@ impl CharFilter {
         let start = self.text.len();
         let last_char = self.text.chars().next_back();
         // A half-width voicing mark composes only after conversion to full width.
-        let voiced = last_char
+        let voiced_kana = last_char
             .filter(|_| matches!(letter, '\u{3099}' | '\u{309a}'))
             .and_then(|last_char| COMPOSITION.compose(last_char, letter));
-        if let Some(voiced) = voiced {
+        if let Some(voiced_kana) = voiced_kana {
             self.text.pop();
-            self.text.push(voiced);
+            self.text.push(voiced_kana);
             return;
         }
         self.text.push(letter);
-        match self.runs.last_mut() {
+        match self.unspaced_runs.last_mut() {
             Some(run) if run.end == start => run.end = self.text.len(),
-            _ => self.runs.push(start..self.text.len()),
+            _ => self.unspaced_runs.push(start..self.text.len()),
         }
     }
 }
 
 /// Normalises to NFC one combining sequence at a time, so that offsets can be mapped back.
-fn compose(text: &str, composed: &mut String, edits: &mut Edits) {
+fn compose(text: &str, nfc_text: &mut String, edits: &mut Edits) {
     let mut letters = text.char_indices().peekable();
     while let Some((start, mut last)) = letters.next() {
         while let Some((_, next)) = letters.peek().filter(|(_, next)| !next.is_ascii()) {
@@ -365,10 +365,10 @@ fn compose(text: &str, composed: &mut String, edits: &mut Edits) {
             letters.next();
         }
         let end = letters.peek().map_or(text.len(), |(offset, _)| *offset);
-        let new = composed.len();
+        let new_start = nfc_text.len();
         // Writing to a `String` cannot fail.
-        let _ = NFC.normalize_to(&text[start..end], composed);
-        edits.add(start..end, new..composed.len());
+        let _ = NFC.normalize_to(&text[start..end], nfc_text);
+        edits.add(start..end, new_start..nfc_text.len());
     }
 }
 
@@ -413,7 +413,7 @@ pub fn is_unspaced(letter: char) -> bool {
 }
 
 fn digit(letter: char) -> Option<char> {
-    let count = ZERO_DIGITS.partition_point(|zero| *zero <= letter);
-    let zero = ZERO_DIGITS[..count].last()?;
-    char::from_digit(letter as u32 - *zero as u32, 10)
+    let count = ZERO_DIGITS.partition_point(|zero_digit| *zero_digit <= letter);
+    let zero_digit = ZERO_DIGITS[..count].last()?;
+    char::from_digit(letter as u32 - *zero_digit as u32, 10)
 }

@@ -35,8 +35,8 @@ pub(super) fn each_gram(
     let (mut start, mut end) = (0, ends.next()?);
     for position in 0.. {
         let next_end = ends.next();
-        let is_alone = position == 0 && next_end.is_none();
-        let letter = (grams != Grams::Pairs || is_alone).then_some((end, 1));
+        let is_sole_letter = position == 0 && next_end.is_none();
+        let letter = (grams != Grams::Pairs || is_sole_letter).then_some((end, 1));
         let pair = next_end.filter(|_| grams != Grams::Letters);
         for (end, length) in letter.into_iter().chain(pair.map(|end| (end, 2))) {
             let gram = Gram {

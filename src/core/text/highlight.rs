@@ -173,8 +173,8 @@ pub fn highlight(
     let mut analyzer = Analyzer::new(analysis);
     let mut scored_fragments: Vec<(f64, &str, Option<FragmentOffsets>)> = Vec::new();
     for (element, text) in texts.iter().enumerate() {
-        let matching = candidates(&mut analyzer, text, clauses, options.by);
-        let matching = matching
+        let matching_ranges = candidates(&mut analyzer, text, clauses, options.by);
+        let matching_ranges = matching_ranges
             .into_iter()
             .filter(|candidate| !candidate.matches.is_empty());
         let mut converter = options.offsets.map(|unit| OffsetConverter {
@@ -183,7 +183,7 @@ pub fn highlight(
             byte: 0,
             count: 0,
         });
-        scored_fragments.extend(matching.map(|candidate| {
+        scored_fragments.extend(matching_ranges.map(|candidate| {
             let offsets = converter.as_mut().map(|converter| FragmentOffsets {
                 range: converter.range(&candidate.range),
                 matches: candidate
@@ -317,9 +317,9 @@ fn fragment_ranges(text: &str, by: FragmentBy) -> Vec<Range<usize>> {
     for end in ends {
         let fragment = text.get(start..end).unwrap_or_default();
         let leading_bytes = fragment.len() - fragment.trim_start().len();
-        let trimmed = start + leading_bytes..start + leading_bytes + fragment.trim().len();
-        if !trimmed.is_empty() {
-            ranges.push(trimmed);
+        let trimmed_range = start + leading_bytes..start + leading_bytes + fragment.trim().len();
+        if !trimmed_range.is_empty() {
+            ranges.push(trimmed_range);
         }
         start = end.max(start);
     }
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_with_most_of_the_query_come_first() {
+    fn highlight_fragments_matching_most_query_terms_come_first() {
         let texts = |by| {
             let found = found(&[TEXT], by, None);
             found.into_iter().map(|one| one.text).collect::<Vec<_>>()

@@ -44,7 +44,7 @@ pub(super) fn split(
             let (start, first) = characters.next()?;
             let mut end = start + first.len_utf8();
             let first = kind(first);
-            let is_alone = match first {
+            let stands_alone = match first {
                 Kind::Other => continue,
                 Kind::Emoji if !emoji => continue,
                 Kind::Emoji => true,
@@ -52,14 +52,14 @@ pub(super) fn split(
                 Kind::Letter => false,
             };
             let mut bypasses_pipeline = first != Kind::Letter;
-            let joins = |kind: Kind| match kind {
+            let extends_piece = |kind: Kind| match kind {
                 Kind::Letter => true,
                 Kind::Ideograph => !ideographs_alone,
                 Kind::Emoji | Kind::Other => false,
             };
-            while !is_alone
+            while !stands_alone
                 && let Some((offset, next)) =
-                    characters.next_if(|(_, character)| joins(kind(*character)))
+                    characters.next_if(|(_, character)| extends_piece(kind(*character)))
             {
                 end = offset + next.len_utf8();
                 bypasses_pipeline |= kind(next) == Kind::Ideograph;

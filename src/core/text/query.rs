@@ -21,13 +21,13 @@ pub fn parse(
     value: &RawValue,
     last_as_prefix: bool,
 ) -> Result<QueryTokens, TextQueryError> {
-    let expected = match analysis.tokenizer {
+    let expected_type = match analysis.tokenizer {
         Tokenizer::PreTokenizedArray => "[]string",
         _ => "string",
     };
-    let has_valid_type = expected == "string" || !matches!(value, RawValue::String(_));
+    let has_valid_type = expected_type == "string" || !matches!(value, RawValue::String(_));
     let texts = as_strings(value).filter(|_| has_valid_type);
-    let texts = texts.ok_or(TextQueryError::Type(expected))?;
+    let texts = texts.ok_or(TextQueryError::Type(expected_type))?;
     let length = texts.iter().map(|text| text.chars().count()).sum();
     if length <= limits::TEXT_QUERY_CHARS_MAX {
         Ok(analyze_query(analysis, &texts, last_as_prefix))
@@ -93,9 +93,9 @@ pub fn analyze_query(analysis: &Analysis, texts: &[&str], last_as_prefix: bool) 
     }
     let first_position = tokens.iter().chain(&prefix).map(|(position, _)| *position);
     let first_position = first_position.min().unwrap_or(0);
-    let from_first = |(position, token)| (position - first_position, token);
+    let rebase_position = |(position, token)| (position - first_position, token);
     QueryTokens {
-        tokens: tokens.into_iter().map(from_first).collect(),
-        prefix: prefix.map(from_first),
+        tokens: tokens.into_iter().map(rebase_position).collect(),
+        prefix: prefix.map(rebase_position),
     }
 }

@@ -133,7 +133,7 @@ fn every_language_analyzes_text_and_has_stopwords_as_declared() {
 }
 
 #[test]
-fn query_keeps_token_positions_and_leaves_its_prefix_unstemmed() {
+fn query_analysis_keeps_token_positions_and_leaves_the_prefix_unstemmed() {
     let analysis = Analysis {
         stemming: true,
         remove_stopwords: true,
@@ -344,7 +344,7 @@ fn composed_and_decomposed_text_give_the_same_tokens() {
 }
 
 #[test]
-fn every_letter_is_found_in_upper_and_lower_case() {
+fn upper_and_lower_case_of_every_letter_match_after_analysis() {
     for language in [Language::English, Language::French, Language::Greek] {
         let mut analyzer = Analyzer::new(&multilingual(language));
         let mut cut = |text: &str| {

@@ -45,11 +45,11 @@ const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
 impl RawValue {
     /// Reads an id from text: a number if it is spelled as one, without sign or leading zeros.
     pub fn id_of_text(text: &str) -> Self {
-        let number = text
+        let integer_id = text
             .parse::<u64>()
             .ok()
-            .filter(|number| number.to_string() == text);
-        number.map_or_else(|| Self::String(text.into()), Self::Uint)
+            .filter(|integer_id| integer_id.to_string() == text);
+        integer_id.map_or_else(|| Self::String(text.into()), Self::Uint)
     }
 
     /// Converts a whole float to an integer: `12.0` is 12. `None` for a fraction, and from 2^53 on, where precision is lost.

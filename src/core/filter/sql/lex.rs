@@ -78,21 +78,21 @@ impl<'a> Lexer<'a> {
 
     /// Consumes a keyword if it comes next.
     pub(super) fn take_word(&mut self, keyword: &str) -> Result<bool> {
-        let is_next =
+        let is_next_token =
             matches!(&self.next_token, Token::Word(word) if word.eq_ignore_ascii_case(keyword));
-        if is_next {
+        if is_next_token {
             self.advance()?;
         }
-        Ok(is_next)
+        Ok(is_next_token)
     }
 
     /// Consumes a symbol if it comes next.
     pub(super) fn take_symbol(&mut self, symbol: &str) -> Result<bool> {
-        let is_next = matches!(&self.next_token, Token::Symbol(next) if *next == symbol);
-        if is_next {
+        let is_next_token = matches!(&self.next_token, Token::Symbol(next) if *next == symbol);
+        if is_next_token {
             self.advance()?;
         }
-        Ok(is_next)
+        Ok(is_next_token)
     }
 
     /// Consumes a required symbol. Errors: `Malformed` if another token comes next.
@@ -135,22 +135,22 @@ impl<'a> Lexer<'a> {
             '0'..='9' | '-' => {
                 let follows_exponent =
                     |offset: usize| remaining_text[..offset].ends_with(['e', 'E']);
-                let is_part = |offset: usize, character: char| {
+                let is_token_char = |offset: usize, character: char| {
                     character.is_ascii_alphanumeric()
                         || character == '.'
                         || (matches!(character, '+' | '-')
                             && (offset == 0 || follows_exponent(offset)))
                 };
-                let len = prefix_len(remaining_text, is_part);
-                let number = remaining_text[..len].parse();
-                let number = number.map_err(|_| self.malformed("expected a number"))?;
-                Ok((Token::Number(number), len))
+                let len = prefix_len(remaining_text, is_token_char);
+                let parsed_number = remaining_text[..len].parse();
+                let parsed_number = parsed_number.map_err(|_| self.malformed("expected a number"))?;
+                Ok((Token::Number(parsed_number), len))
             }
             letter if letter.is_alphabetic() || letter == '_' => {
-                let is_part = |_, character: char| {
+                let is_token_char = |_, character: char| {
                     character.is_alphanumeric() || matches!(character, '_' | '.')
                 };
-                let len = prefix_len(remaining_text, is_part);
+                let len = prefix_len(remaining_text, is_token_char);
                 Ok((Token::Word(&remaining_text[..len]), len))
             }
             other => {
@@ -166,15 +166,15 @@ impl<'a> Lexer<'a> {
 
     /// Reads a quoted string, in which a quote is escaped by doubling; returns its content and its length with the quotes.
     fn quoted(&self, rest: &str, quote: char) -> Result<(String, usize)> {
-        let mut inner = String::new();
+        let mut content = String::new();
         let mut chars = rest.char_indices().skip(1).peekable();
         while let Some((offset, character)) = chars.next() {
-            let is_doubled =
+            let is_escaped_quote =
                 character == quote && chars.next_if(|(_, next)| *next == quote).is_some();
-            if character == quote && !is_doubled {
-                return Ok((inner, offset + 1));
+            if character == quote && !is_escaped_quote {
+                return Ok((content, offset + 1));
             }
-            inner.push(character);
+            content.push(character);
         }
         Err(self.malformed(&format!("an opening {quote} without a closing one")))
     }

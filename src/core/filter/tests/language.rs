@@ -138,7 +138,7 @@ fn ref_new_operand_is_refused_as_unsupported() {
 }
 
 #[test]
-fn filter_beyond_its_limits_is_refused() {
+fn filter_beyond_its_size_limits_is_refused() {
     let nested =
         |levels: usize| (1..levels).fold(json!(["a", "Eq", 1]), |inner, _| json!(["Not", inner]));
     assert!(parse(&nested(FILTER_DEPTH_MAX)).is_ok());

@@ -80,7 +80,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn prune_of_any_filter_never_contradicts_eval(
+    fn pruning_by_statistics_never_contradicts_row_evaluation(
         (kind, rows, filter) in prop::sample::select(vec![IdKind::Uint, IdKind::Uuid, IdKind::String])
             .prop_flat_map(|kind| (Just(kind), rows(&schema(kind)), filters(kind))),
         n_rows in 1_usize..8,
@@ -244,7 +244,7 @@ fn glob_pruning_uses_the_case_sensitive_literal_prefix() {
 }
 
 #[test]
-fn pruning_tests_each_listed_distinct_value() {
+fn pruning_tests_the_filter_on_each_distinct_value_in_the_statistics() {
     use crate::filter::Members;
     use crate::filter::pattern::{Pattern, Syntax};
     use Comparison::{Eq, Gt, Lt};

@@ -42,8 +42,8 @@ impl<'a> FileCheck<'a> {
 
     /// Verifies the bytes of the range from `next`. Errors: `Corrupted` naming object, offset, expected and found.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
-        let expected = self.next().map_or(0, |range| range.end - range.start);
-        if bytes.len() as u64 != expected {
+        let expected_len = self.next().map_or(0, |range| range.end - range.start);
+        if bytes.len() as u64 != expected_len {
             let actual_end = self.bytes_read + bytes.len() as u64;
             return Err(corrupt(
                 &self.file.path,
@@ -54,23 +54,23 @@ impl<'a> FileCheck<'a> {
         }
         if let Some(sums) = self.sums {
             let first_block = self.bytes_read / SUM_BLOCK_BYTES as u64;
-            let checksummed = sums.bytes().saturating_sub(self.bytes_read);
-            let checksummed = usize::try_from(checksummed).unwrap_or(usize::MAX);
-            let checksummed = bytes.get(..checksummed).unwrap_or(bytes);
-            for (block, bytes) in (first_block..).zip(checksummed.chunks(SUM_BLOCK_BYTES)) {
+            let summed_bytes = sums.bytes().saturating_sub(self.bytes_read);
+            let summed_bytes = usize::try_from(summed_bytes).unwrap_or(usize::MAX);
+            let summed_bytes = bytes.get(..summed_bytes).unwrap_or(bytes);
+            for (block, bytes) in (first_block..).zip(summed_bytes.chunks(SUM_BLOCK_BYTES)) {
                 sums.verify(&self.file.path, block, bytes)?;
             }
         }
         self.hash.update(bytes);
-        self.bytes_read += expected;
+        self.bytes_read += expected_len;
         Ok(())
     }
 
     /// Completes the check; `trailing` holds any bytes read past the expected end. Errors: `Corrupted`.
     pub fn finish(self, trailing: &[u8]) -> Result<()> {
         if !trailing.is_empty() {
-            let expected = self.file.bytes;
-            return Err(corrupt(&self.file.path, "length", expected, "more"));
+            let file_bytes = self.file.bytes;
+            return Err(corrupt(&self.file.path, "length", file_bytes, "more"));
         }
         let actual_hash = self.hash.digest128();
         if actual_hash != self.file.hash {
@@ -110,17 +110,17 @@ mod tests {
     }
 
     #[test]
-    fn intact_file_passes_and_corruption_is_located() {
+    fn checksum_check_passes_an_intact_file_and_locates_corruption() {
         let bytes: Vec<u8> = (0..5_000_000_u32).map(|n| (n % 251) as u8).collect();
         let file = object_ref("f".to_owned(), &bytes);
         // As in an index file, the checksums do not cover the end.
         let sums = BlockSums::of(bytes.get(..4_900_000).unwrap_or_default());
         for sums in [None, Some(&sums)] {
             check(&file, sums, &bytes).expect("it is whole");
-            let mut longer = bytes.clone();
-            longer.push(0);
-            for (damaged, part) in [(&bytes[..4_999_999], "found 4999999"), (&longer, "more")] {
-                let error = check(&file, sums, damaged).expect_err("another length");
+            let mut longer_file = bytes.clone();
+            longer_file.push(0);
+            for (damaged_file, part) in [(&bytes[..4_999_999], "found 4999999"), (&longer_file, "more")] {
+                let error = check(&file, sums, damaged_file).expect_err("another length");
                 assert!(error.message().contains(part), "{error}");
             }
         }
@@ -128,12 +128,12 @@ mod tests {
             (4_500_000, "block at offset 4456448"),
             (4_950_000, "hash: expected"),
         ] {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            let error = check(&file, Some(&sums), &damaged).expect_err("a flipped bit");
+            let mut damaged_file = bytes.clone();
+            damaged_file[at] ^= 1;
+            let error = check(&file, Some(&sums), &damaged_file).expect_err("a flipped bit");
             assert!(error.message().contains(part), "{error}");
         }
-        let empty = object_ref("f".to_owned(), &[]);
-        check(&empty, None, &[]).expect("nothing is what was promised");
+        let empty_file = object_ref("f".to_owned(), &[]);
+        check(&empty_file, None, &[]).expect("nothing is what was promised");
     }
 }

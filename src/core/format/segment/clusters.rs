@@ -55,7 +55,7 @@ fn build(
     chunks: &[RecordBatch],
     attr: AttrId,
     metric: DistanceMetric,
-    shared: &SharedClusters,
+    shared_clusters: &SharedClusters,
 ) -> Option<Sections> {
     let vectors = Vectors::from_chunks(chunks, attr);
     if !is_indexed(vectors.rows.len() as u64, vectors.row_bytes) {
@@ -63,22 +63,22 @@ fn build(
     }
     let n_vectors = u32::try_from(vectors.rows.len()).ok()?;
     let read_vector = |vector_index: u32, out: &mut [f32]| vectors.read(vector_index, out);
-    let shared = shared.get(&attr).filter(|shared| {
+    let shared_clusters = shared_clusters.get(&attr).filter(|shared| {
         let shape = (shared.space.metric(), shared.space.dims());
         shape == (metric, vectors.dims) && shared.is_reusable(n_vectors)
     });
-    let space = match shared {
+    let space = match shared_clusters {
         Some(shared) => shared.space.clone(),
         None => build::space(metric, vectors.dims, n_vectors, SEED, read_vector),
     };
     let bits = RowCodeBits::Four;
-    let shared = shared.map(|shared| &*shared.clusters);
+    let shared_clusters = shared_clusters.map(|shared| &*shared.clusters);
     let index = build::build(
         &space,
         bits,
         n_vectors,
         SEED,
-        shared,
+        shared_clusters,
         &TwoThreadExecutor,
         read_vector,
     );
@@ -109,8 +109,8 @@ struct TwoThreadExecutor;
 
 impl build::RangeExecutor for TwoThreadExecutor {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
-        let half = end / 2;
-        let (last, first) = in_parallel(&|| work(half..end), || work(0..half));
+        let midpoint = end / 2;
+        let (last, first) = in_parallel(&|| work(midpoint..end), || work(0..midpoint));
         vec![first, last]
     }
 }
@@ -185,7 +185,7 @@ impl<'a> Vectors<'a> {
 }
 
 fn encode_head(space: &Space, bits: RowCodeBits, index: &ivf::Index) -> Vec<u8> {
-    let numbers = [
+    let header_fields = [
         metric_code(space.metric()),
         match bits {
             RowCodeBits::Four => 4,
@@ -196,7 +196,7 @@ fn encode_head(space: &Space, bits: RowCodeBits, index: &ivf::Index) -> Vec<u8> 
     ];
     let mut head = space.seed().to_le_bytes().to_vec();
     let reach = index.reach.clusters.iter().flatten();
-    for number in numbers.iter().chain(reach) {
+    for number in header_fields.iter().chain(reach) {
         head.extend_from_slice(&number.to_le_bytes());
     }
     for cluster in &index.clusters {
@@ -255,20 +255,20 @@ impl VectorClusters {
     ) -> Result<Self> {
         let mut cursor = Cursor::new(key, bytes);
         let seed = cursor.u64()?;
-        let expect = |what: &str, expected: u32, found: u32| {
+        let check_field = |what: &str, expected: u32, found: u32| {
             if expected == found {
                 Ok(())
             } else {
                 Err(corrupt(key, what, expected, found))
             }
         };
-        expect("metric of vectors", metric_code(metric), cursor.u32()?)?;
+        check_field("metric of vectors", metric_code(metric), cursor.u32()?)?;
         let bits = match cursor.u32()? {
             4 => RowCodeBits::Four,
             8 => RowCodeBits::Eight,
             other => return Err(corrupt(key, "bits of row codes", "4 or 8", other)),
         };
-        expect("dimensions of vectors", dims, cursor.u32()?)?;
+        check_field("dimensions of vectors", dims, cursor.u32()?)?;
         let n_clusters = cursor.u32()?;
         if !(1..=n_vectors).contains(&n_clusters) {
             let expected = format!("1 to {n_vectors}");

@@ -163,9 +163,9 @@ impl ColumnRead {
 
     fn batch(&self, columns: &[ArrayRef], rows: Vec<u32>) -> Result<RecordBatch> {
         let count = rows.len();
-        let numbers: Option<ArrayRef> =
+        let row_numbers: Option<ArrayRef> =
             (!self.with_id).then(|| Arc::new(UInt32Array::from(rows)) as ArrayRef);
-        let columns = numbers.iter().chain(columns).zip(self.schema.fields());
+        let columns = row_numbers.iter().chain(columns).zip(self.schema.fields());
         let columns = columns
             .map(|(column, field)| with_field(column, field))
             .collect::<Result<Vec<_>>>()?;

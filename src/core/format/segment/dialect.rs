@@ -48,7 +48,7 @@ impl Dialect {
     }
 
     /// The dialect of a file with this schema.
-    pub(super) fn of(file_schema: &Schema) -> Self {
+    pub(super) fn of_file(file_schema: &Schema) -> Self {
         let id = file_schema.fields().first();
         if id.is_some_and(|id| id.metadata().get(TYPE_KEY).is_some()) {
             Self::Iceberg

@@ -214,7 +214,7 @@ impl Footer {
         let ids = section(key, &head.sections, names::IDS)?;
         let tail = parts.get(names::PARQUET)?;
         let parquet = metadata::decode(key, head.parquet_bytes, Bytes::copy_from_slice(tail))?;
-        frame::check_level(key, level, Dialect::of(parquet.schema()).level())?;
+        frame::check_level(key, level, Dialect::of_file(parquet.schema()).level())?;
         let (id_field, columns) = metadata::columns(key, &parquet, &head)?;
         let index_bytes = head.sections.values().map(|span| span.1).max().unwrap_or(0);
         Ok(Self {
@@ -506,9 +506,9 @@ fn attributes(
         if column.kind == AttributeType::Sparse || !head.parts.contains_key(&name) {
             continue;
         }
-        let locate = |part: Section| section(key, &head.sections, &section_name(*attr, part));
+        let find_section = |part: Section| section(key, &head.sections, &section_name(*attr, part));
         let counts = (rows, column.nulls);
-        let index = AttributeIndex::decode(column.kind, counts, locate, parts.get(&name)?);
+        let index = AttributeIndex::decode(column.kind, counts, find_section, parts.get(&name)?);
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
         indexes.insert(*attr, Arc::new(index));
     }
@@ -527,8 +527,8 @@ fn sparse(
         if column.kind != AttributeType::Sparse || !head.parts.contains_key(&name) {
             continue;
         }
-        let locate = |part: Section| section(key, &head.sections, &section_name(*attr, part));
-        let index = SparseIndex::decode(rows, locate, parts.get(&name)?);
+        let find_section = |part: Section| section(key, &head.sections, &section_name(*attr, part));
+        let index = SparseIndex::decode(rows, find_section, parts.get(&name)?);
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
         indexes.insert(*attr, Arc::new(index));
     }
@@ -547,8 +547,8 @@ fn texts(
         if !head.parts.contains_key(&name) {
             continue;
         }
-        let locate = |part| section(key, &head.sections, &text_section_name(*attr, part));
-        let index = TextIndex::decode(rows, locate, parts.get(&name)?);
+        let find_section = |part| section(key, &head.sections, &text_section_name(*attr, part));
+        let index = TextIndex::decode(rows, find_section, parts.get(&name)?);
         let index = index.map_err(|error| error.within(&format!("object `{key}`, `{name}`")))?;
         indexes.insert(*attr, Arc::new(index));
     }

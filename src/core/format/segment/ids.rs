@@ -213,16 +213,16 @@ impl IdDirectory {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut encoded = Vec::new();
+        let mut encoded_bytes = Vec::new();
         for meta in &self.blocks {
             let bytes = (meta.range.end - meta.range.start) as u32;
-            encoded.extend_from_slice(&bytes.to_le_bytes());
+            encoded_bytes.extend_from_slice(&bytes.to_le_bytes());
             with_bytes(&meta.first_id, |id| {
-                encoded.extend_from_slice(&(id.len() as u16).to_le_bytes());
-                encoded.extend_from_slice(id);
+                encoded_bytes.extend_from_slice(&(id.len() as u16).to_le_bytes());
+                encoded_bytes.extend_from_slice(id);
             });
         }
-        encoded
+        encoded_bytes
     }
 
     pub(super) fn decode(

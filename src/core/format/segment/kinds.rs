@@ -34,7 +34,7 @@ pub(super) fn infer_column_types(
     let invalid = |expected: &str, found: &dyn std::fmt::Display| {
         corrupt(key, "columns of the Parquet file", expected, found)
     };
-    let dialect = Dialect::of(parquet.schema());
+    let dialect = Dialect::of_file(parquet.schema());
     let mut fields = parquet.schema().fields().iter();
     let id = fields
         .next()
@@ -52,9 +52,9 @@ pub(super) fn infer_column_types(
             .and_then(|id| u32::try_from(id).ok())
             .map(AttrId)
             .ok_or_else(|| invalid("numbered attributes", field.name()))?;
-        let declared = schema.by_id(attr).map(|attribute| attribute.kind);
+        let declared_type = schema.by_id(attr).map(|attribute| attribute.kind);
         let kind = match dialect {
-            Dialect::Arrow => infer_type(field.data_type(), declared),
+            Dialect::Arrow => infer_type(field.data_type(), declared_type),
             Dialect::Iceberg => recorded_type(field),
         };
         let kind = kind.ok_or_else(|| invalid("the type of an attribute", field.data_type()))?;

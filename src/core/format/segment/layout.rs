@@ -163,25 +163,25 @@ enum Size {
 
 fn value_size(segment: &Segment, attribute: &AttributeSchema) -> Size {
     let stats = segment.stats.attribute(attribute.id);
-    let present = segment
+    let n_present = segment
         .rows
         .saturating_sub(stats.map_or(0, |stats| stats.nulls)) as f64;
-    let packed = |n_values: f64| Size::Fixed(present * n_values.max(2.0).log2() / 8.0);
+    let packed_size = |n_values: f64| Size::Fixed(n_present * n_values.max(2.0).log2() / 8.0);
     if let Some(values) = stats.and_then(|stats| stats.values.as_ref()) {
-        return packed(values.len() as f64);
+        return packed_size(values.len() as f64);
     }
     match attribute.kind {
         AttributeType::Vector { dims, element } => {
-            Size::Fixed(present * f64::from(dims) * element.bytes() as f64)
+            Size::Fixed(n_present * f64::from(dims) * element.bytes() as f64)
         }
-        AttributeType::Scalar(ScalarType::Int | ScalarType::Uint | ScalarType::Datetime) => packed(
+        AttributeType::Scalar(ScalarType::Int | ScalarType::Uint | ScalarType::Datetime) => packed_size(
             stats
                 .and_then(|stats| stats.numbers())
                 .map_or(f64::from(u32::MAX), |(min, max)| max - min),
         ),
-        AttributeType::Scalar(ScalarType::Float) => Size::Fixed(present * 6.0),
-        AttributeType::Scalar(ScalarType::Uuid) => Size::Fixed(present * 16.0),
-        AttributeType::Scalar(ScalarType::Bool) => packed(2.0),
+        AttributeType::Scalar(ScalarType::Float) => Size::Fixed(n_present * 6.0),
+        AttributeType::Scalar(ScalarType::Uuid) => Size::Fixed(n_present * 16.0),
+        AttributeType::Scalar(ScalarType::Bool) => packed_size(2.0),
         _ if attribute.filterable && attribute.full_text.is_none() => Size::Share(1.0),
         _ => Size::Share(TEXT_WEIGHT),
     }
@@ -260,9 +260,9 @@ fn lay_out(
 }
 
 fn parse_region(section: &str) -> Option<Region> {
-    let number = |prefix: &str| {
-        let rest = section.strip_prefix(prefix)?;
-        Some(AttrId(rest.split('.').next()?.parse().ok()?))
+    let parse_attr = |prefix: &str| {
+        let suffix = section.strip_prefix(prefix)?;
+        Some(AttrId(suffix.split('.').next()?.parse().ok()?))
     };
     let text_region = |attr| match section.rsplit('.').next() {
         Some("dictionary") => Region::Terms(attr),
@@ -277,8 +277,8 @@ fn parse_region(section: &str) -> Option<Region> {
         (names::ATTRIBUTE, &Region::Index),
         (names::TEXT, &text_region),
     ];
-    let numbered = kinds
+    let attr_region = kinds
         .into_iter()
-        .find_map(|(prefix, region)| number(prefix).map(region));
-    numbered.or((section == names::IDS).then_some(Region::Ids))
+        .find_map(|(prefix, region)| parse_attr(prefix).map(region));
+    attr_region.or((section == names::IDS).then_some(Region::Ids))
 }

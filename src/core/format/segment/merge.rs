@@ -68,11 +68,11 @@ impl MergePart {
     /// Maps the inputs' deleted rows to this output's row numbers.
     pub fn gone(&self, input_deletions: &[RoaringBitmap]) -> RoaringBitmap {
         let rows = self.origins.iter().zip(0_u32..);
-        let deleted = rows.filter(|(origin, _)| {
+        let deleted_rows = rows.filter(|(origin, _)| {
             let deletions = input_deletions.get(usize::from(origin.input));
-            deletions.is_some_and(|deleted| deleted.contains(origin.row))
+            deletions.is_some_and(|bitmap| bitmap.contains(origin.row))
         });
-        deleted.map(|(_, row)| row).collect()
+        deleted_rows.map(|(_, row)| row).collect()
     }
 }
 
@@ -89,7 +89,7 @@ struct Cursor<'a> {
 
 impl Cursor<'_> {
     /// Returns the next live row. Errors: `Corrupted` if ids are out of order.
-    fn next(&mut self) -> Result<Option<(DocId, u32)>> {
+    fn next_live_row(&mut self) -> Result<Option<(DocId, u32)>> {
         while let Some(ids) = self.source.ids.get(self.chunk) {
             if self.row_in_chunk == ids.len() {
                 (self.chunk, self.row_in_chunk) = (self.chunk + 1, 0);
@@ -127,7 +127,7 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
                 sources.len()
             ))
         })?;
-        if let Some((id, row)) = cursor.next()? {
+        if let Some((id, row)) = cursor.next_live_row()? {
             heap.push(Reverse((id, input, row)));
         }
     }
@@ -166,7 +166,7 @@ pub fn plan_merge(sources: &[MergeSource], parts: u64) -> Result<Vec<MergePart>>
         last_merged = Some((id, input));
         if let Some((id, row)) = cursors
             .get_mut(usize::from(input))
-            .map_or(Ok(None), Cursor::next)?
+            .map_or(Ok(None), Cursor::next_live_row)?
         {
             heap.push(Reverse((id, input, row)));
         }
@@ -252,9 +252,9 @@ mod tests {
 
     #[test]
     fn compaction_plan_splits_rows_evenly_between_outputs() {
-        let even: Vec<u64> = (0..100).map(|id| 2 * id).collect();
-        let odd: Vec<u64> = (0..100).map(|id| 2 * id + 1).collect();
-        let sources = [source("a", &[&even], &[]), source("b", &[&odd], &[])];
+        let even_ids: Vec<u64> = (0..100).map(|id| 2 * id).collect();
+        let odd_ids: Vec<u64> = (0..100).map(|id| 2 * id + 1).collect();
+        let sources = [source("a", &[&even_ids], &[]), source("b", &[&odd_ids], &[])];
         for parts in [1, 2, 3, 7, 200] {
             let plan = plan_merge(&sources, parts).expect("a plan");
             assert_eq!(plan.len() as u64, parts);

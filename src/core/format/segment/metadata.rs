@@ -95,11 +95,11 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
 fn with_file_schema(
     metadata: Arc<ParquetMetaData>,
 ) -> std::result::Result<ArrowReaderMetadata, ParquetError> {
-    let embedded = ArrowReaderMetadata::try_new(Arc::clone(&metadata), ArrowReaderOptions::new())?;
-    if Dialect::of(embedded.schema()) == Dialect::Arrow {
-        return Ok(embedded);
+    let file_metadata = ArrowReaderMetadata::try_new(Arc::clone(&metadata), ArrowReaderOptions::new())?;
+    if Dialect::of_file(file_metadata.schema()) == Dialect::Arrow {
+        return Ok(file_metadata);
     }
-    let schema = Arc::new(dialect::with_fixed_size_lists(embedded.schema()));
+    let schema = Arc::new(dialect::with_fixed_size_lists(file_metadata.schema()));
     ArrowReaderMetadata::try_new(metadata, ArrowReaderOptions::new().with_schema(schema))
 }
 
@@ -142,7 +142,7 @@ pub(super) fn columns(
         return Err(corrupt(key, "rows of the Parquet file", head.rows, rows));
     }
     let fields = parquet.schema().fields();
-    let dialect = Dialect::of(parquet.schema());
+    let dialect = Dialect::of_file(parquet.schema());
     let id_type = dialect.id_type(head.id_kind);
     let id = fields.first().filter(|field| {
         field_id(field) == Some(dialect.id_field_id())
@@ -157,7 +157,7 @@ pub(super) fn columns(
         return Err(invalid("one for each attribute"));
     }
     let mut columns = Vec::with_capacity(head.columns.len());
-    let mut seen = BTreeSet::new();
+    let mut seen_attrs = BTreeSet::new();
     for ((attr, column), (root, field)) in
         head.columns.iter().zip(fields.iter().enumerate().skip(1))
     {
@@ -174,7 +174,7 @@ pub(super) fn columns(
         let matches_head = field_id(field) == Some(dialect::column_id(*attr))
             && *field.data_type() == dialect.column_type(*attr, column.kind)
             && dialect::recorded_type(field).is_none_or(|kind| kind == column.kind)
-            && seen.insert(*attr);
+            && seen_attrs.insert(*attr);
         if !matches_head {
             return Err(invalid(&format!(
                 "attribute {} of type {}",
@@ -262,12 +262,12 @@ pub(super) fn pages(
         for (position, location) in locations.iter().enumerate() {
             let next = locations.get(position + 1).map(|next| next.first_row_index);
             let first_row = u32::try_from(location.first_row_index).map_err(|_| invalid())?;
-            let last = next
+            let end_row = next
                 .map_or(Ok(rows), u32::try_from)
                 .map_err(|_| invalid())?;
             let end = location.offset + i64::from(location.compressed_page_size);
             pages.push(PageExtent {
-                rows: group_start + first_row..group_start + last,
+                rows: group_start + first_row..group_start + end_row,
                 end: u64::try_from(end).map_err(|_| invalid())?,
             });
         }

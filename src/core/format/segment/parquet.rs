@@ -88,11 +88,11 @@ fn properties(schema: &NamespaceSchema) -> Result<WriterProperties> {
         };
         let rows = VECTOR_PAGE_BYTES / (dims.max(1) as usize * element.bytes());
         let path = || {
-            let parts: &[&str] = match element {
+            let path_suffix: &[&str] = match element {
                 VectorElement::F32 | VectorElement::F16 => &[name, "list", ELEMENT_FIELD],
                 VectorElement::I8 => &[name],
             };
-            ColumnPath::new(parts.iter().map(|part| (*part).to_owned()).collect())
+            ColumnPath::new(path_suffix.iter().map(|part| (*part).to_owned()).collect())
         };
         properties = properties
             .set_column_compression(path(), Compression::UNCOMPRESSED)

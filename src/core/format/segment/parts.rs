@@ -15,16 +15,16 @@ pub(super) struct Parts<'a> {
 impl<'a> Parts<'a> {
     pub(super) fn get(&self, name: &str) -> Result<&'a [u8]> {
         let span = self.spans.get(name);
-        let part = span.and_then(|(start, end)| {
+        let part_bytes = span.and_then(|(start, end)| {
             let (start, end) = (usize::try_from(*start).ok()?, usize::try_from(*end).ok()?);
             self.bytes.get(start..end)
         });
-        part.ok_or_else(|| {
-            let expected = format!("a range of {} bytes", self.bytes.len());
+        part_bytes.ok_or_else(|| {
+            let expectation = format!("a range of {} bytes", self.bytes.len());
             corrupt(
                 self.key,
                 &format!("part `{name}`"),
-                expected,
+                expectation,
                 format_args!("{span:?}"),
             )
         })

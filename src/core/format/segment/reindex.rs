@@ -73,14 +73,14 @@ pub fn reindex(
     let codes = clusters::build_vector_indexes(&chunks, &schema, shared);
     let head = build_head(file, &chunks, &schema)?;
     let index_file = derive(file, head, &chunks, &schema, codes)?;
-    let expected = (segment.rows, segment.logical_bytes);
+    let expected_size = (segment.rows, segment.logical_bytes);
     let actual_size = (index_file.rows, index_file.logical_bytes);
-    if actual_size != expected {
-        let (expected, actual_size) = (format!("{expected:?}"), format!("{actual_size:?}"));
+    if actual_size != expected_size {
+        let (expected_size, actual_size) = (format!("{expected_size:?}"), format!("{actual_size:?}"));
         return Err(corrupt(
             key,
             "row count and logical bytes",
-            expected,
+            expected_size,
             actual_size,
         ));
     }

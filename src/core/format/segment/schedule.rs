@@ -102,8 +102,8 @@ pub(super) fn append(
         return Ok(());
     }
     entries.sort_unstable_by_key(|(time, row, ..)| (*time, *row));
-    let earliest = entries.into_iter().take(STORED_ROWS_MAX);
-    let stored_rows: Vec<StoredRow> = earliest
+    let earliest_rows = entries.into_iter().take(STORED_ROWS_MAX);
+    let stored_rows: Vec<StoredRow> = earliest_rows
         .map(|(time, row, chunk, at)| {
             (
                 time,

@@ -94,12 +94,12 @@ pub fn seal_at_level(
     format_level: u16,
 ) -> Result<SealedSegment> {
     let chunks = sort::sort_by_id(batches, schema)?;
-    let write = || write_documents(&chunks, schema, format_level);
-    let build = || clusters::build_vector_indexes(&chunks, schema, shared);
+    let write_parquet = || write_documents(&chunks, schema, format_level);
+    let build_codes = || clusters::build_vector_indexes(&chunks, schema, shared);
     let (codes, documents) = if schema.vectors().is_empty() {
-        (build(), write())
+        (build_codes(), write_parquet())
     } else {
-        clusters::in_parallel(&build, write)
+        clusters::in_parallel(&build_codes, write_parquet)
     };
     finish(documents?, &chunks, schema, codes)
 }
@@ -212,7 +212,7 @@ pub(super) fn derive(
         parts: Vec::new(),
     };
     let parquet_metadata = metadata::decode(PLACEHOLDER_KEY, file.len() as u64, file.clone())?;
-    let dialect = Dialect::of(parquet_metadata.schema());
+    let dialect = Dialect::of_file(parquet_metadata.schema());
     let tail = metadata::tail_start(PLACEHOLDER_KEY, parquet_metadata.metadata())?;
     draft.part(
         names::PARQUET.to_owned(),
@@ -253,7 +253,7 @@ pub(super) fn derive(
         }
     }
     let attributes_start = index.len();
-    let mut unindexed = Vec::new();
+    let mut unindexed_attrs = Vec::new();
     for (_, attribute) in layout::attributes_in_order(schema) {
         if !has_values(&draft.head, attribute.id) {
             continue;
@@ -262,7 +262,7 @@ pub(super) fn derive(
         if attribute.kind == AttributeType::Sparse || (is_indexable && attribute.filterable) {
             add_attribute(&mut draft, &mut index, chunks, attribute)?;
         } else if is_indexable && attribute.id != AttrId::SEQ {
-            unindexed.push(attribute.id);
+            unindexed_attrs.push(attribute.id);
         }
     }
     let lead = add_lead(
@@ -286,7 +286,7 @@ pub(super) fn derive(
         rows,
         logical_bytes,
         stats,
-        unindexed,
+        unindexed: unindexed_attrs,
         texts: TextIndexes::of(schema),
     })
 }
@@ -364,26 +364,26 @@ fn add_vectors(
     let mut vectors = chunks.iter().flat_map(|chunk| vector_bytes(chunk, attr));
     let mut validity = vec![0_u64; draft.head.rows.div_ceil(64) as usize];
     let (mut pages, mut value, mut checks) = (Vec::new(), 0_u32, Vec::new());
-    let mut expected: Vec<u8> = Vec::new();
+    let mut expected_bytes: Vec<u8> = Vec::new();
     for extent in extents {
-        expected.clear();
+        expected_bytes.clear();
         let first_value = value;
         for row in extent.rows.clone() {
             let vector = vectors.next().ok_or_else(|| mismatch("pages of vectors"))?;
             let Some(vector) = vector else {
                 continue;
             };
-            let start = expected.len();
-            expected.extend_from_slice(&vector);
-            let bytes = expected.get(start..).unwrap_or_default();
+            let start = expected_bytes.len();
+            expected_bytes.extend_from_slice(&vector);
+            let bytes = expected_bytes.get(start..).unwrap_or_default();
             checks.extend_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
             if let Some(word) = validity.get_mut((row / 64) as usize) {
                 *word |= 1 << (row % 64);
             }
             value += 1;
         }
-        let values_offset = extent.end.saturating_sub(expected.len() as u64);
-        if slice_file(file, values_offset..extent.end)? != expected {
+        let values_offset = extent.end.saturating_sub(expected_bytes.len() as u64);
+        if slice_file(file, values_offset..extent.end)? != expected_bytes {
             return Err(mismatch("bytes of vectors"));
         }
         pages.push(Page {
@@ -420,12 +420,12 @@ fn add_lead(
     clusters: Vec<(String, Vec<u8>)>,
 ) -> usize {
     let is_small = |start: &usize| index.len() - start <= LEAD_BYTES_MAX;
-    let first = starts.into_iter().find(is_small).unwrap_or(index.len());
+    let lead_start = starts.into_iter().find(is_small).unwrap_or(index.len());
     for (name, bytes) in clusters {
         draft.section(name, index, &bytes);
     }
-    let first = first.min(index.len().saturating_sub(LEAD_BYTES_MIN));
-    index.len() - first / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES
+    let lead_start = lead_start.min(index.len().saturating_sub(LEAD_BYTES_MIN));
+    index.len() - lead_start / SUM_BLOCK_BYTES * SUM_BLOCK_BYTES
 }
 
 /// Appends the codes of a vector attribute and returns its cluster section, to be appended later.

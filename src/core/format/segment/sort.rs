@@ -32,11 +32,11 @@ pub(super) fn sort_by_id(
         );
     }
     order.sort_unstable();
-    let duplicate = order
+    let duplicate_ids = order
         .iter()
         .zip(order.iter().skip(1))
         .find(|(a, b)| a.0 == b.0);
-    if let Some((id, _)) = duplicate {
+    if let Some((id, _)) = duplicate_ids {
         return Err(Error::internal(format!(
             "rows of a segment: id `{}` occurs twice",
             id.0
@@ -46,8 +46,8 @@ pub(super) fn sort_by_id(
         .into_iter()
         .map(|(_, batch_index, row)| (batch_index, row))
         .collect();
-    let logical = aligned_batches.iter().map(rows::logical_bytes).sum();
-    let max_rows = super::batch_rows(logical);
+    let total_bytes = aligned_batches.iter().map(rows::logical_bytes).sum();
+    let max_rows = super::batch_rows(total_bytes);
     if order.is_sorted() && order.len() >= PASS_THROUGH_ROWS_MIN * aligned_batches.len() {
         return Ok(aligned_batches
             .iter()

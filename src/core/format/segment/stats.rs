@@ -45,8 +45,8 @@ pub(super) fn compute(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Optio
 fn drop_excess_values(attributes: &mut [AttributeStats]) {
     let mut n_values = 0;
     for attribute in attributes {
-        let fits = |values: &mut Vec<Bound>| n_values + values.len() <= limits::SEGMENT_VALUES_MAX;
-        attribute.values.take_if(|values| !fits(values));
+        let fits_limit = |values: &mut Vec<Bound>| n_values + values.len() <= limits::SEGMENT_VALUES_MAX;
+        attribute.values.take_if(|values| !fits_limit(values));
         n_values += attribute.values.as_ref().map_or(0, Vec::len);
     }
 }
@@ -58,10 +58,10 @@ fn attribute_stats<'a>(
     let (mut nulls, mut summary) = (0, None);
     for column in columns {
         nulls += column.null_count() as u64;
-        let next = ScalarColumn::of(column).and_then(summarize_column);
-        summary = match (summary, next) {
-            (Some(total), Some(next)) => Some(ValueSummary::join(total, next)),
-            (total, next) => total.or(next),
+        let addend = ScalarColumn::of(column).and_then(summarize_column);
+        summary = match (summary, addend) {
+            (Some(total), Some(addend)) => Some(ValueSummary::join(total, addend)),
+            (total, addend) => total.or(addend),
         };
     }
     let (ends, values) = match summary {
@@ -90,7 +90,7 @@ struct ValueSummary {
 
 impl ValueSummary {
     fn join(self, other: Self) -> Self {
-        let union = |mut values: Vec<Bound>, other: Vec<Bound>| {
+        let merge_values = |mut values: Vec<Bound>, other: Vec<Bound>| {
             values.extend(other);
             values.sort_by(compare_bounds);
             values.dedup();
@@ -104,7 +104,7 @@ impl ValueSummary {
             values: self
                 .values
                 .zip(other.values)
-                .and_then(|(values, other)| union(values, other)),
+                .and_then(|(values, other)| merge_values(values, other)),
         }
     }
 }
@@ -150,20 +150,20 @@ fn summarize<T: Ord + Copy>(
 ) -> Option<ValueSummary> {
     let first_value = values.next()?;
     let (mut low, mut high) = (first_value, first_value);
-    let mut distinct = Some(vec![first_value]);
+    let mut distinct_values = Some(vec![first_value]);
     for value in values {
         (low, high) = (low.min(value), high.max(value));
-        if let Some(sorted) = &mut distinct
+        if let Some(sorted) = &mut distinct_values
             && let Err(position) = sorted.binary_search(&value)
         {
             sorted.insert(position, value);
         }
-        distinct.take_if(|sorted| sorted.len() > limits::STATS_VALUES_MAX);
+        distinct_values.take_if(|sorted| sorted.len() > limits::STATS_VALUES_MAX);
     }
     Some(ValueSummary {
         min: bound(&low),
         max: bound(&high),
-        values: distinct.map(|distinct| distinct.iter().map(bound).collect()),
+        values: distinct_values.map(|values| values.iter().map(bound).collect()),
     })
 }
 

@@ -70,8 +70,8 @@ impl BlockSums {
     pub(super) fn decode(key: &str, bytes: u64, part: &[u8]) -> Result<Self> {
         let blocks = bytes.div_ceil(SUM_BLOCK_BYTES as u64);
         if part.len() as u64 != blocks.saturating_mul(4) {
-            let expected = format!("{blocks} of 4 bytes");
-            return Err(corrupt(key, "checksums of blocks", expected, part.len()));
+            let expectation = format!("{blocks} of 4 bytes");
+            return Err(corrupt(key, "checksums of blocks", expectation, part.len()));
         }
         let mut cursor = Cursor::new(key, part);
         let sums = (0..blocks).map(|_| cursor.u32()).collect::<Result<_>>()?;

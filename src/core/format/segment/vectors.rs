@@ -146,12 +146,12 @@ impl VectorPages {
             return Ok(());
         }
         let description = format!("crc32c of the vector of row {row}");
-        let expected = check.iter().rev();
-        let expected: String = expected.map(|byte| format!("{byte:02x}")).collect();
+        let stored_crc = check.iter().rev();
+        let stored_crc: String = stored_crc.map(|byte| format!("{byte:02x}")).collect();
         Err(corrupt(
             key,
             &description,
-            expected,
+            stored_crc,
             format_args!("{actual_crc:08x}"),
         ))
     }
@@ -196,13 +196,13 @@ impl VectorPages {
     }
 
     pub(super) fn encode_pages(&self) -> Vec<u8> {
-        let mut encoded = Vec::with_capacity(self.pages.len() * 16);
+        let mut encoded_pages = Vec::with_capacity(self.pages.len() * 16);
         for page in &self.pages {
-            encoded.extend_from_slice(&page.first_row.to_le_bytes());
-            encoded.extend_from_slice(&page.first_value.to_le_bytes());
-            encoded.extend_from_slice(&page.values_offset.to_le_bytes());
+            encoded_pages.extend_from_slice(&page.first_row.to_le_bytes());
+            encoded_pages.extend_from_slice(&page.first_value.to_le_bytes());
+            encoded_pages.extend_from_slice(&page.values_offset.to_le_bytes());
         }
-        encoded
+        encoded_pages
     }
 
     pub(super) fn encode_present(&self) -> Option<Vec<u8>> {
@@ -255,9 +255,9 @@ impl VectorPages {
             ));
         }
         let check_bytes = self.checks.end.saturating_sub(self.checks.start);
-        let expected = u64::from(self.values) * CHECK_BYTES;
-        if check_bytes != expected {
-            return Err(invalid("bytes of checksums", &expected, &check_bytes));
+        let expected_len = u64::from(self.values) * CHECK_BYTES;
+        if check_bytes != expected_len {
+            return Err(invalid("bytes of checksums", &expected_len, &check_bytes));
         }
         let (mut row, mut value, mut end) = (0, 0, 0);
         for (page_index, page) in self.pages.iter().enumerate() {
@@ -289,8 +289,8 @@ impl VectorPages {
 fn decode_present(key: &str, rows: u32, part: &[u8]) -> Result<Vec<u64>> {
     let words = u64::from(rows).div_ceil(64);
     if part.len() as u64 != words * 8 {
-        let expected = format!("{words} words");
-        return Err(corrupt(key, "bitmap of vectors", expected, part.len()));
+        let expected_len = format!("{words} words");
+        return Err(corrupt(key, "bitmap of vectors", expected_len, part.len()));
     }
     let mut cursor = Cursor::new(key, part);
     let words = (0..words)

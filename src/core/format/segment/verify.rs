@@ -54,15 +54,15 @@ fn verify_columns(
     first_rows: Option<&[u32]>,
 ) -> Result<()> {
     let mut column_read = ColumnRead::new(documents, attrs, true, first_rows)?;
-    let mut expected = chunks.iter();
+    let mut source_chunks = chunks.iter();
     let mut leftover_batch: Option<RecordBatch> = None;
-    let mut remaining = first_rows.map_or(documents.rows() as usize, <[u32]>::len);
+    let mut n_unread = first_rows.map_or(documents.rows() as usize, <[u32]>::len);
     columns::read_each(&mut column_read, file, |mut decoded| {
-        remaining = remaining.saturating_sub(decoded.num_rows());
+        n_unread = n_unread.saturating_sub(decoded.num_rows());
         while decoded.num_rows() > 0 {
             let chunk = match leftover_batch.take() {
                 Some(leftover_batch) => leftover_batch,
-                None => project_columns(expected.next(), &decoded)?,
+                None => project_columns(source_chunks.next(), &decoded)?,
             };
             let count = decoded.num_rows().min(chunk.num_rows());
             if decoded.slice(0, count) != chunk.slice(0, count) {
@@ -74,7 +74,7 @@ fn verify_columns(
         }
         Ok(())
     })?;
-    match remaining {
+    match n_unread {
         0 => Ok(()),
         _ => Err(mismatch("rows")),
     }

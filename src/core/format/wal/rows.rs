@@ -109,22 +109,22 @@ pub(super) fn read_ipc(key: &str, bytes: &[u8]) -> Result<RecordBatch> {
 }
 
 fn read_ipc_stream(key: &str, bytes: &[u8]) -> Result<RecordBatch> {
-    let malformed = |error: &dyn std::fmt::Display| corrupt(key, "rows", "one Arrow batch", error);
+    let ipc_error = |error: &dyn std::fmt::Display| corrupt(key, "rows", "one Arrow batch", error);
     let mut reader =
-        StreamReader::try_new(IoCursor::new(bytes), None).map_err(|error| malformed(&error))?;
+        StreamReader::try_new(IoCursor::new(bytes), None).map_err(|error| ipc_error(&error))?;
     let batch = match reader.next() {
-        Some(batch) => batch.map_err(|error| malformed(&error))?,
-        None => return Err(malformed(&"an empty stream")),
+        Some(batch) => batch.map_err(|error| ipc_error(&error))?,
+        None => return Err(ipc_error(&"an empty stream")),
     };
     if reader.next().is_some() {
-        return Err(malformed(&"another batch after it"));
+        return Err(ipc_error(&"another batch after it"));
     }
     let n_read = reader.get_ref().position();
     if n_read != bytes.len() as u64 {
         return Err(corrupt(key, "end of the Arrow stream", bytes.len(), n_read));
     }
     if !batch.schema_ref().metadata().is_empty() {
-        return Err(malformed(&"metadata of its schema"));
+        return Err(ipc_error(&"metadata of its schema"));
     }
     if batch.num_rows() == 0 {
         return Err(corrupt(key, "rows", "1 or more", 0));

@@ -59,22 +59,22 @@ impl DictionaryWriter {
                 lists: self.lists_base as u64,
             });
         }
-        let too_long = || Error::internal("a dictionary is too long");
-        let shared = if self.n_block_entries.is_multiple_of(RESTART_INTERVAL) {
+        let size_error = || Error::internal("a dictionary is too long");
+        let prefix_len = if self.n_block_entries.is_multiple_of(RESTART_INTERVAL) {
             let lists = u32::try_from(self.lists.len() - self.lists_base);
-            let entry = u32::try_from(self.block.len()).map_err(|_| too_long())?;
+            let entry = u32::try_from(self.block.len()).map_err(|_| size_error())?;
             self.restarts.extend(entry.to_le_bytes());
             self.restarts
-                .extend(lists.map_err(|_| too_long())?.to_le_bytes());
+                .extend(lists.map_err(|_| size_error())?.to_le_bytes());
             0
         } else {
             shared_bytes(&self.last_key, key)
         };
         let is_inline = count < INLINE_ROWS;
-        let count = u32::try_from(count).map_err(|_| too_long())?;
-        put_varint(&mut self.block, shared as u64);
-        put_varint(&mut self.block, (key.len() - shared) as u64);
-        self.block.extend(key.iter().skip(shared));
+        let count = u32::try_from(count).map_err(|_| size_error())?;
+        put_varint(&mut self.block, prefix_len as u64);
+        put_varint(&mut self.block, (key.len() - prefix_len) as u64);
+        self.block.extend(key.iter().skip(prefix_len));
         put_varint(&mut self.block, u64::from(count));
         if is_inline {
             let mut list = Vec::with_capacity(INLINE_ROWS * 6);
@@ -92,7 +92,7 @@ impl DictionaryWriter {
         }
         self.last_key.clear();
         self.last_key.extend(key);
-        self.n_values = self.n_values.checked_add(1).ok_or_else(too_long)?;
+        self.n_values = self.n_values.checked_add(1).ok_or_else(size_error)?;
         self.n_block_entries += 1;
         Ok(())
     }

@@ -152,7 +152,7 @@ pub(super) struct Block {
 
 impl Block {
     /// The lowest row the block can contain.
-    pub(super) fn first(&self) -> u32 {
+    pub(super) fn first_row(&self) -> u32 {
         self.previous_row.map_or(0, |previous_row| previous_row + 1)
     }
 }
@@ -262,9 +262,9 @@ impl List {
             .checked_sub(1)
             .and_then(|chunk_index| self.chunks.get(chunk_index));
         let mut previous_row = previous_chunk.map(|chunk| chunk.bounds.last_row);
-        let mut remaining = self.count.saturating_sub(chunk_index * CHUNK_ENTRIES);
-        remaining = remaining.min(CHUNK_ENTRIES);
-        let n_blocks = remaining.div_ceil(BLOCK_ENTRIES);
+        let mut n_unread = self.count.saturating_sub(chunk_index * CHUNK_ENTRIES);
+        n_unread = n_unread.min(CHUNK_ENTRIES);
+        let n_blocks = n_unread.div_ceil(BLOCK_ENTRIES);
         let mut reader = Reader::new(ERROR_SUBJECT, bytes);
         let mut block_headers =
             Reader::new(ERROR_SUBJECT, reader.bytes(n_blocks * BLOCK_HEADER_BYTES)?);
@@ -283,10 +283,10 @@ impl List {
                 previous_row,
                 bounds,
                 bytes: start..end,
-                count: remaining.min(BLOCK_ENTRIES),
+                count: n_unread.min(BLOCK_ENTRIES),
             });
             previous_row = Some(bounds.last_row);
-            remaining = remaining.saturating_sub(BLOCK_ENTRIES);
+            n_unread = n_unread.saturating_sub(BLOCK_ENTRIES);
             start = end;
         }
         if start != bytes.len() || previous_row != Some(chunk.bounds.last_row) {
@@ -335,19 +335,19 @@ pub(super) fn put_block(
 
 /// Appends a list and its directory. `rows` must be sorted.
 pub(super) fn put_list(out: &mut Vec<u8>, rows: &[u32], weights: &[u16]) {
-    let parts = rows
+    let slices = rows
         .chunks(CHUNK_ENTRIES)
         .zip(weights.chunks(CHUNK_ENTRIES));
     let has_several_chunks = rows.len() > CHUNK_ENTRIES;
     let (mut chunk_headers, mut body) = (Vec::new(), Vec::new());
     let mut previous_row = None;
-    for (rows, weights) in parts {
+    for (rows, weights) in slices {
         let (mut block_headers, mut blocks) = (Vec::new(), Vec::new());
         let bounds = BlockBounds::from_entries(rows, weights);
-        let parts = rows
+        let slices = rows
             .chunks(BLOCK_ENTRIES)
             .zip(weights.chunks(BLOCK_ENTRIES));
-        for (rows, weights) in parts {
+        for (rows, weights) in slices {
             let start = blocks.len();
             put_block(&mut blocks, previous_row, rows, weights);
             if let Some(bounds) = BlockBounds::from_entries(rows, weights) {
@@ -431,15 +431,15 @@ impl Entries {
             return Err(corrupt("bits of a row", "at most 32", width));
         }
         let n_bits = count * width;
-        let packed = reader.bytes(n_bits.div_ceil(8))?;
+        let packed_gaps = reader.bytes(n_bits.div_ceil(8))?;
         let weights = reader.bytes(2 * count)?;
         reader.end()?;
         // Pad so that every row can be extracted with an 8-byte load.
-        let mut padded = [0; ROWS_BYTES_MAX + 8];
-        if let Some(padded) = padded.get_mut(..packed.len()) {
-            padded.copy_from_slice(packed);
+        let mut padded_gaps = [0; ROWS_BYTES_MAX + 8];
+        if let Some(padded_gaps) = padded_gaps.get_mut(..packed_gaps.len()) {
+            padded_gaps.copy_from_slice(packed_gaps);
         }
-        let padding_bits = packed.last().map_or(0, |last| match n_bits % 8 {
+        let padding_bits = packed_gaps.last().map_or(0, |last| match n_bits % 8 {
             0 => 0,
             used => last >> used,
         });
@@ -447,7 +447,7 @@ impl Entries {
         let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
         for (entry_index, row) in self.rows.iter_mut().take(count).enumerate() {
             let bit = entry_index * width;
-            let word = padded.get(bit / 8..).and_then(|rest| rest.first_chunk());
+            let word = padded_gaps.get(bit / 8..).and_then(|rest| rest.first_chunk());
             let word = u64::from_le_bytes(*word.unwrap_or(&[0; 8]));
             next_row += word >> (bit % 8) & mask;
             *row = next_row as u32;

@@ -219,13 +219,13 @@ impl Cursor<'_> {
     /// Seeks forward to a window and returns the term's statistics there. Errors: `Corrupted`.
     pub(super) fn seek(&mut self, window: &Window) -> Result<WindowStats> {
         let rows = &window.rows;
-        let skipped = self.blocks.iter().skip(self.next_block);
-        let skipped = skipped.take_while(|loaded| loaded.block.bounds.last_row < rows.start);
-        self.next_block += skipped.count();
+        let passed_blocks = self.blocks.iter().skip(self.next_block);
+        let passed_blocks = passed_blocks.take_while(|loaded| loaded.block.bounds.last_row < rows.start);
+        self.next_block += passed_blocks.count();
         let mut stats = WindowStats::default();
         let mut block_position = self.next_block;
         while let Some(loaded) = self.blocks.get(block_position) {
-            let (first, bounds) = (loaded.block.first(), loaded.block.bounds);
+            let (first, bounds) = (loaded.block.first_row(), loaded.block.bounds);
             if first >= rows.end {
                 break;
             }
@@ -254,7 +254,7 @@ impl Cursor<'_> {
     ) -> Result<()> {
         let mut block_position = self.next_block;
         while let Some(loaded) = self.blocks.get(block_position) {
-            let (first, last) = (loaded.block.first(), loaded.block.bounds.last_row);
+            let (first, last) = (loaded.block.first_row(), loaded.block.bounds.last_row);
             if first >= window.rows.end {
                 break;
             }

@@ -275,7 +275,7 @@ fn sparse_top_k_and_scores_match_brute_force() {
 }
 
 #[test]
-fn score_ties_are_broken_by_row_number() {
+fn sparse_score_ties_are_broken_by_row_number() {
     let one = |weight| Value::Sparse(vec![(dim(7), weight)].into());
     let values: Vec<Value> = (0..9_000).map(|row| one([1.0, 2.0][row % 2])).collect();
     let sample = Sample::of(&values);
@@ -366,7 +366,7 @@ fn posting_list_of_any_length_round_trips() {
 }
 
 #[test]
-fn row_range_maps_to_every_chunk_that_may_overlap_it() {
+fn row_range_selects_every_posting_chunk_that_may_overlap_it() {
     let count = 3 * CHUNK_ENTRIES;
     let rows: Vec<u32> = (0..count as u32).map(|at| at * 2).collect();
     let mut bytes = Vec::new();
@@ -487,7 +487,7 @@ fn corrupt_posting_lists_fail_verification_and_never_panic() {
 }
 
 #[test]
-fn block_with_a_wrong_width_count_or_spare_bit_is_refused() {
+fn posting_block_with_a_wrong_width_count_or_padding_bit_is_refused() {
     let mut bytes = Vec::new();
     put_block(&mut bytes, Some(9), &[10, 14, 20], &[1, 2, 3]);
     let mut entries = Entries::default();

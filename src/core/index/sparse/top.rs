@@ -257,11 +257,11 @@ impl SparseTop {
         };
         // Only rows with an essential dimension are competitive. If those are few, whole blocks of the other dimensions can be
         // skipped.
-        let essential = window_stats
+        let essential_terms = window_stats
             .iter()
             .zip(&is_essential)
             .filter(|(_, is_essential)| **is_essential);
-        let entries: usize = essential.map(|(stats, _)| stats.entries).sum();
+        let entries: usize = essential_terms.map(|(stats, _)| stats.entries).sum();
         if entries <= PREFILTER_POSTINGS_MAX && is_essential.contains(&false) {
             let mut essential_rows = [0_u64; WINDOW_WORDS];
             let start = window.rows.start;
@@ -327,8 +327,8 @@ fn find_term(
     pages: &Pages,
 ) -> Result<Option<Term>> {
     let keys = KeyRange {
-        from: dim.to_vec(),
-        until: None,
+        start_key: dim.to_vec(),
+        end_key: None,
     };
     let mut found_term = None;
     dictionary.walk(block, &keys, pages, |key, entry| {
@@ -367,11 +367,11 @@ fn mark_essential(max_scores: &[f64], threshold: f64) -> Option<Vec<bool>> {
     let mut terms_by_max_score: Vec<(f64, usize)> = max_scores.iter().copied().zip(0..).collect();
     terms_by_max_score.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
     let mut sum = 0.0;
-    let non_essential = terms_by_max_score.iter().take_while(|(max_score, _)| {
+    let weakest_terms = terms_by_max_score.iter().take_while(|(max_score, _)| {
         sum += max_score;
         sum <= threshold
     });
-    let mut n_non_essential = non_essential.count();
+    let mut n_non_essential = weakest_terms.count();
     loop {
         let mut is_essential = vec![true; max_scores.len()];
         for (_, term_index) in terms_by_max_score.iter().take(n_non_essential) {
@@ -380,12 +380,12 @@ fn mark_essential(max_scores: &[f64], threshold: f64) -> Option<Vec<bool>> {
             }
         }
         // Only the sum in name order is a valid bound.
-        let remaining = max_scores
+        let term_bounds = max_scores
             .iter()
             .zip(&is_essential)
             .filter(|(_, is_essential)| !**is_essential);
         if n_non_essential == 0
-            || remaining.fold(0.0, |sum, (max_score, _)| sum + max_score) <= threshold
+            || term_bounds.fold(0.0, |sum, (max_score, _)| sum + max_score) <= threshold
         {
             return Some(is_essential);
         }

@@ -28,15 +28,15 @@ pub fn verify_sparse(
         return Err(mismatch("rows"));
     }
     let sums = row_hash_sums(index, pages)?;
-    let mut is_equal = true;
+    let mut are_sums_equal = true;
     each_row(chunks, attr, |row, entries| {
-        let expected = entries.fold(0_u64, |sum, (dim, weight)| {
+        let expected_sum = entries.fold(0_u64, |sum, (dim, weight)| {
             let hash = xxh3_64(dim.as_bytes());
             sum.wrapping_add(entry_hash(hash, f16::from_f32(weight).to_bits()))
         });
-        is_equal &= sums.get(row as usize) == Some(&expected);
+        are_sums_equal &= sums.get(row as usize) == Some(&expected_sum);
     });
-    if is_equal {
+    if are_sums_equal {
         Ok(())
     } else {
         Err(mismatch("entries of sparse vectors"))
@@ -59,17 +59,17 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
     let mut previous_key: Option<Vec<u8>> = None;
     for block in dictionary.blocks(&KeyRange::all()) {
         dictionary.walk(block, &KeyRange::all(), pages, |key, entry| {
-            let ascends = previous_key
+            let is_ascending = previous_key
                 .as_deref()
                 .is_none_or(|previous_key| previous_key < key);
             let is_findable = dictionary.block_for_key(key) == Some(block);
-            if !ascends || !is_findable || entry.ordinal != n_dims || entry.count == 0 {
+            if !is_ascending || !is_findable || entry.ordinal != n_dims || entry.count == 0 {
                 return Err(mismatch("order of dimensions"));
             }
             n_dims += 1;
             previous_key = Some(key.to_vec());
             let hash = xxh3_64(key);
-            let mut add = |entries: &Entries| {
+            let mut add_entries = |entries: &Entries| {
                 for (row, weight) in entries.in_range(&(0..n_rows)) {
                     if let Some(sum) = sums.get_mut(row as usize) {
                         *sum = sum.wrapping_add(entry_hash(hash, weight));
@@ -80,7 +80,7 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
             let range = match entry.list {
                 dictionary::List::Inline(bytes) => {
                     entries.read(bytes, count, (None, n_rows))?;
-                    add(&entries);
+                    add_entries(&entries);
                     return Ok(true);
                 }
                 dictionary::List::Stored(ListForm::Varints, range) => range,
@@ -100,7 +100,7 @@ fn row_hash_sums(index: &SparseIndex, pages: &Pages) -> Result<Vec<u64>> {
                     }
                     rows.extend(entries.rows());
                     weights.extend(entries.weights());
-                    add(&entries);
+                    add_entries(&entries);
                 }
                 if BlockBounds::from_entries(&rows, &weights) != Some(chunk.bounds) {
                     return Err(mismatch("ends of a chunk"));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn directory_round_trips_and_corruption_never_panics() {
+fn attribute_index_directory_round_trips_and_never_panics_if_corrupt() {
     for (kind, spread) in [
         (AttributeType::Scalar(ScalarType::Int), Spread::Wild),
         (AttributeType::Scalar(ScalarType::String), Spread::Wild),
@@ -29,7 +29,7 @@ fn directory_round_trips_and_corruption_never_panics() {
 }
 
 #[test]
-fn flipped_bit_fails_verification_or_changes_no_result() {
+fn flipped_bit_in_an_index_fails_verification_or_changes_no_result() {
     for (kind, spread, n_rows) in [
         (AttributeType::Scalar(ScalarType::Int), Spread::Wild, 1_500),
         (
@@ -78,7 +78,7 @@ fn flipped_bit_fails_verification_or_changes_no_result() {
 }
 
 #[test]
-fn index_fails_verification_against_different_rows() {
+fn attribute_index_fails_verification_against_different_rows() {
     for kind in kinds() {
         let sample = Sample::new(kind, Spread::Few(50), 900, 4);
         let other = Sample::new(kind, Spread::Few(50), 900, 5);

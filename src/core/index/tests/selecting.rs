@@ -122,7 +122,7 @@ fn id_filters_and_mismatched_operands_fall_back_to_row_scan() {
 }
 
 #[test]
-fn selection_needs_at_most_one_fetch_round_for_numbers_and_two_for_strings() {
+fn index_selection_fetches_at_most_once_for_numbers_and_twice_for_strings() {
     let compare = |comparison, operand| BoundFilter::Compare {
         target: Target::Attribute(ATTR),
         comparison,
@@ -255,7 +255,7 @@ fn selectivity_estimate_is_close_to_the_true_share() {
 }
 
 #[test]
-fn ranges_over_sorted_columns_match_row_scan() {
+fn range_filters_on_sorted_columns_match_row_scan() {
     let mut n_checked = 0;
     for ((seed, kind), spread) in (1..)
         .zip(kinds())

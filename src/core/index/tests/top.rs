@@ -91,7 +91,7 @@ fn descending_top_k_of_sorted_column_breaks_ties_by_row() {
 }
 
 #[test]
-fn dictionary_ordinals_resolve_to_their_values_in_one_round() {
+fn dictionary_ordinals_resolve_to_their_values_in_one_fetch_round() {
     let kind = AttributeType::Scalar(ScalarType::String);
     let sample = Sample::new(kind, Spread::Wild, 20_000, 11);
     let mut values: Vec<Value> = sample

@@ -77,8 +77,8 @@ pub fn build_text(
     mut tokenize: impl FnMut(&str, &mut dyn FnMut(&str)),
 ) -> Result<TextDraft> {
     let columns = Chunks::new(chunks, attr);
-    let too_many = || Error::internal("too many rows or tokens for a text index");
-    let n_rows = u32::try_from(columns.n_rows).map_err(|_| too_many())?;
+    let overflow_error = || Error::internal("too many rows or tokens for a text index");
+    let n_rows = u32::try_from(columns.n_rows).map_err(|_| overflow_error())?;
     // Maps each token to its id and hash.
     let mut token_ids: RowMap<Box<str>, (u32, u64)> = RowMap::default();
     let mut buffers: Vec<PostingsBuffer> = Vec::new();
@@ -86,15 +86,15 @@ pub fn build_text(
     let mut sums: Vec<u64> = Vec::with_capacity(columns.n_rows);
     columns.each_row(|row, column, slots| {
         let (mut length, mut sum) = (0_u32, 0_u64);
-        let mut add = |token: &str| {
+        let mut add_token = |token: &str| {
             length = length.saturating_add(1);
             let (token_id, hash) = match token_ids.get(token) {
                 Some(entry) => *entry,
                 None => {
-                    let next = (buffers.len() as u32, xxh3_64(token.as_bytes()));
-                    token_ids.insert(token.into(), next);
+                    let new_entry = (buffers.len() as u32, xxh3_64(token.as_bytes()));
+                    token_ids.insert(token.into(), new_entry);
                     buffers.push(PostingsBuffer::default());
-                    next
+                    new_entry
                 }
             };
             sum = sum.wrapping_add(hash);
@@ -104,14 +104,14 @@ pub fn build_text(
         };
         if let Some(ScalarColumn::String(texts)) = column {
             for slot in slots {
-                tokenize(texts.value(slot), &mut add);
+                tokenize(texts.value(slot), &mut add_token);
             }
         }
         lengths.push(length);
         sums.push(sum);
         Ok(())
     })?;
-    u32::try_from(buffers.len()).map_err(|_| too_many())?;
+    u32::try_from(buffers.len()).map_err(|_| overflow_error())?;
     let mut tokens: Vec<(Box<str>, (u32, u64))> = token_ids.into_iter().collect();
     tokens.sort_unstable();
     let mut writer = DictionaryWriter::default();

@@ -48,7 +48,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// The lowest row a block can contain.
-    fn first(&self, block: usize) -> u32 {
+    fn first_row(&self, block: usize) -> u32 {
         self.list.last_row_before(block).map_or(0, |row| row + 1)
     }
 
@@ -72,7 +72,7 @@ impl<'a> Cursor<'a> {
             self.block.skip_to(row);
             return self.block.rows().first().copied();
         }
-        Some(self.first(self.next_block).max(row))
+        Some(self.first_row(self.next_block).max(row))
     }
 
     /// Computes the token's maximum score in a window.
@@ -86,7 +86,7 @@ impl<'a> Cursor<'a> {
         }
         let mut block_index = self.next_block;
         while let Some(bound) = self.bounds.get(block_index)
-            && self.first(block_index) < window.end
+            && self.first_row(block_index) < window.end
         {
             self.max_score = self.max_score.max(*bound);
             block_index += 1;
@@ -105,10 +105,10 @@ impl<'a> Cursor<'a> {
     ) -> Result<()> {
         let mut block_index = self.next_block;
         while let Some(header) = self.list.headers().get(block_index)
-            && self.first(block_index) < window.end
+            && self.first_row(block_index) < window.end
         {
             let (first, last) = (
-                self.first(block_index).max(window.start),
+                self.first_row(block_index).max(window.start),
                 header.last_row.min(window.end - 1),
             );
             let is_competitive = self

@@ -100,11 +100,11 @@ fn put_packed(out: &mut Vec<u8>, previous_row: Option<u32>, rows: &[u32], counts
         packer.num_bits(&counts_minus_one),
     ];
     out.extend(widths);
-    let mut packed = [0; 4 * BLOCK_ROWS];
-    let n_bytes = packer.compress_strictly_sorted(previous_row, rows, &mut packed, widths[0]);
-    out.extend(packed.iter().take(n_bytes));
-    let n_bytes = packer.compress(&counts_minus_one, &mut packed, widths[1]);
-    out.extend(packed.iter().take(n_bytes));
+    let mut packed_bytes = [0; 4 * BLOCK_ROWS];
+    let n_bytes = packer.compress_strictly_sorted(previous_row, rows, &mut packed_bytes, widths[0]);
+    out.extend(packed_bytes.iter().take(n_bytes));
+    let n_bytes = packer.compress(&counts_minus_one, &mut packed_bytes, widths[1]);
+    out.extend(packed_bytes.iter().take(n_bytes));
 }
 
 /// The rows of one block.
@@ -192,10 +192,10 @@ impl Block {
             ));
         }
         let packer = BitPacker4x::new();
-        let packed = reader.bytes(BitPacker4x::compressed_block_size(widths.0))?;
-        packer.decompress_strictly_sorted(previous_row, packed, &mut self.rows, widths.0);
-        let packed = reader.bytes(BitPacker4x::compressed_block_size(widths.1))?;
-        packer.decompress(packed, &mut self.counts, widths.1);
+        let packed_bytes = reader.bytes(BitPacker4x::compressed_block_size(widths.0))?;
+        packer.decompress_strictly_sorted(previous_row, packed_bytes, &mut self.rows, widths.0);
+        let packed_bytes = reader.bytes(BitPacker4x::compressed_block_size(widths.1))?;
+        packer.decompress(packed_bytes, &mut self.counts, widths.1);
         for count in &mut self.counts {
             *count = count.saturating_add(1);
         }
@@ -250,24 +250,24 @@ impl List {
     /// Opens a stored list. Errors: `Corrupted`.
     pub(super) fn open_stored(bytes: Bytes, count: u32, n_rows: u32) -> Result<Self> {
         let n_headers = (count as usize).div_ceil(BLOCK_ROWS);
-        let split = n_headers * HEADER_BYTES;
-        let raw = bytes.get(..split);
-        let raw =
-            raw.ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{split} bytes"), bytes.len()))?;
-        let raw = raw.as_chunks::<HEADER_BYTES>().0;
-        let headers: Vec<BlockHeader> = raw
+        let headers_len = n_headers * HEADER_BYTES;
+        let raw_headers = bytes.get(..headers_len);
+        let raw_headers =
+            raw_headers.ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{headers_len} bytes"), bytes.len()))?;
+        let raw_headers = raw_headers.as_chunks::<HEADER_BYTES>().0;
+        let headers: Vec<BlockHeader> = raw_headers
             .iter()
             .map(|header| BlockHeader::read(*header))
             .collect();
-        let ascend = headers.is_sorted_by(|a, b| a.last_row < b.last_row && a.start <= b.start);
+        let are_ascending = headers.is_sorted_by(|a, b| a.last_row < b.last_row && a.start <= b.start);
         let last_row = headers.last().map_or(0, |header| header.last_row);
-        if !ascend || last_row >= n_rows {
+        if !are_ascending || last_row >= n_rows {
             return Err(corrupt("last rows of blocks", n_rows, last_row));
         }
         Ok(Self {
             count,
             headers,
-            body: bytes.slice(split..),
+            body: bytes.slice(headers_len..),
         })
     }
 
@@ -293,18 +293,18 @@ impl List {
         let bytes = self.body.get(header.start as usize..end);
         let bytes =
             bytes.ok_or_else(|| corrupt(ERROR_SUBJECT, "bytes of a block", self.body.len()))?;
-        let remaining = (self.count as usize).saturating_sub(block_index * BLOCK_ROWS);
+        let n_unread = (self.count as usize).saturating_sub(block_index * BLOCK_ROWS);
         let previous_row = self.last_row_before(block_index);
-        let ascends = if remaining >= BLOCK_ROWS {
+        let is_ascending = if n_unread >= BLOCK_ROWS {
             block.read_packed(bytes, previous_row)?
         } else {
             block
-                .read_varints(bytes, previous_row, remaining)
+                .read_varints(bytes, previous_row, n_unread)
                 .map(|()| true)?
         };
-        block.len = remaining.min(BLOCK_ROWS);
+        block.len = n_unread.min(BLOCK_ROWS);
         // Ensures that no row exceeds `head.last_row`, even for corrupt input.
-        if ascends && block.rows().last() == Some(&header.last_row) {
+        if is_ascending && block.rows().last() == Some(&header.last_row) {
             Ok(())
         } else {
             block.len = 0;
@@ -327,10 +327,10 @@ impl List {
     pub(super) fn count_in(&self, rows: &RowMask) -> Result<u64> {
         let (mut block, mut count) = (Block::default(), 0);
         for (block_index, header) in self.headers.iter().enumerate() {
-            let first = self
+            let first_row = self
                 .last_row_before(block_index)
                 .map_or(0, |previous_row| previous_row + 1);
-            if any_bit_in(rows.words(), first, header.last_row) {
+            if any_bit_in(rows.words(), first_row, header.last_row) {
                 self.read(block_index, &mut block)?;
                 let block_rows = block.rows().iter();
                 count += block_rows

@@ -41,14 +41,14 @@ impl TextInMemory {
             let term_infos = self.index.find(
                 tokens,
                 prefix,
-                &self.parts(self.index.blocks(tokens, prefix)),
+                &self.read_ranges(self.index.blocks(tokens, prefix)),
             )?;
-            let lists = self.parts(term_infos.lists());
+            let lists = self.read_ranges(term_infos.lists());
             Postings::open(
                 &self.index,
                 term_infos,
                 &lists,
-                self.part(&self.index.lengths()),
+                self.read_range(&self.index.lengths()),
             )
         };
         search().map_err(unreadable_error)
@@ -56,20 +56,20 @@ impl TextInMemory {
 
     /// Lists the terms that start with `prefix` and pass `keep`. Errors: as `postings`.
     pub fn terms(&self, prefix: &str, keep: impl Fn(&str) -> bool) -> Result<Vec<Box<str>>> {
-        let blocks = self.parts(self.index.blocks(&[], Some(prefix)));
+        let blocks = self.read_ranges(self.index.blocks(&[], Some(prefix)));
         self.index
             .terms(prefix, &blocks, keep)
             .map_err(unreadable_error)
     }
 
-    fn parts(&self, ranges: Vec<Range<u64>>) -> Vec<(Range<u64>, Bytes)> {
+    fn read_ranges(&self, ranges: Vec<Range<u64>>) -> Vec<(Range<u64>, Bytes)> {
         ranges
             .into_iter()
-            .map(|range| (range.clone(), self.part(&range)))
+            .map(|range| (range.clone(), self.read_range(&range)))
             .collect()
     }
 
-    fn part(&self, range: &Range<u64>) -> Bytes {
+    fn read_range(&self, range: &Range<u64>) -> Bytes {
         // In-memory offsets fit in usize.
         self.sections
             .slice(range.start as usize..range.end as usize)

@@ -81,14 +81,14 @@ pub struct TermInfos {
     /// The document frequency and list location of each query token.
     tokens: Vec<Option<(u32, ListLocation)>>,
     /// The same for every token that matches the prefix.
-    prefixed: Option<Vec<(u32, ListLocation)>>,
+    prefix_matches: Option<Vec<(u32, ListLocation)>>,
 }
 
 impl TermInfos {
     /// The file ranges of the lists to read, sorted and distinct.
     pub fn lists(&self) -> Vec<Range<u64>> {
-        let prefixed = self.prefixed.iter().flatten();
-        let term_infos = self.tokens.iter().flatten().chain(prefixed);
+        let prefix_matches = self.prefix_matches.iter().flatten();
+        let term_infos = self.tokens.iter().flatten().chain(prefix_matches);
         let list_ranges = term_infos.filter_map(|(_, location)| match location {
             ListLocation::Inline(_) => None,
             ListLocation::Stored(range) => Some(range.clone()),
@@ -121,9 +121,9 @@ impl TextIndex {
         let token_blocks = tokens
             .iter()
             .filter_map(|token| self.dictionary.block_for_key(token.as_bytes()));
-        let prefixed = prefix.map(|prefix| KeyRange::prefix(prefix.as_bytes()));
-        let prefixed = prefixed.map(|keys| self.dictionary.blocks(&keys));
-        let mut blocks: Vec<usize> = token_blocks.chain(prefixed.into_iter().flatten()).collect();
+        let prefix_blocks = prefix.map(|prefix| KeyRange::prefix(prefix.as_bytes()));
+        let prefix_blocks = prefix_blocks.map(|keys| self.dictionary.blocks(&keys));
+        let mut blocks: Vec<usize> = token_blocks.chain(prefix_blocks.into_iter().flatten()).collect();
         blocks.sort_unstable();
         blocks.dedup();
         let ranges = blocks.into_iter().map(|block| self.dictionary.range(block));
@@ -142,8 +142,8 @@ impl TextIndex {
         for token in tokens {
             let key = token.as_bytes();
             let key_range = KeyRange {
-                from: key.to_vec(),
-                until: Some([key, &[0]].concat()),
+                start_key: key.to_vec(),
+                end_key: Some([key, &[0]].concat()),
             };
             let mut location = None;
             if let Some(block) = self.dictionary.block_for_key(key) {
@@ -155,13 +155,13 @@ impl TextIndex {
         }
         if let Some(prefix) = prefix {
             let keys = KeyRange::prefix(prefix.as_bytes());
-            let mut prefixed = Vec::new();
+            let mut prefix_matches = Vec::new();
             for block in self.dictionary.blocks(&keys) {
                 self.walk(block, &keys, blocks, |_, term_info| {
-                    prefixed.push(term_info)
+                    prefix_matches.push(term_info)
                 })?;
             }
-            term_infos.prefixed = Some(prefixed);
+            term_infos.prefix_matches = Some(prefix_matches);
         }
         Ok(term_infos)
     }
@@ -195,10 +195,10 @@ impl TextIndex {
         mut visit: impl FnMut(&[u8], (u32, ListLocation)),
     ) -> Result<()> {
         let range = self.dictionary.range(block);
-        let read = blocks
+        let loaded_block = blocks
             .iter()
             .find(|(loaded_range, _)| *loaded_range == range);
-        let (_, bytes) = read.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
+        let (_, bytes) = loaded_block.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
         self.dictionary.walk_in(block, keys, bytes, |key, entry| {
             if entry.count == 0 || entry.count > self.n_rows {
                 return Err(corrupt("rows of a token", self.n_rows, entry.count));
@@ -219,12 +219,12 @@ impl TextIndex {
 
     /// Encodes the directory.
     pub fn encode(&self) -> Vec<u8> {
-        let mut encoded = Vec::new();
+        let mut encoded_bytes = Vec::new();
         for number in [self.texts.into(), self.tokens, self.width.into()] {
-            put_varint(&mut encoded, number);
+            put_varint(&mut encoded_bytes, number);
         }
-        self.dictionary.encode(&mut encoded);
-        encoded
+        self.dictionary.encode(&mut encoded_bytes);
+        encoded_bytes
     }
 
     /// Decodes the directory for a segment of `n_rows` rows. `locate_section` locates the sections. Errors: `Corrupted`.

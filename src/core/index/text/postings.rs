@@ -20,7 +20,7 @@ pub struct Postings {
     /// A list per query token; `None` if the token does not occur.
     pub(super) lists: Vec<Option<List>>,
     /// The rows that match the query's prefix, if it has one.
-    pub(super) prefixed: Option<RowMask>,
+    pub(super) prefix_matches: Option<RowMask>,
 }
 
 /// The token count of each row.
@@ -85,7 +85,7 @@ impl Postings {
                 bytes: Bytes::new(),
             },
             lists: Vec::new(),
-            prefixed: None,
+            prefix_matches: None,
         }
     }
 
@@ -101,31 +101,31 @@ impl Postings {
             width: index.width,
             bytes: lengths,
         };
-        let open = |count: u32, location: ListLocation| match location {
+        let open_list = |count: u32, location: ListLocation| match location {
             ListLocation::Inline(bytes) => {
                 List::open_inline(bytes, count, n_rows, |row| lengths.get(row))
             }
             ListLocation::Stored(range) => {
                 let position =
                     lists.partition_point(|(loaded_range, _)| loaded_range.start < range.start);
-                let read = lists
+                let loaded_list = lists
                     .get(position)
                     .filter(|(loaded_range, _)| *loaded_range == range);
-                let (_, bytes) = read.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;
+                let (_, bytes) = loaded_list.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;
                 List::open_stored(bytes.clone(), count, n_rows)
             }
         };
         let mut token_lists = Vec::with_capacity(term_infos.tokens.len());
         for token in term_infos.tokens {
-            let list = token.map(|(count, location)| open(count, location));
+            let list = token.map(|(count, location)| open_list(count, location));
             token_lists.push(list.transpose()?);
         }
-        let prefixed = match term_infos.prefixed {
+        let prefix_matches = match term_infos.prefix_matches {
             None => None,
             Some(locations) => {
                 let mut rows = RowMask::none(n_rows as usize);
                 for (count, location) in locations {
-                    open(count, location)?.each_posting(|row, _| rows.set(row as usize, true))?;
+                    open_list(count, location)?.each_posting(|row, _| rows.set(row as usize, true))?;
                 }
                 Some(rows)
             }
@@ -136,7 +136,7 @@ impl Postings {
             tokens: index.tokens,
             lengths,
             lists: token_lists,
-            prefixed,
+            prefix_matches,
         })
     }
 
@@ -211,7 +211,7 @@ impl Postings {
     pub fn matching(&self, requires_all: bool) -> Result<RowMask> {
         let n_rows = self.n_rows();
         let mut matches: Option<RowMask> = None;
-        let mut add = |rows: RowMask| match &mut matches {
+        let mut add_rows = |rows: RowMask| match &mut matches {
             None => matches = Some(rows),
             Some(matches) if requires_all => matches.and(&rows),
             Some(matches) => matches.or(&rows),
@@ -225,10 +225,10 @@ impl Postings {
                     }
                 })?;
             }
-            add(RowMask::from_words(words, n_rows));
+            add_rows(RowMask::from_words(words, n_rows));
         }
-        if let Some(prefixed) = &self.prefixed {
-            add(prefixed.clone());
+        if let Some(prefix_matches) = &self.prefix_matches {
+            add_rows(prefix_matches.clone());
         }
         Ok(matches.unwrap_or_else(|| RowMask::none(n_rows)))
     }

@@ -37,7 +37,7 @@ impl Scorer {
         let texts = corpus.texts as f64;
         let (k1, b, k3) = (text.k1.0, text.b.0, text.k3.0);
         // Every counted text has at least one token.
-        let average = (corpus.tokens as f64 / texts.max(1.0)).max(1.0);
+        let average_length = (corpus.tokens as f64 / texts.max(1.0)).max(1.0);
         let weight = |(query_freq, doc_freq): (&u32, &u64)| {
             let (query_freq, doc_freq) = (f64::from(*query_freq), (*doc_freq as f64).min(texts));
             let idf = (1.0 + (texts - doc_freq + 0.5) / (doc_freq + 0.5)).ln();
@@ -52,9 +52,9 @@ impl Scorer {
         let mut scorer = Self {
             k1,
             norm: k1 * (1.0 - b),
-            norm_per_token: k1 * b / average,
+            norm_per_token: k1 * b / average_length,
             weights,
-            rounding_base: power_above(max_score),
+            rounding_base: power_of_two_above(max_score),
             tf_factors: Box::default(),
         };
         let mut tf_factors = Vec::with_capacity(PRECOMPUTED_COUNTS * PRECOMPUTED_LENGTHS);
@@ -91,7 +91,7 @@ impl Scorer {
     #[inline]
     pub(super) fn term_score(&self, weight: f64, count: u32, length: u32) -> f64 {
         let (count_index, length_index) = (count.wrapping_sub(1) as usize, length as usize);
-        let precomputed = if count_index < PRECOMPUTED_COUNTS && length_index < PRECOMPUTED_LENGTHS
+        let cached_factor = if count_index < PRECOMPUTED_COUNTS && length_index < PRECOMPUTED_LENGTHS
         {
             self.tf_factors
                 .get(count_index * PRECOMPUTED_LENGTHS + length_index)
@@ -99,7 +99,7 @@ impl Scorer {
             None
         };
         let score =
-            weight * precomputed.map_or_else(|| self.tf_factor(count, length), |factor| *factor);
+            weight * cached_factor.map_or_else(|| self.tf_factor(count, length), |factor| *factor);
         let (rounded, min_score) = (score + self.rounding_base - self.rounding_base, self.unit());
         // A match never scores 0. (`f64::max` is slower.)
         if rounded > min_score {
@@ -127,7 +127,7 @@ impl Scorer {
 }
 
 /// A power of two at least twice `number`, which is at least 1. On overflow, returns one that disables rounding.
-fn power_above(number: f64) -> f64 {
+fn power_of_two_above(number: f64) -> f64 {
     const EXPONENT_MASK: u64 = 0x7ff << 52;
     if number < f64::MAX / 8.0 {
         4.0 * f64::from_bits(number.to_bits() & EXPONENT_MASK)

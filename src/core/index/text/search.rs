@@ -49,9 +49,9 @@ struct TopCollector {
 
 impl Collector for TopCollector {
     fn threshold(&self) -> f64 {
-        let last = self.heap.peek().filter(|_| self.heap.len() >= self.k);
-        let last = last.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits));
-        last.max(self.floor)
+        let worst_score = self.heap.peek().filter(|_| self.heap.len() >= self.k);
+        let worst_score = worst_score.map_or(0.0, |(Reverse(bits), _)| f64::from_bits(*bits));
+        worst_score.max(self.floor)
     }
 
     fn offer(&mut self, row: u32, score: f64) {
@@ -84,12 +84,12 @@ impl Postings {
             heap: BinaryHeap::with_capacity(k.min(INITIAL_CAPACITY_MAX)),
         };
         self.search(scorer, rows, &mut collector)?;
-        let sorted = collector.heap.into_sorted_vec().into_iter();
+        let sorted_hits = collector.heap.into_sorted_vec().into_iter();
         let to_scored_row = |(Reverse(bits), row)| ScoredRow {
             row,
             score: f64::from_bits(bits),
         };
-        Ok(sorted.map(to_scored_row).collect())
+        Ok(sorted_hits.map(to_scored_row).collect())
     }
 
     /// Scores all of `rows` that match any token, in row order. Errors: `Corrupted`.
@@ -111,9 +111,9 @@ impl Postings {
                 cursors.push(Cursor::new(list, scorer, token)?);
             }
         }
-        let prefixed = self.prefixed.clone().map(|mut prefixed| {
-            prefixed.and(rows);
-            prefixed
+        let prefix_matches = self.prefix_matches.clone().map(|mut prefix_matches| {
+            prefix_matches.and(rows);
+            prefix_matches
         });
         let search = Search {
             postings: self,
@@ -121,7 +121,7 @@ impl Postings {
             // Most searches are unfiltered.
             candidates: Some(rows).filter(|rows| rows.count() < self.n_rows()),
             cursors,
-            prefixed,
+            prefix_matches,
             sums: Sums::default(),
         };
         search.run(self.n_rows().min(rows.len()) as u32, collector)
@@ -137,22 +137,22 @@ struct Search<'a> {
     /// A cursor per token that occurs in the index.
     cursors: Vec<Cursor<'a>>,
     /// The candidates that match the prefix.
-    prefixed: Option<RowMask>,
+    prefix_matches: Option<RowMask>,
     sums: Sums,
 }
 
 impl Search<'_> {
     /// Searches the rows below `end`.
     fn run(mut self, end: u32, collector: &mut impl Collector) -> Result<()> {
-        let mut next = Some(0);
-        while let Some(start) = next.filter(|start| *start < end) {
+        let mut next_row = Some(0);
+        while let Some(start) = next_row.filter(|start| *start < end) {
             // Align to the words of the prefix bitmap.
             let start = start / 64 * 64;
             let window = start..start.saturating_add(WINDOW_ROWS).min(end);
             self.score_window(&window, collector)?;
             let cursors = self.cursors.iter_mut();
             let next_posting = cursors.filter_map(|cursor| cursor.seek(window.end)).min();
-            next = match self.prefixed {
+            next_row = match self.prefix_matches {
                 Some(_) => Some(window.end),
                 None => next_posting,
             };
@@ -163,7 +163,7 @@ impl Search<'_> {
     /// Collects the competitive rows of a window.
     fn score_window(&mut self, window: &Range<u32>, collector: &mut impl Collector) -> Result<()> {
         let threshold = collector.threshold();
-        let mut max_score = self.prefixed.as_ref().map_or(0.0, |_| PREFIX_SCORE);
+        let mut max_score = self.prefix_matches.as_ref().map_or(0.0, |_| PREFIX_SCORE);
         for cursor in &mut self.cursors {
             cursor.update_max_score(window);
             max_score += cursor.max_score;
@@ -171,7 +171,7 @@ impl Search<'_> {
         if max_score <= threshold {
             return Ok(());
         }
-        if self.prefixed.is_none()
+        if self.prefix_matches.is_none()
             && let Some(cursor) = sole_cursor(&mut self.cursors)
         {
             let (postings, scorer, weight) = (self.postings, self.scorer, cursor.weight);
@@ -200,8 +200,8 @@ impl Search<'_> {
         let window_offset = |row: u32| (row - window.start) as usize;
         let term_score =
             |weight, row, count| scorer.term_score(weight, count, postings.length(row));
-        if let Some(prefixed) = &self.prefixed {
-            let words = prefixed.words().iter().skip(window.start as usize / 64);
+        if let Some(prefix_matches) = &self.prefix_matches {
+            let words = prefix_matches.words().iter().skip(window.start as usize / 64);
             for (word_index, word) in words.take(WINDOW_WORDS).enumerate() {
                 each_bit(*word, |bit| sums.add(word_index * 64 + bit, PREFIX_SCORE));
             }

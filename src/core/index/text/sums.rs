@@ -44,7 +44,7 @@ impl Sums {
 
     /// Calls `visit` in row order for scores above `threshold`, and resets all scores.
     pub(super) fn drain(&mut self, threshold: f64, mut visit: impl FnMut(usize, f64)) {
-        let mut competitive = [0_u64; WINDOW_WORDS];
+        let mut competitive_bits = [0_u64; WINDOW_WORDS];
         let mut has_competitive = false;
         for offset in self
             .offsets
@@ -55,7 +55,7 @@ impl Sums {
             if let Some((sum, word)) = self
                 .sums
                 .get_mut(position)
-                .zip(competitive.get_mut(position / 64))
+                .zip(competitive_bits.get_mut(position / 64))
             {
                 // Rarely true after the first window or two.
                 if *sum > threshold {
@@ -67,7 +67,7 @@ impl Sums {
             }
         }
         if has_competitive {
-            for (position, word) in competitive.into_iter().enumerate() {
+            for (position, word) in competitive_bits.into_iter().enumerate() {
                 each_bit(word, |bit| {
                     let position = position * 64 + bit;
                     visit(

@@ -222,7 +222,7 @@ fn bm25_top_k_matches_reference_for_varied_parameters_and_deletions() {
 }
 
 #[test]
-fn extreme_k1_still_scores_every_matching_row() {
+fn bm25_with_extreme_k1_still_scores_every_matching_row() {
     let texts = texts(900, 11);
     let (index, file) = made(&texts);
     let all = RowMask::all(texts.len());

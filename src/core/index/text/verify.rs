@@ -37,10 +37,10 @@ pub fn verify_text(index: &TextIndex, expected: &[u64], file: &Bytes) -> Result<
         let bytes = slice_file(range.clone())?;
         let mut hashes = Vec::new();
         dictionary.walk_in(block_index, &KeyRange::all(), &bytes, |key, entry| {
-            let ascends = previous_key
+            let is_ascending = previous_key
                 .as_deref()
                 .is_none_or(|previous_key| previous_key < key);
-            if !ascends
+            if !is_ascending
                 || dictionary.block_for_key(key) != Some(block_index)
                 || entry.ordinal != n_tokens
             {

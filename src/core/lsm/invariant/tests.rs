@@ -195,7 +195,7 @@ fn assert_violates_only(rule: &str, case: usize, state: &State, before: Option<&
 }
 
 #[test]
-fn valid_states_and_transitions_pass() {
+fn valid_states_and_transitions_pass_the_invariant_checks() {
     let state = valid_state();
     assert_eq!(check(&State::initial(Rotation::default()), None), Ok(()));
     assert_eq!(check(&state, None), Ok(()));
@@ -203,7 +203,7 @@ fn valid_states_and_transitions_pass() {
 }
 
 #[test]
-fn each_state_rule_reports_its_violations() {
+fn each_state_invariant_reports_a_state_that_violates_it() {
     for rule in RULES {
         let violations = violations_of(rule.name);
         assert!(!violations.is_empty(), "untested rule: {}", rule.name);
@@ -216,7 +216,7 @@ fn each_state_rule_reports_its_violations() {
 }
 
 #[test]
-fn each_transition_rule_reports_its_violations() {
+fn each_transition_invariant_reports_a_step_that_violates_it() {
     for rule in STEP_RULES {
         let violations = step_violations_of(rule.name);
         assert!(!violations.is_empty(), "untested rule: {}", rule.name);

@@ -114,7 +114,7 @@ fn segment_with_enough_dead_rows_is_compacted_alone() {
 }
 
 #[test]
-fn level_rises_each_time_size_grows_by_the_fan_in() {
+fn segment_level_rises_each_time_its_size_grows_by_the_fan_in() {
     for (rows, level) in [
         (1, 0),
         (64 << 10, 0),
@@ -135,7 +135,7 @@ fn level_rises_each_time_size_grows_by_the_fan_in() {
 }
 
 #[test]
-fn segments_that_are_claimed_or_skipped_are_left_out() {
+fn compaction_never_picks_claimed_or_skipped_segments() {
     let mut state = state(&[(10, 0); 9]);
     let ids: Vec<SegmentId> = state.segments.iter().map(|one| one.id).collect();
     assert!(pick(&state, &POLICY, &[ids[0]].into()).is_some());
@@ -202,7 +202,7 @@ fn grown(flushes: u64, rows_of: &mut dyn FnMut() -> u64) -> (f64, usize) {
 }
 
 #[test]
-fn write_amplification_and_segment_count_stay_bounded() {
+fn compaction_policy_bounds_write_amplification_and_segment_count() {
     let mut seed = 0x9E37_79B9_7F4A_7C15_u64;
     let mut random = move || {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

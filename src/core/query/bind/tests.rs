@@ -44,7 +44,7 @@ fn ask(change: impl FnOnce(&mut Query)) -> Result<BoundQuery> {
 }
 
 #[test]
-fn valid_query_binds() {
+fn valid_query_binds_to_the_schema_with_its_limit_metric_and_vector() {
     let bound = ask(|query| {
         query.limit = 1;
         query.offset = 9_999;
@@ -66,7 +66,7 @@ fn valid_query_binds() {
 }
 
 #[test]
-fn invalid_query_is_refused() {
+fn query_with_invalid_limit_or_ranking_is_refused_with_the_reason() {
     type Change = fn(&mut Query);
     let cases: [(Change, &str); 10] = [
         (

@@ -187,8 +187,8 @@ impl SortKey {
 
     /// Decodes the score; `None` if the order is not by score.
     pub fn score(&self) -> Option<f64> {
-        let inverted: Vec<u8> = self.0.iter().take(9).map(|byte| !byte).collect();
-        match key::decode(ScalarType::Float, &mut inverted.as_slice()) {
+        let inverted_key: Vec<u8> = self.0.iter().take(9).map(|byte| !byte).collect();
+        match key::decode(ScalarType::Float, &mut inverted_key.as_slice()) {
             Some(Value::Float(score)) => Some(score),
             _ => None,
         }
@@ -329,19 +329,19 @@ impl OrderTop {
 }
 
 fn offer(heap: &mut BinaryHeap<RankedRow>, k: usize, key: &[u8], batch: usize, row: usize) {
-    let ranked = || RankedRow {
+    let ranked_row = || RankedRow {
         key: SortKey(key.into()),
         batch,
         row,
         alike: Box::default(),
     };
     if heap.len() < k {
-        heap.push(ranked());
+        heap.push(ranked_row());
         return;
     }
     if let Some(mut last) = heap.peek_mut()
         && (key, batch, row) < (&last.key.0, last.batch, last.row)
     {
-        *last = ranked();
+        *last = ranked_row();
     }
 }

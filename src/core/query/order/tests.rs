@@ -167,7 +167,7 @@ fn order_by_unsortable_attribute_or_wrong_key_count_is_refused() {
 
 /// A row that arrives after a truncation can still enter the top k on its id alone.
 #[test]
-fn late_tied_row_with_smaller_id_enters_top_k() {
+fn tied_row_of_a_later_batch_enters_top_k_if_its_id_is_smaller() {
     let schema = schema();
     let batch_of = |ids: &[u32]| {
         let mut builder = RowsBuilder::new(&schema, ids.len());

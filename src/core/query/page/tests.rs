@@ -138,7 +138,7 @@ offset: 0,
 type Change<'a> = &'a dyn Fn(&mut Query);
 
 #[test]
-fn paging_is_refused_for_unpageable_queries() {
+fn paging_is_refused_for_query_kinds_that_do_not_support_it() {
     let bound = |change: Change<'_>| -> Result<BoundQuery> {
         let mut query = asked(&[key("int", true)], 10, Paging::First);
         change(&mut query);

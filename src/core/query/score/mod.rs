@@ -194,12 +194,12 @@ impl Node {
             }
             Self::Sparse(attr, query) => products(batch, *attr, query),
             Self::Text(column) => {
-                let values = numbers(batch, *column, |value| value as f64, |value| value.max(0.0));
+                let values = map_numbers(batch, *column, |value| value as f64, |value| value.max(0.0));
                 let found = RowMask::from_fn(n_rows, |row| values[row] > 0.0);
                 Column { values, found }
             }
             Self::Attribute(attr) => Column {
-                values: numbers(batch, *attr, |value| value as f64, |value| value),
+                values: map_numbers(batch, *attr, |value| value as f64, |value| value),
                 found: RowMask::all(n_rows),
             },
             Self::Dist(attr, origin) => Column {
@@ -207,7 +207,7 @@ impl Node {
                 found: RowMask::all(n_rows),
             },
             // Missing operands are skipped; the sum is missing if all are.
-            Self::Sum(clauses) => fold(clauses, batch, None, |sum, operand| {
+            Self::Sum(clauses) => fold_clauses(clauses, batch, None, |sum, operand| {
                 if sum.is_nan() {
                     operand
                 } else {
@@ -215,7 +215,7 @@ impl Node {
                 }
             }),
             // `max` prefers a number over NaN.
-            Self::Max(clauses, floor) => fold(clauses, batch, *floor, f64::max),
+            Self::Max(clauses, floor) => fold_clauses(clauses, batch, *floor, f64::max),
             Self::Product(weight, clause) => {
                 let mut column = clause.eval(batch);
                 if *weight == 0.0 && !clause.reads_values() {
@@ -224,10 +224,10 @@ impl Node {
                 column.map(|value| if *weight == 0.0 { 0.0 } else { weight * value })
             }
             Self::When(filter, clause) => {
-                let (mut column, matching) = (clause.eval(batch), filter::eval(filter, batch));
-                column.found.and(&matching);
+                let (mut column, filter_mask) = (clause.eval(batch), filter::eval(filter, batch));
+                column.found.and(&filter_mask);
                 (0..n_rows)
-                    .filter(|row| !matching.contains(*row))
+                    .filter(|row| !filter_mask.contains(*row))
                     .for_each(|row| column.values[row] = 0.0);
                 column
             }
@@ -255,7 +255,7 @@ impl Column {
     }
 }
 
-fn fold(
+fn fold_clauses(
     clauses: &[Node],
     batch: &RecordBatch,
     initial: Option<f64>,
@@ -290,13 +290,13 @@ fn products(batch: &RecordBatch, attr: AttrId, query: &[sparse::Entry]) -> Colum
 
 fn distances(batch: &RecordBatch, attr: AttrId, origin: Origin) -> Vec<f64> {
     match origin {
-        Origin::Integer(origin) => numbers(
+        Origin::Integer(origin) => map_numbers(
             batch,
             attr,
             |value| (value - origin).unsigned_abs() as f64,
             |value| (value - origin as f64).abs(),
         ),
-        Origin::Float(origin) => numbers(
+        Origin::Float(origin) => map_numbers(
             batch,
             attr,
             |value| (value as f64 - origin).abs(),
@@ -306,7 +306,7 @@ fn distances(batch: &RecordBatch, attr: AttrId, origin: Origin) -> Vec<f64> {
 }
 
 /// Maps each value of a numeric column; missing values become NaN.
-fn numbers(
+fn map_numbers(
     batch: &RecordBatch,
     attr: AttrId,
     map_integer: impl Fn(i128) -> f64,

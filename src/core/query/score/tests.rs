@@ -316,7 +316,7 @@ fn overflowing_scores_stay_finite() {
 }
 
 #[test]
-fn expressions_that_break_a_rule_are_refused() {
+fn invalid_score_expression_is_refused_with_the_reason() {
     let timed = |clause| ScoreExpr::Decay {
         clause: Box::new(clause),
         curve: Curve {

@@ -118,13 +118,13 @@ impl Clause {
         let Self::Group(group) = self else {
             return self.to_string();
         };
-        let signed = [
+        let signed_clauses = [
             ("+", &group.must),
             ("", &group.should),
             ("+", &group.filter),
             ("-", &group.must_not),
         ];
-        let operands = signed.into_iter().flat_map(|(sign, clauses)| {
+        let operands = signed_clauses.into_iter().flat_map(|(sign, clauses)| {
             clauses.iter().map(move |clause| format!("{sign}{clause}"))
         });
         operands.collect::<Vec<_>>().join(" ")

@@ -45,14 +45,14 @@ impl<'a> Column<'a> {
     pub(super) fn equals(self, text: &str, is_prefix: bool) -> Option<Filter> {
         let ignores_case = self.name != "id" && text.to_lowercase() != text.to_uppercase();
         if self.kind == ScalarType::String && (is_prefix || ignores_case) {
-            let escaped = text.chars().flat_map(|character| {
+            let escaped_chars = text.chars().flat_map(|character| {
                 character
                     .is_ascii_punctuation()
                     .then_some('\\')
                     .into_iter()
                     .chain([character])
             });
-            let glob: String = escaped.chain(is_prefix.then_some('*')).collect();
+            let glob: String = escaped_chars.chain(is_prefix.then_some('*')).collect();
             let op = if ignores_case {
                 PatternOp::IGlob
             } else {
@@ -116,17 +116,17 @@ impl<'a> Column<'a> {
 
     fn span(self, text: &str) -> Option<Span> {
         let point = |value: RawValue| Some((value.clone(), value));
-        let number = || text.parse::<f64>().ok().filter(|number| number.is_finite());
+        let parse_float = || text.parse::<f64>().ok().filter(|float| float.is_finite());
         match self.kind {
             ScalarType::String | ScalarType::Uuid => point(RawValue::String(text.into())),
-            ScalarType::Float => point(RawValue::Float(number()?)),
+            ScalarType::Float => point(RawValue::Float(parse_float()?)),
             ScalarType::Int | ScalarType::Uint => match (text.parse(), text.parse()) {
                 (Ok(signed), _) => point(RawValue::Int(signed)),
                 (_, Ok(unsigned)) => point(RawValue::Uint(unsigned)),
-                _ => number().map(|number| {
+                _ => parse_float().map(|float| {
                     (
-                        RawValue::Int(number.ceil() as i64),
-                        RawValue::Int(number.floor() as i64),
+                        RawValue::Int(float.ceil() as i64),
+                        RawValue::Int(float.floor() as i64),
                     )
                 }),
             },

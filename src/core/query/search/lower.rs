@@ -43,13 +43,13 @@ fn unwrap_or_join<T>(items: Vec<T>, join: fn(Vec<T>) -> T) -> T {
 
 /// The operands of a disjunction, with one leaf for all plain terms of an attribute.
 fn disjuncts(clauses: &[Clause]) -> Vec<Filter> {
-    let flat = clauses.iter().flat_map(|clause| match filter(clause) {
+    let flat_filters = clauses.iter().flat_map(|clause| match filter(clause) {
         Filter::Or(inner) => inner,
         other => vec![other],
     });
     let mut merged_filters: Vec<Filter> = Vec::new();
-    for mut next in flat {
-        let appended = plain_terms(&mut next).and_then(|(name, next_terms)| {
+    for mut disjunct in flat_filters {
+        let merge_outcome = plain_terms(&mut disjunct).and_then(|(name, next_terms)| {
             let (_, terms) = merged_filters
                 .iter_mut()
                 .filter_map(plain_terms)
@@ -57,8 +57,8 @@ fn disjuncts(clauses: &[Clause]) -> Vec<Filter> {
             terms.tokens.append(&mut next_terms.tokens);
             Some(())
         });
-        if appended.is_none() {
-            merged_filters.push(next);
+        if merge_outcome.is_none() {
+            merged_filters.push(disjunct);
         }
     }
     merged_filters
@@ -114,11 +114,11 @@ impl Sum {
                     .must
                     .iter()
                     .for_each(|clause| self.add(clause, weight, true));
-                let is_only = is_matched && group.needs_should() && group.should.len() == 1;
+                let is_sole_should = is_matched && group.needs_should() && group.should.len() == 1;
                 group
                     .should
                     .iter()
-                    .for_each(|clause| self.add(clause, weight, is_only));
+                    .for_each(|clause| self.add(clause, weight, is_sole_should));
                 if group.must.is_empty() && !group.needs_should() {
                     self.0
                         .push((weight, ScoreExpr::Filter(Filter::And(Vec::new()))));
@@ -160,7 +160,7 @@ impl Sum {
     }
 
     fn finish(self) -> ScoreExpr {
-        let weighted = self.0.into_iter().map(|(weight, clause)| {
+        let addends = self.0.into_iter().map(|(weight, clause)| {
             if weight == 1.0 {
                 clause
             } else {
@@ -170,6 +170,6 @@ impl Sum {
                 }
             }
         });
-        unwrap_or_join(weighted.collect(), ScoreExpr::Sum)
+        unwrap_or_join(addends.collect(), ScoreExpr::Sum)
     }
 }

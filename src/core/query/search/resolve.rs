@@ -265,10 +265,10 @@ impl Resolver<'_> {
                 .filter(|name| *name != system::DELETED_AT)
                 .chain(["id"])
         };
-        let lower = typed.to_lowercase();
+        let lowercase_name = typed.to_lowercase();
         names()
             .find(|name| *name == typed)
-            .or_else(|| names().find(|name| name.to_lowercase() == lower))
+            .or_else(|| names().find(|name| name.to_lowercase() == lowercase_name))
             .map(str::to_owned)
     }
 
@@ -481,14 +481,14 @@ impl Resolver<'_> {
 
     /// Takes from the budget; `None` once it is exhausted.
     fn spend_budget(&mut self, cost: usize) -> Option<()> {
-        let remaining = self.budget.checked_sub(cost);
-        if remaining.is_none() && self.budget > 0 || remaining == Some(0) && cost > 0 {
+        let budget_left = self.budget.checked_sub(cost);
+        if budget_left.is_none() && self.budget > 0 || budget_left == Some(0) && cost > 0 {
             self.warnings.insert(
                 0,
                 "the end of the text was ignored: it has too many words and phrases".to_owned(),
             );
         }
-        self.budget = remaining.unwrap_or(0);
-        remaining.map(drop)
+        self.budget = budget_left.unwrap_or(0);
+        budget_left.map(drop)
     }
 }

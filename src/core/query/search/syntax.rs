@@ -30,11 +30,11 @@ pub(super) fn parse(
     if text.trim().is_empty() {
         return None;
     }
-    let mut clean = limit_nesting(&drop_dashes(&text), warnings);
+    let mut clean_text = limit_nesting(&drop_dashes(&text), warnings);
     if last_as_prefix && is_unfinished(&text) {
-        clean.push('*');
+        clean_text.push('*');
     }
-    let (mut remaining_text, mut parts) = (clean.as_str(), Vec::new());
+    let (mut remaining_text, mut parts) = (clean_text.as_str(), Vec::new());
     for _ in 0..RESTARTS_MAX {
         let (part, errors) = parse_query_lenient(remaining_text);
         parts.push(part);
@@ -48,20 +48,20 @@ pub(super) fn parse(
         warnings.extend(
             problems.map(|error| format!("syntax repaired: {}", error.message.replace('\\', ""))),
         );
-        let mut unparsed = remaining_text.get(end..).unwrap_or_default().chars();
-        let Some(stray) = unparsed.next() else {
+        let mut unparsed_chars = remaining_text.get(end..).unwrap_or_default().chars();
+        let Some(stray) = unparsed_chars.next() else {
             remaining_text = "";
             break;
         };
         warnings.push(format!("`{stray}` was ignored"));
-        remaining_text = unparsed.as_str();
+        remaining_text = unparsed_chars.as_str();
     }
     if !remaining_text.is_empty() {
         warnings.push("the end of the text was ignored: it has too many syntax errors".to_owned());
     }
     Some(match <[UserInputAst; 1]>::try_from(parts) {
         // The grammar drops the sign of a sole operand.
-        Ok([only @ UserInputAst::Leaf(_)]) if clean.trim_start().starts_with('+') => {
+        Ok([only @ UserInputAst::Leaf(_)]) if clean_text.trim_start().starts_with('+') => {
             only.unary(Occur::Must)
         }
         Ok([only]) => only,

@@ -134,7 +134,7 @@ impl Word {
                 })
             });
         }
-        let as_spelled = |token: Box<str>, edits: usize| Candidate {
+        let to_candidate = |token: Box<str>, edits: usize| Candidate {
             text: token.to_string(),
             token,
             edits,
@@ -142,7 +142,7 @@ impl Word {
         candidates.extend(
             similar
                 .into_iter()
-                .map(|token| as_spelled(token.clone(), strsim::osa_distance(&term.token, &token))),
+                .map(|token| to_candidate(token.clone(), strsim::osa_distance(&term.token, &token))),
         );
         // `fishi` is on its way to `fishing`, which is stored as `fish`.
         if let Some(prefix) = term.prefix.as_ref().filter(|_| term.analysis.stemming) {
@@ -156,7 +156,7 @@ impl Word {
                     .rev()
                     .take(SUFFIX_LETTERS_MAX)
                     .zip(1..)
-                    .map(|(end, cut)| as_spelled(prefix[..end].into(), cut)),
+                    .map(|(end, cut)| to_candidate(prefix[..end].into(), cut)),
             );
         }
         // The sort is stable, so a spelling is preferred to a bare stem.
@@ -172,18 +172,18 @@ impl Word {
             .iter()
             .map(|(_, candidate, _)| candidate.edits)
             .min()?;
-        let mut by_text: BTreeMap<String, (u64, Vec<_>)> = BTreeMap::new();
+        let mut hits_by_text: BTreeMap<String, (u64, Vec<_>)> = BTreeMap::new();
         for (attribute, candidate, frequency) in candidates
             .into_iter()
             .filter(|(_, candidate, _)| candidate.edits == min_edits)
         {
-            let (total, terms) = by_text.entry(candidate.text).or_default();
+            let (total, terms) = hits_by_text.entry(candidate.text).or_default();
             *total += frequency;
             terms.push((attribute, candidate.token));
         }
-        let mut ranked: Vec<_> = by_text.into_iter().collect();
-        ranked.sort_by_key(|(_, (frequency, _))| Reverse(*frequency));
-        let suggestions = ranked
+        let mut ranked_texts: Vec<_> = hits_by_text.into_iter().collect();
+        ranked_texts.sort_by_key(|(_, (frequency, _))| Reverse(*frequency));
+        let suggestions = ranked_texts
             .into_iter()
             .take(SUGGESTIONS_MAX)
             .map(|(text, (_, terms))| Suggestion { text, terms });

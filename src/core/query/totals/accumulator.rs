@@ -48,14 +48,14 @@ impl Accumulator {
             Self::Extreme {
                 is_max, extreme, ..
             } => {
-                let best = extreme.map_or(bits, |extreme| {
+                let new_extreme = extreme.map_or(bits, |extreme| {
                     if *is_max {
                         extreme.max(bits)
                     } else {
                         extreme.min(bits)
                     }
                 });
-                *extreme = Some(best);
+                *extreme = Some(new_extreme);
             }
             Self::Percentile { values, .. } => values.add(match kind {
                 ScalarType::Int => order_bits::to_int(bits) as f64,

@@ -10,27 +10,27 @@ use crate::types::RowMap;
 #[derive(Debug, Clone)]
 pub(super) struct Groups {
     /// Accumulators per group.
-    width: usize,
+    n_aggregates: usize,
     /// Offsets into `accumulators`, in key order.
     sorted_offsets: BTreeMap<Arc<[u8]>, usize>,
     /// The same mapping, hashed for the per-row lookup.
     hashed_offsets: RowMap<Arc<[u8]>, usize>,
-    /// `width` accumulators per group.
+    /// `n_aggregates` accumulators per group.
     accumulators: Vec<Accumulator>,
     /// Offsets freed by evicted groups.
-    free: Vec<usize>,
+    free_offsets: Vec<usize>,
     key_bytes: usize,
 }
 
 impl Groups {
-    /// Creates an empty table with `width` accumulators per group.
-    pub(super) fn new(width: usize) -> Self {
+    /// Creates an empty table with `n_aggregates` accumulators per group.
+    pub(super) fn new(n_aggregates: usize) -> Self {
         Self {
-            width,
+            n_aggregates,
             sorted_offsets: BTreeMap::new(),
             hashed_offsets: RowMap::default(),
             accumulators: Vec::new(),
-            free: Vec::new(),
+            free_offsets: Vec::new(),
             key_bytes: 0,
         }
     }
@@ -46,7 +46,7 @@ impl Groups {
 
     pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut [Accumulator]> {
         let offset = *self.hashed_offsets.get(key)?;
-        self.accumulators.get_mut(offset..offset + self.width)
+        self.accumulators.get_mut(offset..offset + self.n_aggregates)
     }
 
     pub(super) fn last_key(&self) -> Option<&[u8]> {
@@ -55,10 +55,10 @@ impl Groups {
 
     /// Inserts a new group with its accumulators.
     pub(super) fn insert(&mut self, key: Arc<[u8]>, initial: impl Iterator<Item = Accumulator>) {
-        let offset = match self.free.pop() {
+        let offset = match self.free_offsets.pop() {
             Some(offset) => {
                 let reused_accumulators =
-                    self.accumulators.iter_mut().skip(offset).take(self.width);
+                    self.accumulators.iter_mut().skip(offset).take(self.n_aggregates);
                 reused_accumulators
                     .zip(initial)
                     .for_each(|(accumulator, new)| *accumulator = new);
@@ -80,14 +80,14 @@ impl Groups {
         if let Some((key, offset)) = self.sorted_offsets.pop_last() {
             self.key_bytes -= key.len();
             self.hashed_offsets.remove(&key);
-            self.free.push(offset);
+            self.free_offsets.push(offset);
         }
     }
 
     /// The groups by ascending key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &[Accumulator])> {
         self.sorted_offsets.iter().filter_map(|(key, offset)| {
-            Some((key, self.accumulators.get(*offset..*offset + self.width)?))
+            Some((key, self.accumulators.get(*offset..*offset + self.n_aggregates)?))
         })
     }
 }

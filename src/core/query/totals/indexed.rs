@@ -30,9 +30,9 @@ enum Stage {
     Rows,
     /// Resolving the ordinals of the result groups, one key at a time.
     Resolving {
-        first: Vec<usize>,
-        resolved: Vec<Option<ResolvedOrdinals>>,
-        next: Option<Box<OrdinalLookup>>,
+        top_groups: Vec<usize>,
+        resolved_keys: Vec<Option<ResolvedOrdinals>>,
+        pending_lookup: Option<Box<OrdinalLookup>>,
     },
 }
 
@@ -98,23 +98,23 @@ impl Work for IndexedTotals {
                 return Ok(None);
             }
             self.stage = Stage::Resolving {
-                first: groups.first(self.plan.limit),
-                resolved: Vec::new(),
-                next: None,
+                top_groups: groups.first_groups(self.plan.limit),
+                resolved_keys: Vec::new(),
+                pending_lookup: None,
             };
         }
         let Stage::Resolving {
-            first,
-            resolved,
-            next: pending_lookup,
+            top_groups,
+            resolved_keys,
+            pending_lookup,
         } = &mut self.stage
         else {
             return Ok(None);
         };
-        while resolved.len() < self.groups.keys.len() {
-            let key_index = resolved.len();
-            let Some((index, ordinals)) = self.groups.ordinals(key_index, first) else {
-                resolved.push(None);
+        while resolved_keys.len() < self.groups.keys.len() {
+            let key_index = resolved_keys.len();
+            let Some((index, ordinals)) = self.groups.ordinals(key_index, top_groups) else {
+                resolved_keys.push(None);
                 continue;
             };
             let lookup = pending_lookup
@@ -123,10 +123,10 @@ impl Work for IndexedTotals {
                 return Ok(None);
             };
             *pending_lookup = None;
-            resolved.push(Some(ResolvedOrdinals { ordinals, values }));
+            resolved_keys.push(Some(ResolvedOrdinals { ordinals, values }));
         }
         self.groups
-            .totals(first, resolved)
+            .totals(top_groups, resolved_keys)
             .map(|totals| Some(Some(totals)))
     }
 }
@@ -179,10 +179,10 @@ impl KeyCodes {
         match self {
             Self::Missing | Self::Ordinals(_) => u128::from(code),
             Self::Numbers { numbers, .. } => {
-                let number = code
+                let key_bits = code
                     .checked_sub(1)
                     .and_then(|position| numbers.get(position as usize));
-                number.map_or(0, |number| 1 << 64 | u128::from(*number))
+                key_bits.map_or(0, |bits| 1 << 64 | u128::from(*bits))
             }
         }
     }
@@ -266,7 +266,7 @@ impl CodedGroups {
     fn find_groups(&mut self, rows: &Rows<'_>) {
         self.ids.clear();
         self.ids.resize(rows.picked.len(), 0);
-        let last = self.keys.len().saturating_sub(1);
+        let last_key = self.keys.len().saturating_sub(1);
         let keys = self
             .keys
             .iter_mut()
@@ -300,7 +300,7 @@ impl CodedGroups {
                 };
                 if group == new_group {
                     parents.push(parent_and_code);
-                    if key_position == last {
+                    if key_position == last_key {
                         self.accumulators.extend(new_accumulators(&self.plan));
                     }
                 }
@@ -323,11 +323,11 @@ impl CodedGroups {
     }
 
     /// The first groups in the order of their keys.
-    fn first(&self, limit: usize) -> Vec<usize> {
-        let Some(last) = self.parents.last() else {
+    fn first_groups(&self, limit: usize) -> Vec<usize> {
+        let Some(leaf_groups) = self.parents.last() else {
             return vec![0];
         };
-        let ranks = (0..last.len()).map(|group| {
+        let ranks = (0..leaf_groups.len()).map(|group| {
             let codes = self.codes(group);
             let ranks = codes
                 .iter()
@@ -359,14 +359,14 @@ impl CodedGroups {
     }
 
     /// The aggregates of `groups`, in order.
-    fn totals(&self, groups: &[usize], resolved: &[Option<ResolvedOrdinals>]) -> Result<Totals> {
+    fn totals(&self, groups: &[usize], resolved_keys: &[Option<ResolvedOrdinals>]) -> Result<Totals> {
         let mut totals = Totals::new(Arc::clone(&self.plan));
         let width = self.folds.len();
         let mut bytes = Vec::new();
         for group in groups {
             bytes.clear();
-            for ((code, key), resolved) in self.codes(*group).iter().zip(&self.keys).zip(resolved) {
-                key::encode_value(&decode_value(*code, key, resolved.as_ref()), &mut bytes);
+            for ((code, key), lookup) in self.codes(*group).iter().zip(&self.keys).zip(resolved_keys) {
+                key::encode_value(&decode_value(*code, key, lookup.as_ref()), &mut bytes);
             }
             let accumulators = self.accumulators.get(group * width..(group + 1) * width);
             let accumulators = accumulators.unwrap_or_default().iter().cloned();
@@ -377,22 +377,22 @@ impl CodedGroups {
     }
 }
 
-fn decode_value(code: u32, key: &KeyCodes, resolved: Option<&ResolvedOrdinals>) -> Value {
+fn decode_value(code: u32, key: &KeyCodes, lookup: Option<&ResolvedOrdinals>) -> Value {
     let Some(position) = code.checked_sub(1) else {
         return Value::Null;
     };
     match key {
         KeyCodes::Missing => Value::Null,
         KeyCodes::Ordinals(_) => {
-            let value = resolved.and_then(|resolved| {
-                let position = resolved.ordinals.binary_search(&position).ok()?;
-                resolved.values.get(position).cloned()
+            let value = lookup.and_then(|lookup| {
+                let position = lookup.ordinals.binary_search(&position).ok()?;
+                lookup.values.get(position).cloned()
             });
             value.unwrap_or(Value::Null)
         }
         KeyCodes::Numbers { kind, numbers, .. } => {
-            let number = numbers.get(position as usize);
-            let value = number.and_then(|number| value_of_number(*kind, *number));
+            let key_bits = numbers.get(position as usize);
+            let value = key_bits.and_then(|key_bits| value_of_number(*kind, *key_bits));
             value.unwrap_or(Value::Null)
         }
     }

@@ -26,14 +26,14 @@ struct Bucket {
 
 impl Sketch {
     pub(super) fn add(&mut self, value: f64) {
-        let singleton = Bucket {
+        let new_bucket = Bucket {
             n_values: 1,
             min: value,
             max: value,
         };
         self.add_bucket(
             (order_bits::of_float(value) >> (u64::BITS - BUCKET_BITS)) as u32,
-            singleton,
+            new_bucket,
         );
     }
 

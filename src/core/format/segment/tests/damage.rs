@@ -21,7 +21,7 @@ fn small_footer() -> (SealedSegment, Vec<u8>) {
 }
 
 #[test]
-fn footer_with_any_flipped_byte_or_cut_is_corrupted() {
+fn bit_flipped_or_truncated_footer_is_reported_as_corrupt() {
     let (sealed, good) = small_footer();
     for at in 0..good.len() {
         for mask in [1, 0x80, 0xff] {
@@ -83,7 +83,7 @@ fn malformed_footer_with_valid_checksum_does_not_panic() {
 }
 
 #[test]
-fn id_block_with_any_flipped_byte_or_cut_does_not_panic() {
+fn bit_flipped_or_truncated_id_block_decodes_without_panic() {
     for kind in kinds() {
         let sample = sample(kind, &[], 9, 4);
         let wanted = id(kind, 4);

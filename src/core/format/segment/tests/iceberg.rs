@@ -28,7 +28,7 @@ fn collect_field_ids(field: &Type, field_ids: &mut Vec<i32>) {
 }
 
 #[test]
-fn every_field_has_its_own_id_and_none_is_unsigned_or_a_fixed_size_list() {
+fn parquet_fields_have_unique_ids_and_no_unsigned_or_fixed_size_list_type() {
     let sample = sample_at_level(IdKind::Uint, &all_types(), 20, 1, 6);
     let reader = ParquetRecordBatchReaderBuilder::try_new(sample.sealed.parquet).unwrap();
     let mut field_ids = Vec::new();
@@ -46,7 +46,7 @@ fn every_field_has_its_own_id_and_none_is_unsigned_or_a_fixed_size_list() {
 }
 
 #[test]
-fn ids_from_2_to_the_63_show_as_negative_within_their_statistics_and_keep_their_order() {
+fn ids_above_i64_max_are_stored_as_negative_with_valid_statistics_and_order() {
     let ids = [7, 1 << 63, u64::MAX];
     let schema = schema(IdKind::Uint, &[]);
     let mut builder = RowsBuilder::new(&schema, ids.len());
@@ -80,7 +80,7 @@ fn ids_from_2_to_the_63_show_as_negative_within_their_statistics_and_keep_their_
 }
 
 #[test]
-fn footer_has_the_level_of_its_parquet_file_and_is_refused_at_another() {
+fn footer_is_refused_unless_its_format_level_matches_the_parquet_file() {
     for (format_level, footer_level, other_level) in [(5, 1, 6), (6, 6, 1)] {
         let sample = sample_at_level(IdKind::String, &[], 3, 1, format_level);
         let footer = footer_bytes(&sample.sealed);

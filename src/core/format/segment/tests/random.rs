@@ -19,7 +19,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
     #[test]
-    fn seal_of_random_schemas_and_rows_reads_back(
+    fn segment_of_random_schema_and_rows_reads_back_unchanged(
         kind in 0_usize..3,
         types in prop::collection::vec(any_type(), 0..12),
         n_rows in 1_u64..2_500,

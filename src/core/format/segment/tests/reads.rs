@@ -6,7 +6,7 @@ use super::*;
 use crate::error::ErrorKind;
 
 #[test]
-fn seal_every_type_reads_back_the_same_rows() {
+fn segment_with_every_attribute_type_reads_back_the_same_rows() {
     for kind in kinds() {
         for n_rows in [1, 2, 63, 64, 65, 5_003] {
             let sample = sample(kind, &all_types(), n_rows, n_rows);
@@ -60,7 +60,7 @@ fn sorted_and_shuffled_rows_seal_to_the_same_segment() {
 }
 
 #[test]
-fn column_read_of_scattered_rows_gives_the_rows_sealed() {
+fn column_read_of_scattered_rows_returns_the_written_values() {
     let sample = sample(IdKind::String, &all_types(), 5_003, 7);
     let all = attrs(&sample.schema);
     let mut seed = Seed(11);
@@ -162,7 +162,7 @@ fn column_read_of_unsorted_rows_or_wrong_lengths_is_refused() {
 }
 
 #[test]
-fn ids_of_every_kind_are_found_and_absent_ones_are_not() {
+fn id_lookup_finds_stored_ids_of_every_kind_and_no_absent_ones() {
     for kind in kinds() {
         let sample = sample(kind, &[], 20_011, 5);
         let ids = rows::ids_of(rows::id_column(&sample.rows));
@@ -200,7 +200,7 @@ fn ids_of_every_kind_are_found_and_absent_ones_are_not() {
 }
 
 #[test]
-fn vector_ranges_give_the_exact_bytes() {
+fn byte_range_of_a_stored_vector_holds_exactly_that_vector() {
     let every_dims = [1, 2, 100, 128, 768].map(|dims| (dims, VectorElement::F32));
     let narrow = [
         (1, VectorElement::F16),
@@ -271,7 +271,7 @@ fn vector_ranges_give_the_exact_bytes() {
 }
 
 #[test]
-fn seal_of_repeated_ids_or_no_rows_is_refused() {
+fn sealing_a_segment_with_duplicate_ids_or_no_rows_is_refused() {
     let schema = schema(IdKind::Uint, &[AttributeType::Scalar(ScalarType::Int)]);
     let batch = batches(&schema, 3, 10, 1).remove(0);
     let error = seal(&[batch.clone(), batch.slice(1, 1)], &schema).unwrap_err();
@@ -281,7 +281,7 @@ fn seal_of_repeated_ids_or_no_rows_is_refused() {
 }
 
 #[test]
-fn stats_bound_every_value() {
+fn segment_min_and_max_statistics_bound_every_value() {
     let sample = sample(IdKind::Uuid, &all_types(), 3_000, 9);
     let stats = &sample.sealed.stats;
     let ids = rows::ids_of(rows::id_column(&sample.rows));

@@ -79,7 +79,7 @@ fn rebuilt_index_equals_a_fresh_one_under_the_new_schema() {
 }
 
 #[test]
-fn rebuilt_index_keeps_the_level_and_the_types_of_the_parquet_file() {
+fn rebuilt_index_keeps_the_format_level_and_types_of_the_parquet_file() {
     for kind in kinds() {
         let sample = sample_at_level(kind, &all_types(), 65, 1, 6);
         let rebuilt = again(&sample.sealed, &sample.schema).unwrap();
@@ -92,7 +92,7 @@ fn rebuilt_index_keeps_the_level_and_the_types_of_the_parquet_file() {
 }
 
 #[test]
-fn unindexed_lists_indexable_columns_that_are_not_filterable() {
+fn segment_lists_indexable_but_unfilterable_columns_as_unindexed() {
     let types = [
         AttributeType::Scalar(ScalarType::Int),
         AttributeType::Array(ScalarType::String),
