@@ -59,9 +59,9 @@ impl ClaimRules {
                     "a rule of `jwt.scope_map` has no separator after a claim, so `acme` reaches `acmecorp`"
                 );
             }
-            for (path, rest) in scope.split('{').filter_map(|part| part.split_once('}')) {
+            for (path, suffix) in scope.split('{').filter_map(|fragment| fragment.split_once('}')) {
                 configured_claims.push(path.to_owned());
-                separators.extend(rest.chars().next().map(|next| (path.to_owned(), next)));
+                separators.extend(suffix.chars().next().map(|separator| (path.to_owned(), separator)));
             }
         }
         Ok(Self {
@@ -83,13 +83,13 @@ impl ClaimRules {
             .filter(|letter| !letter.is_control())
             .take(SUBJECT_CHARS_MAX)
             .collect();
-        let (grants, withheld) = self.grants(claims);
+        let (grants, withheld_reason) = self.grants(claims);
         Ok(Principal {
             name: Some(format!("{TOKEN_PREFIX}{subject}").into()),
             grants,
             policy: restrictions.policy,
             max_namespaces: restrictions.max_namespaces,
-            withheld,
+            withheld: withheld_reason,
         })
     }
 
@@ -153,7 +153,7 @@ impl ClaimRules {
             return (values.into_iter().flat_map(Grant::parse).collect(), None);
         }
         // A value that is no name, such as `*` or an empty one, must not widen the scope.
-        let mut withheld = None;
+        let mut withheld_reason = None;
         let mut name = |path: &str| {
             let value = claim(claims, path);
             let text = value
@@ -164,10 +164,10 @@ impl ClaimRules {
             // Under `{org}.*`, the namespaces of `acme.eu` would lie within those of `acme`.
             let mut separators = self.separators.iter();
             match separators
-                .find(|(inserted, separator)| inserted == path && text.contains(*separator))
+                .find(|(claim_path, separator)| claim_path == path && text.contains(*separator))
             {
                 Some((_, separator)) => {
-                    withheld = Some(format!(
+                    withheld_reason = Some(format!(
                         "its claim `{path}` contains `{separator}`, which follows that claim in `jwt.scope_map`: use another separator"
                     ));
                     None
@@ -182,7 +182,7 @@ impl ClaimRules {
         let grants = rules
             .filter_map(|(_, scope)| Grant::parse(&expand(scope, &mut name)?).ok())
             .collect();
-        (grants, withheld)
+        (grants, withheld_reason)
     }
 }
 
@@ -197,16 +197,16 @@ pub(super) fn claim<'a>(claims: &'a Value, path: &str) -> &'a Value {
 fn expand(template: &str, mut lookup: impl FnMut(&str) -> Option<String>) -> Option<String> {
     let mut fragments = template.split('{');
     let mut text = fragments.next()?.to_owned();
-    for part in fragments {
-        let (path, rest) = part.split_once('}')?;
-        text = text + &lookup(path)? + rest;
+    for fragment in fragments {
+        let (path, suffix) = fragment.split_once('}')?;
+        text = text + &lookup(path)? + suffix;
     }
     Some(text)
 }
 
-pub(super) fn invalid_claim(claim: &str, expected: &str) -> Error {
+pub(super) fn invalid_claim(claim: &str, expected_form: &str) -> Error {
     unauthenticated(format!(
-        "the token's `{claim:.100}` claim is missing or wrong: expected {expected}"
+        "the token's `{claim:.100}` claim is missing or wrong: expected {expected_form}"
     ))
 }
 

@@ -122,12 +122,12 @@ impl Directory {
         };
         let matches_secret =
             |digest: &str| bool::from(digest.as_bytes().ct_eq(secret_digest.as_bytes()));
-        let is_previous = key
+        let is_previous_secret = key
             .previous
             .as_ref()
-            .is_some_and(|(digest, until)| matches_secret(digest) && now < *until);
+            .is_some_and(|(digest, expires_at)| matches_secret(digest) && now < *expires_at);
         match key.expires_at {
-            _ if !matches_secret(&key.digest) && !is_previous => KeyLookup::Unknown,
+            _ if !matches_secret(&key.digest) && !is_previous_secret => KeyLookup::Unknown,
             Some(expiry) if expiry <= now => KeyLookup::Expired(expiry),
             _ => KeyLookup::Valid(Arc::clone(principal)),
         }
@@ -138,10 +138,10 @@ impl Directory {
         self.keys.get(name).map(|(key, _)| key)
     }
 
-    /// The keys whose names sort after `after`.
-    pub fn keys(&self, after: Option<&str>) -> impl Iterator<Item = &ApiKey> {
+    /// The keys whose names sort after `after_name`.
+    pub fn keys(&self, after_name: Option<&str>) -> impl Iterator<Item = &ApiKey> {
         self.keys
-            .range::<str, _>(range_after(after))
+            .range::<str, _>(range_after(after_name))
             .map(|(_, (key, _))| key)
     }
 
@@ -150,10 +150,10 @@ impl Directory {
         self.tenants.get(id)
     }
 
-    /// The tenants whose ids sort after `after`.
-    pub fn tenants(&self, after: Option<&str>) -> impl Iterator<Item = &TenantRecord> {
+    /// The tenants whose ids sort after `after_name`.
+    pub fn tenants(&self, after_name: Option<&str>) -> impl Iterator<Item = &TenantRecord> {
         self.tenants
-            .range::<str, _>(range_after(after))
+            .range::<str, _>(range_after(after_name))
             .map(|(_, tenant)| tenant)
     }
 
@@ -206,9 +206,9 @@ fn has_shared_quota(tenant: &TenantRecord) -> bool {
         || tenant.quotas.max_concurrent_queries.is_some()
 }
 
-fn range_after(after: Option<&str>) -> (Bound<&str>, Bound<&str>) {
+fn range_after(after_name: Option<&str>) -> (Bound<&str>, Bound<&str>) {
     (
-        after.map_or(Bound::Unbounded, Bound::Excluded),
+        after_name.map_or(Bound::Unbounded, Bound::Excluded),
         Bound::Unbounded,
     )
 }

@@ -84,8 +84,8 @@ fn parse_algorithm(name: &str) -> Option<Algorithm> {
     }
 }
 
-fn decode_object(part: &str) -> Result<Value> {
-    let bytes = URL_SAFE_NO_PAD.decode(part).map_err(|_| not_a_token())?;
+fn decode_object(base64_text: &str) -> Result<Value> {
+    let bytes = URL_SAFE_NO_PAD.decode(base64_text).map_err(|_| not_a_token())?;
     let json = serde_json::from_slice(&bytes).ok();
     json.filter(Value::is_object).ok_or_else(not_a_token)
 }
@@ -262,7 +262,7 @@ async fn fetch(client: &reqwest::Client, url: &Url) -> Result<Vec<u8>> {
 
 /// Parses the public signing keys of a set, and skips the others.
 fn parse(bytes: &[u8]) -> Result<Vec<SigningKey>> {
-    let set: Value =
+    let key_set: Value =
         serde_json::from_slice(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes))
             .unwrap_or_default();
     let signing_key = |json: &Value| {
@@ -277,7 +277,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<SigningKey>> {
             key,
         })
     };
-    let keys = set["keys"].as_array().ok_or_else(|| {
+    let keys = key_set["keys"].as_array().ok_or_else(|| {
         invalid(
             "expected JSON with a list of RSA, EC or Ed25519 signing keys in `keys`, found none",
         )

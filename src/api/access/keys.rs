@@ -85,13 +85,13 @@ impl Authenticator {
     pub async fn rotate_key(&self, actor: &str, name: &str, grace_seconds: u64) -> Result<NewKey> {
         let secret = self.new_secret();
         let rotate = |directory: &Directory, now| {
-            let old = self.find_stored_key(directory, name)?;
-            let previous =
-                (grace_seconds > 0).then(|| (old.digest.clone(), add_seconds(now, grace_seconds)));
+            let old_key = self.find_stored_key(directory, name)?;
+            let previous_secret =
+                (grace_seconds > 0).then(|| (old_key.digest.clone(), add_seconds(now, grace_seconds)));
             let key = ApiKey {
                 digest: hex(&digest(&secret)),
-                previous,
-                ..old.clone()
+                previous: previous_secret,
+                ..old_key.clone()
             };
             Ok((AccessChange::PutKey(key.clone()), key))
         };

@@ -81,12 +81,12 @@ impl AccessLog {
     ///
     /// Errors: `Unavailable`; `Corrupted` naming an entry. Cancel safe.
     pub async fn refresh(&self) -> Result<()> {
-        let reads_before = self.reads_started.load(Ordering::SeqCst);
+        let n_earlier_reads = self.reads_started.load(Ordering::SeqCst);
         let mut last_read = self.io_lock.lock().await;
-        if *last_read <= reads_before {
-            let read_number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
+        if *last_read <= n_earlier_reads {
+            let read_ordinal = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
             self.catch_up().await?;
-            *last_read = read_number;
+            *last_read = read_ordinal;
         }
         Ok(())
     }
@@ -187,11 +187,11 @@ impl AccessLog {
             .iter()
             .filter_map(|object| access::parse_key(ENTRIES, &object.key));
         let seqs: Vec<u64> = seqs.collect();
-        if let Some((expected, _)) = (base_seq + 1..)
+        if let Some((expected_seq, _)) = (base_seq + 1..)
             .zip(&seqs)
-            .find(|(expected, actual)| expected != *actual)
+            .find(|(expected_seq, listed_seq)| expected_seq != *listed_seq)
         {
-            return Err(missing_entry(expected));
+            return Err(missing_entry(expected_seq));
         }
         for (_, entry) in self.entries(seqs).await? {
             directory.apply(entry.change);

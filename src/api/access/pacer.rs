@@ -26,7 +26,7 @@ pub(super) struct Pacer {
 
 #[derive(Debug, Default)]
 struct LastRead {
-    read_number: u64,
+    read_ordinal: u64,
     failure: Option<Error>,
     /// The monotonic time at which the whole burst is available again.
     full_at_ms: u64,
@@ -43,9 +43,9 @@ impl Pacer {
 
     /// Waits for a read that begins after this call. Errors: `Unavailable`, whose cause is logged but not told. Cancel safe.
     pub(super) async fn refresh(&self, log: &AccessLog) -> Result<()> {
-        let reads_before = self.reads_started.load(Ordering::SeqCst);
+        let n_earlier_reads = self.reads_started.load(Ordering::SeqCst);
         let mut last_read = self.last_read.lock().await;
-        if last_read.read_number <= reads_before {
+        if last_read.read_ordinal <= n_earlier_reads {
             let now_ms = self.clock.monotonic_ms();
             let debt_ms = last_read
                 .full_at_ms
@@ -56,9 +56,9 @@ impl Pacer {
                 sleep_ms(wait_ms).await;
             }
             last_read.full_at_ms = now_ms + debt_ms + INTERVAL_MS;
-            let read_number = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
+            let read_ordinal = self.reads_started.fetch_add(1, Ordering::SeqCst) + 1;
             last_read.failure = log.refresh().await.err();
-            last_read.read_number = read_number;
+            last_read.read_ordinal = read_ordinal;
         }
         match &last_read.failure {
             Some(cause) => Err(Error::unavailable("the server cannot read its access log")

@@ -91,25 +91,25 @@ pub fn parse_role(text: &str) -> Result<Role> {
 /// Parses a row security policy. Errors: `Malformed`; as `build_policy`.
 pub(super) fn parse_policy(
     filter: Option<&Value>,
-    hidden: &[String],
+    hidden_attributes: &[String],
 ) -> Result<Option<Arc<RowPolicy>>> {
     let filter = filter.map(|filter| filter::parse_at("filter", filter));
-    build_policy(filter.transpose()?, hidden)
+    build_policy(filter.transpose()?, hidden_attributes)
 }
 
 /// Builds a row security policy; `None` if it would hide nothing. Errors: `InvalidRequest`.
 pub(super) fn build_policy(
     filter: Option<Filter>,
-    hidden: &[String],
+    hidden_attributes: &[String],
 ) -> Result<Option<Arc<RowPolicy>>> {
-    for name in hidden {
+    for name in hidden_attributes {
         validate_attribute_name(name).map_err(|error| error.within("`hidden_attributes`"))?;
     }
-    let is_restrictive = filter.is_some() || !hidden.is_empty();
+    let is_restrictive = filter.is_some() || !hidden_attributes.is_empty();
     Ok(is_restrictive.then(|| {
         Arc::new(RowPolicy {
             filter,
-            hidden: hidden.to_vec(),
+            hidden: hidden_attributes.to_vec(),
         })
     }))
 }
@@ -188,7 +188,7 @@ impl Principal {
         };
         let mut patterns: Vec<Pattern> = self.grants.iter().filter_map(narrow_to_prefix).collect();
         patterns.sort_by(|a, b| (&a.stem, !a.is_prefix).cmp(&(&b.stem, !b.is_prefix)));
-        patterns.dedup_by(|later, earlier| earlier.matches(&later.stem));
+        patterns.dedup_by(|later_pattern, earlier_pattern| earlier_pattern.matches(&later_pattern.stem));
         patterns
     }
 
@@ -221,10 +221,10 @@ mod tests {
             let grants = scopes.iter().map(|scope| Grant::parse(scope).expect("a scope")).collect();
             let principal = Principal { grants, ..Principal::operator(None) };
             let patterns = principal.readable(&prefix);
-            let listed = patterns.iter().flat_map(|pattern| names.iter().filter(|name| pattern.matches(name)));
+            let listed_names = patterns.iter().flat_map(|pattern| names.iter().filter(|name| pattern.matches(name)));
             let is_readable = |name: &&String| principal.has(Role::Read, &NamespaceName::parse(name).expect("a name"));
-            let expected = names.iter().filter(|name| name.starts_with(&prefix)).filter(is_readable);
-            prop_assert_eq!(listed.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+            let expected_names = names.iter().filter(|name| name.starts_with(&prefix)).filter(is_readable);
+            prop_assert_eq!(listed_names.collect::<Vec<_>>(), expected_names.collect::<Vec<_>>());
         }
     }
 }

@@ -18,10 +18,10 @@ use crate::types::quota::NAMESPACE_LIMIT_MAX;
 
 const PRODUCT_NAME: &str = "elacsym";
 /// The claims of restrictions. Providers put them after a prefix of their own, or inside an object.
-const FILTER: &str = "elacsym:filter";
-const HIDDEN_ATTRIBUTES: &str = "elacsym:hidden_attributes";
-const MAX_NAMESPACES: &str = "elacsym:max_namespaces";
-const RESTRICTION_CLAIMS: [&str; 3] = [FILTER, HIDDEN_ATTRIBUTES, MAX_NAMESPACES];
+const FILTER_CLAIM: &str = "elacsym:filter";
+const HIDDEN_ATTRIBUTES_CLAIM: &str = "elacsym:hidden_attributes";
+const MAX_NAMESPACES_CLAIM: &str = "elacsym:max_namespaces";
+const RESTRICTION_CLAIMS: [&str; 3] = [FILTER_CLAIM, HIDDEN_ATTRIBUTES_CLAIM, MAX_NAMESPACES_CLAIM];
 
 /// The operators whose operand is a list.
 const LIST_OPERATORS: [&str; 4] = ["In", "NotIn", "ContainsAny", "NotContainsAny"];
@@ -54,11 +54,11 @@ impl PolicyRules {
                 .ok_or_else(|| {
                     Error::invalid(r#"expected a filter as JSON, such as ["team", "Eq", "{team}"]"#)
                 })?;
-            let sample = fill(&template, &mut |path| {
+            let sample_filter = fill_template(&template, &mut |path| {
                 configured_claims.push(path.to_owned());
                 Ok(Value::from("a"))
             })?;
-            filter::parse_at("filter", &sample).map(|_| template)
+            filter::parse_at("filter", &sample_filter).map(|_| template)
         };
         let template = settings.filter.as_deref().map(parse_template).transpose();
         Ok(Self {
@@ -75,8 +75,8 @@ impl PolicyRules {
         let (mut filters, mut hidden, mut limits) = (Vec::new(), Vec::new(), Vec::new());
         for (kind, path, value) in restriction_claims {
             match kind {
-                FILTER => filters.push(value.clone()),
-                HIDDEN_ATTRIBUTES => hidden.extend(
+                FILTER_CLAIM => filters.push(value.clone()),
+                HIDDEN_ATTRIBUTES_CLAIM => hidden.extend(
                     serde_json::from_value::<Vec<String>>(value.clone())
                         .map_err(|_| invalid_claim(&path, "a list of names"))?,
                 ),
@@ -94,11 +94,11 @@ impl PolicyRules {
             }
         }
         if let Some(template) = &self.template {
-            filters.push(fill(template, &mut |path| operand(claims, path))?);
+            filters.push(fill_template(template, &mut |path| operand(claims, path))?);
         }
         if self.requires_filter && filters.is_empty() {
             return Err(invalid_claim(
-                FILTER,
+                FILTER_CLAIM,
                 "a filter, since `jwt.require_filter` is set",
             ));
         }
@@ -137,7 +137,7 @@ impl PolicyRules {
                 restriction_claims.push((kind, path, value));
             } else if is_misspelling(parent, name) && !self.is_configured(&path) {
                 return Err(unauthenticated(format!(
-                    "the token has the unknown claim `{path:.100}`: expected `{FILTER}`, `{HIDDEN_ATTRIBUTES}` or `{MAX_NAMESPACES}`"
+                    "the token has the unknown claim `{path:.100}`: expected `{FILTER_CLAIM}`, `{HIDDEN_ATTRIBUTES_CLAIM}` or `{MAX_NAMESPACES_CLAIM}`"
                 )));
             } else {
                 self.collect(value, &path, restriction_claims)?;
@@ -152,7 +152,7 @@ impl PolicyRules {
             .configured_claims
             .iter()
             .filter_map(|name| name.strip_prefix(path));
-        suffixes.any(|rest| rest.is_empty() || rest.starts_with('.'))
+        suffixes.any(|suffix| suffix.is_empty() || suffix.starts_with('.'))
     }
 }
 
@@ -196,12 +196,12 @@ fn operand(claims: &Value, path: &str) -> Result<Value> {
     }
 }
 
-type Lookup<'a> = dyn FnMut(&str) -> Result<Value> + 'a;
+type ClaimLookup<'a> = dyn FnMut(&str) -> Result<Value> + 'a;
 
 /// Replaces each `"{claim}"` of a filter. Only operands may be one, so that no claim changes the filter's structure.
-fn fill(template: &Value, lookup: &mut Lookup<'_>) -> Result<Value> {
+fn fill_template(template: &Value, lookup: &mut ClaimLookup<'_>) -> Result<Value> {
     match template {
-        Value::Array(parts) => match parts.as_slice() {
+        Value::Array(items) => match items.as_slice() {
             [
                 attribute @ Value::String(_),
                 Value::String(operator),
@@ -215,10 +215,10 @@ fn fill(template: &Value, lookup: &mut Lookup<'_>) -> Result<Value> {
                     }
                     operand => operand,
                 };
-                let head = [fill(attribute, lookup)?, operator.as_str().into(), operand];
-                Ok(head.into_iter().chain(options.iter().cloned()).collect())
+                let condition = [fill_template(attribute, lookup)?, operator.as_str().into(), operand];
+                Ok(condition.into_iter().chain(options.iter().cloned()).collect())
             }
-            _ => parts.iter().map(|part| fill(part, lookup)).collect(),
+            _ => items.iter().map(|item| fill_template(item, lookup)).collect(),
         },
         Value::String(text) if text.contains('{') => Err(Error::invalid(format!(
             "expected `{{claim}}` only as a whole value after an operator, found `{text}`"
@@ -227,7 +227,7 @@ fn fill(template: &Value, lookup: &mut Lookup<'_>) -> Result<Value> {
     }
 }
 
-fn fill_operand(operand: &Value, lookup: &mut Lookup<'_>) -> Result<Value> {
+fn fill_operand(operand: &Value, lookup: &mut ClaimLookup<'_>) -> Result<Value> {
     let path = operand
         .as_str()
         .and_then(|text| text.strip_prefix('{')?.strip_suffix('}'));
@@ -237,6 +237,6 @@ fn fill_operand(operand: &Value, lookup: &mut Lookup<'_>) -> Result<Value> {
             .iter()
             .map(|item| fill_operand(item, lookup))
             .collect(),
-        (None, other) => fill(other, lookup),
+        (None, other) => fill_template(other, lookup),
     }
 }

@@ -154,9 +154,9 @@ fn list(items: &dyn Array) -> Result<RawValue, DataType> {
 }
 
 fn vector<T: ArrowPrimitiveType<Native: Into<f64>>>(items: &dyn Array) -> RawValue {
-    let numbers = items.as_primitive::<T>().values().iter();
+    let components = items.as_primitive::<T>().values().iter();
     RawValue::Numbers {
-        values: numbers.map(|number| (*number).into()).collect(),
+        values: components.map(|component| (*component).into()).collect(),
         integers: false,
     }
 }
@@ -168,10 +168,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_width_unit_and_encoding_gives_the_same_value_and_keeps_nulls() {
-        let check = |expected: RawValue, columns: &[&dyn Array]| {
+    fn arrow_arrays_of_any_width_unit_or_encoding_give_the_same_value_and_keep_nulls() {
+        let check = |expected_value: RawValue, columns: &[&dyn Array]| {
             for column in columns {
-                assert_eq!(values(*column), Ok(vec![expected.clone()]), "{column:?}");
+                assert_eq!(values(*column), Ok(vec![expected_value.clone()]), "{column:?}");
                 assert_eq!(
                     values(&new_null_array(column.data_type(), 1)),
                     Ok(vec![RawValue::Null]),
@@ -214,13 +214,13 @@ mod tests {
                 &TimestampNanosecondArray::from(vec![DAY_MS * 1_000_000]),
             ],
         );
-        let (encoded, bytes) = (vec!["YQ=="], vec![&b"a"[..]]);
+        let (base64_texts, bytes) = (vec!["YQ=="], vec![&b"a"[..]]);
         check(
             text("YQ=="),
             &[
-                &LargeStringArray::from(encoded.clone()),
-                &StringViewArray::from(encoded.clone()),
-                &Int8DictionaryArray::from_iter(encoded),
+                &LargeStringArray::from(base64_texts.clone()),
+                &StringViewArray::from(base64_texts.clone()),
+                &Int8DictionaryArray::from_iter(base64_texts),
                 &BinaryArray::from(bytes.clone()),
                 &LargeBinaryArray::from(bytes.clone()),
                 &BinaryViewArray::from(bytes),

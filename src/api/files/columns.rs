@@ -18,17 +18,17 @@ use crate::types::{AttributeType, ScalarType};
 pub struct Columns {
     names: Names,
     /// Whether to number rows from 1 if there is no id column.
-    numbered: bool,
+    numbers_rows: bool,
     rows: u64,
     schema: SchemaSpec,
 }
 
 impl Columns {
     /// Creates a converter for one file.
-    pub fn new(names: Names, numbered: bool) -> Self {
+    pub fn new(names: Names, numbers_rows: bool) -> Self {
         Self {
             names,
-            numbered,
+            numbers_rows,
             rows: 0,
             schema: SchemaSpec::default(),
         }
@@ -49,14 +49,14 @@ impl Columns {
             .collect();
         let ids = self
             .names
-            .find_id_column(&names, self.numbered, "the file")?;
+            .find_id_column(&names, self.numbers_rows, "the file")?;
         let first_row_number = self.rows + 1;
         let row_numbers = (first_row_number..).take(batch.num_rows());
         let mut piece = Piece {
             documents: row_numbers
                 .clone()
-                .map(|number| Document {
-                    id: RawValue::Uint(number),
+                .map(|row_number| Document {
+                    id: RawValue::Uint(row_number),
                     attributes: Vec::with_capacity(names.len()),
                 })
                 .collect(),
@@ -64,16 +64,16 @@ impl Columns {
             ..Piece::default()
         };
         self.rows += batch.num_rows() as u64;
-        for (at, column) in batch.columns().iter().enumerate() {
-            let column = &restore_unsigned(column, fields.field(at));
-            if Some(at) == ids {
+        for (column_index, column) in batch.columns().iter().enumerate() {
+            let column = &restore_unsigned(column, fields.field(column_index));
+            if Some(column_index) == ids {
                 let values =
-                    values(column).map_err(|kind| unsupported_type_error(names[at], &kind))?;
+                    values(column).map_err(|kind| unsupported_type_error(names[column_index], &kind))?;
                 for (document, id) in piece.documents.iter_mut().zip(values) {
                     document.id = id;
                 }
             } else {
-                let name = self.names.of(&Arc::from(names[at]));
+                let name = self.names.of(&Arc::from(names[column_index]));
                 self.push(&name, column, &mut piece.documents)?;
             }
         }
@@ -88,9 +88,9 @@ impl Columns {
     ) -> Result<()> {
         if let DataType::Struct(_) = column.data_type() {
             let struct_array: &StructArray = column.as_struct();
-            for (field, part) in struct_array.fields().iter().zip(struct_array.columns()) {
+            for (field, child_column) in struct_array.fields().iter().zip(struct_array.columns()) {
                 let child_name = Arc::from(format!("{name}.{}", field.name()));
-                self.push(&child_name, part, documents)?;
+                self.push(&child_name, child_column, documents)?;
             }
             return Ok(());
         }

@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn serial_dates_and_unix_timestamps_are_coerced_to_datetimes() {
         let noon = "2024-01-01T12:00:00.000Z";
-        for written in [
+        for date_value in [
             RawValue::Float(45_292.5),
             text("45292.5"),
             RawValue::Int(1_704_110_400),
@@ -110,12 +110,12 @@ mod tests {
             RawValue::Int(1_704_110_400_000_000),
             RawValue::Int(1_704_110_400_000_000_000),
         ] {
-            let shown = format!("{written:?}");
-            assert_eq!(read(ScalarType::Datetime, written), text(noon), "{shown}");
+            let debug_text = format!("{date_value:?}");
+            assert_eq!(read(ScalarType::Datetime, date_value), text(noon), "{debug_text}");
         }
         // A year is not a serial date, and date strings are left unchanged.
-        for other in [RawValue::Int(2024), text("2024-01-01"), text("soon")] {
-            assert_eq!(read(ScalarType::Datetime, other.clone()), other);
+        for unchanged_value in [RawValue::Int(2024), text("2024-01-01"), text("soon")] {
+            assert_eq!(read(ScalarType::Datetime, unchanged_value.clone()), unchanged_value);
         }
     }
 
@@ -124,8 +124,8 @@ mod tests {
         assert_eq!(read(ScalarType::Float, text("12.5")), RawValue::Float(12.5));
         assert_eq!(read(ScalarType::Int, text(" 7 ")), RawValue::Int(7));
         assert_eq!(read(ScalarType::Int, text("")), RawValue::Null);
-        for kept in [text("007"), text("12 kg"), RawValue::Float(0.5)] {
-            assert_eq!(read(ScalarType::Int, kept.clone()), kept);
+        for unchanged_value in [text("007"), text("12 kg"), RawValue::Float(0.5)] {
+            assert_eq!(read(ScalarType::Int, unchanged_value.clone()), unchanged_value);
         }
         assert_eq!(read(ScalarType::String, text("12.5")), text("12.5"));
     }

@@ -69,7 +69,7 @@ pub(crate) fn measure(footer: &[u8]) -> Result<u64> {
     let visit = |path: &[i16], event: Event| match (path, event) {
         ([2, 4], Event::Binary(length)) => tree.name_bytes = length,
         ([2, 5], Event::Int(count)) => tree.n_children = count as u64,
-        ([2], Event::StructEnd) if check_outcome.is_ok() => check_outcome = tree.close(),
+        ([2], Event::StructEnd) if check_outcome.is_ok() => check_outcome = tree.close_element(),
         ([4, 1], Event::StructEnd) => memory += CHUNK_BYTES,
         ([_] | [_, _], Event::StructEnd) => memory += STRUCT_BYTES,
         _ => {}
@@ -83,23 +83,23 @@ pub(crate) fn measure(footer: &[u8]) -> Result<u64> {
 struct SchemaTree {
     size: SchemaSize,
     /// The open groups, each with its missing children and the bytes of its path.
-    groups: Vec<(u64, usize)>,
+    open_groups: Vec<(u64, usize)>,
     name_bytes: usize,
     n_children: u64,
 }
 
 impl SchemaTree {
     /// Counts the current element.
-    fn close(&mut self) -> Result<()> {
-        while self.groups.pop_if(|(missing, _)| *missing == 0).is_some() {}
+    fn close_element(&mut self) -> Result<()> {
+        while self.open_groups.pop_if(|(n_missing_children, _)| *n_missing_children == 0).is_some() {}
         let mut path_bytes = std::mem::take(&mut self.name_bytes);
-        if let Some((missing, parent_bytes)) = self.groups.last_mut() {
-            *missing -= 1;
+        if let Some((n_missing_children, parent_bytes)) = self.open_groups.last_mut() {
+            *n_missing_children -= 1;
             path_bytes += *parent_bytes;
         }
-        self.size.add(self.groups.len(), path_bytes)?;
+        self.size.add(self.open_groups.len(), path_bytes)?;
         check_columns(self.n_children)?;
-        self.groups
+        self.open_groups
             .push((std::mem::take(&mut self.n_children), path_bytes));
         Ok(())
     }
@@ -118,12 +118,12 @@ pub(crate) fn decode(footer: &[u8]) -> Result<ArrowReaderMetadata> {
             "the file has no columns: expected at least one",
         ));
     }
-    let pairs = metadata
+    let key_values = metadata
         .file_metadata()
         .key_value_metadata()
         .into_iter()
         .flatten();
-    let hints = pairs.filter(|pair| pair.key == ARROW_SCHEMA_META_KEY);
+    let hints = key_values.filter(|pair| pair.key == ARROW_SCHEMA_META_KEY);
     for hint in hints.filter_map(|pair| pair.value.as_ref()) {
         let hint = STANDARD.decode(hint).map_err(not_parquet)?;
         ipc::message(match hint.as_slice() {

@@ -117,7 +117,7 @@ impl Decoder {
         }
         let mut layout = Layout {
             buffers: buffers.into_iter(),
-            counts: batch.variadicBufferCounts().into_iter().flatten(),
+            variadic_counts: batch.variadicBufferCounts().into_iter().flatten(),
             version: message.version(),
             view_bytes: 0,
         };
@@ -152,10 +152,10 @@ impl Decoder {
             // Appending copies both parts, and may give every value a validity bit.
             Some(delta) => {
                 let existing_bytes = self.dictionary_bytes.get(&delta.id()).copied().unwrap_or(0);
-                let parts = lengths
+                let allocation_sizes = lengths
                     .map(|length| length / 8)
                     .chain([existing_bytes, bytes]);
-                parts.fold(copied_bytes, u64::saturating_add)
+                allocation_sizes.fold(copied_bytes, u64::saturating_add)
             }
             None => copied_bytes,
         })
@@ -213,7 +213,7 @@ fn buffers<'a>(batch: &arrow_ipc::RecordBatch<'_>, body: &'a [u8]) -> Result<(Ve
     let (mut buffers, mut total, mut copied_bytes) = (Vec::new(), 0, 0_u64);
     for buffer in batch.buffers().into_iter().flatten() {
         let (start, length) = (buffer.offset() as usize, buffer.length() as usize);
-        let bytes = body.get(start..).and_then(|rest| rest.get(..length));
+        let bytes = body.get(start..).and_then(|tail| tail.get(..length));
         let mut bytes = bytes.ok_or_else(|| not_arrow("a buffer lies outside its batch"))?;
         total += length;
         if total > body.len() {
@@ -237,7 +237,7 @@ fn buffers<'a>(batch: &arrow_ipc::RecordBatch<'_>, body: &'a [u8]) -> Result<(Ve
 struct Layout<B, C> {
     buffers: B,
     /// The number of data buffers of each column of views.
-    counts: C,
+    variadic_counts: C,
     version: MetadataVersion,
     view_bytes: u64,
 }
@@ -263,7 +263,7 @@ impl<'a, B: Iterator<Item = &'a [u8]>, C: Iterator<Item = i64>> Layout<B, C> {
                 let lengths = views.filter_map(|view| view.first_chunk().copied());
                 let lengths = lengths.map(|length| u64::from(u32::from_le_bytes(length)));
                 self.view_bytes = lengths.fold(self.view_bytes, u64::saturating_add);
-                self.counts.next().unwrap_or(0) as usize
+                self.variadic_counts.next().unwrap_or(0) as usize
             }
             _ => 2,
         };

@@ -108,7 +108,7 @@ fn detect_layout(text: &[u8]) -> Layout {
     }
     let line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
     match document_ranges(line, false).first() {
-        Some(first) if first.end == line.trim_ascii_end().len() => Layout::Lines,
+        Some(first_range) if first_range.end == line.trim_ascii_end().len() => Layout::Lines,
         Some(_) => Layout::FreeForm,
         None if line.len() == text.len() => Layout::Lines,
         None => Layout::FreeForm,
@@ -202,14 +202,14 @@ mod tests {
     fn split(text: &str) -> Vec<(u64, String)> {
         let mut splitter = Splitter::default();
         splitter.push(text.as_bytes());
-        let mut found = Vec::new();
+        let mut documents = Vec::new();
         while let Some(texts) = splitter.piece(true).expect("documents") {
-            let whole = std::str::from_utf8(&texts.list).expect("UTF-8");
-            for (place, line) in texts.places.iter().zip(texts.lines) {
-                found.push((line, whole[place.clone()].to_owned()));
+            let list_text = std::str::from_utf8(&texts.list).expect("UTF-8");
+            for (range, line) in texts.places.iter().zip(texts.lines) {
+                documents.push((line, list_text[range.clone()].to_owned()));
             }
         }
-        found
+        documents
     }
 
     #[test]
@@ -218,40 +218,40 @@ mod tests {
             r#"{"id":1,"t":"a]}\"\n,["}"#,
             r#"{"id":2,"v":[1,2],"o":{"x":{}}}"#,
         );
-        let found = |lines: [u64; 2]| {
+        let documents_at_lines = |lines: [u64; 2]| {
             let texts = [a.to_owned(), b.to_owned()];
             lines.into_iter().zip(texts).collect::<Vec<_>>()
         };
-        assert_eq!(split(&format!("{a}\n{b}")), found([1, 2]));
-        assert_eq!(split(&format!("\r\n{a}\r\n\r\n{b}\r\n")), found([2, 4]));
-        assert_eq!(split(&format!("{a}\r{b}\r")), found([1, 1]));
-        assert_eq!(split(&format!("[{a},{b}]")), found([1, 1]));
-        assert_eq!(split(&format!("[\n  {a},\n  {b}\n]\n")), found([2, 3]));
-        let wide = b.replace(',', ",\n");
+        assert_eq!(split(&format!("{a}\n{b}")), documents_at_lines([1, 2]));
+        assert_eq!(split(&format!("\r\n{a}\r\n\r\n{b}\r\n")), documents_at_lines([2, 4]));
+        assert_eq!(split(&format!("{a}\r{b}\r")), documents_at_lines([1, 1]));
+        assert_eq!(split(&format!("[{a},{b}]")), documents_at_lines([1, 1]));
+        assert_eq!(split(&format!("[\n  {a},\n  {b}\n]\n")), documents_at_lines([2, 3]));
+        let multiline_document = b.replace(',', ",\n");
         assert_eq!(
-            split(&format!("{wide}\n{wide}")),
-            [(1, wide.clone()), (5, wide)]
+            split(&format!("{multiline_document}\n{multiline_document}")),
+            [(1, multiline_document.clone()), (5, multiline_document)]
         );
         assert_eq!(split(""), []);
         assert_eq!(split("[]"), []);
     }
 
     #[test]
-    fn malformed_line_does_not_swallow_the_next_line() {
+    fn malformed_ndjson_line_does_not_swallow_the_next_line() {
         let text = "{\"id\":1}\n{\"id\":2,\"t\":\"\n{\"id\":3}\n";
         let lines: Vec<u64> = split(text).into_iter().map(|(line, _)| line).collect();
         assert_eq!(lines, [1, 2, 3]);
     }
 
     #[test]
-    fn piece_sizes_do_not_depend_on_input_chunking() {
+    fn json_piece_sizes_do_not_depend_on_input_chunking() {
         let line = format!("{{\"id\":1,\"t\":\"{}\"}}\n", "x".repeat(1_000));
         let text = line.repeat(20_000);
         let of_step = |step: usize| {
             let mut splitter = Splitter::default();
             let mut sizes = Vec::new();
-            for part in text.as_bytes().chunks(step) {
-                splitter.push(part);
+            for chunk in text.as_bytes().chunks(step) {
+                splitter.push(chunk);
                 while let Some(texts) = splitter.piece(false).expect("documents") {
                     sizes.push(texts.places.len());
                 }

@@ -44,9 +44,9 @@ const ROW_BYTES: u64 = 256;
 const COLUMNS_MAX: usize = 16_384;
 
 /// The error for a part of a file that exceeds a limit. `unit` is a plural noun.
-pub(crate) fn too_large(what: &str, limit: u64, found: u64, unit: &str, advice: &str) -> Error {
+pub(crate) fn too_large(subject: &str, limit: u64, size: u64, unit: &str, advice: &str) -> Error {
     let message = format!(
-        "{what} is too large: expected at most {limit} {unit}, found at least {found}; {advice}"
+        "{subject} is too large: expected at most {limit} {unit}, found at least {size}; {advice}"
     );
     Error::new(ErrorKind::TooLarge, Code::TooLarge, message).with_fact(Fact::Limit(limit))
 }
@@ -126,10 +126,10 @@ impl Piece {
         }
         let n_replaced = is_kept.iter().filter(|is_kept| !**is_kept).count();
         if n_replaced > 0 {
-            let mut flags = is_kept.iter();
-            self.documents.retain(|_| flags.next() == Some(&true));
-            let mut flags = is_kept.iter();
-            self.lines.retain(|_| flags.next() == Some(&true));
+            let mut keep_flags = is_kept.iter();
+            self.documents.retain(|_| keep_flags.next() == Some(&true));
+            let mut keep_flags = is_kept.iter();
+            self.lines.retain(|_| keep_flags.next() == Some(&true));
         }
         n_replaced
     }
@@ -156,7 +156,7 @@ impl Names {
     fn find_id_column(
         &self,
         columns: &[&str],
-        numbered: bool,
+        numbers_rows: bool,
         location: &str,
     ) -> Result<Option<usize>> {
         let find_exact = |name: &str| columns.iter().position(|column| *column == name);
@@ -170,7 +170,7 @@ impl Names {
                 .or_else(|| find_ignoring_case("id"))
                 .or_else(|| find_exact("_id")),
         };
-        if id_index.is_some() || (numbered && self.id.is_none()) {
+        if id_index.is_some() || (numbers_rows && self.id.is_none()) {
             return Ok(id_index);
         }
         let names: Vec<String> = columns.iter().take(20).map(|name| excerpt(name)).collect();

@@ -29,18 +29,18 @@ pub(crate) fn row_number(document: &Document) -> Option<u64> {
 
 impl RowNumbers {
     /// Whether an earlier piece may have had one of this piece's numbers as an id.
-    pub(crate) fn may_be_taken(&self, piece: &Piece) -> bool {
-        let first_number = piece.documents.iter().find_map(row_number);
-        first_number.is_some_and(|first_number| first_number <= self.max_explicit_id)
+    pub(crate) fn may_collide(&self, piece: &Piece) -> bool {
+        let first_row_number = piece.documents.iter().find_map(row_number);
+        first_row_number.is_some_and(|first_row_number| first_row_number <= self.max_explicit_id)
     }
 
     /// Notes the numbers of a piece. Errors: `InvalidRequest` if one of its ids is the number of a row.
     pub(crate) fn add(&mut self, piece: &Piece) -> Result<()> {
-        for number in piece.documents.iter().filter_map(row_number) {
-            let word = (number / 64) as usize;
+        for row_id in piece.documents.iter().filter_map(row_number) {
+            let word_index = (row_id / 64) as usize;
             self.assigned_bits
-                .resize(self.assigned_bits.len().max(word + 1), 0);
-            self.assigned_bits[word] |= 1 << (number % 64);
+                .resize(self.assigned_bits.len().max(word_index + 1), 0);
+            self.assigned_bits[word_index] |= 1 << (row_id % 64);
         }
         for (document, line) in piece.documents.iter().zip(&piece.lines) {
             let (None, Ok(DocId::Uint(id))) =
@@ -49,8 +49,8 @@ impl RowNumbers {
                 continue;
             };
             self.max_explicit_id = self.max_explicit_id.max(id);
-            let word = self.assigned_bits.get((id / 64) as usize);
-            if word.is_some_and(|word| word >> (id % 64) & 1 == 1) {
+            let bitmap_word = self.assigned_bits.get((id / 64) as usize);
+            if bitmap_word.is_some_and(|bits| bits >> (id % 64) & 1 == 1) {
                 return Err(collision_error(
                     *line,
                     format!(

@@ -277,8 +277,8 @@ impl ChunkMemory {
 
     fn add_packed(&mut self, packed_bits: &[u8], n_values: u64) -> Option<()> {
         let width = bit_width(self.max_levels[0]);
-        for at in 0..n_values {
-            self.add_levels(unpack(packed_bits, width, at)?, 1);
+        for value_index in 0..n_values {
+            self.add_levels(unpack(packed_bits, width, value_index)?, 1);
         }
         Some(())
     }
@@ -346,10 +346,10 @@ fn max_length(cursor: &mut Cursor<'_>, count_max: u64) -> Option<u64> {
             let width = Some(u64::from(*width)).filter(|width| *width <= 32)?;
             let packed_bits = cursor
                 .take((miniblock_values.checked_mul(width)? / 8).min(cursor.0.len() as u64))?;
-            for at in 0..miniblock_values.min(n_left) {
+            for value_index in 0..miniblock_values.min(n_left) {
                 length = length
                     .wrapping_add(min_delta)
-                    .wrapping_add(unpack(packed_bits, width, at)? as u32);
+                    .wrapping_add(unpack(packed_bits, width, value_index)? as u32);
                 longest_bytes = longest_bytes.max(length);
             }
             n_left = n_left.saturating_sub(miniblock_values);

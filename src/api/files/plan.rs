@@ -15,7 +15,7 @@ const VECTOR_DIMS_MIN: usize = 8;
 /// Maximum value size for a full-text attribute to be filterable too: a quarter of the hard limit.
 const FILTERED_BYTES_MAX: usize = 1_024;
 /// Minimum words for a value to count as prose.
-const WORDS_MIN: usize = 3;
+const SENTENCE_WORDS_MIN: usize = 3;
 /// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
 const LIKELY_DATES: Range<Timestamp> = Timestamp(631_152_000_000)..Timestamp(2_524_608_000_000);
 /// The attribute that is implicitly a vector.
@@ -27,7 +27,7 @@ struct ValueStats {
     n_values: usize,
     n_floats: usize,
     n_integers: usize,
-    /// Strings of at least `WORDS_MIN` words.
+    /// Strings of at least `SENTENCE_WORDS_MIN` words.
     n_sentences: usize,
     max_text_bytes: usize,
     n_texts: usize,
@@ -138,7 +138,7 @@ impl ValueStats {
                 self.n_texts += 1;
                 self.max_text_bytes = self.max_text_bytes.max(text.len());
                 let mut words = text.split_whitespace();
-                self.n_sentences += usize::from(words.nth(WORDS_MIN - 1).is_some());
+                self.n_sentences += usize::from(words.nth(SENTENCE_WORDS_MIN - 1).is_some());
             }
             RawValue::Numbers { values, integers } => {
                 let is_first_list = self.n_lists == 0;

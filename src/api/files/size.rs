@@ -46,8 +46,8 @@ impl Size {
         let (mut n_rows, mut best_size) = (too_many - 1, *self);
         while n_rows > n_fitting {
             let size = size_with_rows(n_rows);
-            let fits = size.bytes <= PIECE_BYTES as u64 && size.memory <= PIECE_MEMORY_BYTES;
-            if fits || (n_rows == 1 && self.memory == 0) {
+            let fits_piece = size.bytes <= PIECE_BYTES as u64 && size.memory <= PIECE_MEMORY_BYTES;
+            if fits_piece || (n_rows == 1 && self.memory == 0) {
                 (n_fitting, best_size) = (n_rows, size);
             } else {
                 too_many = n_rows;
@@ -61,9 +61,9 @@ impl Size {
 
     /// Adds `count` times these bytes and this memory.
     fn charge(&mut self, count: usize, bytes: u64, memory: u64) {
-        let times_count = |unit: u64| unit.saturating_mul(count as u64);
-        self.bytes = self.bytes.saturating_add(times_count(bytes));
-        self.memory = self.memory.saturating_add(times_count(memory));
+        let scale_by_count = |unit: u64| unit.saturating_mul(count as u64);
+        self.bytes = self.bytes.saturating_add(scale_by_count(bytes));
+        self.memory = self.memory.saturating_add(scale_by_count(memory));
     }
 
     fn add(&mut self, column: &ArrayRef, rows: Range<usize>) {
@@ -117,8 +117,8 @@ impl Size {
                 );
             }
             DataType::Struct(_) => {
-                for part in column.as_struct().columns() {
-                    self.add(part, rows.clone());
+                for child_column in column.as_struct().columns() {
+                    self.add(child_column, rows.clone());
                 }
             }
             DataType::Dictionary(..) => {

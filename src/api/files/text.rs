@@ -7,7 +7,7 @@ use encoding_rs::{Decoder, Encoding, WINDOWS_1252};
 use crate::error::{Error, Result};
 
 /// Bytes needed to detect a Unicode encoding.
-const MARK_BYTES: usize = 4;
+const BOM_BYTES_MAX: usize = 4;
 
 /// Bytes sampled to detect a code page.
 const SAMPLE_BYTES: usize = 64 << 10;
@@ -66,16 +66,16 @@ impl Text {
         }
     }
 
-    /// Decodes `bytes` and appends them to `out`; `is_last` marks the end of input.
+    /// Decodes `bytes` and appends them to `utf8_output`; `is_last` marks the end of input.
     ///
     /// Errors: `InvalidRequest` naming the invalid byte and its line.
-    pub fn push(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
+    pub fn push(&mut self, bytes: &[u8], is_last: bool, utf8_output: &mut Vec<u8>) -> Result<()> {
         if self.undecoded_bytes.is_empty() && !matches!(self.encoding, EncodingState::Unknown) {
-            return self.decode(bytes, is_last, out);
+            return self.decode(bytes, is_last, utf8_output);
         }
         self.undecoded_bytes.extend_from_slice(bytes);
         if matches!(self.encoding, EncodingState::Unknown) {
-            if self.undecoded_bytes.len() < MARK_BYTES && !is_last {
+            if self.undecoded_bytes.len() < BOM_BYTES_MAX && !is_last {
                 return Ok(());
             }
             self.encoding = detect_unicode(&self.undecoded_bytes)?;
@@ -86,40 +86,40 @@ impl Text {
             }
         }
         let undecoded_bytes = std::mem::take(&mut self.undecoded_bytes);
-        self.decode(&undecoded_bytes, is_last, out)
+        self.decode(&undecoded_bytes, is_last, utf8_output)
     }
 
-    fn decode(&mut self, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
+    fn decode(&mut self, bytes: &[u8], is_last: bool, utf8_output: &mut Vec<u8>) -> Result<()> {
         let is_confirmed = match &mut self.encoding {
-            EncodingState::Other(decoder) => return convert(decoder, bytes, is_last, out),
+            EncodingState::Other(decoder) => return convert(decoder, bytes, is_last, utf8_output),
             EncodingState::Utf8 { is_confirmed } => is_confirmed,
             EncodingState::Unknown => return Ok(()),
         };
         let Err(error) = std::str::from_utf8(bytes) else {
             *is_confirmed |= !bytes.is_ascii();
             self.lines += bytes.iter().filter(|byte| **byte == b'\n').count() as u64;
-            out.extend_from_slice(bytes);
+            utf8_output.extend_from_slice(bytes);
             return Ok(());
         };
-        let (valid_prefix, rest) = bytes.split_at(error.valid_up_to());
+        let (valid_prefix, invalid_suffix) = bytes.split_at(error.valid_up_to());
         *is_confirmed |= !valid_prefix.is_ascii();
         self.lines += valid_prefix.iter().filter(|byte| **byte == b'\n').count() as u64;
-        out.extend_from_slice(valid_prefix);
+        utf8_output.extend_from_slice(valid_prefix);
         if error.error_len().is_none() && !is_last {
-            self.undecoded_bytes = rest.to_vec();
+            self.undecoded_bytes = invalid_suffix.to_vec();
             return Ok(());
         }
-        if *is_confirmed || !is_western(rest) {
+        if *is_confirmed || !is_western(invalid_suffix) {
             return Err(Error::invalid(format!(
                 "line {}: byte 0x{:02x} is not valid UTF-8: the file is corrupt, or its encoding must be specified \
                  (`encoding`, such as windows-1251, gbk or shift_jis)",
                 self.lines + 1,
-                rest.first().copied().unwrap_or_default()
+                invalid_suffix.first().copied().unwrap_or_default()
             )));
         }
         // Only ASCII so far, so assume Windows-1252.
         let mut decoder = WINDOWS_1252.new_decoder_without_bom_handling();
-        convert(&mut decoder, rest, is_last, out)?;
+        convert(&mut decoder, invalid_suffix, is_last, utf8_output)?;
         self.encoding = EncodingState::Other(decoder);
         Ok(())
     }
@@ -131,9 +131,9 @@ fn is_western(text: &[u8]) -> bool {
     let text = &text[..text.len().min(SAMPLE_BYTES)];
     let is_letter = |byte: &u8| *byte >= 0x80;
     let n_letters = text.iter().filter(|byte| is_letter(byte)).count();
-    let pairs = text.windows(2);
-    let n_pairs = pairs.filter(|pair| pair.iter().all(is_letter)).count();
-    3 * n_pairs < n_letters
+    let byte_pairs = text.windows(2);
+    let n_letter_pairs = byte_pairs.filter(|pair| pair.iter().all(is_letter)).count();
+    3 * n_letter_pairs < n_letters
 }
 
 /// Detects UTF-16 from a byte order mark or the zero byte in the first character.
@@ -162,13 +162,13 @@ fn detect_unicode(start: &[u8]) -> Result<EncodingState> {
     ))
 }
 
-fn convert(decoder: &mut Decoder, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) -> Result<()> {
+fn convert(decoder: &mut Decoder, bytes: &[u8], is_last: bool, utf8_output: &mut Vec<u8>) -> Result<()> {
     let capacity = decoder.max_utf8_buffer_length(bytes.len());
     let capacity = capacity.ok_or_else(|| Error::invalid("the text is too long"))?;
-    let start = out.len();
-    out.resize(start + capacity, 0);
-    let (_, _, n_written, has_errors) = decoder.decode_to_utf8(bytes, &mut out[start..], is_last);
-    out.truncate(start + n_written);
+    let start = utf8_output.len();
+    utf8_output.resize(start + capacity, 0);
+    let (_, _, n_written, has_errors) = decoder.decode_to_utf8(bytes, &mut utf8_output[start..], is_last);
+    utf8_output.truncate(start + n_written);
     if has_errors {
         Err(Error::invalid(format!(
             "the text is not {}: specify its encoding (`encoding`), or save it as UTF-8",
@@ -184,18 +184,18 @@ mod tests {
     use super::*;
 
     fn decoded(text: &mut Text, bytes: &[u8], step: usize) -> Result<String> {
-        let mut out = Vec::new();
-        for part in bytes.chunks(step) {
-            text.push(part, false, &mut out)?;
+        let mut utf8_output = Vec::new();
+        for chunk in bytes.chunks(step) {
+            text.push(chunk, false, &mut utf8_output)?;
         }
-        text.push(b"", true, &mut out)?;
-        Ok(String::from_utf8(out).expect("UTF-8"))
+        text.push(b"", true, &mut utf8_output)?;
+        Ok(String::from_utf8(utf8_output).expect("UTF-8"))
     }
 
     #[test]
     fn detected_encodings_decode_to_the_same_text_at_any_chunk_size() {
         let text = "id,name\r\n1,Müller – 5 €\r\n";
-        let wide = |order: fn(u16) -> [u8; 2], mark: bool| -> Vec<u8> {
+        let encode_utf16 = |order: fn(u16) -> [u8; 2], mark: bool| -> Vec<u8> {
             let mark = mark.then_some('\u{feff}');
             let chars: String = mark.into_iter().chain(text.chars()).collect();
             chars.encode_utf16().flat_map(order).collect()
@@ -204,29 +204,29 @@ mod tests {
         let ways = [
             text.as_bytes().to_vec(),
             [b"\xef\xbb\xbf", text.as_bytes()].concat(),
-            wide(u16::to_le_bytes, true),
-            wide(u16::to_be_bytes, true),
-            wide(u16::to_le_bytes, false),
-            wide(u16::to_be_bytes, false),
+            encode_utf16(u16::to_le_bytes, true),
+            encode_utf16(u16::to_be_bytes, true),
+            encode_utf16(u16::to_le_bytes, false),
+            encode_utf16(u16::to_be_bytes, false),
             windows.into_owned(),
         ];
         for bytes in ways {
             for step in [1, 2, 3, 5, 1_000] {
-                let found = decoded(&mut Text::default(), &bytes, step).expect("text");
-                assert_eq!(found, text, "{:?} by {step}", &bytes[..8]);
+                let decoded_text = decoded(&mut Text::default(), &bytes, step).expect("text");
+                assert_eq!(decoded_text, text, "{:?} by {step}", &bytes[..8]);
             }
         }
     }
 
     #[test]
     fn invalid_bytes_and_unsupported_encodings_are_reported() {
-        for (text, place) in [
+        for (text, location) in [
             (&b"1,\xc3\xa9\n2,\xff\n"[..], "line 2: byte 0xff"),
             (b"1,\xeb\n2,s\xc3\xa9s\xc3\xb4\n", "line 1: byte 0xeb"),
             (b"1,\xb6\xc0\xb2\xfc\xb6\xda\n", "line 1: byte 0xb6"),
         ] {
             let error = decoded(&mut Text::default(), text, 100).expect_err("refused");
-            assert!(error.message().starts_with(place), "{error}");
+            assert!(error.message().starts_with(location), "{error}");
         }
         let error = decoded(&mut Text::default(), b"\xff\xfe\0\0a\0\0\0", 100);
         assert!(error.expect_err("refused").message().contains("UTF-32"));

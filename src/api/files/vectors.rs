@@ -26,14 +26,14 @@ struct Layout {
     dims: usize,
     float_type: FloatType,
     /// Size of the dimension count that precedes each row, in bytes.
-    prefix: usize,
+    row_prefix_bytes: usize,
     /// The row count that the header declares; 0 without a header.
     rows: u64,
 }
 
 impl Layout {
     fn row_bytes(self) -> usize {
-        self.prefix + self.dims * self.float_type.bytes()
+        self.row_prefix_bytes + self.dims * self.float_type.bytes()
     }
 
     fn piece_rows(self) -> usize {
@@ -84,7 +84,7 @@ impl Vectors {
     }
 
     /// Memory for the documents that have arrived of the next piece, bytes. Errors: as [`Self::piece`].
-    pub(crate) fn next_memory(&mut self, is_eof: bool) -> Result<u64> {
+    pub(crate) fn next_piece_memory(&mut self, is_eof: bool) -> Result<u64> {
         Ok(self.read_header(is_eof)?.map_or(0, |layout| {
             let n_rows = layout
                 .piece_rows()
@@ -122,15 +122,15 @@ impl Vectors {
         let remaining_bytes = self.buffer.split_off(n_rows * row_bytes);
         let bytes = std::mem::replace(&mut self.buffer, remaining_bytes);
         for row in bytes.chunks_exact(row_bytes) {
-            if row[..layout.prefix] != bytes[..layout.prefix] {
+            if row[..layout.row_prefix_bytes] != bytes[..layout.row_prefix_bytes] {
                 return Err(Error::invalid(format!(
                     "vector {}: expected {} dimensions as in the others",
                     self.rows, layout.dims
                 )));
             }
-            let numbers = row[layout.prefix..].chunks_exact(layout.float_type.bytes());
+            let components = row[layout.row_prefix_bytes..].chunks_exact(layout.float_type.bytes());
             let vector = RawValue::Numbers {
-                values: numbers.map(|bytes| layout.float_type.read(bytes)).collect(),
+                values: components.map(|bytes| layout.float_type.read(bytes)).collect(),
                 integers: false,
             };
             piece.documents.push(Document {
@@ -187,7 +187,7 @@ impl Vectors {
             Layout {
                 dims: u32::from_le_bytes(array(&self.buffer[..4])) as usize,
                 float_type: FloatType::F32,
-                prefix: 4,
+                row_prefix_bytes: 4,
                 rows: 0,
             }
         };
@@ -216,10 +216,10 @@ fn parse_npy_header(header: &str) -> Result<Layout> {
         "<f2" => FloatType::F16,
         "<f4" => FloatType::F32,
         "<f8" => FloatType::F64,
-        found_type => {
-            let found_type = excerpt(found_type);
+        dtype => {
+            let dtype = excerpt(dtype);
             return Err(Error::invalid(format!(
-                "dtype of the .npy file: expected float16, float32 or float64, found `{found_type}`: convert them with `astype`"
+                "dtype of the .npy file: expected float16, float32 or float64, found `{dtype}`: convert them with `astype`"
             )));
         }
     };
@@ -227,7 +227,7 @@ fn parse_npy_header(header: &str) -> Result<Layout> {
     let shape: Vec<usize> = shape
         .unwrap_or_default()
         .split(',')
-        .filter_map(|part| part.trim().parse().ok())
+        .filter_map(|axis| axis.trim().parse().ok())
         .take(AXES_SHOWN_MAX)
         .collect();
     let is_row_major =
@@ -236,7 +236,7 @@ fn parse_npy_header(header: &str) -> Result<Layout> {
         [rows, dims] if is_row_major => Ok(Layout {
             dims: *dims,
             float_type,
-            prefix: 0,
+            row_prefix_bytes: 0,
             rows: *rows as u64,
         }),
         _ => Err(Error::invalid(format!(
@@ -251,36 +251,36 @@ mod tests {
 
     fn read(bytes: &[u8], step: usize) -> Result<Vec<(RawValue, RawValue)>> {
         let mut vectors = Vectors::default();
-        let mut found = Vec::new();
-        for part in bytes.chunks(step) {
-            vectors.push(part);
+        let mut documents = Vec::new();
+        for chunk in bytes.chunks(step) {
+            vectors.push(chunk);
             assert!(vectors.piece(false)?.is_none(), "less than a piece");
         }
         while let Some((piece, _)) = vectors.piece(true)? {
-            found.extend(
+            documents.extend(
                 piece
                     .documents
                     .into_iter()
                     .map(|mut document| (document.id, document.attributes.remove(0).1)),
             );
         }
-        Ok(found)
+        Ok(documents)
     }
 
-    fn npy_file(kind: &str, shape: &str, numbers: &[u8]) -> Vec<u8> {
+    fn npy_file(kind: &str, shape: &str, component_bytes: &[u8]) -> Vec<u8> {
         let header = format!("{{'descr': '{kind}', 'fortran_order': False, 'shape': {shape}, }}\n");
         let length = u16::try_from(header.len()).expect("short").to_le_bytes();
         [
             b"\x93NUMPY\x01\x00",
             &length[..],
             header.as_bytes(),
-            numbers,
+            component_bytes,
         ]
         .concat()
     }
 
     #[test]
-    fn npy_truncated_anywhere_is_refused() {
+    fn npy_file_truncated_at_any_byte_is_refused() {
         let v1 = npy_file("<f4", "(3, 2)", &[0; 24]);
         // Version 2 has a four-byte header length.
         let v2 = [NPY_MAGIC, &[2, 0], &v1[8..10], &[0, 0], &v1[10..]].concat();
@@ -311,7 +311,7 @@ mod tests {
             .chunks(8)
             .flat_map(|row| [&2_u32.to_le_bytes()[..], row].concat())
             .collect();
-        let expected: Vec<_> = (0..2_i64)
+        let expected_vectors: Vec<_> = (0..2_i64)
             .map(|id| {
                 let values = rows[id as usize].map(f64::from).to_vec();
                 let integers = false;
@@ -324,10 +324,10 @@ mod tests {
             fvecs,
         ] {
             for step in [1, 7, 1_000] {
-                assert_eq!(read(&bytes, step).expect("vectors"), expected);
+                assert_eq!(read(&bytes, step).expect("vectors"), expected_vectors);
             }
         }
-        for (bytes, part) in [
+        for (bytes, message_fragment) in [
             (npy_file("<i8", "(2, 2)", &f64s), "astype"),
             (npy_file("<f4", "(4,)", &f32s), "two axes"),
             (
@@ -336,8 +336,8 @@ mod tests {
             ),
             (b"id,name\n1,x\n".to_vec(), ".npy or .fvecs"),
         ] {
-            let error = read(&bytes, 1_000).expect_err(part);
-            assert!(error.message().contains(part), "{error}");
+            let error = read(&bytes, 1_000).expect_err(message_fragment);
+            assert!(error.message().contains(message_fragment), "{error}");
         }
     }
 }

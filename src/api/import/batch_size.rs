@@ -14,8 +14,8 @@ const CELLS_MAX: usize = limits::WIDE_BATCH_ROWS * limits::ATTRIBUTES_MAX;
 pub(super) struct BatchSizer(BTreeSet<Arc<str>>);
 
 impl BatchSizer {
-    pub(super) fn new(schema: &NamespaceSchema, declared: &SchemaSpec) -> Self {
-        let names = schema.attributes.keys().chain(declared.attributes.keys());
+    pub(super) fn new(schema: &NamespaceSchema, declared_schema: &SchemaSpec) -> Self {
+        let names = schema.attributes.keys().chain(declared_schema.attributes.keys());
         Self(names.map(|name| Arc::from(name.as_str())).collect())
     }
 
@@ -23,9 +23,9 @@ impl BatchSizer {
     pub(super) fn max_batch_rows(&mut self, documents: &[Document]) -> usize {
         let mut previous_row: &[(Arc<str>, RawValue)] = &[];
         for document in documents {
-            for (at, (name, _)) in document.attributes.iter().enumerate() {
+            for (column_index, (name, _)) in document.attributes.iter().enumerate() {
                 // Most rows share their names with the row before.
-                let is_known_column = previous_row.get(at).is_some_and(|(known, _)| known == name);
+                let is_known_column = previous_row.get(column_index).is_some_and(|(previous_name, _)| previous_name == name);
                 if !is_known_column
                     && self.0.len() < limits::ATTRIBUTES_MAX
                     && name.len() <= limits::ATTRIBUTE_NAME_BYTES_MAX

@@ -78,12 +78,12 @@ impl Decompressor {
                 context,
                 is_within_frame,
             } => {
-                let (mut plain, mut input) = (
+                let (mut plain_bytes, mut input) = (
                     Vec::with_capacity(OUTPUT_CHUNK_BYTES),
                     InBuffer::around(compressed),
                 );
                 let remaining_hint =
-                    context.decompress_stream(&mut OutBuffer::around(&mut plain), &mut input);
+                    context.decompress_stream(&mut OutBuffer::around(&mut plain_bytes), &mut input);
                 let remaining_hint =
                     remaining_hint.map_err(|code| damaged("zstd", get_error_name(code)))?;
                 let n_bytes = input.pos();
@@ -92,7 +92,7 @@ impl Decompressor {
                     *is_within_frame = remaining_hint > 0;
                 }
                 compressed.advance(n_bytes);
-                Ok(plain.into())
+                Ok(plain_bytes.into())
             }
         }
     }

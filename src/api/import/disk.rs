@@ -20,11 +20,11 @@ const RETRY_AFTER_MS: u64 = 5_000;
 #[derive(Debug, Clone)]
 pub(crate) struct SpoolSpace {
     bytes_max: u64,
-    used_bytes: Arc<Mutex<BTreeMap<Holder, u64>>>,
+    used_bytes: Arc<Mutex<BTreeMap<SpaceHolder, u64>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Holder {
+enum SpaceHolder {
     Namespace(NamespaceName),
     Key(String),
     Server,
@@ -48,16 +48,16 @@ impl SpoolSpace {
     ) -> SpoolFile {
         let namespace_limit = free_bytes.map(|bytes| {
             (
-                Holder::Namespace(name.clone()),
+                SpaceHolder::Namespace(name.clone()),
                 bytes.saturating_add(SPARE_BYTES),
             )
         });
-        let key_limit = key_name.map(|key| (Holder::Key(key.to_owned()), self.bytes_max / 4 * 3));
+        let key_limit = key_name.map(|key| (SpaceHolder::Key(key.to_owned()), self.bytes_max / 4 * 3));
         self.file_with_limits(namespace_limit.into_iter().chain(key_limit).collect())
     }
 
-    fn file_with_limits(&self, mut limits: Vec<(Holder, u64)>) -> SpoolFile {
-        limits.push((Holder::Server, self.bytes_max));
+    fn file_with_limits(&self, mut limits: Vec<(SpaceHolder, u64)>) -> SpoolFile {
+        limits.push((SpaceHolder::Server, self.bytes_max));
         SpoolFile {
             space: self.clone(),
             limits,
@@ -72,7 +72,7 @@ impl SpoolSpace {
 pub(crate) struct SpoolFile {
     space: SpoolSpace,
     /// The holders that the file counts against, each with its limit in bytes.
-    limits: Vec<(Holder, u64)>,
+    limits: Vec<(SpaceHolder, u64)>,
     file: Option<File>,
     bytes: u64,
 }
@@ -146,18 +146,18 @@ impl Drop for SpoolFile {
     fn drop(&mut self) {
         let mut used_bytes = self.space.used_bytes.lock();
         for (holder, _) in self.limits.drain(..) {
-            let other_bytes = used_bytes.remove(&holder).unwrap_or(0) - self.bytes;
-            if other_bytes > 0 {
-                used_bytes.insert(holder, other_bytes);
+            let other_files_bytes = used_bytes.remove(&holder).unwrap_or(0) - self.bytes;
+            if other_files_bytes > 0 {
+                used_bytes.insert(holder, other_files_bytes);
             }
         }
     }
 }
 
 /// The error for `total_bytes` in a holder's files, `file_bytes` of them in this one.
-fn limit_error(holder: &Holder, max_bytes: u64, total_bytes: u64, file_bytes: u64) -> Error {
+fn limit_error(holder: &SpaceHolder, max_bytes: u64, total_bytes: u64, file_bytes: u64) -> Error {
     match holder {
-        Holder::Namespace(_) => exceeded(
+        SpaceHolder::Namespace(_) => exceeded(
             "max_storage_bytes",
             format!(
                 "Storage quota exceeded: the files being uploaded have {total_bytes} / {max_bytes} bytes"

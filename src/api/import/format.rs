@@ -53,10 +53,10 @@ impl Format {
             | "parquet"
             | "arrow"
             | "feather" => Ok(Self::Columns),
-            other => {
+            other_type => {
                 let message = format!(
                     "content type: expected application/x-ndjson, application/json, text/csv, application/vnd.apache.parquet or \
-                     application/vnd.apache.arrow.stream, found `{other:.100}`; or set the format in the query string (`format=csv`)"
+                     application/vnd.apache.arrow.stream, found `{other_type:.100}`; or set the format in the query string (`format=csv`)"
                 );
                 Err(Error::new(
                     ErrorKind::InvalidRequest,
@@ -77,6 +77,6 @@ pub fn format_of_path(path: &Path) -> Option<(&'static str, Option<&'static str>
         _ => (name.as_str(), None),
     };
     let (_, extension) = name.rsplit_once('.')?;
-    let &(_, format) = EXTENSIONS.iter().find(|(other, _)| *other == extension)?;
+    let &(_, format) = EXTENSIONS.iter().find(|(known_extension, _)| *known_extension == extension)?;
     Some((format, compression))
 }

@@ -28,21 +28,21 @@ pub(super) async fn read_piece(
 ) -> Result<(Source, Option<ParsedPiece>)> {
     let mut waiting_since_ms = None;
     loop {
-        let work = move || {
+        let run_step = move || {
             let step = source.step();
             (source, step)
         };
-        let (returned_source, step) = target.compute().run(work).await?;
+        let (returned_source, step) = target.compute().run(run_step).await?;
         source = returned_source;
-        let since_ms = waiting_since_ms.take();
+        let wait_start_ms = waiting_since_ms.take();
         match step? {
-            Step::Piece(parsed) => return Ok((source, Some(parsed))),
+            Step::Piece(parsed_piece) => return Ok((source, Some(parsed_piece))),
             Step::End => return Ok((source, None)),
-            Step::NeedInput => feed(&mut source, frames).await?,
+            Step::NeedInput => feed_source(&mut source, frames).await?,
             Step::Busy => {}
             Step::Wait(error) => {
                 let now_ms = target.clock().monotonic_ms();
-                if now_ms >= *waiting_since_ms.insert(since_ms.unwrap_or(now_ms)) + MEMORY_WAIT_MS {
+                if now_ms >= *waiting_since_ms.insert(wait_start_ms.unwrap_or(now_ms)) + MEMORY_WAIT_MS {
                     return Err(error);
                 }
                 sleep_ms(RETRY_MS).await;
@@ -54,7 +54,7 @@ pub(super) async fn read_piece(
 }
 
 /// Feeds one step's worth of the body to the source, or less if the body pauses.
-async fn feed(source: &mut Source, frames: &mut ByteStream) -> Result<()> {
+async fn feed_source(source: &mut Source, frames: &mut ByteStream) -> Result<()> {
     let mut n_bytes = 0;
     for n_frames in 0..STEP_FRAMES {
         let timeout_ms = if n_frames == 0 { IDLE_MS } else { PAUSE_MS };

@@ -27,7 +27,7 @@ use crate::wire::idempotency::{check_key, short_digest};
 use crate::wire::write::load::{LoadPreview, LoadReply, LoadReport};
 
 /// Eighths of the memory budget that all loads may hold together. They wait for memory, whereas queries are refused.
-const LOAD_EIGHTHS: u32 = 7;
+const LOAD_BUDGET_EIGHTHS: u32 = 7;
 /// Batch size for a piece with many rejected rows, since each rejection revalidates the batch.
 const SMALL_BATCH_ROWS: usize = 256;
 /// Rejections after which a piece switches to small batches.
@@ -53,7 +53,7 @@ pub(crate) async fn load(
         ),
         None => (NamespaceSchema::default(), WalSeq(0), 0),
     };
-    let budget = target.budget().share("bulk loads", LOAD_EIGHTHS);
+    let budget = target.budget().share("bulk loads", LOAD_BUDGET_EIGHTHS);
     // The stored documents may be those of this file, if the load is resumed.
     let is_keyed = upload.idempotency_key.is_some();
     let file = target.spool_file(if is_keyed { 0 } else { stored_bytes });
@@ -119,11 +119,11 @@ struct Loader<'a> {
 impl Loader<'_> {
     async fn run(&mut self, source: Source, frames: &mut ByteStream) -> Result<()> {
         let target = self.target;
-        let (mut source, mut current) = read_piece(target, source, frames).await?;
-        while let Some(mut parsed) = current {
+        let (mut source, mut current_piece) = read_piece(target, source, frames).await?;
+        while let Some(mut parsed_piece) = current_piece {
             // The schema goes with the first documents that are written.
             let declarations = match self.report.rows_upserted + self.report.rows_repeated {
-                0 => self.declarations(&source, &mut parsed.piece),
+                0 => self.declarations(&source, &mut parsed_piece.piece),
                 _ => WriteBatch {
                     distance_metric: self.options.metric,
                     ..WriteBatch::default()
@@ -132,13 +132,13 @@ impl Loader<'_> {
             source.prefer_small_pieces(self.writer.is_buffering());
             let (read_signal, read_done) = oneshot::channel::<()>();
             let write_piece = async {
-                self.write(parsed, &declarations).await?;
+                self.write(parsed_piece, &declarations).await?;
                 self.writer.idle(read_done).await
             };
             let read_next_piece = read_piece(target, source, frames).inspect(|_| drop(read_signal));
             // A failed write ends the load at once, but a failed read lets the write finish.
-            let ((), next) = futures::try_join!(write_piece, read_next_piece.map(Ok))?;
-            (source, current) = next?;
+            let ((), next_read) = futures::try_join!(write_piece, read_next_piece.map(Ok))?;
+            (source, current_piece) = next_read?;
         }
         Ok(())
     }
@@ -150,7 +150,7 @@ impl Loader<'_> {
         let (source, mut first_piece) = first_piece?;
         let mut piece = first_piece
             .as_mut()
-            .map(|parsed| std::mem::take(&mut parsed.piece))
+            .map(|parsed_piece| std::mem::take(&mut parsed_piece.piece))
             .unwrap_or_default();
         let declarations = self.declarations(&source, &mut piece);
         let n_rows = self.batch_sizer.max_batch_rows(&piece.documents);
@@ -158,9 +158,9 @@ impl Loader<'_> {
         piece.lines.truncate(n_rows);
         let (schema, skips_invalid_rows) = (self.schema.clone(), self.options.skips_invalid_rows);
         let widener = self.widener.clone();
-        let work =
+        let validate_piece =
             move || preview::validate(schema, declarations, piece, skips_invalid_rows, widener);
-        self.target.compute().run(work).await?
+        self.target.compute().run(validate_piece).await?
     }
 
     /// Builds the schema and metric to send with the first documents.
@@ -185,18 +185,18 @@ impl Loader<'_> {
         }
     }
 
-    async fn write(&mut self, parsed: ParsedPiece, declarations: &WriteBatch) -> Result<()> {
+    async fn write(&mut self, parsed_piece: ParsedPiece, declarations: &WriteBatch) -> Result<()> {
         // The rest of `parsed` holds the memory of the piece until it is written.
-        let (mut piece, digest) = (parsed.piece, parsed.digest);
+        let (mut piece, digest) = (parsed_piece.piece, parsed_piece.digest);
         self.target.confirm().await?;
         self.n_pieces += 1;
-        self.report.bytes += parsed.bytes as u64;
+        self.report.bytes += parsed_piece.bytes as u64;
         self.report.notes.append(&mut piece.notes);
         for failure in std::mem::take(&mut piece.failures) {
             self.reject_row(failure)?;
         }
         if self.options.numbers_rows {
-            self.check_numbers(&piece, digest).await?;
+            self.check_row_numbers(&piece, digest).await?;
         }
         self.report.rows_replaced += piece.drop_replaced();
         let (mut n_rejected, mut rows_max) = (0, self.batch_sizer.max_batch_rows(&piece.documents));
@@ -210,7 +210,7 @@ impl Loader<'_> {
                 .submit(
                     &mut piece.documents,
                     n_rows,
-                    parsed.bytes,
+                    parsed_piece.bytes,
                     key,
                     declarations,
                 )
@@ -242,8 +242,8 @@ impl Loader<'_> {
     }
 
     /// Refuses a piece in which a row's number is the id of another document, even if the load skips invalid rows.
-    async fn check_numbers(&mut self, piece: &Piece, digest: u128) -> Result<()> {
-        if self.numbers.may_be_taken(piece) {
+    async fn check_row_numbers(&mut self, piece: &Piece, digest: u128) -> Result<()> {
+        if self.numbers.may_collide(piece) {
             self.writer.flush().await?;
         }
         self.numbers.add(piece)?;
@@ -256,7 +256,7 @@ impl Loader<'_> {
         if is_repeated {
             return Ok(());
         }
-        Box::pin(numbers::check_stored(self.target, piece)).await
+        Box::pin(numbers::check_collisions(self.target, piece)).await
     }
 
     /// The idempotency key for these lines of the current piece.
@@ -265,7 +265,7 @@ impl Loader<'_> {
         if !self.options.numbers_rows {
             return key;
         }
-        // The batches of a piece share the upper half, by which `check_numbers` knows them.
+        // The batches of a piece share the upper half, by which `check_row_numbers` knows them.
         let mut piece = key_material(load_key, self.n_pieces, &[]);
         piece.extend(digest.to_le_bytes());
         short_digest(&piece) << 64 | key >> 64
@@ -326,12 +326,12 @@ impl Loader<'_> {
 /// The bytes that are hashed for the key of a batch. They cover every line number, so they differ if an earlier load rejected
 /// different rows.
 fn key_material(load_key: &[u8], piece: u64, lines: &[u64]) -> Vec<u8> {
-    let numbers = [piece].into_iter().chain(lines.iter().copied());
-    let numbers = numbers.flat_map(u64::to_le_bytes);
+    let key_words = [piece].into_iter().chain(lines.iter().copied());
+    let key_words = key_words.flat_map(u64::to_le_bytes);
     load_key
         .iter()
         .copied()
         .chain([b'/'])
-        .chain(numbers)
+        .chain(key_words)
         .collect()
 }

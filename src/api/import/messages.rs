@@ -8,7 +8,7 @@ use arrow_buffer::Buffer;
 use arrow_ipc::Block;
 
 use super::disk::{SpoolFile, spool_error};
-use super::reader::{Next, reserve};
+use super::reader::{ReadOutcome, reserve};
 use crate::error::Result;
 use crate::files::ipc::{self, Decoder, SMALLER_BATCHES_ADVICE, not_arrow};
 use crate::runtime::Lease;
@@ -27,8 +27,8 @@ pub(super) struct MessageReader {
     decoder: Decoder,
     /// The unread messages of a file; `None` for a stream.
     blocks: Option<VecDeque<Block>>,
-    part: MessagePart,
-    /// The bytes of `part` so far, and the metadata before a body.
+    section: MessageSection,
+    /// The bytes of `section` so far, and the metadata before a body.
     buffer: Vec<u8>,
     metadata: Vec<u8>,
     /// Covers the decoder, the message, and its batch until the next call.
@@ -37,7 +37,7 @@ pub(super) struct MessageReader {
 
 /// The part of a message that is being read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum MessagePart {
+enum MessageSection {
     Start,
     Length,
     Metadata(usize),
@@ -51,7 +51,7 @@ impl MessageReader {
         Self {
             decoder: Decoder::default(),
             blocks: None,
-            part: MessagePart::Start,
+            section: MessageSection::Start,
             buffer: Vec::new(),
             metadata: Vec::new(),
             lease,
@@ -74,18 +74,18 @@ impl MessageReader {
     }
 
     /// Like [`Self::next`], for a complete stream or file.
-    pub(super) fn next_from_file(&mut self, file: &mut SpoolFile) -> Result<Next<RecordBatch>> {
+    pub(super) fn next_from_file(&mut self, file: &mut SpoolFile) -> Result<ReadOutcome<RecordBatch>> {
         let Some(blocks) = &self.blocks else {
             return self.next(&mut file.handle()?, true);
         };
         let Some(block) = blocks.front() else {
-            return Ok(Next::NeedInput);
+            return Ok(ReadOutcome::NeedInput);
         };
-        if self.part == MessagePart::Start {
+        if self.section == MessageSection::Start {
             file.seek(block.offset() as u64)?;
         }
         let next_batch = self.next(&mut file.handle()?, true)?;
-        if matches!(next_batch, Next::NeedInput) {
+        if matches!(next_batch, ReadOutcome::NeedInput) {
             return Err(not_arrow("a batch is missing"));
         }
         self.blocks.as_mut().and_then(VecDeque::pop_front);
@@ -95,33 +95,33 @@ impl MessageReader {
     /// Decodes the next message; `is_eof` marks the end of input.
     ///
     /// Errors: `InvalidRequest`, `TooLarge`; `Unavailable` if memory is short, in which case the call can be repeated.
-    pub(super) fn next(&mut self, input: &mut dyn Read, is_eof: bool) -> Result<Next<RecordBatch>> {
+    pub(super) fn next(&mut self, input: &mut dyn Read, is_eof: bool) -> Result<ReadOutcome<RecordBatch>> {
         loop {
-            let length = match self.part {
-                MessagePart::Start | MessagePart::Length => CONTINUATION_MARKER.len(),
-                MessagePart::Metadata(length) | MessagePart::Body(length) => length,
-                MessagePart::End => 1,
+            let length = match self.section {
+                MessageSection::Start | MessageSection::Length => CONTINUATION_MARKER.len(),
+                MessageSection::Metadata(length) | MessageSection::Body(length) => length,
+                MessageSection::End => 1,
             };
-            if !self.fill(input, length)? {
+            if !self.fill_buffer(input, length)? {
                 let is_between_messages =
-                    matches!(self.part, MessagePart::Start | MessagePart::End)
+                    matches!(self.section, MessageSection::Start | MessageSection::End)
                         && self.buffer.is_empty();
                 if is_eof && !(is_between_messages && self.decoder.has_schema()) {
                     return Err(not_arrow("it ends within a message"));
                 }
-                return Ok(Next::NeedInput);
+                return Ok(ReadOutcome::NeedInput);
             }
-            self.part = match self.part {
-                MessagePart::Start if self.buffer == CONTINUATION_MARKER => MessagePart::Length,
-                MessagePart::Start | MessagePart::Length => {
+            self.section = match self.section {
+                MessageSection::Start if self.buffer == CONTINUATION_MARKER => MessageSection::Length,
+                MessageSection::Start | MessageSection::Length => {
                     match ipc::metadata_length(
                         self.buffer.first_chunk().copied().unwrap_or_default(),
                     )? {
-                        0 => MessagePart::End,
-                        length => MessagePart::Metadata(length),
+                        0 => MessageSection::End,
+                        length => MessageSection::Metadata(length),
                     }
                 }
-                MessagePart::Metadata(_) => {
+                MessageSection::Metadata(_) => {
                     self.metadata = std::mem::take(&mut self.buffer);
                     let length = u64::try_from(ipc::message(&self.metadata)?.bodyLength())
                         .map_err(not_arrow)?;
@@ -129,17 +129,17 @@ impl MessageReader {
                     if length > self.lease.capacity() {
                         self.reserve(length)?;
                     }
-                    MessagePart::Body(length as usize)
+                    MessageSection::Body(length as usize)
                 }
-                MessagePart::Body(_) => return self.decode(),
-                MessagePart::End => return Err(not_arrow("bytes follow the end of the stream")),
+                MessageSection::Body(_) => return self.decode(),
+                MessageSection::End => return Err(not_arrow("bytes follow the end of the stream")),
             };
             self.buffer.clear();
         }
     }
 
     /// Reads until the buffer has `length` bytes, and returns whether it has. Memory grows with the bytes that arrive.
-    fn fill(&mut self, input: &mut dyn Read, length: usize) -> Result<bool> {
+    fn fill_buffer(&mut self, input: &mut dyn Read, length: usize) -> Result<bool> {
         while self.buffer.len() < length {
             let mut capacity = length;
             while capacity > INITIAL_BUFFER_BYTES && capacity / GROWTH_FACTOR > self.buffer.len() {
@@ -158,7 +158,7 @@ impl MessageReader {
         Ok(true)
     }
 
-    fn decode(&mut self) -> Result<Next<RecordBatch>> {
+    fn decode(&mut self) -> Result<ReadOutcome<RecordBatch>> {
         let decoding_bytes = self
             .decoder
             .measure(&ipc::message(&self.metadata)?, &self.buffer)?;
@@ -168,7 +168,7 @@ impl MessageReader {
             std::mem::take(&mut self.metadata),
             std::mem::take(&mut self.buffer),
         );
-        self.part = MessagePart::Start;
+        self.section = MessageSection::Start;
         // An empty vector is not aligned for the types of columns.
         let body = if body.is_empty() {
             Buffer::default()
@@ -178,7 +178,7 @@ impl MessageReader {
         let batch = self
             .decoder
             .decode(&ipc::message(&metadata)?, &body, decoding_bytes)?;
-        Ok(batch.map_or(Next::Busy(bytes + metadata.len() as u64), Next::Ready))
+        Ok(batch.map_or(ReadOutcome::Busy(bytes + metadata.len() as u64), ReadOutcome::Ready))
     }
 
     fn reserve(&mut self, bytes: u64) -> Result<()> {

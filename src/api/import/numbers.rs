@@ -19,9 +19,9 @@ const COMPARISON_PAGE_ROWS: usize = 1_024;
 /// Checks that no numbered row would replace a different document. An equal one is from an earlier load of this file.
 ///
 /// Errors: `InvalidRequest`; as `Engine::query`.
-pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<()> {
+pub(super) async fn check_collisions(target: &dyn Target, piece: &Piece) -> Result<()> {
     let row_numbers = || piece.documents.iter().filter_map(row_number);
-    let Some((first, last)) = row_numbers().next().zip(row_numbers().next_back()) else {
+    let Some((first_id, last_id)) = row_numbers().next().zip(row_numbers().next_back()) else {
         return Ok(());
     };
     let schema = match target.describe().await {
@@ -29,33 +29,33 @@ pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<(
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         _ => return Ok(()),
     };
-    let mut start_number = first;
+    let mut page_start_id = first_id;
     let mut rows = Vec::new();
     for (document, line) in piece.documents.iter().zip(&piece.lines) {
-        rows.extend(row_number(document).map(|number| (number, document, *line)));
+        rows.extend(row_number(document).map(|row_id| (row_id, document, *line)));
     }
     loop {
-        let stored_page = stored_between(target, start_number, last).await?;
-        let Some(DocId::Uint(end)) = stored_page.last().map(|row| row.id.clone()) else {
+        let stored_page = read_rows_between(target, page_start_id, last_id).await?;
+        let Some(DocId::Uint(page_end_id)) = stored_page.last().map(|row| row.id.clone()) else {
             return Ok(());
         };
-        let mut pairs = Vec::new();
+        let mut row_pairs = Vec::new();
         for stored_row in stored_page {
             if let DocId::Uint(id) = stored_row.id
-                && let Ok(at) = rows.binary_search_by_key(&id, |(number, ..)| *number)
+                && let Ok(row_index) = rows.binary_search_by_key(&id, |(row_id, ..)| *row_id)
             {
-                let (_, document, line) = rows[at];
-                pairs.push((stored_row, document.clone(), id, line));
+                let (_, document, line) = rows[row_index];
+                row_pairs.push((stored_row, document.clone(), id, line));
             }
         }
         let (schema, now) = (Arc::clone(&schema), target.clock().now());
-        let compare = move || {
-            let mut pairs = pairs.into_iter();
-            pairs.find_map(|(stored_row, document, id, line)| {
+        let find_collision = move || {
+            let mut row_pairs = row_pairs.into_iter();
+            row_pairs.find_map(|(stored_row, document, id, line)| {
                 (!is_same_document(&schema, &stored_row, document, now)).then_some((id, line))
             })
         };
-        if let Some((id, line)) = target.compute().run(compare).await? {
+        if let Some((id, line)) = target.compute().run(find_collision).await? {
             return Err(collision_error(
                 line,
                 format!(
@@ -64,11 +64,11 @@ pub(super) async fn check_stored(target: &dyn Target, piece: &Piece) -> Result<(
                 ),
             ));
         }
-        start_number = end + 1;
+        page_start_id = page_end_id + 1;
     }
 }
 
-async fn stored_between(target: &dyn Target, first: u64, last: u64) -> Result<Vec<Row>> {
+async fn read_rows_between(target: &dyn Target, first_id: u64, last_id: u64) -> Result<Vec<Row>> {
     let id_bound = |op, id| Filter::Compare {
         attribute: "id".to_owned(),
         op,
@@ -76,8 +76,8 @@ async fn stored_between(target: &dyn Target, first: u64, last: u64) -> Result<Ve
     };
     let query = Query {
         filter: Some(Filter::And(vec![
-            id_bound(CompareOp::Gte, first),
-            id_bound(CompareOp::Lte, last),
+            id_bound(CompareOp::Gte, first_id),
+            id_bound(CompareOp::Lte, last_id),
         ])),
         include: Include::Everything,
         ..Query::new(RankBy::Id, COMPARISON_PAGE_ROWS)

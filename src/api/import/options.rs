@@ -79,8 +79,8 @@ impl ImportOptions {
     }
 
     /// Stores a column or field under another name.
-    pub fn rename(mut self, old: &str, new: &str) -> Self {
-        self.names.renamed.insert(old.to_owned(), Arc::from(new));
+    pub fn rename(mut self, column: &str, attribute: &str) -> Self {
+        self.names.renamed.insert(column.to_owned(), Arc::from(attribute));
         self
     }
 
@@ -195,6 +195,6 @@ impl ImportOptions {
 }
 
 fn parse_rename(text: &str) -> Option<(String, Arc<str>)> {
-    let (old, new) = text.split_once('=')?;
-    (!old.is_empty() && !new.is_empty()).then(|| (old.to_owned(), Arc::from(new)))
+    let (column, attribute) = text.split_once('=')?;
+    (!column.is_empty() && !attribute.is_empty()).then(|| (column.to_owned(), Arc::from(attribute)))
 }

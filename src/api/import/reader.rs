@@ -5,7 +5,7 @@ use crate::files::too_large;
 use crate::runtime::Lease;
 
 /// The outcome of a call to a reader.
-pub(super) enum Next<T> {
+pub(super) enum ReadOutcome<T> {
     Ready(T),
     /// The reader has worked through this many bytes, and has no result yet.
     Busy(u64),
@@ -13,12 +13,12 @@ pub(super) enum Next<T> {
     NeedInput,
 }
 
-/// Resizes a lease for `what`, a part of a file that cannot be split. Errors: `TooLarge`, `Unavailable`.
-pub(super) fn reserve(lease: &mut Lease, bytes: u64, what: &str, advice: &str) -> Result<()> {
+/// Resizes a lease for `subject`, a part of a file that cannot be split. Errors: `TooLarge`, `Unavailable`.
+pub(super) fn reserve(lease: &mut Lease, bytes: u64, subject: &str, advice: &str) -> Result<()> {
     if bytes > lease.capacity() {
         let advice = format!("{advice}, or raise `server.max_inflight_body_bytes`");
         return Err(too_large(
-            what,
+            subject,
             lease.capacity(),
             bytes,
             "bytes in memory",

@@ -15,7 +15,7 @@ use parquet::file::metadata::ColumnChunkMetaData;
 use parquet::file::serialized_reader::SerializedPageReader;
 
 use super::disk::SpoolFile;
-use super::reader::{Next, reserve};
+use super::reader::{ReadOutcome, reserve};
 use crate::error::Result;
 use crate::files::footer::{self, not_parquet};
 use crate::files::pages::{BATCH_SIZES, ChunkMemory, PageHeader, check_codec};
@@ -37,7 +37,7 @@ pub(super) struct RowGroupReader {
     /// Index of the current row group.
     group: usize,
     /// The number of its columns that have been measured, and their memory for each batch size in bytes.
-    n_measured: usize,
+    n_measured_columns: usize,
     memory: [u64; BATCH_SIZES],
     chunk: Option<ChunkScan>,
     batches: Option<ParquetRecordBatchReader>,
@@ -72,7 +72,7 @@ impl RowGroupReader {
             metadata: footer::decode(&footer)?,
             metadata_bytes,
             group: 0,
-            n_measured: 0,
+            n_measured_columns: 0,
             memory: [0; BATCH_SIZES],
             chunk: None,
             batches: None,
@@ -92,28 +92,28 @@ impl RowGroupReader {
     /// Measures a page, or decodes a batch.
     ///
     /// Errors: `InvalidRequest`, `TooLarge`; `Unavailable` if memory is short, in which case the call can be repeated.
-    pub(super) fn next(&mut self, file: &mut SpoolFile) -> Result<Next<RecordBatch>> {
+    pub(super) fn next(&mut self, file: &mut SpoolFile) -> Result<ReadOutcome<RecordBatch>> {
         if let Some(batches) = &mut self.batches {
             if let Some(batch) = batches.next() {
-                return batch.map(Next::Ready).map_err(not_parquet);
+                return batch.map(ReadOutcome::Ready).map_err(not_parquet);
             }
             (self.batches, self.group) = (None, self.group + 1);
-            (self.n_measured, self.memory) = (0, [0; BATCH_SIZES]);
+            (self.n_measured_columns, self.memory) = (0, [0; BATCH_SIZES]);
         }
         let metadata = Arc::clone(self.metadata.metadata());
         let Some(group) = metadata.row_groups().get(self.group) else {
-            return Ok(Next::NeedInput);
+            return Ok(ReadOutcome::NeedInput);
         };
         if group.num_columns() != self.metadata.parquet_schema().num_columns() {
             return Err(not_parquet("a row group has other columns than the schema"));
         }
-        if let Some(chunk) = group.columns().get(self.n_measured) {
+        if let Some(chunk) = group.columns().get(self.n_measured_columns) {
             // The chunks of an empty row group may point anywhere.
-            if group.num_rows() == 0 && chunk.num_values() == 0 && self.n_measured == 0 {
+            if group.num_rows() == 0 && chunk.num_values() == 0 && self.n_measured_columns == 0 {
                 self.group += 1;
-                return Ok(Next::Busy(0));
+                return Ok(ReadOutcome::Busy(0));
             }
-            return self.measure(file, chunk).map(Next::Busy);
+            return self.measure(file, chunk).map(ReadOutcome::Busy);
         }
         let fits_memory = |bytes: &u64| *bytes <= self.memory[0].saturating_add(BATCH_BYTES);
         let size = self.memory.iter().rposition(fits_memory).unwrap_or(0);
@@ -127,7 +127,7 @@ impl RowGroupReader {
             .with_batch_size(1 << size)
             .build();
         self.batches = Some(batches.map_err(not_parquet)?);
-        Ok(Next::Busy(self.metadata_bytes))
+        Ok(ReadOutcome::Busy(self.metadata_bytes))
     }
 
     /// Measures the next page of a chunk, and returns its bytes.
@@ -140,7 +140,7 @@ impl RowGroupReader {
             for (size, bytes) in self.memory.iter_mut().enumerate() {
                 *bytes = bytes.saturating_add(scan.memory.bytes(size));
             }
-            (self.chunk, self.n_measured) = (None, self.n_measured + 1);
+            (self.chunk, self.n_measured_columns) = (None, self.n_measured_columns + 1);
             return Ok(0);
         }
         let header = scan.header(file)?;

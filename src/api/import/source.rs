@@ -8,7 +8,7 @@ use super::decompress::Decompressor;
 use super::disk::SpoolFile;
 use super::format::Format;
 use super::options::ImportOptions;
-use super::reader::{Next, reserve, reserve_piece};
+use super::reader::{ReadOutcome, reserve, reserve_piece};
 use super::spool::Spool;
 use super::upload::Upload;
 use crate::error::{Error, ErrorKind, Result};
@@ -29,7 +29,7 @@ use crate::wire::write::bulk::parse_texts;
 const PARSED_BYTES_MAX: u64 = 512 << 20;
 /// Bytes that a step decodes before it lets other work run, and the least that any part of the work counts as.
 const STEP_WORK_BYTES: u64 = 16 << 20;
-const PART_WORK_BYTES: u64 = 16 << 10;
+const WORK_UNIT_BYTES_MIN: u64 = 16 << 10;
 
 /// Source of documents.
 pub(super) struct Source {
@@ -60,7 +60,7 @@ enum Reader {
         texts: Option<RawDocuments>,
         names: Names,
         /// The number of the next document, if documents without an id are numbered.
-        next_number: Option<u64>,
+        next_row_number: Option<u64>,
         /// Whether objects are kept instead of flattened.
         is_nested: bool,
     },
@@ -117,7 +117,7 @@ impl Source {
                     splitter: Splitter::default(),
                     texts: None,
                     names: options.names.clone(),
-                    next_number: (options.numbers_rows && options.names.id.is_none()).then_some(1),
+                    next_row_number: (options.numbers_rows && options.names.id.is_none()).then_some(1),
                     is_nested: options.is_nested,
                 },
                 Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
@@ -179,22 +179,22 @@ impl Source {
     ///
     /// Errors: `InvalidRequest` or `TooLarge` for the input; as `SpoolFile::append`.
     pub(super) fn step(&mut self) -> Result<Step> {
-        let mut work = 0;
-        while work < STEP_WORK_BYTES {
+        let mut work_bytes = 0;
+        while work_bytes < STEP_WORK_BYTES {
             let bytes = match self.next_piece() {
-                Ok(Next::Ready(parsed)) => return Ok(Step::Piece(parsed)),
-                Ok(Next::Busy(bytes)) => bytes,
-                Ok(Next::NeedInput) if self.is_input_consumed => return Ok(Step::End),
-                Ok(Next::NeedInput) if self.frames.is_empty() && !self.has_ended => {
+                Ok(ReadOutcome::Ready(parsed_piece)) => return Ok(Step::Piece(parsed_piece)),
+                Ok(ReadOutcome::Busy(bytes)) => bytes,
+                Ok(ReadOutcome::NeedInput) if self.is_input_consumed => return Ok(Step::End),
+                Ok(ReadOutcome::NeedInput) if self.frames.is_empty() && !self.has_ended => {
                     return Ok(Step::NeedInput);
                 }
-                Ok(Next::NeedInput) => self.feed_reader()?,
+                Ok(ReadOutcome::NeedInput) => self.feed_reader()?,
                 Err(error) if error.kind() == ErrorKind::Unavailable => {
                     return Ok(Step::Wait(error));
                 }
                 Err(error) => return Err(error),
             };
-            work += bytes.max(PART_WORK_BYTES);
+            work_bytes += bytes.max(WORK_UNIT_BYTES_MIN);
         }
         Ok(Step::Busy)
     }
@@ -202,7 +202,7 @@ impl Source {
     /// Hands the next part of the body to the reader, and returns its bytes.
     fn feed_reader(&mut self) -> Result<u64> {
         let plain_bytes = match self.frames.front_mut() {
-            Some(compressed) => self.decompressor.decompress(compressed)?,
+            Some(compressed_bytes) => self.decompressor.decompress(compressed_bytes)?,
             None => {
                 self.is_input_consumed = true;
                 self.decompressor.finish()?
@@ -253,7 +253,7 @@ impl Source {
         (pending_bytes + self.decompressor.memory()) as u64
     }
 
-    fn next_piece(&mut self) -> Result<Next<ParsedPiece>> {
+    fn next_piece(&mut self) -> Result<ReadOutcome<ParsedPiece>> {
         let bytes = self.buffered_memory();
         reserve(
             &mut self.input_lease,
@@ -267,20 +267,20 @@ impl Source {
                 splitter,
                 texts,
                 names,
-                next_number,
+                next_row_number,
                 is_nested,
             } => {
                 if texts.is_none() {
                     *texts = splitter.piece(self.is_input_consumed)?;
                 }
                 let Some(documents) = texts.as_ref() else {
-                    return Ok(Next::NeedInput);
+                    return Ok(ReadOutcome::NeedInput);
                 };
                 let types = &self.types;
                 let keeps_object =
                     |name: &str| *is_nested || types.get(name) == Some(&AttributeType::Sparse);
-                let piece = parse_texts(documents, names, *next_number, &keeps_object, &meter)?;
-                *next_number = next_number.map(|number| number + documents.lines.len() as u64);
+                let piece = parse_texts(documents, names, *next_row_number, &keeps_object, &meter)?;
+                *next_row_number = next_row_number.map(|row_number| row_number + documents.lines.len() as u64);
                 let digest = self.is_keyed.then(|| short_digest(&documents.list));
                 let bytes = documents.list.len();
                 *texts = None;
@@ -289,10 +289,10 @@ impl Source {
             Reader::Table(table) => {
                 reserve_piece(
                     &mut self.piece_lease,
-                    table.next_memory(self.is_input_consumed)?,
+                    table.next_piece_memory(self.is_input_consumed)?,
                 )?;
                 let Some((mut piece, text)) = table.piece(self.is_input_consumed)? else {
-                    return Ok(Next::NeedInput);
+                    return Ok(ReadOutcome::NeedInput);
                 };
                 piece.notes = table.notes()[self.n_notes..].to_vec();
                 self.n_notes = table.notes().len();
@@ -305,10 +305,10 @@ impl Source {
             Reader::Vectors(vectors) => {
                 reserve_piece(
                     &mut self.piece_lease,
-                    vectors.next_memory(self.is_input_consumed)?,
+                    vectors.next_piece_memory(self.is_input_consumed)?,
                 )?;
                 let Some((piece, bytes)) = vectors.piece(self.is_input_consumed)? else {
-                    return Ok(Next::NeedInput);
+                    return Ok(ReadOutcome::NeedInput);
                 };
                 (
                     piece,
@@ -318,9 +318,9 @@ impl Source {
             }
             Reader::Spooled(spool) => {
                 match spool.piece(self.has_small_pieces, &mut self.piece_lease)? {
-                    Next::Ready((piece, bytes)) => (piece, Some(spool.digest()), bytes),
-                    Next::Busy(bytes) => return Ok(Next::Busy(bytes)),
-                    Next::NeedInput => return Ok(Next::NeedInput),
+                    ReadOutcome::Ready((piece, bytes)) => (piece, Some(spool.digest()), bytes),
+                    ReadOutcome::Busy(bytes) => return Ok(ReadOutcome::Busy(bytes)),
+                    ReadOutcome::NeedInput => return Ok(ReadOutcome::NeedInput),
                 }
             }
         };
@@ -331,7 +331,7 @@ impl Source {
         self.coercion.apply(&mut piece.documents);
         let mut permits = meter.into_permits();
         permits.extend(self.piece_lease.take());
-        Ok(Next::Ready(ParsedPiece {
+        Ok(ReadOutcome::Ready(ParsedPiece {
             piece,
             digest: digest.unwrap_or_default(),
             bytes,

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::disk::SpoolFile;
 use super::messages::{self, MessageReader};
-use super::reader::{Next, reserve_piece};
+use super::reader::{ReadOutcome, reserve_piece};
 use super::row_groups::{self, RowGroupReader};
 use crate::error::{Error, Result};
 use crate::files::columns::Columns;
@@ -103,29 +103,29 @@ impl Spool {
     /// Errors: `InvalidRequest`, `TooLarge`; `Unavailable` if memory is short, in which case the call can be repeated.
     pub(super) fn piece(
         &mut self,
-        is_small: bool,
+        is_small_piece: bool,
         lease: &mut Lease,
-    ) -> Result<Next<(Piece, usize)>> {
+    ) -> Result<ReadOutcome<(Piece, usize)>> {
         // The libraries panic on some invalid input. The error ends the load, so their state is not used again.
-        let next_piece = catch_unwind(AssertUnwindSafe(|| self.fill(is_small, lease)));
+        let next_piece = catch_unwind(AssertUnwindSafe(|| self.fill(is_small_piece, lease)));
         next_piece.unwrap_or_else(|_| Err(not_arrow("its parts contradict each other")))
     }
 
-    fn fill(&mut self, is_small: bool, lease: &mut Lease) -> Result<Next<(Piece, usize)>> {
+    fn fill(&mut self, is_small_piece: bool, lease: &mut Lease) -> Result<ReadOutcome<(Piece, usize)>> {
         let batch = match &self.remaining_rows {
             Some(remaining_rows) => remaining_rows.clone(),
             None => match self.next_batch()? {
-                Next::Ready(batch) if batch.num_rows() == 0 => {
-                    return Ok(Next::Busy(batch.get_array_memory_size() as u64));
+                ReadOutcome::Ready(batch) if batch.num_rows() == 0 => {
+                    return Ok(ReadOutcome::Busy(batch.get_array_memory_size() as u64));
                 }
-                Next::Ready(batch) => self.remaining_rows.insert(batch).clone(),
-                Next::Busy(bytes) => return Ok(Next::Busy(bytes)),
-                Next::NeedInput if self.piece.documents.is_empty() => return Ok(Next::NeedInput),
-                Next::NeedInput => return self.take_piece(),
+                ReadOutcome::Ready(batch) => self.remaining_rows.insert(batch).clone(),
+                ReadOutcome::Busy(bytes) => return Ok(ReadOutcome::Busy(bytes)),
+                ReadOutcome::NeedInput if self.piece.documents.is_empty() => return Ok(ReadOutcome::NeedInput),
+                ReadOutcome::NeedInput => return self.take_piece(),
             },
         };
         let is_parquet = matches!(self.batches, Batches::Parquet(_));
-        let rows_max = match (is_small, is_parquet) {
+        let rows_max = match (is_small_piece, is_parquet) {
             (true, _) => SMALL_PIECE_ROWS,
             (false, true) => PARQUET_PIECE_ROWS,
             (false, false) => PIECE_ROWS,
@@ -144,12 +144,12 @@ impl Spool {
             (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
         // The batches of Parquet are as small as its row groups and its largest rows require.
         if is_parquet && n_left == 0 && n_rows < rows_free {
-            return Ok(Next::Busy(added_memory));
+            return Ok(ReadOutcome::Busy(added_memory));
         }
         self.take_piece()
     }
 
-    fn take_piece(&mut self) -> Result<Next<(Piece, usize)>> {
+    fn take_piece(&mut self) -> Result<ReadOutcome<(Piece, usize)>> {
         let (piece, size) = (
             std::mem::take(&mut self.piece),
             std::mem::take(&mut self.size),
@@ -165,15 +165,15 @@ impl Spool {
                 }
             }
         }
-        Ok(Next::Ready((piece, size.bytes as usize)))
+        Ok(ReadOutcome::Ready((piece, size.bytes as usize)))
     }
 
-    fn next_batch(&mut self) -> Result<Next<RecordBatch>> {
+    fn next_batch(&mut self) -> Result<ReadOutcome<RecordBatch>> {
         match &mut self.batches {
             Batches::Stream(messages, unread) => messages.next(unread, self.is_complete),
             Batches::Arrow(messages) => messages.next_from_file(&mut self.file),
             Batches::Parquet(groups) => groups.next(&mut self.file),
-            Batches::Unopened if !self.is_complete => Ok(Next::NeedInput),
+            Batches::Unopened if !self.is_complete => Ok(ReadOutcome::NeedInput),
             Batches::Unopened => {
                 let lease = Lease::new(self.budget.clone());
                 let magic = self.file.read(0, messages::MAGIC.len() as u64)?;
@@ -185,7 +185,7 @@ impl Spool {
                     self.file.seek(0)?;
                     Batches::Arrow(MessageReader::for_stream(lease))
                 };
-                Ok(Next::Busy(0))
+                Ok(ReadOutcome::Busy(0))
             }
         }
     }
@@ -231,12 +231,12 @@ mod tests {
         )
     }
 
-    fn next(spool: &mut Spool, is_small: bool) -> Result<Option<(Piece, usize)>> {
+    fn next(spool: &mut Spool, is_small_piece: bool) -> Result<Option<(Piece, usize)>> {
         loop {
-            match spool.piece(is_small, &mut Lease::new(budget()))? {
-                Next::Ready(piece) => return Ok(Some(piece)),
-                Next::Busy(_) => {}
-                Next::NeedInput => return Ok(None),
+            match spool.piece(is_small_piece, &mut Lease::new(budget()))? {
+                ReadOutcome::Ready(piece) => return Ok(Some(piece)),
+                ReadOutcome::Busy(_) => {}
+                ReadOutcome::NeedInput => return Ok(None),
             }
         }
     }
@@ -252,7 +252,7 @@ mod tests {
         let stream = stream.into_inner().expect("whole");
         for frame_bytes in [1, 7, stream.len()] {
             // The end marker has 8 bytes, and is optional.
-            for (cut, expected) in [(0, (200, true)), (8, (200, true)), (50, (100, false))] {
+            for (cut, expected_outcome) in [(0, (200, true)), (8, (200, true)), (50, (100, false))] {
                 let mut spool = spool(false);
                 let mut n_rows = 0;
                 for frame in stream[..stream.len() - cut].chunks(frame_bytes) {
@@ -264,7 +264,7 @@ mod tests {
                 spool.end();
                 assert_eq!(
                     (n_rows, next(&mut spool, false).is_ok()),
-                    expected,
+                    expected_outcome,
                     "frames of {frame_bytes}, {cut} cut"
                 );
             }
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn changing_the_piece_size_yields_every_row_once_in_order() {
+    fn spool_yields_every_row_once_in_order_when_the_piece_size_changes() {
         let ids: ArrayRef = Arc::new(UInt64Array::from_iter_values(0..9_000));
         let batch = RecordBatch::try_from_iter([("id", ids)]).expect("a batch");
         let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
@@ -281,12 +281,12 @@ mod tests {
         spool
             .push(&stream.into_inner().expect("whole"))
             .expect("Arrow");
-        for (is_small, ids) in [
+        for (is_small_piece, ids) in [
             (true, 0..2_048),
             (true, 2_048..4_096),
             (false, 4_096..9_000),
         ] {
-            let (piece, bytes) = next(&mut spool, is_small).expect("rows").expect("a piece");
+            let (piece, bytes) = next(&mut spool, is_small_piece).expect("rows").expect("a piece");
             assert_eq!(bytes, 8 * piece.documents.len());
             assert!(
                 piece

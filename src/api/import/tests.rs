@@ -107,7 +107,7 @@ async fn invalid_row_fails_the_import_unless_it_is_skipped() -> Result<()> {
 }
 
 #[tokio::test]
-async fn import_with_the_same_key_resumes_after_a_broken_stream() -> Result<()> {
+async fn import_with_the_same_idempotency_key_resumes_after_a_broken_stream() -> Result<()> {
     // Long rows fill a piece by its bytes, with few documents.
     let padding = " ".repeat(10_000);
     let rows: Vec<Bytes> = (0..1_200)
@@ -149,7 +149,7 @@ async fn import_with_the_same_key_resumes_after_a_broken_stream() -> Result<()> 
 }
 
 #[tokio::test]
-async fn dry_run_of_a_short_file_writes_nothing() -> Result<()> {
+async fn dry_run_import_previews_rows_without_creating_the_namespace() -> Result<()> {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("books.csv");
     std::fs::write(&path, BOOKS_CSV).expect("written");
@@ -166,7 +166,7 @@ async fn dry_run_of_a_short_file_writes_nothing() -> Result<()> {
 }
 
 #[tokio::test]
-async fn missing_file_and_unknown_extension_are_refused() -> Result<()> {
+async fn import_of_a_missing_file_or_unknown_extension_is_refused() -> Result<()> {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("books.data");
     let books = open_namespace().await?;
@@ -191,18 +191,18 @@ async fn missing_file_and_unknown_extension_are_refused() -> Result<()> {
 }
 
 #[test]
-fn file_name_gives_format_and_compression() {
-    for (name, expected) in [
+fn file_extensions_determine_import_format_and_compression() {
+    for (name, expected_format) in [
         ("data/Books.TSV", Some(("csv", None))),
         ("books.pq.zst", Some(("parquet", Some("zstd")))),
         ("books.gz", None),
     ] {
-        assert_eq!(format_of_path(Path::new(name)), expected, "{name}");
+        assert_eq!(format_of_path(Path::new(name)), expected_format, "{name}");
     }
 }
 
 #[test]
-fn first_invalid_parameter_is_reported() {
+fn import_with_several_invalid_parameters_reports_the_first() {
     let parameters = Parameters::from_query("map=a%3Db&dates=ymd&on_error=retry");
     let error = ImportOptions::parse(&parameters).expect_err("invalid");
     assert_eq!(

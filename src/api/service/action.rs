@@ -62,13 +62,13 @@ impl Action {
     }
 }
 
-/// Checks that a principal is an operator. `what` names the request or option.
-pub(super) fn check_operator(principal: &Principal, what: &str) -> Result<()> {
+/// Checks that a principal is an operator. `subject` names the request or option.
+pub(super) fn check_operator(principal: &Principal, subject: &str) -> Result<()> {
     if principal.is_operator() {
         return Ok(());
     }
     Err(forbidden(format!(
-        "{what} needs the role `admin` in `*`, which key `{}` does not have",
+        "{subject} needs the role `admin` in `*`, which key `{}` does not have",
         principal.label()
     )))
 }

@@ -87,13 +87,13 @@ impl Operator {
         async move {
             let after_name = page.cursor.as_deref().map(NamespaceName::parse).transpose();
             let after_name = after_name.map_err(|_| invalid_cursor())?;
-            let (tenants, next) = self.tenancy().list(after_name.as_ref(), page.size).await?;
+            let (tenants, next_name) = self.tenancy().list(after_name.as_ref(), page.size).await?;
             Ok(Tenants {
                 namespaces: tenants
                     .into_iter()
                     .map(|tenant| view(self.tenancy(), tenant))
                     .collect(),
-                next_cursor: next.map(|name| name.to_string()),
+                next_cursor: next_name.map(|name| name.to_string()),
             })
         }
         .boxed()
@@ -112,7 +112,7 @@ impl Operator {
     ) -> Call<'a, TenantView> {
         self.change_tenant(
             self.tenancy()
-                .set_quotas(self.0.name(), name, move |old| update.apply(old)),
+                .set_quotas(self.0.name(), name, move |old_quotas| update.apply(old_quotas)),
         )
     }
 
@@ -138,13 +138,13 @@ impl Operator {
             let start_seq = start_seq.map_err(|_| invalid_cursor())?;
             log.refresh().await?;
             let newest_seq = start_seq.min(log.read(Directory::seq));
-            let n_older = newest_seq.saturating_sub(page.size as u64);
+            let n_older_entries = newest_seq.saturating_sub(page.size as u64);
             let entries = log
-                .entries((n_older + 1..=newest_seq).rev().collect())
+                .entries((n_older_entries + 1..=newest_seq).rev().collect())
                 .await?;
             Ok(AuditLog {
                 entries: entries.into_iter().map(Into::into).collect(),
-                next_cursor: (n_older > 0).then(|| n_older.to_string()),
+                next_cursor: (n_older_entries > 0).then(|| n_older_entries.to_string()),
             })
         }
         .boxed()

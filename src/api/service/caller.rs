@@ -23,7 +23,7 @@ use crate::types::quota::Quotas;
 use crate::wire::namespace::metadata::ListRequest;
 
 /// Eighths of the memory budget that the requests of a key may hold together, unless it is an operator's.
-const KEY_EIGHTHS: u32 = 6;
+const KEY_BUDGET_EIGHTHS: u32 = 6;
 
 /// The sender of a request. Cheap to clone.
 #[derive(Clone)]
@@ -124,12 +124,12 @@ impl Caller {
     /// Errors: `TooLarge` before or after decompression; `InvalidRequest` for invalid gzip or a truncated body; `Unavailable` for a
     /// stalled one, or if the memory budget is exhausted.
     pub fn receive(&self, body: Body) -> Call<'_, Payload> {
-        self.receive_within(None, body)
+        self.receive_with_share(None, body)
     }
 
     /// Wraps a message that has arrived whole. Errors: `Unavailable` if the memory budget is exhausted.
     pub fn payload(&self, bytes: Bytes) -> Call<'_, Payload> {
-        Payload::whole(self.service().parts(), self.budget(), bytes).boxed()
+        Payload::from_bytes(self.service().parts(), self.budget(), bytes).boxed()
     }
 
     /// Charges a large response to the memory budget until it is sent. Errors: `Unavailable` if the budget is exhausted.
@@ -137,7 +137,7 @@ impl Caller {
         charge_response(|| self.budget(), bytes)
     }
 
-    pub(super) fn receive_within(&self, share: Option<CpuShare>, body: Body) -> Call<'_, Payload> {
+    pub(super) fn receive_with_share(&self, share: Option<CpuShare>, body: Body) -> Call<'_, Payload> {
         Payload::receive(self.service().parts(), self.budget(), share, body).boxed()
     }
 
@@ -147,7 +147,7 @@ impl Caller {
         if self.principal().is_operator() {
             return budget.clone();
         }
-        budget.share(&format!("key {}", self.name()), KEY_EIGHTHS)
+        budget.share(&format!("key {}", self.name()), KEY_BUDGET_EIGHTHS)
     }
 
     pub(super) fn principal(&self) -> &Principal {
@@ -160,7 +160,7 @@ impl Caller {
     }
 
     /// Checks the role and the status for an action, and returns the quotas. Errors: `PermissionDenied`.
-    pub(super) fn allow(&self, action: Action, name: &NamespaceName) -> Result<Quotas> {
+    pub(super) fn authorize(&self, action: Action, name: &NamespaceName) -> Result<Quotas> {
         action.check(self.principal(), Some(name))?;
         let (status, quotas) = self.service().tenancy().terms(name);
         check_status(name, status, action.is_change()).map(|()| quotas)

@@ -20,7 +20,7 @@ use crate::types::{DocId, WalSeq};
 /// Looks without news after which the position is sent again, so that proxies keep the connection.
 const POLLS_PER_HEARTBEAT: u32 = 60;
 /// Expired documents sent between two commits, above which the others wait for the next commit. Each look lists them all.
-const EXPIRED_MAX: usize = 10_000;
+const SENT_EXPIRED_IDS_MAX: usize = 10_000;
 
 /// The pages of a change feed. The first is ready at once, and a page without rows is a heartbeat. A consumer can resume after a
 /// page that has `next_since`. The stream ends after an error, and at shutdown.
@@ -103,8 +103,8 @@ impl Follower {
                 }
             }
             let mut page = self.query().await?;
-            let is_commit = self.position.map(|at| at.seq) != Some(page.coverage.as_of_seq);
-            if is_commit || self.keep_unsent(&mut page) {
+            let is_commit = self.position.map(|position| position.seq) != Some(page.coverage.as_of_seq);
+            if is_commit || self.retain_unsent_rows(&mut page) {
                 return Ok(page);
             }
             match &page.next {
@@ -117,7 +117,7 @@ impl Follower {
         Ok(QueryResponse {
             found: vec![SubqueryResult::Rows(Vec::new())],
             coverage: Coverage {
-                as_of_seq: self.position.map_or(WalSeq(0), |at| at.seq),
+                as_of_seq: self.position.map_or(WalSeq(0), |position| position.seq),
                 ..Coverage::default()
             },
             next_since: self.position,
@@ -142,17 +142,17 @@ impl Follower {
         let progress = with_timeout(limit_ms, Box::pin(poll)).await?;
         let previous_progress = self.last_progress.replace(progress);
         let has_expired =
-            progress.has_new_expiry(previous_progress) && self.sent_expired_ids.len() < EXPIRED_MAX;
+            progress.has_new_expiry(previous_progress) && self.sent_expired_ids.len() < SENT_EXPIRED_IDS_MAX;
         Ok(has_expired || self.position != Some(progress.position))
     }
 
     /// Removes the expired documents that were sent already from a page without a commit. Returns whether any is left.
-    fn keep_unsent(&mut self, page: &mut QueryResponse) -> bool {
+    fn retain_unsent_rows(&mut self, page: &mut QueryResponse) -> bool {
         let [SubqueryResult::Rows(rows)] = page.found.as_mut_slice() else {
             return false;
         };
         rows.retain(|row| {
-            self.sent_expired_ids.len() >= EXPIRED_MAX
+            self.sent_expired_ids.len() >= SENT_EXPIRED_IDS_MAX
                 || self.sent_expired_ids.insert(row.id.clone())
         });
         !rows.is_empty()

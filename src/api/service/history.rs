@@ -27,7 +27,7 @@ impl Tenant {
     /// Makes the namespace a branch of `source`. Needs [`Action::Write`], and [`Action::Inspect`] in the source.
     pub fn branch_from<'a>(&'a self, source: &'a NamespaceName) -> Call<'a, CopyReport> {
         self.perform(Action::Write, async move {
-            self.caller().allow(Action::Inspect, source)?;
+            self.caller().authorize(Action::Inspect, source)?;
             self.engine().branch(self.name(), source).await
         })
     }
@@ -75,7 +75,7 @@ impl Tenant {
     ) -> Call<'a, CopyReport> {
         self.perform(Action::Maintain, async move {
             self.caller()
-                .allow(Action::Manage, target.unwrap_or(self.name()))?;
+                .authorize(Action::Manage, target.unwrap_or(self.name()))?;
             self.engine()
                 .restore_snapshot(self.name(), snapshot, target)
                 .await
@@ -150,7 +150,7 @@ impl Tenant {
         self.perform(Action::Maintain, async move {
             self.check_destination(url.as_deref())?;
             self.caller()
-                .allow(Action::Manage, target.as_ref().unwrap_or(self.name()))?;
+                .authorize(Action::Manage, target.as_ref().unwrap_or(self.name()))?;
             self.check_backup(&backup).await?;
             self.begin(|engine, name| async move {
                 let report = engine.restore_backup(&name, &backup, url.as_deref(), target.as_ref());
@@ -162,7 +162,7 @@ impl Tenant {
     /// Starts merging a branch into the namespace. Needs [`Action::Write`], and [`Action::Inspect`] in the branch.
     pub fn begin_merge(&self, mut merge: Merge) -> Call<'_, Arc<Operation>> {
         self.perform(Action::Write, async move {
-            self.caller().allow(Action::Inspect, &merge.from)?;
+            self.caller().authorize(Action::Inspect, &merge.from)?;
             merge.author = self.author();
             self.begin(|engine, name| async move {
                 engine.merge(&name, &merge).await.map(Report::Merge)
@@ -184,7 +184,7 @@ impl Tenant {
     pub fn versions(
         &self,
         id: RawValue,
-        since: Option<Point>,
+        start_point: Option<Point>,
         limit: Option<usize>,
     ) -> Call<'_, Versions> {
         self.perform(Action::Inspect, async move {
@@ -192,7 +192,7 @@ impl Tenant {
             let limit = limit.unwrap_or(max_results.clamp(1, DEFAULT_VERSIONS) as usize);
             check_result_count(max_results, limit)?;
             self.engine()
-                .versions(self.name(), &id, since.as_ref(), limit)
+                .versions(self.name(), &id, start_point.as_ref(), limit)
                 .await
         })
     }
@@ -216,7 +216,7 @@ impl Tenant {
             None => self.caller().clone(),
         };
         if self.engine().is_own(&copy.location) {
-            return reader.allow(Action::Inspect, &copy.source).map(drop);
+            return reader.authorize(Action::Inspect, &copy.source).map(drop);
         }
         // Another URL may lead to this bucket, or to other tenants' backups.
         check_operator(reader.principal(), "a copy from another bucket")

@@ -86,8 +86,8 @@ impl Tenant {
         let Some(policy) = self.policy() else {
             return Ok(full_description);
         };
-        let mut count = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);
-        let response = Box::pin(self.run(&mut count)).await?;
+        let mut count_query = QueryRequest::new(vec![Subquery::Totals(Aggregate::count(None))]);
+        let response = Box::pin(self.run(&mut count_query)).await?;
         Ok(Description {
             schema: Arc::new(policy.restrict(&full_description.schema)),
             rows: response.found.first().map_or(0, SubqueryResult::count),

@@ -91,30 +91,30 @@ pub(super) fn charge_response(
 
 impl Payload {
     pub(super) async fn receive(
-        parts: &ServiceParts,
+        service_parts: &ServiceParts,
         budget: MemoryBudget,
         share: Option<CpuShare>,
         body: Body,
     ) -> Result<Self> {
-        let limit = parts
+        let limit = service_parts
             .settings
             .max_body_bytes
             .min(limits::REQUEST_BODY_BYTES_MAX as u64);
         let mut buffer = read(budget, body.stream, body.length, limit).await?;
         if body.is_gzip {
-            buffer = CpuShare::scope(share.clone(), gunzip(&parts.compute, buffer, limit)).await?;
+            buffer = CpuShare::scope(share.clone(), gunzip(&service_parts.compute, buffer, limit)).await?;
         }
         Ok(Self {
             bytes: buffer.bytes.into(),
             permits: buffer.permits,
             budget: buffer.budget,
-            compute: Arc::clone(&parts.compute),
+            compute: Arc::clone(&service_parts.compute),
             share,
         })
     }
 
-    pub(super) async fn whole(
-        parts: &ServiceParts,
+    pub(super) async fn from_bytes(
+        service_parts: &ServiceParts,
         budget: MemoryBudget,
         bytes: Bytes,
     ) -> Result<Self> {
@@ -123,7 +123,7 @@ impl Payload {
             bytes,
             permits: vec![permit],
             budget,
-            compute: Arc::clone(&parts.compute),
+            compute: Arc::clone(&service_parts.compute),
             share: None,
         })
     }
@@ -150,16 +150,16 @@ impl Payload {
             held_bytes,
             PARSED_BYTES_BASE + MAX_EXPANSION * bytes.len() as u64,
         );
-        let is_small = bytes.len() <= INLINE_BYTES_MAX;
-        let work = move || {
+        let is_small_body = bytes.len() <= INLINE_BYTES_MAX;
+        let parse_body = move || {
             let value = parse(&bytes, &meter)?;
             permits.extend(meter.into_permits());
             Ok((value, Reservation { _permits: permits }))
         };
-        if is_small {
-            return work();
+        if is_small_body {
+            return parse_body();
         }
-        CpuShare::scope(share, async { compute.run(work).await }).await?
+        CpuShare::scope(share, async { compute.run(parse_body).await }).await?
     }
 }
 
@@ -245,12 +245,12 @@ async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result
         let min_bytes = output.bytes.len() as u64 + 1;
         output.grow(min_bytes, limit + 1).await?;
         let free_bytes = output.bytes.capacity() - output.bytes.len();
-        let work = move || {
+        let decode_step = move || {
             let step = free_bytes as u64;
             let n_read = (&mut decoder).take(step).read_to_end(&mut output.bytes);
             (decoder, output, n_read)
         };
-        let (decoder_back, output_back, n_read) = compute.run(work).await?;
+        let (decoder_back, output_back, n_read) = compute.run(decode_step).await?;
         (decoder, output) = (decoder_back, output_back);
         let n_read = n_read.map_err(|error| {
             Error::new(
@@ -261,8 +261,8 @@ async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result
             .with_source(error)
         })?;
         if output.bytes.len() as u64 > limit {
-            let found_size = format!("at least {}", output.bytes.len());
-            return Err(too_large("the decoded body", limit, &found_size));
+            let size_text = format!("at least {}", output.bytes.len());
+            return Err(too_large("the decoded body", limit, &size_text));
         }
         if n_read < free_bytes {
             return Ok(output);
@@ -270,10 +270,10 @@ async fn gunzip(compute: &ComputePool, compressed: Buffer, limit: u64) -> Result
     }
 }
 
-fn too_large(what: &str, limit: u64, found_size: &str) -> Error {
+fn too_large(subject: &str, limit: u64, size_text: &str) -> Error {
     let message =
-        format!("{what} is too large: expected at most {limit} bytes, found {found_size}");
+        format!("{subject} is too large: expected at most {limit} bytes, found {size_text}");
     Error::new(ErrorKind::TooLarge, Code::BodyTooLarge, message)
         .with_fact(Fact::Limit(limit))
-        .with_fact(Fact::Found(found_size.to_string()))
+        .with_fact(Fact::Found(size_text.to_string()))
 }

@@ -95,7 +95,7 @@ impl Tenant {
     fn count_query(&self) -> Result<Option<QueryPermit>> {
         let tenancy = self.caller().service().tenancy();
         let permit = tenancy.begin_query(self.name(), &self.quotas())?;
-        self.terms().lock().is_counted = permit.is_some();
+        self.terms().lock().is_query_counted = permit.is_some();
         Ok(permit)
     }
 
@@ -126,7 +126,7 @@ impl Tenant {
     /// Subjects a query that is still open to quotas that have changed.
     async fn recheck_query(&self, request: &mut QueryRequest) -> Result<()> {
         self.check_query(request).await?;
-        if !self.terms().lock().is_counted {
+        if !self.terms().lock().is_query_counted {
             let permit = self.count_query()?;
             self.terms().lock()._late_permit = permit;
         }

@@ -42,7 +42,7 @@ pub(super) struct Terms {
     /// Whether the quotas have changed since the query was checked.
     pub(super) needs_recheck: bool,
     /// Whether the query counts as running.
-    pub(super) is_counted: bool,
+    pub(super) is_query_counted: bool,
     /// The permit of a query that began before there was a quota of concurrency.
     pub(super) _late_permit: Option<QueryPermit>,
 }
@@ -59,7 +59,7 @@ impl Caller {
     ///
     /// Errors: `PermissionDenied`; `QuotaExceeded` for the rate.
     pub fn admit(&self, name: NamespaceName, action: Action) -> Result<Tenant> {
-        let quotas = self.allow(action, &name)?;
+        let quotas = self.authorize(action, &name)?;
         self.take_token(&name, &quotas)?;
         // A scoped key shares the CPU as one tenant, over however many namespaces it spreads its load.
         let share_key = if self.principal().is_operator() {
@@ -76,7 +76,7 @@ impl Caller {
                 policy: self.principal().policy.clone(),
                 quotas,
                 needs_recheck: false,
-                is_counted: false,
+                is_query_counted: false,
                 _late_permit: None,
             }),
             share: self.service().tenancy().fairness.share(share_key, now_ms),
@@ -98,7 +98,7 @@ impl Tenant {
     /// Like [`Caller::receive`], but charges decompression and parsing to the tenant's share of the CPU.
     pub fn receive(&self, body: Body) -> Call<'_, Payload> {
         self.caller()
-            .receive_within(Some(self.0.share.clone()), body)
+            .receive_with_share(Some(self.0.share.clone()), body)
     }
 
     /// Runs an operation if its action is allowed, within the tenant's share of the CPU and its limit on new namespaces.
@@ -118,7 +118,7 @@ impl Tenant {
         if action == self.0.action {
             return Ok(());
         }
-        self.caller().allow(action, self.name()).map(drop)
+        self.caller().authorize(action, self.name()).map(drop)
     }
 
     /// Checks that the key and the status still allow a long request, which continues under the current policy and quotas.
@@ -126,7 +126,7 @@ impl Tenant {
     /// Errors: `Unauthenticated`, `PermissionDenied`.
     pub(super) async fn confirm(&self, action: Action) -> Result<()> {
         let renewed_caller = self.caller().renew().await?;
-        let quotas = renewed_caller.allow(action, self.name())?;
+        let quotas = renewed_caller.authorize(action, self.name())?;
         let mut terms = self.terms().lock();
         terms.policy.clone_from(&renewed_caller.principal().policy);
         terms.needs_recheck |= terms.quotas != quotas;

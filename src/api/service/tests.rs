@@ -317,11 +317,11 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let others = "admit caller charge_response check_any_namespace name operator owner payload rate receive renew service";
+    let exempt_methods = "admit caller charge_response check_any_namespace name operator owner payload rate receive renew service";
     let cases = cases();
-    let covered = cases
+    let covered_operations = cases
         .iter()
         .map(|case| case.method)
-        .chain(others.split(' '));
-    assert_eq!(methods, covered.map(str::to_owned).collect());
+        .chain(exempt_methods.split(' '));
+    assert_eq!(methods, covered_operations.map(str::to_owned).collect());
 }

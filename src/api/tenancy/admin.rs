@@ -94,14 +94,14 @@ impl Tenancy {
         self.record_or_default(id).await
     }
 
-    /// Lists `limit` tenants after `after`, and the id after which the next page starts. Errors: `Unavailable`. Cancel safe.
+    /// Lists `limit` tenants after `after_name`, and the id after which the next page starts. Errors: `Unavailable`. Cancel safe.
     pub async fn list(
         &self,
-        after: Option<&NamespaceName>,
+        after_name: Option<&NamespaceName>,
         limit: usize,
     ) -> Result<(Vec<TenantRecord>, Option<NamespaceName>)> {
         self.log.refresh().await?;
-        let page = self.ids(after, limit).await?;
+        let page = self.ids(after_name, limit).await?;
         let tenants = stream::iter(page.names)
             .map(|id| async move { existing(self.record_or_default(&id).await) });
         let tenants: Vec<_> = tenants.buffered(OPEN_CONCURRENCY).try_collect().await?;
@@ -169,14 +169,14 @@ impl Tenancy {
 
     /// The time at which a marked tenant is deleted.
     pub fn deletion_time(&self, tenant: &TenantRecord) -> Option<Timestamp> {
-        let time = match tenant.deleting_since {
-            Some(since) => since.0.saturating_add_unsigned(DELETION_TAKEOVER_MS),
+        let due_ms = match tenant.deleting_since {
+            Some(deletion_start) => deletion_start.0.saturating_add_unsigned(DELETION_TAKEOVER_MS),
             None => tenant
                 .status_since
                 .0
                 .saturating_add_unsigned(self.deletion_grace_ms),
         };
-        (tenant.status == TenantStatus::PendingDeletion).then_some(Timestamp(time))
+        (tenant.status == TenantStatus::PendingDeletion).then_some(Timestamp(due_ms))
     }
 
     /// Deletes the marked tenants whose grace period is over. Errors: as `delete`, after all were tried. Cancel safe.
@@ -244,17 +244,17 @@ impl Tenancy {
     pub async fn totals(&self) -> Result<Totals> {
         self.log.refresh().await?;
         let usage = self.usage.read().await?.namespaces;
-        let (mut totals, mut ids_to_open, mut after) = (Totals::default(), Vec::new(), None);
+        let (mut totals, mut ids_to_open, mut after_name) = (Totals::default(), Vec::new(), None);
         loop {
-            let page = self.ids(after.as_ref(), NAMES_PER_PAGE).await?;
+            let page = self.ids(after_name.as_ref(), NAMES_PER_PAGE).await?;
             for id in page.names {
                 totals.namespaces += 1;
                 totals.active += u64::from(self.terms(&id).0 == TenantStatus::Active);
                 totals.requests += usage.get(id.as_str()).map_or(0, |usage| usage.requests);
                 ids_to_open.extend((ids_to_open.len() < OPENED_NAMESPACES_MAX).then_some(id));
             }
-            after = page.next_after;
-            if after.is_none() || totals.namespaces >= COUNTED_NAMESPACES_MAX {
+            after_name = page.next_after;
+            if after_name.is_none() || totals.namespaces >= COUNTED_NAMESPACES_MAX {
                 break;
             }
         }
@@ -270,7 +270,7 @@ impl Tenancy {
 
     async fn update(
         &self,
-        call: (&str, &str),
+        actor_and_action: (&str, &str),
         id: &NamespaceName,
         change: impl Fn(&mut TenantRecord, Timestamp) + Send + Sync,
     ) -> Result<TenantRecord> {
@@ -286,7 +286,7 @@ impl Tenancy {
             change(&mut tenant, now);
             Ok((AccessChange::PutTenant(tenant.clone()), tenant))
         };
-        self.log.commit(call, update).await
+        self.log.commit(actor_and_action, update).await
     }
 
     /// The record of a tenant, or else the defaults if its namespace exists.
@@ -313,12 +313,12 @@ impl Tenancy {
     }
 
     /// A page of the names that have a namespace, a record or both.
-    async fn ids(&self, after: Option<&NamespaceName>, limit: usize) -> Result<NamespacePage> {
-        let page = self.engine.list("", after, limit).await?;
+    async fn ids(&self, after_name: Option<&NamespaceName>, limit: usize) -> Result<NamespacePage> {
+        let page = self.engine.list("", after_name, limit).await?;
         let mut ids = BTreeSet::from_iter(page.names);
         self.log.read(|directory| {
             let tenants = directory
-                .tenants(after.map(NamespaceName::as_str))
+                .tenants(after_name.map(NamespaceName::as_str))
                 .take(limit + 1);
             ids.extend(tenants.flat_map(|tenant| NamespaceName::parse(&tenant.id)));
         });

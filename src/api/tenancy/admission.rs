@@ -109,12 +109,12 @@ pub fn check_results(quotas: &Quotas, request: &QueryRequest) -> Result<()> {
 }
 
 /// Checks the length of a list that a request asks for against `max_results_per_query`. Errors: `QuotaExceeded`.
-pub fn check_result_count(max: u64, requested: usize) -> Result<()> {
-    if requested as u64 <= max {
+pub fn check_result_count(max_results: u64, n_results: usize) -> Result<()> {
+    if n_results as u64 <= max_results {
         return Ok(());
     }
-    let message = format!("Result limit exceeded: {requested} / {max} results per query");
-    Err(exceeded("max_results_per_query", message).with_fact(Fact::Limit(max)))
+    let message = format!("Result limit exceeded: {n_results} / {max_results} results per query");
+    Err(exceeded("max_results_per_query", message).with_fact(Fact::Limit(max_results)))
 }
 
 /// The length of the longest list in a subquery's result.

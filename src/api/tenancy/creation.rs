@@ -157,7 +157,7 @@ impl Tenancy {
         match limit {
             NamespaceLimit::Default => self.default_max_namespaces,
             NamespaceLimit::Unlimited => None,
-            NamespaceLimit::Max(max) => Some(max),
+            NamespaceLimit::Max(namespace_limit) => Some(namespace_limit),
         }
     }
 
@@ -168,7 +168,7 @@ impl Tenancy {
         creation: Creation<'_>,
         record: CreatorRecord,
     ) -> Result<CreatorRecord> {
-        let Some(max) = principal.max_namespaces.or(self.resolve(record.limit)) else {
+        let Some(namespace_limit) = principal.max_namespaces.or(self.resolve(record.limit)) else {
             return Ok(record);
         };
         let (name, now) = (creation.name.as_str(), self.engine.clock().now());
@@ -184,9 +184,9 @@ impl Tenancy {
         }
         let mut reservations = record.reservations.clone();
         reservations.retain(|reservation| reservation.name != name);
-        if reservations.len() as u64 >= max {
+        if reservations.len() as u64 >= namespace_limit {
             reservations = self
-                .prune_reservations(&record.creator, reservations, max)
+                .prune_reservations(&record.creator, reservations, namespace_limit)
                 .await?;
         }
         if !creation.is_final {
@@ -203,12 +203,12 @@ impl Tenancy {
         })
     }
 
-    /// Drops the reservations of deleted namespaces. Errors: `QuotaExceeded` unless fewer than `max` remain.
+    /// Drops the reservations of deleted namespaces. Errors: `QuotaExceeded` unless fewer than `namespace_limit` remain.
     async fn prune_reservations(
         &self,
         creator: &str,
         mut reservations: Vec<Reservation>,
-        max: u64,
+        namespace_limit: u64,
     ) -> Result<Vec<Reservation>> {
         let (now_ms, n_names) = (self.engine.clock().monotonic_ms(), reservations.len());
         let is_paused = {
@@ -218,7 +218,7 @@ impl Tenancy {
         };
         if !is_paused {
             reservations = self.live_reservations(reservations).await?;
-            if (reservations.len() as u64) < max {
+            if (reservations.len() as u64) < namespace_limit {
                 return Ok(reservations);
             }
             if n_names > UNPACED_NAMES_MAX {
@@ -230,10 +230,10 @@ impl Tenancy {
             }
         }
         let message = format!(
-            "Namespace limit exceeded: {} / {max} namespaces created by key `{creator}`",
+            "Namespace limit exceeded: {} / {namespace_limit} namespaces created by key `{creator}`",
             reservations.len()
         );
-        Err(exceeded("max_namespaces", message).with_fact(Fact::Limit(max)))
+        Err(exceeded("max_namespaces", message).with_fact(Fact::Limit(namespace_limit)))
     }
 
     /// The reservations whose namespaces exist, or may be about to.

@@ -28,7 +28,7 @@ struct LimitState {
     full_at_us: u64,
     /// The time that one request adds to it.
     interval_us: u64,
-    running: u64,
+    n_running_queries: u64,
 }
 
 /// The limits of the namespaces that have some.
@@ -36,7 +36,7 @@ struct LimitState {
 pub(super) struct Limiter {
     states: BTreeMap<NamespaceName, LimitState>,
     /// The number of entries after the last pruning.
-    n_after_prune: usize,
+    n_states_after_prune: usize,
 }
 
 impl Limiter {
@@ -80,22 +80,22 @@ impl Limiter {
         now_us: u64,
     ) -> bool {
         let state = self.state(name, now_us);
-        let is_admitted = state.running < (limit / servers).max(limit.min(1));
-        state.running += u64::from(is_admitted);
+        let is_admitted = state.n_running_queries < (limit / servers).max(limit.min(1));
+        state.n_running_queries += u64::from(is_admitted);
         is_admitted
     }
 
     pub(super) fn end_query(&mut self, name: &NamespaceName) {
         if let Some(state) = self.states.get_mut(name) {
-            state.running -= 1;
+            state.n_running_queries -= 1;
         }
     }
 
     fn state(&mut self, name: &NamespaceName, now_us: u64) -> &mut LimitState {
-        if self.states.len() >= PRUNE_THRESHOLD.max(2 * self.n_after_prune) {
+        if self.states.len() >= PRUNE_THRESHOLD.max(2 * self.n_states_after_prune) {
             self.states
-                .retain(|_, state| state.running > 0 || state.full_at_us > now_us);
-            self.n_after_prune = self.states.len();
+                .retain(|_, state| state.n_running_queries > 0 || state.full_at_us > now_us);
+            self.n_states_after_prune = self.states.len();
         }
         self.states.entry(name.clone()).or_default()
     }
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn limiter_admits_a_one_second_burst_then_the_configured_rate() {
-        for (limit, servers, expected) in [
+        for (limit, servers, expected_count) in [
             (10.0, 1, 110),
             (10.0, 2, 55),
             (0.5, 1, 6),
@@ -119,18 +119,18 @@ mod tests {
             (1e-300, 1, 1),
         ] {
             let mut limiter = Limiter::default();
-            let passed = (0..=10_000).filter(|ms| {
+            let admitted_requests = (0..=10_000).filter(|ms| {
                 limiter
                     .take(&name("a"), limit, servers, 1_000 * ms)
                     .retry_after_ms
                     .is_none()
             });
-            assert_eq!(passed.count(), expected, "{limit} on {servers}");
+            assert_eq!(admitted_requests.count(), expected_count, "{limit} on {servers}");
         }
     }
 
     #[test]
-    fn idle_namespaces_are_forgotten_and_busy_ones_are_not() {
+    fn limiter_prunes_idle_namespaces_and_keeps_busy_ones() {
         let mut limiter = Limiter::default();
         assert!(limiter.begin_query(&name("busy"), 1, 1, 0));
         for second in 0..10_000 {

@@ -144,16 +144,16 @@ impl Tenancy {
         let flush_ms = self.metering.flush_secs.saturating_mul(1_000);
         let usage = async {
             if flush_ms > 0 {
-                repeat(flush_ms, "cannot write usage", || self.flush_usage()).await;
+                run_periodically(flush_ms, "cannot write usage", || self.flush_usage()).await;
             }
         };
         futures::join!(
-            repeat(self.refresh_ms, "cannot read the access log", || self
+            run_periodically(self.refresh_ms, "cannot read the access log", || self
                 .log
                 .refresh()),
-            repeat(self.refresh_ms, "cannot delete a marked namespace", || self
+            run_periodically(self.refresh_ms, "cannot delete a marked namespace", || self
                 .delete_due()),
-            repeat(servers::TICK_MS, "cannot count the servers", || self
+            run_periodically(servers::TICK_MS, "cannot count the servers", || self
                 .count_servers()),
             usage,
             self.auth.follow_key_set(),
@@ -182,7 +182,7 @@ impl Tenancy {
 }
 
 /// Runs `work` at an interval, and logs the first of a series of failures.
-async fn repeat<F: Future<Output = Result<()>>>(
+async fn run_periodically<F: Future<Output = Result<()>>>(
     interval_ms: u64,
     failure: &'static str,
     work: impl Fn() -> F,

@@ -25,10 +25,10 @@ const HEARTBEAT_RETENTION_MS: i64 = 600_000;
 pub(super) struct Servers {
     bucket: Arc<dyn Bucket>,
     entropy: Arc<dyn Entropy>,
-    is_fixed: bool,
+    is_count_fixed: bool,
     count: AtomicU64,
     /// The key of the heartbeat and the number of ticks, while this server takes part.
-    member: Mutex<Option<(String, u64)>>,
+    own_heartbeat: Mutex<Option<(String, u64)>>,
 }
 
 impl Servers {
@@ -37,9 +37,9 @@ impl Servers {
         Self {
             bucket: Arc::clone(engine.bucket()),
             entropy: Arc::clone(engine.entropy()),
-            is_fixed: fixed_count > 0,
+            is_count_fixed: fixed_count > 0,
             count: AtomicU64::new(fixed_count.max(1)),
-            member: Mutex::default(),
+            own_heartbeat: Mutex::default(),
         }
     }
 
@@ -75,19 +75,19 @@ impl Servers {
 
     /// Deletes the heartbeat, if there is one. Errors: `Unavailable`.
     pub(super) async fn leave(&self) -> Result<()> {
-        let member = self.member.lock().take();
-        match member {
+        let own_heartbeat = self.own_heartbeat.lock().take();
+        match own_heartbeat {
             Some((key, _)) => Ok(self.bucket.delete(&key).await?),
             None => Ok(()),
         }
     }
 
     fn due_heartbeat_key(&self) -> Option<String> {
-        if self.is_fixed {
+        if self.is_count_fixed {
             return None;
         }
-        let mut member = self.member.lock();
-        let (key, ticks) = member.get_or_insert_with(|| (server_key(self.entropy.next_u128()), 0));
+        let mut own_heartbeat = self.own_heartbeat.lock();
+        let (key, ticks) = own_heartbeat.get_or_insert_with(|| (server_key(self.entropy.next_u128()), 0));
         *ticks += 1;
         (*ticks < TICKS_PER_HEARTBEAT || ticks.is_multiple_of(TICKS_PER_HEARTBEAT))
             .then(|| key.clone())

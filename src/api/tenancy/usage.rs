@@ -29,7 +29,7 @@ pub(super) struct UsageStore {
     /// This server's usage that is not in the bucket yet. Locked during writes, so that a read sees it exactly once.
     pending_usage: AsyncMutex<UsageRecord>,
     /// The time in the key of the last delta. Each sorts after the one before, so that a reset follows what it clears.
-    last_ms: AtomicI64,
+    last_delta_ms: AtomicI64,
 }
 
 impl UsageStore {
@@ -37,7 +37,7 @@ impl UsageStore {
         Self {
             engine: engine.clone(),
             pending_usage: AsyncMutex::default(),
-            last_ms: AtomicI64::default(),
+            last_delta_ms: AtomicI64::default(),
         }
     }
 
@@ -74,10 +74,10 @@ impl UsageStore {
     /// Sums the usage in the bucket and this server's own. Errors: `Unavailable`; `Corrupted` naming the totals. Cancel safe.
     pub(super) async fn read(&self) -> Result<UsageRecord> {
         let mut pending_usage = self.pending_usage.lock().await;
-        let (_, mut sum) = self.read_stored().await?;
+        let (_, mut usage_totals) = self.read_stored().await?;
         self.collect(&mut pending_usage);
-        sum.apply(&pending_usage);
-        Ok(sum)
+        usage_totals.apply(&pending_usage);
+        Ok(usage_totals)
     }
 
     fn collect(&self, pending_usage: &mut UsageRecord) {
@@ -92,14 +92,14 @@ impl UsageStore {
 
     async fn write(&self, pending_usage: &mut UsageRecord) -> Result<()> {
         let delta = std::mem::take(pending_usage);
-        let at_ms = self
+        let delta_time_ms = self
             .engine
             .clock()
             .now()
             .0
-            .max(self.last_ms.load(Ordering::Relaxed) + 1);
-        self.last_ms.store(at_ms, Ordering::Relaxed);
-        let key = delta_key(Timestamp(at_ms), self.engine.entropy().next_u128());
+            .max(self.last_delta_ms.load(Ordering::Relaxed) + 1);
+        self.last_delta_ms.store(delta_time_ms, Ordering::Relaxed);
+        let key = delta_key(Timestamp(delta_time_ms), self.engine.entropy().next_u128());
         let result =
             create_once(&**self.engine.bucket(), &key, record::encode(&delta).into()).await;
         if result
@@ -112,9 +112,9 @@ impl UsageStore {
     }
 
     async fn fold(&self) -> Result<()> {
-        let (bucket, (seq, sum)) = (self.engine.bucket(), self.read_stored().await?);
+        let (bucket, (seq, usage_totals)) = (self.engine.bucket(), self.read_stored().await?);
         let next_totals_key = key(TOTALS, seq + 1);
-        if create_once(&**bucket, &next_totals_key, record::encode(&sum).into()).await?
+        if create_once(&**bucket, &next_totals_key, record::encode(&usage_totals).into()).await?
             != Ownership::Ours
         {
             return Ok(());
@@ -126,7 +126,7 @@ impl UsageStore {
             .map(|object| object.key);
         let obsolete_keys: Vec<String> = totals
             .filter(|key| *key < next_totals_key)
-            .chain(sum.folded)
+            .chain(usage_totals.folded)
             .collect();
         let deletes =
             stream::iter(obsolete_keys).map(|key| async move { bucket.delete(&key).await });
@@ -141,7 +141,7 @@ impl UsageStore {
         let bucket = self.engine.bucket();
         for _ in 0..ATTEMPTS_MAX {
             let seq = self.newest_totals_seq().await?;
-            let mut sum = match seq {
+            let mut usage_totals = match seq {
                 0 => UsageRecord::default(),
                 seq => self.get(key(TOTALS, seq)).await?.unwrap_or_default(),
             };
@@ -153,7 +153,7 @@ impl UsageStore {
                 .collect();
             let unfolded_keys: Vec<String> = delta_keys
                 .iter()
-                .filter(|key| !sum.folded.contains(*key))
+                .filter(|key| !usage_totals.folded.contains(*key))
                 .cloned()
                 .collect();
             let mut deltas = stream::iter(unfolded_keys)
@@ -164,7 +164,7 @@ impl UsageStore {
                     Err(error) if error.kind() == ErrorKind::Corrupted => {
                         tracing::warn!(error = error.chain(), "ignoring a usage delta")
                     }
-                    delta => sum.apply(&delta?.unwrap_or_default()),
+                    delta => usage_totals.apply(&delta?.unwrap_or_default()),
                 }
             }
             // Objects are deleted only after newer totals exist.
@@ -173,7 +173,7 @@ impl UsageStore {
                     seq,
                     UsageRecord {
                         folded: delta_keys.into_iter().collect(),
-                        ..sum
+                        ..usage_totals
                     },
                 ));
             }

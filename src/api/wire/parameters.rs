@@ -35,16 +35,16 @@ impl Parameters {
         &self.0
     }
 
-    /// Refuses other names than `known`. Errors: `InvalidRequest`.
-    pub fn only(&self, known: &[&str]) -> Result<&Self> {
+    /// Refuses other names than `known_names`. Errors: `InvalidRequest`.
+    pub fn only(&self, known_names: &[&str]) -> Result<&Self> {
         match self
             .0
             .iter()
-            .find(|(name, _)| !known.contains(&name.as_str()))
+            .find(|(name, _)| !known_names.contains(&name.as_str()))
         {
             Some((name, _)) => Err(Error::invalid(format!(
                 "parameters: expected `{}`, found `{name}`",
-                known.join("` or `")
+                known_names.join("` or `")
             ))),
             None => Ok(self),
         }
@@ -61,7 +61,7 @@ impl Parameters {
 
     /// All values of a name.
     pub fn values<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        let pairs = self.0.iter().filter(move |(other, _)| other == name);
+        let pairs = self.0.iter().filter(move |(parameter_name, _)| parameter_name == name);
         pairs.map(|(_, value)| value.as_str())
     }
 
@@ -70,17 +70,17 @@ impl Parameters {
         self.values(name).last()
     }
 
-    /// Parses the value of a name. Errors: `InvalidRequest`, saying what was `expected`.
+    /// Parses the value of a name. Errors: `InvalidRequest`, quoting `expected_form`.
     pub fn parse<T>(
         &self,
         name: &str,
-        expected: impl Display,
+        expected_form: impl Display,
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<Option<T>> {
         self.values(name).try_fold(None, |_, value| {
             parse(value).map(Some).ok_or_else(|| {
                 Error::invalid(format!(
-                    "parameter `{name}`: expected {expected}, found `{value:.100}`"
+                    "parameter `{name}`: expected {expected_form}, found `{value:.100}`"
                 ))
             })
         })
@@ -99,8 +99,8 @@ impl Parameters {
         name: &str,
         range: RangeInclusive<T>,
     ) -> Result<Option<T>> {
-        let expected = format!("{} to {}", range.start(), range.end());
-        self.parse(name, expected, |value| {
+        let expected_range = format!("{} to {}", range.start(), range.end());
+        self.parse(name, expected_range, |value| {
             value.parse().ok().filter(|number| range.contains(number))
         })
     }
@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeated_parameter_uses_its_last_value_and_validates_all() {
+    fn repeated_url_parameter_yields_its_last_value_and_fails_if_any_is_invalid() {
         let number = |query| Parameters::from_query(query).number("n", 1..=9_u8);
         assert_eq!(number("m=0").expect("absent"), None);
         assert_eq!(number("n=1&n=%39").expect("valid"), Some(9));

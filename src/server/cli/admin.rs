@@ -316,7 +316,7 @@ fn print_pages(
                 println!("{item}");
             }
             match page["next_cursor"].as_str() {
-                Some(next) => next.clone_into(&mut cursor),
+                Some(next_cursor) => next_cursor.clone_into(&mut cursor),
                 None => return Ok(()),
             }
         }

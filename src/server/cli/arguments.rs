@@ -7,11 +7,11 @@ use clap::Command;
 /// Moves the value of `--namespace` to the place of the first argument. Leaves all else to the parser.
 pub(super) fn with_positional_namespace(root: &Command, mut words: Vec<OsString>) -> Vec<OsString> {
     let (mut parent, mut command, mut first_index) = (root, root, 1);
-    while let Some(inner) = words
+    while let Some(subcommand) = words
         .get(first_index)
         .and_then(|word| command.find_subcommand(word))
     {
-        (parent, command, first_index) = (command, inner, first_index + 1);
+        (parent, command, first_index) = (command, subcommand, first_index + 1);
     }
     let takes_namespace = command.get_positionals().next().is_some_and(|argument| {
         matches!(argument.get_id().as_str(), "namespace" | "source")

@@ -14,11 +14,11 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
         Tls::load(&settings.tls).await?;
         println!("settings: sound");
         println!("{}", describe_access(settings));
-        let parts = Parts::open_unchecked(settings).await?;
+        let node_parts = Parts::open_unchecked(settings).await?;
         println!("distance kernels: {}", kernel::selected());
-        println!("store: {}", parts.location);
-        preflight::check_file_system(&parts, &settings.storage)?;
-        preflight::check_conformance(&parts).await?;
+        println!("store: {}", node_parts.location);
+        preflight::check_file_system(&node_parts, &settings.storage)?;
+        preflight::check_conformance(&node_parts).await?;
         println!("store laws: all kept");
         if let Some(report) = store::open::sweep(&settings.storage.url).await? {
             println!(
@@ -35,10 +35,10 @@ pub(super) fn doctor(settings: &Settings) -> Result<()> {
 
 /// The hosts and origins that the server accepts, with the settings that add more.
 fn describe_access(settings: &Settings) -> String {
-    let join_names = |always: &str, allowed: &[String]| {
+    let join_names = |always: &str, allowed_names: &[String]| {
         let names: Vec<_> = [always]
             .into_iter()
-            .chain(allowed.iter().map(String::as_str))
+            .chain(allowed_names.iter().map(String::as_str))
             .collect();
         names.join(", ")
     };

@@ -28,11 +28,11 @@ pub(super) fn fsck(
     let name = namespace.map(NamespaceName::parse).transpose()?;
     startup::runtime()?.block_on(async {
         startup::check_store_exists(&settings.storage.url).await?;
-        let parts = Parts::open_unchecked(settings).await?;
+        let node_parts = Parts::open_unchecked(settings).await?;
         let report = if options.repair || options.sum {
-            check_with_engine(settings, parts, name.as_ref(), options).await?
+            check_with_engine(settings, node_parts, name.as_ref(), options).await?
         } else {
-            let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
+            let (bucket, clock, entropy) = (node_parts.bucket, node_parts.clock, node_parts.entropy);
             fsck::check(bucket, clock, entropy, name.as_ref(), &mut print_finding).await?
         };
         print_summary(&report);
@@ -50,13 +50,13 @@ pub(super) fn fsck(
 /// Runs the check with an engine, which repairs and checksums need.
 async fn check_with_engine(
     settings: &Settings,
-    parts: Parts,
+    node_parts: Parts,
     name: Option<&NamespaceName>,
     options: FsckOptions,
 ) -> Result<CheckReport> {
-    let node = Node::without_disk_cache(settings, &parts)?;
+    let node = Node::without_disk_cache(settings, &node_parts)?;
     let engine = node.engine();
-    let (bucket, clock, entropy) = (parts.bucket, parts.clock, parts.entropy);
+    let (bucket, clock, entropy) = (node_parts.bucket, node_parts.clock, node_parts.entropy);
     // Disable background flushes and compactions.
     engine.drain();
     let outcome = if options.repair {

@@ -15,12 +15,12 @@ pub(super) fn gc(settings: &Settings, namespace: Option<&str>, dry_run: bool) ->
     let name = namespace.map(NamespaceName::parse).transpose()?;
     startup::runtime()?.block_on(async {
         startup::check_store_exists(&settings.storage.url).await?;
-        let parts = Parts::open_unchecked(settings).await?;
+        let node_parts = Parts::open_unchecked(settings).await?;
         let mut settings = settings.clone();
         // Disable background work.
         settings.compaction.enabled = false;
         settings.gc.enabled = false;
-        let node = Node::without_disk_cache(&settings, &parts)?;
+        let node = Node::without_disk_cache(&settings, &node_parts)?;
         let engine = node.engine();
         let outcome = match name {
             Some(name) => collect(engine, &name, dry_run, &mut GcReport::default()).await,

@@ -272,11 +272,11 @@ fn check_readable(listing: &Value, advice: &str) -> Result<()> {
 impl Destination {
     /// Refuses to replace a namespace without `--overwrite`.
     async fn check(&self, client: &Client, subject: &Subject) -> Result<()> {
-        let is_elsewhere = self
+        let has_other_destination = self
             .target
             .as_ref()
             .is_some_and(|target| *target != subject.namespace);
-        if self.overwrite || is_elsewhere {
+        if self.overwrite || has_other_destination {
             return Ok(());
         }
         match subject.call(client, NamespaceCall::Schema).await {

@@ -22,22 +22,22 @@ pub(super) fn inspect(settings: &Settings, key: &str) -> Result<()> {
     startup::runtime()?.block_on(async {
         let url = &settings.storage.url;
         startup::check_store_exists(url).await?;
-        let parts = Parts::open_unchecked(settings).await?;
+        let node_parts = Parts::open_unchecked(settings).await?;
         if key.is_empty() || key.ends_with('/') {
-            for entry in parts.bucket.list(key, None, None).await? {
+            for entry in node_parts.bucket.list(key, None, None).await? {
                 println!("{:>12}  {}", entry.size_bytes, entry.key);
             }
             return Ok(());
         }
         let description = match key.rsplit_once('.') {
-            Some((_, "idx")) => describe_index_file(&*parts.bucket, key).await?,
+            Some((_, "idx")) => describe_index_file(&*node_parts.bucket, key).await?,
             // A Parquet file is described by the footer of its index file.
             Some((stem, "parquet")) => {
-                describe_index_file(&*parts.bucket, &format!("{stem}.idx")).await?
+                describe_index_file(&*node_parts.bucket, &format!("{stem}.idx")).await?
             }
             _ => {
-                let object = parts.bucket.get(key).await?.found();
-                let object = object.ok_or_else(|| not_found(&*parts.bucket, key))?;
+                let object = node_parts.bucket.get(key).await?.found();
+                let object = object.ok_or_else(|| not_found(&*node_parts.bucket, key))?;
                 describe(key, &object.bytes)?
             }
         };
@@ -109,7 +109,7 @@ fn describe_deletions(key: &str, bytes: &[u8]) -> Result<Json> {
 fn describe(key: &str, bytes: &bytes::Bytes) -> Result<Json> {
     match key
         .strip_prefix(BACKUPS)
-        .and_then(|rest| rest.split('/').nth(1))
+        .and_then(|key_suffix| key_suffix.split('/').nth(1))
     {
         Some("names") => return to_json(&record::decode::<Backup>(key, bytes)?),
         Some("manifests") => return to_json(&record::decode::<BackupManifest>(key, bytes)?),

@@ -167,8 +167,8 @@ impl SettingsArgs {
 
 /// Runs the CLI. Exit codes: 0 success, 1 failure, 2 invalid usage or settings.
 pub fn run() -> ExitCode {
-    let words = std::env::args_os().collect();
-    let cli = Cli::parse_from(arguments::with_positional_namespace(&Cli::command(), words));
+    let command_line = std::env::args_os().collect();
+    let cli = Cli::parse_from(arguments::with_positional_namespace(&Cli::command(), command_line));
     let outcome = match &cli.command {
         Command::Serve(args) => args
             .settings
@@ -247,13 +247,13 @@ mod tests {
     #[test]
     fn inspect_reports_a_missing_directory_without_creating_it() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let missing = dir.path().join("missing");
-        let settings = settings_of(missing.to_str().expect("text"));
+        let missing_directory = dir.path().join("missing");
+        let settings = settings_of(missing_directory.to_str().expect("text"));
         for key in ["STORE", "ns/"] {
             let error = inspect::inspect(&settings, key).expect_err("there is nothing");
             assert!(error.message().contains("missing"), "{error}");
             assert_eq!(exit_code(&error), 1, "{error}");
         }
-        assert!(!missing.exists(), "a look at a directory made it");
+        assert!(!missing_directory.exists(), "a look at a directory made it");
     }
 }

@@ -31,7 +31,7 @@ fn built_options<A: Args>() -> Vec<Arg> {
 /// Whether a list has an option of this name and meaning.
 fn has_option(list: &[Arg], option: &Arg) -> bool {
     list.iter()
-        .any(|other| other.get_id() == option.get_id() && other.get_help() == option.get_help())
+        .any(|candidate| candidate.get_id() == option.get_id() && candidate.get_help() == option.get_help())
 }
 
 fn row(argument: &Arg) -> String {
@@ -76,22 +76,22 @@ fn table(arguments: &[Arg]) -> String {
 }
 
 fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> String {
-    let level = "#".repeat((1 + path.split(' ').count()).min(4));
+    let heading_marks = "#".repeat((1 + path.split(' ').count()).min(4));
     let about = command
         .get_about()
         .map(ToString::to_string)
         .unwrap_or_default();
-    let mut text = format!("\n{level} {path}\n\n{about}.");
+    let mut text = format!("\n{heading_marks} {path}\n\n{about}.");
     if command.has_subcommands() {
         return format!(
             "{text}\n{}",
             sections(command, &format!("{path} "), shared_options)
         );
     }
-    let (mut specific, mut links) = (arguments(command), Vec::new());
+    let (mut own_arguments, mut links) = (arguments(command), Vec::new());
     for SharedOptions { heading, options } in shared_options {
-        if options.iter().all(|option| has_option(&specific, option)) {
-            specific.retain(|argument| !has_option(options, argument));
+        if options.iter().all(|option| has_option(&own_arguments, option)) {
+            own_arguments.retain(|argument| !has_option(options, argument));
             let name = heading.to_lowercase();
             links.push(format!("[{name}](#{})", name.replace(' ', "-")));
         }
@@ -103,7 +103,7 @@ fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> S
     format!(
         "{text}\n\n`{}`\n{}",
         usage.trim_start_matches("Usage: "),
-        table(&specific)
+        table(&own_arguments)
     )
 }
 
@@ -143,17 +143,17 @@ fn reference() -> String {
     clippy::disallowed_methods,
     reason = "a switch of this test, not a setting"
 )]
-fn command_reference_matches_the_commands() {
+fn checked_in_cli_reference_matches_the_command_definitions() {
     let page = std::fs::read_to_string(PAGE_PATH).expect("the page exists");
     let (introduction, _) = page
         .split_once(FIRST_GENERATED_HEADING)
         .expect("the first derived heading");
-    let expected = format!("{introduction}{}", reference());
+    let expected_page = format!("{introduction}{}", reference());
     if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
-        return std::fs::write(PAGE_PATH, expected).expect("the page is written");
+        return std::fs::write(PAGE_PATH, expected_page).expect("the page is written");
     }
     assert!(
-        page == expected,
+        page == expected_page,
         "{PAGE_PATH} is stale: run `ELACSYM_TEST_WRITE_GOLDEN=1 cargo test -p elacsym --lib reference`"
     );
 }

@@ -31,10 +31,10 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let tls = Tls::load(&settings.tls).await?;
-    let parts = Parts::open(&settings).await?;
+    let node_parts = Parts::open(&settings).await?;
     store::cloud::provide_tls();
-    let _traces = otlp::Export::start(&settings.environment, &parts.metrics.trace);
-    let mut node = Node::open(&settings, &parts).await?;
+    let _traces = otlp::Export::start(&settings.environment, &node_parts.metrics.trace);
+    let mut node = Node::open(&settings, &node_parts).await?;
     let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);
     tenancy.join().await;
@@ -42,7 +42,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
         demo::load(node.engine()).await?;
     }
 
-    let loops = EventLoops::start(0)?;
+    let event_loops = EventLoops::start(0)?;
     let listener = TcpListener::bind(settings.server.listen)
         .await
         .map_err(|error| {
@@ -61,7 +61,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     if tls.is_none() && !address.ip().is_loopback() {
         tracing::info!("keys travel unencrypted unless a proxy terminates TLS: see `tls.cert`");
     }
-    tracing::info!(store = parts.location, "serving");
+    tracing::info!(store = node_parts.location, "serving");
     announce(&format!("listening on {url}"));
     if with_demo {
         announce(&demo::queries(&url));
@@ -75,15 +75,15 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let server = http::serve(
         Listener::new(listener, &settings.server, tls),
         router(app),
-        &loops,
+        &event_loops,
         async move {
             stop_signal.triggered().await;
         },
     );
     let mut server = std::pin::pin!(server);
     // Requests that drain still need current keys, so this task outlasts them.
-    let (upkeep, upkeep_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
-    upkeep.spawn(async move { upkeep_tenancy.run().await });
+    let (background_tasks, background_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
+    background_tasks.spawn(async move { background_tenancy.run().await });
     let has_stopped = tokio::select! {
         () = &mut server => true,
         () = signals => false,

@@ -46,7 +46,7 @@ pub(super) fn permission_of(request: &Request) -> Permission {
 pub(super) async fn authorize(
     State(state): State<AppState>,
     request: Request,
-    next: Next,
+    next_handler: Next,
 ) -> Response {
     if let Err(error) = check_headers(request.headers()) {
         return Problem::new(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, error).into_response();
@@ -60,7 +60,7 @@ pub(super) async fn authorize(
         return browser::preflight(request.headers());
     }
     if permission == Permission::Public {
-        return next.run(request).await;
+        return next_handler.run(request).await;
     }
     let (mut parts, body) = request.into_parts();
     let caller = match state.authenticate(bearer(&parts.headers)).await {
@@ -72,7 +72,7 @@ pub(super) async fn authorize(
     }
     parts.extensions.insert(caller.clone());
     let mut response = match admit(&caller, permission, &mut parts).await {
-        Ok(()) => next.run(Request::from_parts(parts, body)).await,
+        Ok(()) => next_handler.run(Request::from_parts(parts, body)).await,
         Err(error) => refuse(error, &parts.headers, body, state.settings().max_body_bytes).await,
     };
     if let Some(rate) = caller.rate() {
@@ -96,13 +96,13 @@ async fn refuse(error: Error, headers: &HeaderMap, body: Body, bytes_max: u64) -
         Some(())
     };
     // Reading would ask such a client for the body that it is holding back.
-    let is_waiting = headers.contains_key(header::EXPECT);
-    let is_discarded = !is_waiting
+    let expects_continue = headers.contains_key(header::EXPECT);
+    let is_body_discarded = !expects_continue
         && Box::pin(within_ms(DISCARD_MS, discard_body))
             .await
             .flatten()
             .is_some();
-    let close_header = (!is_discarded).then_some([(header::CONNECTION, "close")]);
+    let close_header = (!is_body_discarded).then_some([(header::CONNECTION, "close")]);
     (close_header, Problem::from(error)).into_response()
 }
 

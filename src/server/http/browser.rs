@@ -26,7 +26,7 @@ const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
 const PREFLIGHT_SECS: &str = "600";
 
 /// A header's value; empty if it is not text, so that it matches nothing.
-fn text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
+fn header_text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers
         .get(name)
         .map(|value| value.to_str().unwrap_or_default())
@@ -44,18 +44,18 @@ pub(super) fn check(state: &AppState, request: &Request, permission: Permission)
         .uri()
         .authority()
         .map(|authority| authority.as_str());
-    let host = authority.or(text(headers, header::HOST));
+    let host = authority.or(header_text(headers, header::HOST));
     if let Some(host) = host.filter(|host| is_open && !is_allowed_host(state.settings(), host)) {
         return Err(refusal(format!(
             "a server without API keys answers only at `localhost` and IP addresses, found the host `{host:.200}`: add its name to \
              `server.allowed_hosts`, or require keys"
         )));
     }
-    let site = text(headers, FETCH_SITE);
-    let Some(origin) = text(headers, header::ORIGIN) else {
+    let site = header_text(headers, FETCH_SITE);
+    let Some(origin) = header_text(headers, header::ORIGIN) else {
         // Links and images send no origin. A link may lead to the console.
         let is_link =
-            permission == Permission::Public && text(headers, "sec-fetch-mode") == Some("navigate");
+            permission == Permission::Public && header_text(headers, "sec-fetch-mode") == Some("navigate");
         if matches!(site, Some("cross-site" | "same-site")) && !is_link {
             return Err(refusal(
                 "a page of another origin sent this request without `Origin`: use `fetch` from an origin in `server.allowed_origins`"
@@ -89,9 +89,9 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
         _ => host,
     };
     let name = name.trim_end_matches('.');
-    let in_brackets = name
+    let bracketed_address = name
         .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'));
+        .and_then(|after_bracket| after_bracket.strip_suffix(']'));
     let is_listed = |allowed_host: &String| {
         allowed_host == "*"
             || allowed_host
@@ -99,7 +99,7 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
                 .eq_ignore_ascii_case(name)
     };
     name.parse::<Ipv4Addr>().is_ok()
-        || in_brackets.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
+        || bracketed_address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
         || name
             .rsplit('.')
             .next()
@@ -109,7 +109,7 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
 
 fn is_allowed_origin(settings: &ServerSettings, origin: &str) -> bool {
     let mut allowed_origins = settings.allowed_origins.iter();
-    allowed_origins.any(|allowed| allowed == "*" || allowed.eq_ignore_ascii_case(origin))
+    allowed_origins.any(|allowed_origin| allowed_origin == "*" || allowed_origin.eq_ignore_ascii_case(origin))
 }
 
 /// The credential among the subprotocols of a WebSocket handshake, on which a page cannot set `Authorization`.
@@ -118,7 +118,7 @@ pub(super) fn subprotocol_bearer(headers: &HeaderMap) -> Option<&str> {
     let mut subprotocols = values
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','));
-    subprotocols.find_map(|offer| offer.trim().strip_prefix(BEARER_SUBPROTOCOL))
+    subprotocols.find_map(|subprotocol| subprotocol.trim().strip_prefix(BEARER_SUBPROTOCOL))
 }
 
 /// Whether a browser asks for leave to send a request. It sends no key with that.
@@ -147,7 +147,7 @@ pub(super) fn preflight(headers: &HeaderMap) -> Response {
 pub(super) async fn share_response(
     State(state): State<AppState>,
     request: Request,
-    next: Next,
+    next_handler: Next,
 ) -> Response {
     let is_allowed = |origin: &&HeaderValue| {
         origin
@@ -159,7 +159,7 @@ pub(super) async fn share_response(
         .get(header::ORIGIN)
         .filter(is_allowed)
         .cloned();
-    let mut response = next.run(request).await;
+    let mut response = next_handler.run(request).await;
     let headers = response.headers_mut();
     headers.append(header::VARY, HeaderValue::from_static("origin"));
     if let Some(origin) = origin {

@@ -117,8 +117,8 @@ pub(super) async fn create_backup(
 
 /// `GET /v1/namespaces/{ns}/backups`.
 pub(super) async fn backups(tenant: Tenant, parameters: Parameters) -> Reply<Json<Backups>> {
-    let list = tenant.backups(destination(&parameters)?).await?;
-    Ok(Json(list.into()))
+    let backup_list = tenant.backups(destination(&parameters)?).await?;
+    Ok(Json(backup_list.into()))
 }
 
 /// `DELETE /v1/namespaces/{ns}/backups/{name}`.
@@ -194,10 +194,10 @@ pub(super) async fn versions(
     let limit = parameters
         .only(&["limit", "since_seq"])?
         .number("limit", 1..=VERSIONS_MAX)?;
-    let since = parameters.parse("since_seq", "a sequence number", |seq| seq.parse().ok())?;
-    let since = since.map(|seq| Point::from(WalSeq(seq)));
+    let start_point = parameters.parse("since_seq", "a sequence number", |seq| seq.parse().ok())?;
+    let start_point = start_point.map(|seq| Point::from(WalSeq(seq)));
     let versions = tenant
-        .versions(RawValue::id_of_text(&id), since, limit)
+        .versions(RawValue::id_of_text(&id), start_point, limit)
         .await?;
     charged_json(tenant.caller(), encode_versions(&versions)?)
 }

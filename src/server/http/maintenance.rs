@@ -21,7 +21,7 @@ pub(super) async fn flush(
     start_time: StartTime,
     tenant: Tenant,
 ) -> Reply<Json<FlushReply>> {
-    let (triggered, seq) = match tenant.flush().await? {
+    let (has_flushed, seq) = match tenant.flush().await? {
         FlushOutcome::Done(seq) => (true, seq),
         FlushOutcome::Nothing(seq) => (false, seq),
     };
@@ -29,7 +29,7 @@ pub(super) async fn flush(
         duration_ms: start_time.elapsed_ms(&state),
         flushed_seq: seq.0,
         status: "OK",
-        triggered,
+        triggered: has_flushed,
     }))
 }
 

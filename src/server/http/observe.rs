@@ -37,27 +37,27 @@ const NO_ROUTE: &str = "none";
 pub(super) async fn observe(
     State(state): State<AppState>,
     mut request: Request,
-    next: Next,
+    next_handler: Next,
 ) -> Response {
-    let began_us = state.clock().monotonic_us();
-    let start_time = StartTime(began_us / 1_000);
-    let info = RequestInfo::new(&request, state.entropy());
+    let start_us = state.clock().monotonic_us();
+    let start_time = StartTime(start_us / 1_000);
+    let request_info = RequestInfo::new(&request, state.entropy());
     request.extensions_mut().insert(start_time);
-    request.extensions_mut().insert(info.caller.clone());
+    request.extensions_mut().insert(request_info.caller.clone());
     let _inflight = InflightGuard::new(state.metrics());
-    let limit_ms = match info.route {
+    let limit_ms = match request_info.route {
         // A bulk load lasts as long as its body, which has its own idle timeout.
         BULK => u64::MAX,
         _ => state.settings().request_timeout_ms,
     };
-    let handler = AssertUnwindSafe(info.span.scope(next.run(request))).catch_unwind();
+    let handler = AssertUnwindSafe(request_info.span.scope(next_handler.run(request))).catch_unwind();
     let response = match within_ms(limit_ms, handler).await {
         Some(Ok(response)) => response,
         Some(Err(panic)) => Problem::from(panicked(&*panic)).into_response(),
-        None => Problem::from(info.timed_out(limit_ms)).into_response(),
+        None => Problem::from(request_info.timed_out(limit_ms)).into_response(),
     };
-    let response = info.finish(state.metrics(), response);
-    info.record(&state, &response, state.clock().seconds_since(began_us));
+    let response = request_info.finish(state.metrics(), response);
+    request_info.record(&state, &response, state.clock().seconds_since(start_us));
     response
 }
 
@@ -209,14 +209,14 @@ impl Drop for InflightGuard<'_> {
     }
 }
 
-fn route_label(matched: Option<&MatchedPath>) -> &'static str {
-    let Some(matched) = matched else {
+fn route_label(matched_path: Option<&MatchedPath>) -> &'static str {
+    let Some(matched_path) = matched_path else {
         return NO_ROUTE;
     };
-    let served_paths = routes_of(matched.as_str()).iter().map(|route| route.path);
+    let served_paths = routes_of(matched_path.as_str()).iter().map(|route| route.path);
     served_paths
         .chain(unserved::RESERVED_PATHS)
-        .find(|path| *path == matched.as_str())
+        .find(|path| *path == matched_path.as_str())
         .unwrap_or(NO_ROUTE)
 }
 
@@ -261,7 +261,7 @@ mod tests {
     use crate::http::paths::*;
 
     #[test]
-    fn timeout_of_a_mutation_has_an_unknown_outcome() {
+    fn timed_out_request_that_may_change_data_reports_an_unknown_outcome() {
         for (method, route, kind) in [
             (Method::POST, NAMESPACE, OutcomeUnknown),
             (Method::DELETE, NAMESPACE, OutcomeUnknown),
@@ -288,14 +288,14 @@ mod tests {
             (Method::GET, METADATA_V1, Unavailable),
             (Method::HEAD, COMPACTION, Unavailable),
         ] {
-            let served = routes_of(route).iter().find(|served| {
-                served.method == method || (served.method.is_safe() && method.is_safe())
+            let served_route = routes_of(route).iter().find(|served_route| {
+                served_route.method == method || (served_route.method.is_safe() && method.is_safe())
             });
             let request = RequestInfo {
                 request_id: String::new(),
                 method: method.clone(),
                 route,
-                permission: served.expect("a route").permission,
+                permission: served_route.expect("a route").permission,
                 namespace: String::new(),
                 caller: CallerName::default(),
                 span: Span::default(),

@@ -10,9 +10,9 @@ pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
     if let Some(stripped_path) =
         stripped_path.and_then(|stripped_path| stripped_path.parse::<PathAndQuery>().ok())
     {
-        let mut parts = request.uri().clone().into_parts();
-        parts.path_and_query = Some(stripped_path);
-        if let Ok(uri) = Uri::from_parts(parts) {
+        let mut uri_parts = request.uri().clone().into_parts();
+        uri_parts.path_and_query = Some(stripped_path);
+        if let Ok(uri) = Uri::from_parts(uri_parts) {
             *request.uri_mut() = uri;
         }
     }
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn region_prefix_is_stripped_from_the_path() {
-        for (sent, found) in [
+        for (request_path, expected_path) in [
             (
                 "/gcp-us-central1/v2/namespaces/x/query?a=/b",
                 "/v2/namespaces/x/query?a=/b",
@@ -47,8 +47,8 @@ mod tests {
             ("/health", "/health"),
             ("/", "/"),
         ] {
-            let request = Request::builder().uri(sent).body(()).expect("a request");
-            assert_eq!(without_region(request).uri().to_string(), found);
+            let request = Request::builder().uri(request_path).body(()).expect("a request");
+            assert_eq!(without_region(request).uri().to_string(), expected_path);
         }
     }
 }

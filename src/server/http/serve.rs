@@ -40,9 +40,9 @@ const ACCEPT_BACKOFF_MS: u64 = 1_000;
 
 /// Executor for HTTP/2 streams. A connection may carry a hundred at once, so they are spread over all the runtime's workers.
 #[derive(Debug, Clone)]
-struct Streams(Handle);
+struct StreamExecutor(Handle);
 
-impl<F> Executor<F> for Streams
+impl<F> Executor<F> for StreamExecutor
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
@@ -80,14 +80,14 @@ impl From<TcpListener> for Listener {
     }
 }
 
-/// Serves `router` over HTTP/1 and HTTP/2, running connections on `loops`. After `stop`, stops accepting and waits for in-flight
+/// Serves `router` over HTTP/1 and HTTP/2, running connections on `event_loops`. After `stop`, stops accepting and waits for in-flight
 /// requests.
 ///
 /// Cancelling it closes all connections immediately.
 pub async fn serve(
     listener: impl Into<Listener>,
     router: Router,
-    loops: &EventLoops,
+    event_loops: &EventLoops,
     stop: impl Future<Output = ()>,
 ) {
     let Listener {
@@ -96,12 +96,12 @@ pub async fn serve(
         max_connections,
         idle_timeout_ms,
     } = listener.into();
-    let mut builder = Builder::new(Streams(Handle::current()));
+    let mut builder = Builder::new(StreamExecutor(Handle::current()));
     // Above the limit of `authorize`, whose response names the cause.
     builder
         .http2()
         .max_header_list_size(2 * HEADER_BYTES_MAX as u32);
-    let (open, refusals) = (
+    let (connection_slots, refusals) = (
         Arc::new(Semaphore::new(max_connections)),
         Arc::new(Semaphore::new(REFUSALS_MAX)),
     );
@@ -112,13 +112,13 @@ pub async fn serve(
         Error::new(ErrorKind::Unavailable, Code::TooManyConnections, message)
             .with_retry_after_ms(1_000),
     );
-    let (graceful, stopping) = (GracefulShutdown::new(), Shutdown::new());
+    let (graceful, stop_signal) = (GracefulShutdown::new(), Shutdown::new());
     let mut connections = JoinSet::new();
     let accept_loop = async {
         loop {
             let stream = accept(&socket).await;
             while connections.try_join_next().is_some() {}
-            let admission = Arc::clone(&open)
+            let admission = Arc::clone(&connection_slots)
                 .try_acquire_owned()
                 .map(|permit| (permit, &router, u64::MAX));
             let admission = admission.or_else(|_| {
@@ -136,9 +136,9 @@ pub async fn serve(
                 builder: builder.clone(),
                 tls: tls.as_ref().map(Tls::acceptor),
                 watcher: graceful.watcher(),
-                stopping: stopping.clone(),
+                stop_signal: stop_signal.clone(),
             };
-            let loop_assignment = loops.assign();
+            let loop_assignment = event_loops.assign();
             let runtime = loop_assignment.runtime.clone();
             let task = RepollFuture::new(async move {
                 let _loop_assignment = loop_assignment;
@@ -175,17 +175,17 @@ pub async fn serve(
         () = stop => {}
     }
     drop(socket);
-    stopping.trigger();
+    stop_signal.trigger();
     graceful.shutdown().await;
 }
 
 /// The means to serve one connection.
 struct Connection {
     router: Router,
-    builder: Builder<Streams>,
+    builder: Builder<StreamExecutor>,
     tls: Option<TlsAcceptor>,
     watcher: Watcher,
-    stopping: Shutdown,
+    stop_signal: Shutdown,
 }
 
 impl Connection {
@@ -195,7 +195,7 @@ impl Connection {
             None => (Box::new(socket) as Box<dyn Transport>, self.router),
             Some(tls) => tokio::select! {
                 opened = Box::pin(handshake(tls, socket, self.router)) => opened?,
-                () = self.stopping.triggered() => return Ok(()),
+                () = self.stop_signal.triggered() => return Ok(()),
             },
         };
         let service = hyper::service::service_fn(move |request: Request<_>| {
@@ -278,38 +278,38 @@ mod tests {
 
     #[tokio::test]
     async fn shutdown_drains_requests_closes_idle_connections_and_refuses_new_ones() {
-        let (begun, gate) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
+        let (started_requests, gate) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
         let handler = {
-            let (begun, gate) = (Arc::clone(&begun), Arc::clone(&gate));
+            let (started_requests, gate) = (Arc::clone(&started_requests), Arc::clone(&gate));
             move || async move {
-                begun.add_permits(1);
+                started_requests.add_permits(1);
                 gate.acquire().await.map(|_| "done").unwrap_or_default()
             }
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let stop = Shutdown::new();
-        let stopped = stop.clone();
+        let stop_signal = stop.clone();
         let router = Router::new().route("/", get(handler));
-        let loops = EventLoops::default();
-        let server = serve(listener, router, &loops, async move {
-            stopped.triggered().await;
+        let event_loops = EventLoops::default();
+        let server = serve(listener, router, &event_loops, async move {
+            stop_signal.triggered().await;
         });
         let client = async {
-            let mut idle = TcpStream::connect(address).await.expect("a connection");
-            let mut open = TcpStream::connect(address).await.expect("a connection");
+            let mut idle_connection = TcpStream::connect(address).await.expect("a connection");
+            let mut busy_connection = TcpStream::connect(address).await.expect("a connection");
             let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
-            open.write_all(request).await.expect("sent");
-            let _ = begun.acquire().await.expect("a handler");
+            busy_connection.write_all(request).await.expect("sent");
+            let _ = started_requests.acquire().await.expect("a handler");
             stop.trigger();
-            let mut rest = Vec::new();
-            idle.read_to_end(&mut rest).await.expect("an end");
-            assert!(rest.is_empty());
-            let refused = TcpStream::connect(address).await;
-            assert!(refused.is_err(), "accepted after the stop");
+            let mut remaining_bytes = Vec::new();
+            idle_connection.read_to_end(&mut remaining_bytes).await.expect("an end");
+            assert!(remaining_bytes.is_empty());
+            let late_connection = TcpStream::connect(address).await;
+            assert!(late_connection.is_err(), "accepted after the stop");
             gate.add_permits(1);
             let mut answer = String::new();
-            open.read_to_string(&mut answer).await.expect("an answer");
+            busy_connection.read_to_string(&mut answer).await.expect("an answer");
             assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
             assert!(answer.ends_with("\r\n\r\ndone"), "{answer}");
         };
@@ -318,16 +318,16 @@ mod tests {
 
     /// A thread busy with one client does not block other clients.
     #[tokio::test]
-    async fn requests_of_two_clients_are_answered_at_the_same_time() {
-        let together = Arc::new(Barrier::new(2));
+    async fn server_handles_requests_of_two_clients_in_parallel() {
+        let barrier = Arc::new(Barrier::new(2));
         // The barrier opens only if both handlers run at once, each blocking its thread.
-        let handler = move || async move { together.wait().is_leader().to_string() };
+        let handler = move || async move { barrier.wait().is_leader().to_string() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let router = Router::new().route("/", get(handler));
-        let loops = EventLoops::start(2).expect("threads start");
-        let server = serve(listener, router, &loops, std::future::pending());
-        let ask = || async {
+        let event_loops = EventLoops::start(2).expect("threads start");
+        let server = serve(listener, router, &event_loops, std::future::pending());
+        let send_request = || async {
             let mut stream = TcpStream::connect(address).await.expect("a connection");
             let request = b"GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
             stream.write_all(request).await.expect("sent");
@@ -335,7 +335,7 @@ mod tests {
             stream.read_to_string(&mut answer).await.expect("an answer");
             answer.ends_with("\r\n\r\ntrue")
         };
-        let clients = async { tokio::join!(ask(), ask()) };
+        let clients = async { tokio::join!(send_request(), send_request()) };
         tokio::select! {
             answered = within_ms(60_000, clients) => {
                 assert!(matches!(answered, Some((true, false) | (false, true))), "{answered:?}");

@@ -35,7 +35,7 @@ const SOCKET_IDLE_MS: u64 = 5 * 60 * 1_000;
 /// Interval between pings on a quiet WebSocket. Proxies close one after a minute, and a browser cannot ping.
 const PING_MS: u64 = 30_000;
 /// The payload of those pings, by which their pongs are told from the client's own signs of life.
-const PING: &[u8] = b"elacsym";
+const PING_PAYLOAD: &[u8] = b"elacsym";
 
 /// Whether a request prefers server-sent events: it lists them first, or does not list JSON. Also has its `Last-Event-ID`.
 pub(super) struct WantsEvents(pub(super) bool, pub(super) Option<HeaderValue>);
@@ -62,7 +62,7 @@ fn wants_events(headers: &HeaderMap) -> bool {
     let mut known_types = types.filter(|name| {
         [EVENT_STREAM, "application/json"]
             .iter()
-            .any(|known| name.eq_ignore_ascii_case(known))
+            .any(|known_type| name.eq_ignore_ascii_case(known_type))
     });
     known_types
         .next()
@@ -86,7 +86,7 @@ pub(super) fn events(caller: &Caller, messages: Messages) -> Result<Response> {
 
 /// `GET /v1/namespaces/{ns}/query/stream`.
 pub(super) async fn socket(Namespace(name): Namespace, upgrade: Upgrade) -> Response {
-    upgrade.serve(move |caller, started, payload| {
+    upgrade.serve(move |caller, start_time, payload| {
         let name = name.clone();
         async move {
             let tenant = caller.admit(name, Action::Read)?;
@@ -95,7 +95,7 @@ pub(super) async fn socket(Namespace(name): Namespace, upgrade: Upgrade) -> Resp
             encode_stream(
                 &response,
                 body.format,
-                started.elapsed_ms(caller.service()),
+                start_time.elapsed_ms(caller.service()),
                 Delimiters::NONE,
             )
         }
@@ -172,14 +172,14 @@ where
         };
         idle_ms = match &incoming_message {
             None => idle_ms + PING_MS,
-            Some(Some(Ok(Message::Pong(payload)))) if payload == PING => idle_ms,
+            Some(Some(Ok(Message::Pong(payload)))) if payload == PING_PAYLOAD => idle_ms,
             Some(_) => 0,
         };
         let bytes = match incoming_message {
             None if idle_ms >= SOCKET_IDLE_MS => {
                 return (close_code::NORMAL, "idle for five minutes");
             }
-            None => match within_ms(IDLE_MS, socket.send(Message::Ping(PING.into()))).await {
+            None => match within_ms(IDLE_MS, socket.send(Message::Ping(PING_PAYLOAD.into()))).await {
                 Some(Ok(())) => continue,
                 _ => return (close_code::POLICY, "a ping was not read"),
             },
@@ -193,13 +193,13 @@ where
             Some(Some(Ok(Message::Ping(_) | Message::Pong(_)))) => continue,
             Some(Some(Ok(message))) => message.into_data(),
         };
-        let (started, limit_ms) = (
+        let (start_time, limit_ms) = (
             StartTime(service.clock().monotonic_ms()),
             service.settings().request_timeout_ms,
         );
         let reply = async {
             let messages =
-                handler(caller.renew().await?, started, caller.payload(bytes).await?).await?;
+                handler(caller.renew().await?, start_time, caller.payload(bytes).await?).await?;
             Ok((caller.charge_response(messages.bytes)?, messages.ranges))
         };
         let timeout_error = || {

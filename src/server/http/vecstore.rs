@@ -63,7 +63,7 @@ impl FromRequestParts<AppState> for Target {
 }
 
 /// The outcome of operations on a missing namespace.
-fn all_missing(n_operations: usize) -> WriteOutcome {
+fn missing_namespace_outcome(n_operations: usize) -> WriteOutcome {
     WriteOutcome {
         failures: (0..n_operations)
             .map(|index| (index, OperationFailure::NotFound))
@@ -120,7 +120,7 @@ pub(super) async fn batch_execute(
     let (batch, name) = writer.parse(payload, wire::parse_operations).await?;
     let labels = labels(&batch);
     let outcome = existing(writer.commit_records(&target.admit(name)?, batch).await)?
-        .unwrap_or_else(|| all_missing(labels.len()));
+        .unwrap_or_else(|| missing_namespace_outcome(labels.len()));
     Ok(Json(BatchReply::new(
         &labels,
         outcome,
@@ -200,7 +200,7 @@ async fn apply(
             )
             .await,
     )?;
-    match outcome.unwrap_or_else(|| all_missing(1)).failures.pop() {
+    match outcome.unwrap_or_else(|| missing_namespace_outcome(1)).failures.pop() {
         Some((_, failure)) => Err(failure_to_error(failure, kind, &id).into()),
         None => Ok(Json(json!({"found": true, field: true}))),
     }
@@ -215,14 +215,14 @@ pub(super) async fn compact(target: Target, payload: Payload) -> Reply<Json<VecS
 /// `GET /v1/stats`.
 pub(super) async fn stats(target: Target) -> Reply<Json<Value>> {
     let stats = existing(target.admit(None)?.stats().await)?;
-    let (active, deleted) = stats
+    let (n_active_rows, n_deleted_rows) = stats
         .as_ref()
         .map_or((0, 0), |stats| (stats.rows, stats.soft_deleted_rows));
     Ok(Json(json!({
-        "total_vectors": active + deleted,
-        "active_vectors": active,
-        "deleted_vectors": deleted,
-        "deleted_count": deleted,
+        "total_vectors": n_active_rows + n_deleted_rows,
+        "active_vectors": n_active_rows,
+        "deleted_vectors": n_deleted_rows,
+        "deleted_count": n_deleted_rows,
         "dimension": stats.as_ref().and_then(|stats| stats.dimensions.get(VECTOR)).unwrap_or(&0),
         "storage_bytes": stats.as_ref().map_or(0, |stats| stats.stored_bytes()),
     })))

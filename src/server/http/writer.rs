@@ -51,9 +51,9 @@ impl Writer {
             });
             Ok((parse(bytes, meter)?, key, bytes.len()))
         };
-        let ((parsed, key, body_bytes), reservation) = payload.parse(parse).await?;
+        let ((parsed_body, key, body_bytes), reservation) = payload.parse(parse).await?;
         (self.key, self.body_bytes, self._reservation) = (key, body_bytes, Some(reservation));
-        Ok(parsed)
+        Ok(parsed_body)
     }
 
     /// Commits a write. Errors: as `Tenant::write`.

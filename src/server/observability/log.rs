@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn json_line_holds_message_and_fields() {
+    fn json_log_line_contains_message_and_fields() {
         let text = logged("info", LogFormat::Json);
         let line: serde_json::Value = serde_json::from_str(text.trim()).expect("one JSON line");
         assert_eq!(line["message"], "slot written");
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn text_line_holds_message_and_fields() {
+    fn text_log_line_contains_message_and_fields() {
         let text = logged("info", LogFormat::Text);
         assert!(text.contains("slot written wal_seq=7"), "{text}");
         assert_eq!(text.lines().count(), 1, "{text}");
@@ -206,12 +206,12 @@ mod tests {
                 tracing::warn!("ours");
             }
         });
-        let of = |message| lines.lines().filter(|line| line.contains(message)).count();
-        assert_eq!((of("no space left"), of("ours")), (7, 100), "{lines}");
+        let count_lines_with = |message| lines.lines().filter(|line| line.contains(message)).count();
+        assert_eq!((count_lines_with("no space left"), count_lines_with("ours")), (7, 100), "{lines}");
     }
 
     #[test]
-    fn level_filters_lines() {
+    fn log_level_setting_drops_lines_below_the_level() {
         assert_eq!(logged("error", LogFormat::Text), "");
         assert_eq!(
             logged("error,elacsym=debug", LogFormat::Text)
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn rust_log_filters_lines_as_in_other_programs() {
+    fn rust_log_variable_filters_log_lines_by_level_and_target() {
         let lines_with = |rust_log: &str| {
             let settings = LogSettings {
                 rust_log: Some(rust_log.to_owned()),
@@ -239,7 +239,7 @@ mod tests {
             };
             logged_by(&settings, log).lines().count()
         };
-        for (rust_log, expected) in [
+        for (rust_log, expected_lines) in [
             ("debug", 3),
             ("INFO", 2),
             ("elacsym", 2),
@@ -252,21 +252,21 @@ mod tests {
             ("debg", 2),
             ("=", 2),
         ] {
-            assert_eq!(lines_with(rust_log), expected, "{rust_log}");
+            assert_eq!(lines_with(rust_log), expected_lines, "{rust_log}");
         }
         let reason = parse_rust_log("warm").expect_err("a typing error");
         assert_eq!(reason, "`warm`: expected `warn`?");
     }
 
     #[test]
-    fn elacsym_targets_select_the_modules_of_the_engine() {
+    fn log_filter_with_an_elacsym_target_selects_the_matching_engine_modules() {
         let log = || {
             tracing::debug!(target: "elacsym_engine::wal::append", "wal");
             tracing::debug!(target: "elacsym_engine::maintain::flush", "flush");
             tracing::debug!(target: "elacsym_engine::write::commit", "commit");
             tracing::debug!(target: "elacsym::http::observe", "http");
         };
-        for (filter, expected) in [
+        for (filter, expected_lines) in [
             ("info,elacsym::wal=debug", "wal"),
             ("elacsym::namespace=debug", "flush commit"),
             ("elacsym::namespace::flush=debug", "flush"),
@@ -290,13 +290,13 @@ mod tests {
                     .lines()
                     .filter_map(|line| line.rsplit(' ').next())
                     .collect();
-                assert_eq!(messages.join(" "), expected, "{filter}");
+                assert_eq!(messages.join(" "), expected_lines, "{filter}");
             }
         }
     }
 
     #[test]
-    fn targets_select_modules_across_crates() {
+    fn log_filter_target_selects_its_modules_in_every_crate() {
         let log = || {
             tracing::debug!(target: "elacsym_store::store::cache::disk", "cache");
             tracing::debug!(target: "elacsym_store::config", "config");
@@ -312,7 +312,7 @@ mod tests {
             tracing::debug!(target: "elacsym_api::import", "import");
             tracing::debug!(target: "elacsym::http::observe", "http");
         };
-        for (filter, expected) in [
+        for (filter, expected_lines) in [
             ("elacsym::store=debug", "cache"),
             ("elacsym_engine::store::cache=debug", "cache"),
             (
@@ -355,7 +355,7 @@ mod tests {
                     .lines()
                     .filter_map(|line| line.rsplit(' ').next())
                     .collect();
-                assert_eq!(messages.join(" "), expected, "{filter}");
+                assert_eq!(messages.join(" "), expected_lines, "{filter}");
             }
         }
     }

@@ -40,7 +40,7 @@ impl Export {
             Some(names) => names
                 .split(',')
                 .any(|name| name.trim().eq_ignore_ascii_case("otlp")),
-            None => option(environment, "ENDPOINT").is_some(),
+            None => exporter_option(environment, "ENDPOINT").is_some(),
         };
         if !is_enabled || environment.is_true("OTEL_SDK_DISABLED") {
             return None;
@@ -77,7 +77,7 @@ impl Drop for Export {
 }
 
 /// Returns an exporter option, preferring the trace-specific variable to the general one.
-fn option<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
+fn exporter_option<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
     ["TRACES_", ""]
         .iter()
         .find_map(|signal| environment.get(&format!("OTEL_EXPORTER_OTLP_{signal}{name}")))
@@ -85,7 +85,7 @@ fn option<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
 
 fn exporter(environment: &Environment) -> Result<opentelemetry_otlp::SpanExporter, String> {
     let builder = opentelemetry_otlp::SpanExporter::builder();
-    let outcome = match &*option(environment, "PROTOCOL")
+    let outcome = match &*exporter_option(environment, "PROTOCOL")
         .unwrap_or("http/protobuf")
         .to_ascii_lowercase()
     {
@@ -95,7 +95,7 @@ fn exporter(environment: &Environment) -> Result<opentelemetry_otlp::SpanExporte
             .build(),
         "grpc" => {
             let builder = builder.with_tonic().with_protocol(Protocol::Grpc);
-            let endpoint = option(environment, "ENDPOINT");
+            let endpoint = exporter_option(environment, "ENDPOINT");
             if endpoint.is_none_or(|endpoint| endpoint.starts_with("http://")) {
                 builder.build()
             } else {

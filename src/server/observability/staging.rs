@@ -30,9 +30,9 @@ pub(super) struct StagingProcessor<P> {
 
 #[derive(Debug)]
 struct Buffers<P> {
-    filling: Mutex<SpanBuffer>,
+    filling_buffer: Mutex<SpanBuffer>,
     /// The other buffer, and the next processor.
-    draining: Mutex<(SpanBuffer, P)>,
+    draining_buffer: Mutex<(SpanBuffer, P)>,
     is_due: Notify,
 }
 
@@ -40,8 +40,8 @@ impl<P: SpanProcessor + 'static> StagingProcessor<P> {
     /// Starts handing ended spans to `next_processor`: after `delay_ms`, or once they fill a quarter of the `capacity`.
     pub(super) fn start(next_processor: P, capacity: usize, delay_ms: u64) -> Self {
         let buffers = Arc::new(Buffers {
-            filling: Mutex::default(),
-            draining: Mutex::new((SpanBuffer::default(), next_processor)),
+            filling_buffer: Mutex::default(),
+            draining_buffer: Mutex::new((SpanBuffer::default(), next_processor)),
             is_due: Notify::new(),
         });
         let (mut task, task_buffers) = (JoinSet::new(), Arc::clone(&buffers));
@@ -60,11 +60,11 @@ impl<P: SpanProcessor + 'static> StagingProcessor<P> {
 }
 
 impl<P: SpanProcessor> Buffers<P> {
-    fn forward_spans<T>(&self, then: impl FnOnce(&P) -> T) -> T {
-        let (buffer, next_processor) = &mut *self.draining.lock();
-        swap(buffer, &mut self.filling.lock());
+    fn forward_spans<T>(&self, after_forwarding: impl FnOnce(&P) -> T) -> T {
+        let (buffer, next_processor) = &mut *self.draining_buffer.lock();
+        swap(buffer, &mut self.filling_buffer.lock());
         buffer.drain(|span| next_processor.on_end(span));
-        then(next_processor)
+        after_forwarding(next_processor)
     }
 }
 
@@ -72,7 +72,7 @@ impl<P: SpanProcessor> SpanProcessor for StagingProcessor<P> {
     fn on_start(&self, _span: &mut Span, _parent: &Context) {}
 
     fn on_end(&self, span: SpanData) {
-        let mut buffer = self.buffers.filling.lock();
+        let mut buffer = self.buffers.filling_buffer.lock();
         if buffer.spans.len() < self.capacity {
             buffer.push(span);
         }
@@ -91,7 +91,7 @@ impl<P: SpanProcessor> SpanProcessor for StagingProcessor<P> {
     }
 
     fn set_resource(&mut self, resource: &Resource) {
-        self.buffers.draining.lock().1.set_resource(resource);
+        self.buffers.draining_buffer.lock().1.set_resource(resource);
     }
 }
 
@@ -169,10 +169,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn staged_spans_are_forwarded_unchanged_on_timer_threshold_and_shutdown() {
-        let (direct, staged) = (Recorder::default(), Recorder::default());
+        let (direct_recorder, staged_recorder) = (Recorder::default(), Recorder::default());
         let provider = SdkTracerProvider::builder()
-            .with_span_processor(direct.clone())
-            .with_span_processor(StagingProcessor::start(staged.clone(), 40, 1_000))
+            .with_span_processor(direct_recorder.clone())
+            .with_span_processor(StagingProcessor::start(staged_recorder.clone(), 40, 1_000))
             .build();
         let end = |count: usize| {
             for n in 0..count {
@@ -187,10 +187,10 @@ mod tests {
         for (count, wait_ms) in [(6, 1_001), (10, 1)] {
             end(count);
             sleep_ms(wait_ms).await;
-            assert_eq!(take(&mut *staged.0.lock()), take(&mut *direct.0.lock()));
+            assert_eq!(take(&mut *staged_recorder.0.lock()), take(&mut *direct_recorder.0.lock()));
         }
         end(41);
         provider.shutdown().expect("shut down");
-        assert_eq!(*staged.0.lock(), direct.0.lock()[..40], "bounded");
+        assert_eq!(*staged_recorder.0.lock(), direct_recorder.0.lock()[..40], "bounded");
     }
 }

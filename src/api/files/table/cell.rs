@@ -43,7 +43,7 @@ pub(super) fn number(text: &str, style: Style) -> Option<RawValue> {
         None => (digits, None),
     };
     let (integer_part, exponent) = match (fraction, integer_part.find(['e', 'E'])) {
-        (None, Some(at)) => (&integer_part[..at], &integer_part[at..]),
+        (None, Some(split_offset)) => (&integer_part[..split_offset], &integer_part[split_offset..]),
         _ => (integer_part, ""),
     };
     let space = SPACES
@@ -101,11 +101,11 @@ const BOOLEAN_LITERALS: [(&str, &str); 10] = [
 
 /// Parses a boolean using the literals at index `pair`.
 pub(super) fn boolean(text: &str, pair: usize) -> Option<bool> {
-    let (yes, no) = BOOLEAN_LITERALS.get(pair)?;
+    let (true_literal, false_literal) = BOOLEAN_LITERALS.get(pair)?;
     let text = text.to_lowercase();
-    (text == *yes)
+    (text == *true_literal)
         .then_some(true)
-        .or_else(|| (text == *no).then_some(false))
+        .or_else(|| (text == *false_literal).then_some(false))
 }
 
 /// The number of literal pairs.
@@ -126,8 +126,8 @@ pub(super) enum DateOrder {
 
 /// Converts a date with an optional time to ISO 8601.
 pub(super) fn date(text: &str, order: DateOrder) -> Option<RawValue> {
-    if let Some(named) = date_with_name(text) {
-        return Some(named);
+    if let Some(month_name_date) = date_with_month_name(text) {
+        return Some(month_name_date);
     }
     let (date, time) = match text.split_once([' ', 'T', 't']) {
         Some((date, time)) => (date, Some(time.trim())),
@@ -157,7 +157,7 @@ pub(super) fn date(text: &str, order: DateOrder) -> Option<RawValue> {
 }
 
 /// Reads `31 Mar 2024`, `March 31, 2024` and the like.
-fn date_with_name(text: &str) -> Option<RawValue> {
+fn date_with_month_name(text: &str) -> Option<RawValue> {
     const MONTHS: [&str; 12] = [
         "january",
         "february",
@@ -174,7 +174,7 @@ fn date_with_name(text: &str) -> Option<RawValue> {
     ];
     let mut date_fields = text
         .split([' ', '-', ',', '.'])
-        .filter(|part| !part.is_empty());
+        .filter(|word| !word.is_empty());
     let (a, b, year) = (
         date_fields.next()?,
         date_fields.next()?,
@@ -206,22 +206,22 @@ fn normalize_time(time: &str) -> Option<String> {
         (_, Some(clock)) => (clock.trim_end(), Some(12)),
         _ => (uppercase_time.as_str(), None),
     };
-    let (hour, rest) = clock.split_once(':')?;
+    let (hour, after_hour) = clock.split_once(':')?;
     let hour: u32 = hour.parse().ok()?;
     let hour = match hour_offset {
         Some(hour_offset) if (1..=12).contains(&hour) => hour % 12 + hour_offset,
         Some(_) => return None,
         None => hour,
     };
-    let has_minutes = rest.get(..2)?.bytes().all(|byte| byte.is_ascii_digit());
-    (hour < 24 && has_minutes).then(|| format!("{hour:02}:{rest}"))
+    let has_minutes = after_hour.get(..2)?.bytes().all(|byte| byte.is_ascii_digit());
+    (hour < 24 && has_minutes).then(|| format!("{hour:02}:{after_hour}"))
 }
 
 /// Strips the leading quote that stops spreadsheets from evaluating text as a formula.
 pub(super) fn text(cell: &str) -> &str {
     match cell.strip_prefix('\'') {
         // A lone quote is an empty string, whereas an empty cell is null.
-        Some(rest) if rest.is_empty() || begins_like_formula(rest) => rest,
+        Some(unescaped_text) if unescaped_text.is_empty() || begins_like_formula(unescaped_text) => unescaped_text,
         _ => cell,
     }
 }

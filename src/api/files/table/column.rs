@@ -156,9 +156,9 @@ pub(super) fn infer_columns(
 ) -> Result<(Vec<Column>, Style)> {
     let style = infer_style(names, rows, separator, options)?;
     let mut columns = Vec::with_capacity(names.len());
-    for (at, name) in names.iter().enumerate() {
+    for (column_index, name) in names.iter().enumerate() {
         let (name, is_id) = name.clone().unwrap_or_else(|| (Arc::from(""), false));
-        let cells = move || rows.iter().map(move |row| row.cell(at));
+        let cells = move || rows.iter().map(move |row| row.cell(column_index));
         let declared_or_existing_kind = if is_id {
             options
                 .text_ids
@@ -226,7 +226,7 @@ fn infer_kind<'a, I: Iterator<Item = &'a str>>(
     if present_cells().next().is_none() {
         return Kind::Text;
     }
-    let fits_all = |kind: Kind| present_cells().all(|cell| kind.read(cell, style).is_some());
+    let fits_all_cells = |kind: Kind| present_cells().all(|cell| kind.read(cell, style).is_some());
     // `12.0` makes it a float column.
     let is_integer =
         |cell: &str| matches!(cell::number(cell.trim(), style), Some(RawValue::Int(_)));
@@ -235,7 +235,7 @@ fn infer_kind<'a, I: Iterator<Item = &'a str>>(
     }
     if let Some(kind) = [Kind::Float, Kind::List]
         .into_iter()
-        .find(|kind| fits_all(*kind))
+        .find(|kind| fits_all_cells(*kind))
     {
         return kind;
     }
@@ -245,17 +245,17 @@ fn infer_kind<'a, I: Iterator<Item = &'a str>>(
     if let Some(order) = detect_date_order(&cells, options) {
         return Kind::Date(order);
     }
-    if fits_all(Kind::Date(DateOrder::DayMonthYear)) {
+    if fits_all_cells(Kind::Date(DateOrder::DayMonthYear)) {
         notes.push(format!(
             "column `{name}` is text: dates such as `{}` may begin with the day or the month (`dates`)",
             excerpt(present_cells().next().unwrap_or_default().trim())
         ));
     }
     let is_amount = |cell: &str| {
-        let without_unit = cell
+        let bare_amount = cell
             .trim()
             .trim_matches(|sign: char| UNIT_SYMBOLS.contains(&sign) || sign == ' ');
-        without_unit.len() < cell.trim().len() && cell::number(without_unit, style).is_some()
+        bare_amount.len() < cell.trim().len() && cell::number(bare_amount, style).is_some()
     };
     if present_cells().all(is_amount) {
         notes.push(format!(
@@ -264,8 +264,8 @@ fn infer_kind<'a, I: Iterator<Item = &'a str>>(
         ));
         return Kind::Text;
     }
-    let non_number = present_cells().find(|cell| cell::number(cell.trim(), style).is_none());
-    if let Some(non_number) = non_number
+    let non_numeric_cell = present_cells().find(|cell| cell::number(cell.trim(), style).is_none());
+    if let Some(non_numeric_cell) = non_numeric_cell
         && 2 * present_cells()
             .filter(|cell| cell::number(cell.trim(), style).is_some())
             .count()
@@ -273,7 +273,7 @@ fn infer_kind<'a, I: Iterator<Item = &'a str>>(
     {
         notes.push(format!(
             "column `{name}` is text, since `{}` is not a number, unlike most of its values",
-            excerpt(non_number.trim())
+            excerpt(non_numeric_cell.trim())
         ));
     }
     Kind::Text
@@ -357,11 +357,11 @@ fn infer_style(
     let text = AttributeType::Scalar(ScalarType::String);
     let is_text = |name: &str| options.types.get(name) == Some(&text);
     let (mut has_commas, mut ambiguous_cell) = (false, None);
-    for (at, name) in names.iter().enumerate() {
+    for (column_index, name) in names.iter().enumerate() {
         if name.as_ref().is_none_or(|(name, _)| is_text(name)) {
             continue;
         }
-        match style_evidence(at, rows) {
+        match style_evidence(column_index, rows) {
             StyleEvidence::Point => return Ok(Style::Point),
             StyleEvidence::Comma => has_commas = true,
             StyleEvidence::Either(cell) => ambiguous_cell = ambiguous_cell.or(Some(cell)),
@@ -389,16 +389,16 @@ enum StyleEvidence {
     Either((String, u64)),
 }
 
-fn style_evidence(at: usize, rows: &[Row]) -> StyleEvidence {
+fn style_evidence(column_index: usize, rows: &[Row]) -> StyleEvidence {
     let (mut fits_style, mut ambiguous_cell) = ([true; 2], None);
     for row in rows {
-        let cell = row.cell(at).trim();
+        let cell = row.cell(column_index).trim();
         if is_missing(cell) {
             continue;
         }
         let number_by_style = Style::ALL.map(|style| cell::number(cell, style));
-        for (fits, number) in fits_style.iter_mut().zip(&number_by_style) {
-            *fits &= number.is_some();
+        for (is_style_possible, parsed_number) in fits_style.iter_mut().zip(&number_by_style) {
+            *is_style_possible &= parsed_number.is_some();
         }
         if fits_style == [false; 2] {
             return StyleEvidence::Nothing;

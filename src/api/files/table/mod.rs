@@ -86,7 +86,7 @@ struct Layout {
     columns: Vec<Column>,
     style: cell::Style,
     /// Whether each separator is followed by a padding space.
-    is_spaced: bool,
+    has_space_after_separator: bool,
 }
 
 impl Table {
@@ -132,7 +132,7 @@ impl Table {
     }
 
     /// Cuts off the next piece, and returns the memory for its documents in bytes. Errors: as [`Self::piece`].
-    pub(crate) fn next_memory(&mut self, is_eof: bool) -> Result<u64> {
+    pub(crate) fn next_piece_memory(&mut self, is_eof: bool) -> Result<u64> {
         if self.next_piece.is_none() {
             let mut known_separator = self.layout.as_ref().map(|layout| layout.separator);
             let width = self.layout.as_ref().map(|layout| layout.columns.len());
@@ -158,7 +158,7 @@ impl Table {
     ///
     /// Errors: `InvalidRequest` if the layout cannot be inferred; the message names the option to set. `TooLarge` for a row.
     pub fn piece(&mut self, is_eof: bool) -> Result<Option<(Piece, Vec<u8>)>> {
-        self.next_memory(is_eof)?;
+        self.next_piece_memory(is_eof)?;
         let Some(RawPiece {
             text, separator, ..
         }) = self.next_piece.take()
@@ -198,7 +198,7 @@ impl Table {
             separator,
             columns,
             style,
-            is_spaced: names.peek().is_some() && names.all(|name| name.starts_with(b" ")),
+            has_space_after_separator: names.peek().is_some() && names.all(|name| name.starts_with(b" ")),
         })
     }
 
@@ -276,7 +276,7 @@ impl Table {
     }
 }
 
-fn parse_row(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Document, String> {
+fn parse_row(layout: &Layout, row: &Row, row_number: u64) -> std::result::Result<Document, String> {
     let columns = &layout.columns;
     let surplus_cell_index =
         (columns.len()..row.record.len()).find(|index| !row.cell(*index).trim().is_empty());
@@ -290,13 +290,13 @@ fn parse_row(layout: &Layout, row: &Row, number: u64) -> std::result::Result<Doc
     let columns = &columns[..columns.len().min(row.record.len())];
     let mut id = layout
         .id_index
-        .map_or(RawValue::Uint(number), |_| RawValue::Null);
+        .map_or(RawValue::Uint(row_number), |_| RawValue::Null);
     let mut attributes = Vec::with_capacity(columns.len());
     for (index, column) in columns.iter().enumerate() {
         if column.is_empty {
             continue;
         }
-        let text = if layout.is_spaced {
+        let text = if layout.has_space_after_separator {
             row.cell(index).trim_start()
         } else {
             row.cell(index)

@@ -12,8 +12,8 @@ const SAMPLE_ROWS: usize = 50;
 
 /// Picks the separator that splits the most rows into the same number of cells.
 pub(super) fn separator(text: &[u8]) -> u8 {
-    if let Some(declared) = declared_separator(text) {
-        return declared;
+    if let Some(directive_separator) = declared_separator(text) {
+        return directive_separator;
     }
     let sample = &text[..text.len().min(SAMPLE_BYTES)];
     let best_separator = SEPARATORS.into_iter().max_by_key(|separator| {
@@ -23,7 +23,7 @@ pub(super) fn separator(text: &[u8]) -> u8 {
         rows.truncate(SAMPLE_ROWS.min(rows.len().saturating_sub(1)).max(1));
         let (width, n_rows) = usual_width(&rows);
         // Ties go to the earlier separator.
-        let preference = SEPARATORS.iter().rev().position(|other| other == separator);
+        let preference = SEPARATORS.iter().rev().position(|candidate| candidate == separator);
         (width > 1, n_rows, width, preference)
     });
     best_separator.unwrap_or(b',')
@@ -47,26 +47,26 @@ fn usual_width(rows: &[Row]) -> (usize, usize) {
     for row in rows {
         *widths.entry(row.record.len()).or_default() += 1;
     }
-    let mode = widths.into_iter().max_by_key(|(width, n)| (*n, *width));
-    mode.unwrap_or((0, 0))
+    let commonest_width = widths.into_iter().max_by_key(|(width, n)| (*n, *width));
+    commonest_width.unwrap_or((0, 0))
 }
 
 /// Finds the header: the first row about as full as a typical one, since titles and notes fill only a cell or two. `None` for an
 /// empty table.
 pub(super) fn header(rows: &[Row]) -> Option<usize> {
-    let count_filled = |row: &Row| {
+    let count_filled_cells = |row: &Row| {
         let cells = row.record.iter();
         cells.filter(|cell| !cell.trim_ascii().is_empty()).count()
     };
-    let mut filled_cells: Vec<usize> = rows.iter().map(count_filled).filter(|n| *n > 0).collect();
+    let mut filled_cells: Vec<usize> = rows.iter().map(count_filled_cells).filter(|n| *n > 0).collect();
     filled_cells.truncate(SAMPLE_ROWS);
     filled_cells.sort_unstable();
-    let median_filled = *filled_cells.get(filled_cells.len() / 2)?;
+    let median_filled_cells = *filled_cells.get(filled_cells.len() / 2)?;
     // The header spans the width of the data, whereas titles sit on the left.
     let width = |row: &Row| {
         (0..row.record.len())
             .rev()
-            .find(|at| !row.cell(*at).trim().is_empty())
+            .find(|column_index| !row.cell(*column_index).trim().is_empty())
     };
     let mut widths: Vec<usize> = rows.iter().take(SAMPLE_ROWS).filter_map(width).collect();
     widths.sort_unstable();
@@ -74,7 +74,7 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
     let is_separator_directive =
         |row: &Row| row.line == 1 && row.cell(0).eq_ignore_ascii_case("sep=");
     rows.iter().position(|row| {
-        2 * count_filled(row) > median_filled
+        2 * count_filled_cells(row) > median_filled_cells
             && width(row).is_some_and(|width| width >= usual_width)
             && !is_separator_directive(row)
     })

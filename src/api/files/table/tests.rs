@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn read(text: &str, told: TableOptions) -> Result<(Vec<Value>, Table, Vec<Failure>)> {
-    let mut table = Table::new(told);
+fn read(text: &str, options: TableOptions) -> Result<(Vec<Value>, Table, Vec<Failure>)> {
+    let mut table = Table::new(options);
     table.push(text.as_bytes());
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
     while let Some((piece, _)) = table.piece(true)? {
@@ -17,8 +17,8 @@ fn read(text: &str, told: TableOptions) -> Result<(Vec<Value>, Table, Vec<Failur
 
 fn row_of(document: &Document) -> Value {
     let mut row = json!({"id": value(&document.id)});
-    for (name, found) in &document.attributes {
-        row[&**name] = value(found);
+    for (name, raw_value) in &document.attributes {
+        row[&**name] = value(raw_value);
     }
     row
 }
@@ -48,9 +48,9 @@ const CLEAN: &str = "id,name,price,sold,on,code\n\
 
 #[test]
 fn csv_dialects_and_locales_give_the_same_documents() {
-    let expected = rows(CLEAN);
+    let expected_rows = rows(CLEAN);
     assert_eq!(
-        expected,
+        expected_rows,
         [
             json!({"id": 1, "name": "Bolt, M8", "price": 1234.5, "sold": true, "on": "2024-03-31", "code": "007"}),
             json!({"id": 2, "name": "Nut", "price": 0.25, "sold": false, "on": "2024-04-01", "code": "042"}),
@@ -92,9 +92,9 @@ fn csv_dialects_and_locales_give_the_same_documents() {
         format!("sep=;\r\n{german}"),
         format!("Teile;;;;;\r\nStand: heute;;;;;\r\n\r\n{german}"),
     ];
-    for way in ways {
+    for csv_text in ways {
         // An unquoted comma would be a separator.
-        let found: Vec<Value> = rows(&way)
+        let parsed_rows: Vec<Value> = rows(&csv_text)
             .into_iter()
             .map(|mut row| {
                 if row["name"] == "Bolt; M8" {
@@ -103,7 +103,7 @@ fn csv_dialects_and_locales_give_the_same_documents() {
                 row
             })
             .collect();
-        assert_eq!(found, expected, "{way}");
+        assert_eq!(parsed_rows, expected_rows, "{csv_text}");
     }
 }
 
@@ -111,7 +111,7 @@ fn csv_dialects_and_locales_give_the_same_documents() {
 fn column_type_is_inferred_from_all_its_cells() {
     let column = |cells: &[&str]| {
         let lines = cells.iter().enumerate();
-        let lines = lines.map(|(at, cell)| format!("{at},\"{}\"\n", cell.replace('"', "\"\"")));
+        let lines = lines.map(|(row_index, cell)| format!("{row_index},\"{}\"\n", cell.replace('"', "\"\"")));
         let text = format!("id,c\n{}", lines.collect::<String>());
         let (_, table, _) = read(&text, TableOptions::default()).expect("a table");
         let schema = table.schema();
@@ -150,34 +150,34 @@ fn column_type_is_inferred_from_all_its_cells() {
 #[test]
 fn ambiguous_dates_and_numbers_and_invalid_headers_are_reported() {
     let dates = "id,on\n1,3/4/2024\n2,5/6/2024\n";
-    let (found, table, _) = read(dates, TableOptions::default()).expect("a table");
-    assert_eq!(found[0]["on"], "3/4/2024");
+    let (parsed_rows, table, _) = read(dates, TableOptions::default()).expect("a table");
+    assert_eq!(parsed_rows[0]["on"], "3/4/2024");
     assert!(table.notes()[0].contains("`dates`"), "{:?}", table.notes());
     for (day_first, iso) in [(true, "2024-04-03"), (false, "2024-03-04")] {
-        let told = TableOptions {
+        let options = TableOptions {
             day_first: Some(day_first),
             ..TableOptions::default()
         };
-        assert_eq!(read(dates, told).expect("a table").0[0]["on"], iso);
+        assert_eq!(read(dates, options).expect("a table").0[0]["on"], iso);
     }
-    let numbers = "id;n\n1;1.234\n2;5.678\n";
-    let error = read(numbers, TableOptions::default()).expect_err("in doubt");
+    let ambiguous_csv = "id;n\n1;1.234\n2;5.678\n";
+    let error = read(ambiguous_csv, TableOptions::default()).expect_err("in doubt");
     assert!(error.message().contains("line 2: `1.234`"), "{error}");
     for (decimal, n) in [('.', json!(1.234)), (',', json!(1234))] {
-        let told = TableOptions {
+        let options = TableOptions {
             decimal: Some(decimal),
             ..TableOptions::default()
         };
-        assert_eq!(read(numbers, told).expect("a table").0[0]["n"], n);
+        assert_eq!(read(ambiguous_csv, options).expect("a table").0[0]["n"], n);
     }
-    for (text, part) in [
+    for (text, message_fragment) in [
         ("sku,n\na,1\nb,2\n", "no column `id` in line 1"),
         ("id,n,n\n1,2,3\n", "two columns on line 1 are named `n`"),
         ("", ""),
     ] {
         match read(text, TableOptions::default()) {
-            Err(error) => assert!(error.message().contains(part), "{error}"),
-            Ok((rows, ..)) => assert!(rows.is_empty() && part.is_empty(), "{text}"),
+            Err(error) => assert!(error.message().contains(message_fragment), "{error}"),
+            Ok((rows, ..)) => assert!(rows.is_empty() && message_fragment.is_empty(), "{text}"),
         }
     }
 }
@@ -185,24 +185,24 @@ fn ambiguous_dates_and_numbers_and_invalid_headers_are_reported() {
 #[test]
 fn invalid_rows_are_reported_by_line_and_valid_rows_are_kept() {
     let text = "id,n,t\n1,1,\"two\nlines\"\n2,2,b\n3,x,c\n,4,d\n5,5,e,f\n6,6,g\n";
-    let told = TableOptions {
+    let options = TableOptions {
         types: [("n".to_owned(), AttributeType::parse("int").expect("a type"))].into(),
         ..TableOptions::default()
     };
-    let (rows, _, failures) = read(text, told).expect("a table");
+    let (rows, _, failures) = read(text, options).expect("a table");
     let ids: Vec<&Value> = rows.iter().map(|row| &row["id"]).collect();
     assert_eq!(ids, [1, 2, 6]);
     assert_eq!(rows[0]["t"], "two\nlines");
-    let told: Vec<(u64, bool)> = failures
+    let reported_lines: Vec<(u64, bool)> = failures
         .iter()
         .zip(["expected an integer, found `x`", "no id", "quote values"])
-        .map(|(failure, part)| (failure.line, failure.error.contains(part)))
+        .map(|(failure, message_fragment)| (failure.line, failure.error.contains(message_fragment)))
         .collect();
-    assert_eq!(told, [(5, true), (6, true), (7, true)], "{failures:?}");
+    assert_eq!(reported_lines, [(5, true), (6, true), (7, true)], "{failures:?}");
 }
 
 #[test]
-fn totals_row_is_rejected_and_ids_stay_integers() {
+fn csv_row_with_total_as_its_id_is_rejected_and_other_ids_stay_integers() {
     let (rows, _, failures) =
         read("id,n\n1,5\n2,6\nTotal,11\n", TableOptions::default()).expect("a table");
     assert_eq!(rows, [json!({"id": 1, "n": 5}), json!({"id": 2, "n": 6})]);
@@ -211,18 +211,18 @@ fn totals_row_is_rejected_and_ids_stay_integers() {
 }
 
 #[test]
-fn numbers_with_currency_symbols_are_reported_in_a_note() {
+fn csv_column_with_currency_symbols_is_reported_in_a_note() {
     let (_, table, _) = read("id,n\n1,5\n2,$6\n3,7\n", TableOptions::default()).expect("a table");
-    let told = table.notes()[0].clone();
-    assert!(told.contains("`$6` is not a number"), "{told}");
+    let note = table.notes()[0].clone();
+    assert!(note.contains("`$6` is not a number"), "{note}");
     let (_, table, _) = read("id,n\n1,$5\n2,$6\n", TableOptions::default()).expect("a table");
-    let told = table.notes()[0].clone();
-    assert!(told.contains("have units (`$5`)"), "{told}");
+    let note = table.notes()[0].clone();
+    assert!(note.contains("have units (`$5`)"), "{note}");
 }
 
 #[test]
 fn column_names_match_attributes_case_insensitively() {
-    let told = TableOptions {
+    let options = TableOptions {
         types: [(
             "name".to_owned(),
             AttributeType::parse("string").expect("a type"),
@@ -230,12 +230,12 @@ fn column_names_match_attributes_case_insensitively() {
         .into(),
         ..TableOptions::default()
     };
-    let (rows, ..) = read("Id,NAME\n1,x\n", told).expect("a table");
+    let (rows, ..) = read("Id,NAME\n1,x\n", options).expect("a table");
     assert_eq!(rows, [json!({"id": 1, "name": "x"})]);
 }
 
 #[test]
-fn text_that_begins_like_a_formula_stays_text() {
+fn csv_cell_that_begins_like_a_formula_stays_text() {
     let text = "id,t\n1,=1+1\n2,'=1+1\n3,'tis\n4,''tis\n";
     let texts: Vec<Value> = rows(text)
         .into_iter()
@@ -245,7 +245,7 @@ fn text_that_begins_like_a_formula_stays_text() {
 }
 
 #[test]
-fn pieces_end_at_row_boundaries_despite_line_breaks_in_cells() {
+fn csv_pieces_end_at_row_boundaries_despite_line_breaks_in_cells() {
     let row = format!("{{}},\"{}\",a \"quoted\" word\n", "x\n\"\"".repeat(300));
     let mut text = "id,t,u\n".to_owned();
     for id in 0..9_000 {
@@ -253,8 +253,8 @@ fn pieces_end_at_row_boundaries_despite_line_breaks_in_cells() {
     }
     let mut table = Table::new(TableOptions::default());
     let (mut n_pieces, mut ids) = (0, Vec::new());
-    for part in text.as_bytes().chunks(700_000) {
-        table.push(part);
+    for chunk in text.as_bytes().chunks(700_000) {
+        table.push(chunk);
         while let Some((piece, _)) = table.piece(false).expect("a table") {
             assert_eq!(piece.failures, []);
             n_pieces += 1;

@@ -170,16 +170,16 @@ impl From<ApiKey> for KeyView {
             hidden_attributes: key.hidden_attributes,
             created_at: unix_seconds(key.created_at),
             expires_at: key.expires_at.map(unix_seconds),
-            previous_expires_at: key.previous.map(|(_, until)| unix_seconds(until)),
+            previous_expires_at: key.previous.map(|(_, expiry)| unix_seconds(expiry)),
         }
     }
 }
 
 impl From<NewKey> for KeyView {
-    fn from(new: NewKey) -> Self {
+    fn from(new_key: NewKey) -> Self {
         Self {
-            key: Some(new.secret),
-            ..new.key.into()
+            key: Some(new_key.secret),
+            ..new_key.key.into()
         }
     }
 }

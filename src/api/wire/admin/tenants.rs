@@ -171,7 +171,7 @@ pub fn parse_tenant(
 pub fn parse_quotas(body: &[u8], meter: &Meter) -> Result<QuotasUpdate> {
     let fields = parse_object(body, meter)?;
     match fields.get("quotas").filter(|_| fields.len() == 1) {
-        Some(inner) => QuotasUpdate::from_json("quotas", inner),
+        Some(nested_quotas) => QuotasUpdate::from_json("quotas", nested_quotas),
         None => QuotasUpdate::read("", &fields),
     }
 }

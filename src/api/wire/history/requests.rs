@@ -151,8 +151,8 @@ pub fn parse_undo(body: &[u8], meter: &Meter) -> Result<Undo> {
     let request: UndoRequest = read(body, meter)?;
     Ok(Undo {
         key: request.key.map(Into::into),
-        since: request.since.map(|since| since.0),
-        until: request.until.map(|until| until.0),
+        since: request.since.map(|point| point.0),
+        until: request.until.map(|point| point.0),
         dry_run: request.dry_run.unwrap_or(false),
         author: None,
     })
@@ -435,8 +435,8 @@ pub fn encode_versions(history: &Versions) -> Result<Vec<u8>> {
         .map(Option::as_ref)
         .collect();
     let rows: Vec<Option<Row>> = states.iter().map(|fields| fields.map(to_row)).collect();
-    let view = |at: usize| {
-        rows[at].as_ref().map(|row| RowView {
+    let view = |state_index: usize| {
+        rows[state_index].as_ref().map(|row| RowView {
             row,
             format: RowFormat::of(&history.nesting),
         })
@@ -446,17 +446,17 @@ pub fn encode_versions(history: &Versions) -> Result<Vec<u8>> {
         .iter()
         .enumerate()
         .rev()
-        .map(|(at, version)| {
-            let (old, new) = (states[at], states[at + 1]);
-            let names = old
+        .map(|(state_index, version)| {
+            let (old_fields, new_fields) = (states[state_index], states[state_index + 1]);
+            let names = old_fields
                 .into_iter()
-                .chain(new)
+                .chain(new_fields)
                 .flat_map(Fields::keys)
                 .map(|name| &**name);
             let mut attributes_changed: Vec<&str> = names
                 .filter(|name| {
                     is_shown(name)
-                        && old.and_then(|old| old.get(*name)) != new.and_then(|new| new.get(*name))
+                        && old_fields.and_then(|old_fields| old_fields.get(*name)) != new_fields.and_then(|new_fields| new_fields.get(*name))
                 })
                 .collect();
             attributes_changed.sort_unstable();
@@ -465,9 +465,9 @@ pub fn encode_versions(history: &Versions) -> Result<Vec<u8>> {
                 seq: version.seq.0,
                 timestamp: version.written_at.to_rfc3339(),
                 key: version.key.as_deref(),
-                change: change_kind(old, new),
+                change: change_kind(old_fields, new_fields),
                 attributes_changed,
-                document: view(at + 1),
+                document: view(state_index + 1),
             }
         });
     crate::wire::query::reply::encode(&VersionsReply {
@@ -477,9 +477,9 @@ pub fn encode_versions(history: &Versions) -> Result<Vec<u8>> {
     })
 }
 
-fn change_kind(old: Option<&Fields>, new: Option<&Fields>) -> &'static str {
+fn change_kind(old_fields: Option<&Fields>, new_fields: Option<&Fields>) -> &'static str {
     let is_hidden = |fields: &Fields| fields.contains_key(DELETED_AT);
-    match (old.map(is_hidden), new.map(is_hidden)) {
+    match (old_fields.map(is_hidden), new_fields.map(is_hidden)) {
         (_, None) => "deleted",
         (None, Some(_)) => "added",
         (Some(false), Some(true)) => "soft_deleted",

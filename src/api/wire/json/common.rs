@@ -136,8 +136,8 @@ impl FromJson<'_> for AttributeNames {
         }
         let mut names = Vec::with_capacity(items.len());
         let mut seen_names = BTreeSet::new();
-        for part in items {
-            let name = <&str>::from_json(path, part)?;
+        for item in items {
+            let name = <&str>::from_json(path, item)?;
             if seen_names.insert(name) {
                 names.push(name.to_owned());
             }

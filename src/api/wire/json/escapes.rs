@@ -52,14 +52,14 @@ pub(crate) fn scan(body: &[u8]) -> Escapes {
 pub(crate) fn replace_lone_surrogates(body: &[u8]) -> Vec<u8> {
     let mut text = body.to_vec();
     let mut offset = 0;
-    while let Some(rest) = text.get_mut(offset..)
-        && let Some(next) = rest.iter().position(|byte| *byte == b'\\')
+    while let Some(remaining_bytes) = text.get_mut(offset..)
+        && let Some(backslash_offset) = remaining_bytes.iter().position(|byte| *byte == b'\\')
     {
-        let (len, is_lone_surrogate) = measure_escape(&rest[next..]);
+        let (len, is_lone_surrogate) = measure_escape(&remaining_bytes[backslash_offset..]);
         if is_lone_surrogate {
-            rest[next..next + len].copy_from_slice(REPLACEMENT);
+            remaining_bytes[backslash_offset..backslash_offset + len].copy_from_slice(REPLACEMENT);
         }
-        offset += next + len;
+        offset += backslash_offset + len;
     }
     text
 }
@@ -67,7 +67,7 @@ pub(crate) fn replace_lone_surrogates(body: &[u8]) -> Vec<u8> {
 /// Whether a JSON string contains a replaced surrogate.
 pub(crate) fn has_replaced_surrogate(text: &str) -> bool {
     let mut windows = text.as_bytes().windows(REPLACEMENT.len());
-    text.contains('\\') && windows.any(|part| part == REPLACEMENT)
+    text.contains('\\') && windows.any(|window| window == REPLACEMENT)
 }
 
 /// Length of the leading escape (at least 2), and whether it is a lone surrogate.
@@ -93,8 +93,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lone_surrogates_are_replaced() {
-        for (text, expected) in [
+    fn lone_surrogate_escapes_are_replaced_and_valid_pairs_are_kept() {
+        for (text, expected_text) in [
             (r#""\ud83d\ude00""#, r#""\ud83d\ude00""#),
             (r#""\ud83d""#, r#""\uFfFd""#),
             (r#""\uDE00 \uD83D""#, r#""\uFfFd \uFfFd""#),
@@ -107,17 +107,17 @@ mod tests {
             (r#""\ud8zz""#, r#""\ud8zz""#),
             (r#""a\"#, r#""a\"#),
         ] {
-            let replaced =
+            let repaired_text =
                 String::from_utf8(replace_lone_surrogates(text.as_bytes())).expect("UTF-8");
-            assert_eq!(replaced, expected);
+            assert_eq!(repaired_text, expected_text);
             assert_eq!(
                 scan(text.as_bytes()).has_lone_surrogates,
-                text != expected,
+                text != expected_text,
                 "{text}"
             );
             assert_eq!(
-                has_replaced_surrogate(&replaced),
-                text != expected,
+                has_replaced_surrogate(&repaired_text),
+                text != expected_text,
                 "{text}"
             );
         }
@@ -125,10 +125,10 @@ mod tests {
 
     #[test]
     fn longest_string_length_counts_only_strings_with_escapes() {
-        let longest = |text: &str| scan(text.as_bytes()).longest_string_bytes;
-        assert_eq!(longest(r#"{"a long name":"plain"}"#), 0);
-        assert_eq!(longest(r#"{"a long name":"a\n","b":"\""}"#), 4);
-        assert_eq!(longest(r#"{"a":"\ud83d\ude00"}"#), 13);
-        assert_eq!(longest(r#"{"a":"\u"#), 3);
+        let longest_string_bytes = |text: &str| scan(text.as_bytes()).longest_string_bytes;
+        assert_eq!(longest_string_bytes(r#"{"a long name":"plain"}"#), 0);
+        assert_eq!(longest_string_bytes(r#"{"a long name":"a\n","b":"\""}"#), 4);
+        assert_eq!(longest_string_bytes(r#"{"a":"\ud83d\ude00"}"#), 13);
+        assert_eq!(longest_string_bytes(r#"{"a":"\u"#), 3);
     }
 }

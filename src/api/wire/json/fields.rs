@@ -197,17 +197,17 @@ macro_rules! object {
         const _: () = {
             use serde_json::Value;
             use $crate::error::Result;
-            use $crate::wire::json::fields::{Field, FromJson, Object, as_object, child_path, unraw};
+            use $crate::wire::json::fields::{Field, FromJson, Object, as_object, child_path, strip_raw_prefix};
 
             impl<'a> Object<'a> for $name $(<$life>)? {
                 fn names() -> Vec<&'static str> {
-                    let declared_names = [$(unraw(stringify!($field)),)* $($(stringify!($stream),)*)?];
+                    let declared_names = [$(strip_raw_prefix(stringify!($field)),)* $($(stringify!($stream),)*)?];
                     declared_names.into_iter()$(.chain(<$base_type>::names()))?.collect()
                 }
 
                 fn set(&mut self, path: &str, name: &str, value: &'a Value) -> Result<bool> {
                     $(
-                        let key = const { unraw(stringify!($field)) };
+                        let key = const { strip_raw_prefix(stringify!($field)) };
                         if name == key {
                             return self.$field.fill(child_path(path, key), value).map(|()| true);
                         }
@@ -230,7 +230,7 @@ macro_rules! object {
 pub(crate) use object;
 
 /// Strips the prefix of a raw identifier.
-pub(crate) const fn unraw(identifier: &str) -> &str {
+pub(crate) const fn strip_raw_prefix(identifier: &str) -> &str {
     match identifier.as_bytes() {
         [b'r', b'#', ..] => identifier.split_at(2).1,
         _ => identifier,
@@ -245,15 +245,15 @@ pub(crate) fn child_path<'a>(path: &str, name: &'a str) -> Cow<'a, str> {
     }
 }
 
-/// Returns the entries of an object. Errors: `Malformed`, quoting `expected`.
+/// Returns the entries of an object. Errors: `Malformed`, quoting `expected_type`.
 pub(crate) fn as_object<'a>(
     path: &str,
     value: &'a Value,
-    expected: &str,
+    expected_type: &str,
 ) -> Result<&'a Map<String, Value>> {
     value
         .as_object()
-        .ok_or_else(|| wrong_type(path, value, expected))
+        .ok_or_else(|| wrong_type(path, value, expected_type))
 }
 
 /// Unwraps the required field `name` of the object at `path`. Errors: `Malformed`.

@@ -26,7 +26,7 @@ pub(crate) fn read(text: &str, n_numbers: usize) -> Option<(Vec<f64>, bool)> {
             return None;
         }
         let (number, len) = fast_float2::parse_partial::<f64, _>(remaining_bytes).ok()?;
-        let (literal, after) = remaining_bytes.split_at_checked(len)?;
+        let (literal, after_literal) = remaining_bytes.split_at_checked(len)?;
         if all_integers || len > EXACT_DIGITS_MAX {
             let is_integer_literal = is_integer(literal);
             if is_integer_literal && len > EXACT_DIGITS_MAX {
@@ -38,9 +38,9 @@ pub(crate) fn read(text: &str, n_numbers: usize) -> Option<(Vec<f64>, bool)> {
             return None;
         }
         numbers.push(number);
-        remaining_bytes = after.trim_ascii_start();
+        remaining_bytes = after_literal.trim_ascii_start();
         match remaining_bytes.split_first()? {
-            (b',', after) => remaining_bytes = after,
+            (b',', after_literal) => remaining_bytes = after_literal,
             (b']', _) => return Some((numbers, all_integers)),
             _ => return None,
         }

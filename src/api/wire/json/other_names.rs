@@ -38,12 +38,12 @@ pub(crate) fn suggest_for_query(name: &str, fields: &Map<String, Value>) -> Opti
         }
         "filter" | "where" | "queryfilter" | "prefilter" | "postfilter" => filter_hint(value),
         "k" | "n" | "size" | "topn" | "topk" | "nresults" | "numresults" | "maxresults" => {
-            let count = value.as_u64().unwrap_or(10);
-            format!("\"limit\": {count}")
+            let limit = value.as_u64().unwrap_or(10);
+            format!("\"limit\": {limit}")
         }
         "from" | "skip" | "start" => {
-            let count = value.as_u64().unwrap_or(10);
-            format!("\"offset\": {count}")
+            let offset = value.as_u64().unwrap_or(10);
+            format!("\"offset\": {offset}")
         }
         "sort" | "sortby" | "order" | "orderby" => match value {
             Value::String(name) => format!("\"rank_by\": {}", json!([clip(name), "asc"])),
@@ -84,15 +84,15 @@ fn normalize(name: &str) -> String {
 }
 
 fn is_vector(value: &Value) -> bool {
-    let numbers = value.as_array().filter(|numbers| !numbers.is_empty());
-    numbers.is_some_and(|numbers| numbers.iter().all(Value::is_number))
+    let components = value.as_array().filter(|components| !components.is_empty());
+    components.is_some_and(|components| components.iter().all(Value::is_number))
 }
 
 fn vector_hint(attribute: &str, value: &Value) -> String {
     // For a list or map of vectors, use the first as the example.
     let vector = match value {
         Value::Array(vectors) if vectors.first().is_some_and(is_vector) => vectors.first(),
-        Value::Object(parts) => parts.values().find(|part| is_vector(part)),
+        Value::Object(fields) => fields.values().find(|field| is_vector(field)),
         other => Some(other),
     };
     let vector = match vector
@@ -100,15 +100,15 @@ fn vector_hint(attribute: &str, value: &Value) -> String {
         .and_then(Value::as_array)
     {
         None => "[0.1, 0.2]".to_owned(),
-        Some(numbers) => {
-            let quoted_numbers = numbers.iter().take(QUOTED_ITEMS_MAX).map(Value::to_string);
-            let quoted_numbers: Vec<String> = quoted_numbers.collect();
-            let ellipsis = if numbers.len() > QUOTED_ITEMS_MAX {
+        Some(components) => {
+            let quoted_components = components.iter().take(QUOTED_ITEMS_MAX).map(Value::to_string);
+            let quoted_components: Vec<String> = quoted_components.collect();
+            let ellipsis = if components.len() > QUOTED_ITEMS_MAX {
                 ", ..."
             } else {
                 ""
             };
-            format!("[{}{ellipsis}]", quoted_numbers.join(", "))
+            format!("[{}{ellipsis}]", quoted_components.join(", "))
         }
     };
     format!("\"rank_by\": [\"{attribute}\", \"ANN\", {vector}]")

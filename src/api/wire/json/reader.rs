@@ -78,7 +78,7 @@ impl<'a> Scope<'a> {
 
     /// Charges for an upcoming allocation.
     pub(crate) fn charge<E: serde::de::Error>(&self, bytes: usize) -> std::result::Result<(), E> {
-        self.lift(self.meter.charge(bytes as u64))
+        self.to_serde_result(self.meter.charge(bytes as u64))
     }
 
     /// Pushes onto a list, charging for its growth.
@@ -133,7 +133,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Converts a crate result to a serde result.
-    pub(crate) fn lift<T, E: serde::de::Error>(
+    pub(crate) fn to_serde_result<T, E: serde::de::Error>(
         &self,
         result: Result<T>,
     ) -> std::result::Result<T, E> {
@@ -260,8 +260,8 @@ impl<'de> Visitor<'de> for WellFormed {
 }
 
 /// 400: a field, value or form that this version does not support.
-pub(crate) fn unsupported(what: impl fmt::Display) -> Error {
-    let message = format!("{what} is not supported by this version");
+pub(crate) fn unsupported(feature: impl fmt::Display) -> Error {
+    let message = format!("{feature} is not supported by this version");
     Error::new(ErrorKind::InvalidRequest, Code::Unsupported, message)
 }
 
@@ -276,12 +276,12 @@ pub(crate) fn unknown_variant(path: &str, variant: &str, variants: &[&str]) -> E
 /// The message of [`unknown_variant`].
 pub(crate) fn unknown_variant_message(variant: &str, variants: &[&str]) -> String {
     let quoted_variants: Vec<String> = variants.iter().map(|name| format!("`{name}`")).collect();
-    let expected = match quoted_variants.as_slice() {
+    let expected_variants = match quoted_variants.as_slice() {
         [one] => one.clone(),
         [one, two] => format!("{one} or {two}"),
         _ => format!("one of {}", quoted_variants.join(", ")),
     };
-    format!("unknown variant `{}`, expected {expected}", clip(variant))
+    format!("unknown variant `{}`, expected {expected_variants}", clip(variant))
 }
 
 /// 400 at a path.
@@ -387,7 +387,7 @@ impl<'de> Visitor<'de> for AnyValue<'_> {
             let step = Step::Field(Name::from(name.as_str()));
             self.0.within(step, || {
                 if fields.contains_key(&name) {
-                    return Err(self.0.refuse(duplicate(&name)));
+                    return Err(self.0.refuse(duplicate_field_error(&name)));
                 }
                 let node = match fields.len() {
                     0 => NODE_BYTES,
@@ -466,7 +466,7 @@ impl<'de> Visitor<'de> for &mut ListAppender<'_, '_> {
 }
 
 /// 400: a duplicate key.
-pub(crate) fn duplicate(name: &str) -> Error {
+pub(crate) fn duplicate_field_error(name: &str) -> Error {
     Error::invalid(format!("duplicate field `{}`", clip(name)))
 }
 
@@ -489,7 +489,7 @@ pub(crate) fn next_tree<'de, A: MapAccess<'de>>(
     let bytes_before = scope.meter.charged();
     let value = map.next_value_seed(AnyValue(scope))?;
     let tree_bytes = scope.meter.charged().saturating_sub(bytes_before);
-    scope.lift(scope.meter.charge(TYPED_SIZE_FACTOR * tree_bytes))?;
+    scope.to_serde_result(scope.meter.charge(TYPED_SIZE_FACTOR * tree_bytes))?;
     Ok(value)
 }
 
@@ -507,13 +507,13 @@ impl KeySet {
         if self.0.insert(name.to_owned()) {
             return Ok(());
         }
-        Err(scope.refuse(duplicate(name)))
+        Err(scope.refuse(duplicate_field_error(name)))
     }
 }
 
 /// 422 from within a visitor: a type mismatch.
-pub(crate) fn expected<E: serde::de::Error>(found: serde::de::Unexpected<'_>, what: &str) -> E {
-    E::invalid_type(found, &what)
+pub(crate) fn type_mismatch_error<E: serde::de::Error>(unexpected_value: serde::de::Unexpected<'_>, expected_type: &str) -> E {
+    E::invalid_type(unexpected_value, &expected_type)
 }
 
 /// 422 from within a visitor, with a custom message.

@@ -43,8 +43,8 @@ fn diagnose_encoding(body: &[u8]) -> Option<String> {
 /// Diagnoses the first invalid UTF-8 byte, which often indicates a single-byte encoding.
 fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
     let error = str::from_utf8(body).err()?;
-    let (bytes_before, rest) = body.split_at(error.valid_up_to());
-    let byte = *rest.first()?;
+    let (bytes_before, remaining_bytes) = body.split_at(error.valid_up_to());
+    let byte = *remaining_bytes.first()?;
     let line = 1 + bytes_before.iter().filter(|byte| **byte == b'\n').count();
     let column = 1 + bytes_before
         .iter()
@@ -59,8 +59,8 @@ fn diagnose_invalid_utf8(body: &[u8]) -> Option<String> {
     if !bytes_before.is_ascii() {
         return Some(format!("the body is not UTF-8: {location} is invalid"));
     }
-    let byte_alone = [byte];
-    let (character, _) = WINDOWS_1252.decode_without_bom_handling(&byte_alone);
+    let invalid_byte = [byte];
+    let (character, _) = WINDOWS_1252.decode_without_bom_handling(&invalid_byte);
     Some(format!(
         "the body is not UTF-8 but looks like Windows-1252 (or another code page), where {location} is `{character}`: save or \
          send it as UTF-8"
@@ -85,10 +85,10 @@ fn quote_unexpected(body: &[u8], error: &serde_json::Error) -> String {
     let is_prefix = |start: &&str| cause.starts_with(*start);
     let has_position = ["expected value", "key must be"].iter().any(is_prefix);
     let error_offsets = error_offsets(body, error).filter(|_| has_position);
-    let rest = error_offsets
+    let remaining_bytes = error_offsets
         .and_then(|(_, offset)| body.get(offset..))
         .unwrap_or_default();
-    let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let line = remaining_bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
     match String::from_utf8_lossy(line).trim() {
         "" => String::new(),
         text => format!(", found `{}`", text.chars().take(20).collect::<String>()),
@@ -210,7 +210,7 @@ impl<'a> JsonPath<'a> {
             .iter()
             .map(|container| container.key)
             .collect();
-        let (what, row, attribute, id) = match keys.as_slice() {
+        let (subject, row, attribute, id) = match keys.as_slice() {
             [Key::Name(field), Key::Index(row), Key::Name(attribute), ..]
                 if field.ends_with(b"_rows") =>
             {
@@ -234,7 +234,7 @@ impl<'a> JsonPath<'a> {
                 return format!("`{}`: ", steps.collect::<String>());
             }
         };
-        let operation = if what.starts_with(b"patch") {
+        let operation = if subject.starts_with(b"patch") {
             "patch"
         } else {
             "upsert"
@@ -286,15 +286,15 @@ impl<'a> JsonPath<'a> {
 
     /// The number or quoted string at `start`.
     fn scalar(&self, start: usize) -> &'a [u8] {
-        let rest = &self.body[start..];
-        let end = match rest.first() {
+        let remaining_bytes = &self.body[start..];
+        let end = match remaining_bytes.first() {
             Some(b'"') => text_end(self.body, start) - start,
-            _ => rest
+            _ => remaining_bytes
                 .iter()
                 .position(|byte| matches!(byte, b',' | b'}' | b']') || byte.is_ascii_whitespace())
-                .unwrap_or(rest.len()),
+                .unwrap_or(remaining_bytes.len()),
         };
-        &rest[..end]
+        &remaining_bytes[..end]
     }
 }
 

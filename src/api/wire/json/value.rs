@@ -178,7 +178,7 @@ fn read_mixed_list<'de, A: SeqAccess<'de>>(
     first_non_number: RawValue,
     mut seq: A,
 ) -> std::result::Result<RawValue, A::Error> {
-    let restore_number = |number: f64| {
+    let to_raw_number = |number: f64| {
         if integers {
             RawValue::Int(number as i64)
         } else {
@@ -189,7 +189,7 @@ fn read_mixed_list<'de, A: SeqAccess<'de>>(
     let (n_numbers, old_capacity) = (numbers.len(), numbers.capacity());
     scope.charge(list_bytes::<RawValue>(n_numbers))?;
     let mut values = Vec::with_capacity(n_numbers);
-    values.extend(numbers.into_iter().map(restore_number));
+    values.extend(numbers.into_iter().map(to_raw_number));
     scope.refund::<f64>(old_capacity);
     scope.push(&mut values, first_non_number)?;
     while let Some(value) = seq.next_element_seed(visitor)? {
@@ -202,23 +202,23 @@ fn read_mixed_list<'de, A: SeqAccess<'de>>(
 /// Interner for a request's attribute names. Validates each once and tracks the last row that used it.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    interned: RefCell<RowMap<Name, (Name, usize)>>,
+    interned_names: RefCell<RowMap<Name, (Name, usize)>>,
 }
 
 impl Names {
     /// The number of interned names.
     pub(crate) fn len(&self) -> usize {
-        self.interned.borrow().len()
+        self.interned_names.borrow().len()
     }
 
     /// Looks up or adds a name.
     ///
     /// Errors: `InvalidRequest` for an illegal name, too many names, or a duplicate in row `row_idx`.
     pub(crate) fn intern(&self, name: &str, row_idx: usize) -> Result<Name> {
-        let mut interned = self.interned.borrow_mut();
-        if let Some((shared_name, last_row)) = interned.get_mut(name) {
+        let mut interned_names = self.interned_names.borrow_mut();
+        if let Some((shared_name, last_row)) = interned_names.get_mut(name) {
             if std::mem::replace(last_row, row_idx + 1) == row_idx + 1 {
-                return Err(super::reader::duplicate(name));
+                return Err(super::reader::duplicate_field_error(name));
             }
             return Ok(Arc::clone(shared_name));
         }
@@ -226,7 +226,7 @@ impl Names {
             schema::validate_attribute_name(name)?;
         }
         // One more for `id`.
-        if interned.len() > limits::ATTRIBUTES_MAX {
+        if interned_names.len() > limits::ATTRIBUTES_MAX {
             let message = format!(
                 "too many attributes: expected at most {}",
                 limits::ATTRIBUTES_MAX
@@ -234,7 +234,7 @@ impl Names {
             return Err(Error::invalid(message));
         }
         let shared_name = Name::from(name);
-        interned.insert(
+        interned_names.insert(
             Arc::clone(&shared_name),
             (Arc::clone(&shared_name), row_idx + 1),
         );

@@ -37,15 +37,15 @@ pub fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
     let merge_change = MergeSettingsChange {
         enabled: update.enabled.0,
         purge_soft_deleted: update.purge_soft_deleted.0,
-        max_segments: update.max_segments.0.map(|new| new.map(|count| count.0)),
+        max_segments: update.max_segments.0.map(|new_setting| new_setting.map(|count| count.0)),
         dead_rows: update
             .min_deleted_records
             .0
-            .map(|new| new.map(|rows| rows.0)),
+            .map(|new_setting| new_setting.map(|rows| rows.0)),
         dead_percent: update
             .min_deleted_ratio
             .0
-            .map(|new| new.map(|percent| percent.0)),
+            .map(|new_setting| new_setting.map(|percent| percent.0)),
     };
     Ok(SettingsChange {
         merging: merge_change,
@@ -213,28 +213,28 @@ mod tests {
     }
 
     #[test]
-    fn update_distinguishes_set_null_and_omitted_fields() {
-        let found = parse(r#"{"enabled": false, "max_segments": 4, "min_deleted_ratio": 0.07}"#);
-        let expected = MergeSettingsChange {
+    fn compaction_update_distinguishes_set_null_and_omitted_fields() {
+        let parsed_change = parse(r#"{"enabled": false, "max_segments": 4, "min_deleted_ratio": 0.07}"#);
+        let expected_change = MergeSettingsChange {
             enabled: Some(Some(false)),
             max_segments: Some(Some(4)),
             dead_rows: None,
             dead_percent: Some(Some(7)),
             purge_soft_deleted: None,
         };
-        assert_eq!(found.expect("it is legal"), expected);
-        let found = parse(r#"{"enabled": null, "min_deleted_records": null}"#);
-        let expected = MergeSettingsChange {
+        assert_eq!(parsed_change.expect("it is legal"), expected_change);
+        let parsed_change = parse(r#"{"enabled": null, "min_deleted_records": null}"#);
+        let expected_change = MergeSettingsChange {
             enabled: Some(None),
             dead_rows: Some(None),
             ..MergeSettingsChange::default()
         };
-        assert_eq!(found.expect("it is legal"), expected);
+        assert_eq!(parsed_change.expect("it is legal"), expected_change);
     }
 
     #[test]
-    fn invalid_update_is_refused_and_names_the_field() {
-        for (body, named) in [
+    fn invalid_compaction_update_is_refused_and_names_the_field() {
+        for (body, field_name) in [
             (r#"{"max_segments": 1}"#, "max_segments"),
             (r#"{"max_segments": 1001}"#, "max_segments"),
             (r#"{"max_segments": 1.5}"#, "max_segments"),
@@ -246,19 +246,19 @@ mod tests {
             (r#"{"fan_in": 8}"#, "fan_in"),
         ] {
             let error = parse(body).expect_err(body);
-            assert!(error.message().contains(named), "{body}: {error}");
+            assert!(error.message().contains(field_name), "{body}: {error}");
         }
     }
 
     #[test]
-    fn config_shows_effective_settings_and_every_ratio_round_trips() {
+    fn compaction_config_shows_effective_settings_and_round_trips_the_deleted_ratio() {
         for percent_set in 1..=100 {
-            let merging = MergeSettings {
+            let merge_settings = MergeSettings {
                 max_segments: Some(7),
                 dead_percent: Some(percent_set),
                 ..MergeSettings::default()
             };
-            let view = CompactionConfig::new(&Compaction::default().of(&merging), false);
+            let view = CompactionConfig::new(&Compaction::default().of(&merge_settings), false);
             let view = serde_json::json!(view);
             assert_eq!(view["max_segments"], 7);
             assert_eq!(view["enabled"], true);

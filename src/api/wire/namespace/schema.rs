@@ -291,14 +291,14 @@ fn parse_sparse(path: &str, kind: AttributeType, options: &AttributeOptions<'_>)
         return Ok(false);
     };
     let metric_path = format!("{path}.sparse_knn.distance_metric");
-    let expected = DistanceMetric::DotProduct.name();
+    let expected_metric = DistanceMetric::DotProduct.name();
     match required(
         sparse.distance_metric.parse()?,
         &metric_path,
         "distance_metric",
     )? {
-        metric if metric == expected => Ok(true),
-        metric => Err(unknown_variant(&metric_path, metric, &[expected])),
+        metric if metric == expected_metric => Ok(true),
+        metric => Err(unknown_variant(&metric_path, metric, &[expected_metric])),
     }
 }
 
@@ -316,7 +316,7 @@ fn is_unsupported_type(name: &str) -> bool {
     let item_type = name.strip_prefix("[]").unwrap_or(name);
     let element = item_type
         .strip_prefix('[')
-        .and_then(|rest| rest.split_once(']'))
+        .and_then(|after_bracket| after_bracket.split_once(']'))
         .filter(|(dims, _)| dims.parse::<u32>().is_ok())
         .map(|(_, element)| element);
     let is_nested = item_type.len() != name.len();

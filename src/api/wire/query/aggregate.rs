@@ -142,8 +142,8 @@ impl GroupKeys {
     }
 }
 
-fn parse_group(part: &Value) -> Result<GroupBy> {
-    let (alias, expression) = match part {
+fn parse_group(group_key: &Value) -> Result<GroupBy> {
+    let (alias, expression) = match group_key {
         Value::String(attribute) => {
             return Ok(GroupBy {
                 label: attribute.clone(),

@@ -62,7 +62,7 @@ pub fn parse_query(body: &[u8], meter: &Meter) -> Result<QueryBody> {
 
 /// Like [`parse_query`], for the fields of a body.
 pub(crate) fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
-    let (query, unknown) = SingleQuery::read_known("", entries)?;
+    let (query, unknown_fields) = SingleQuery::read_known("", entries)?;
     let options = &query.options;
     let consistency = options.consistency.get()?;
     let consistency = consistency.map_or(Consistency::Strong, |level| level.0);
@@ -81,7 +81,7 @@ pub(crate) fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBo
     let (subqueries, fuse) = if is_multi {
         parse_multi(entries, consistency, allow_degraded)?
     } else {
-        reject_unknown(unknown, entries)?;
+        reject_unknown(unknown_fields, entries)?;
         let subquery = query.to_subquery(consistency, allow_degraded, page.paging())?;
         (vec![subquery], None)
     };
@@ -104,7 +104,7 @@ pub(crate) fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBo
             explain_rows: options.explain.get()?.unwrap_or(false),
             consistency,
             as_of,
-            since: options.since.get()?.map(|since| since.0),
+            since: options.since.get()?.map(|point| point.0),
             allow_degraded,
             plan: options.plan.get()?.map(|plan| plan.0),
             target_recall: options.target_recall.get()?.map(|recall| recall.0),

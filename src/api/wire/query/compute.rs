@@ -46,10 +46,10 @@ impl FromJson<'_> for Computations {
 }
 
 fn parse_computation(path: &str, value: &Value) -> Result<Compute> {
-    let Value::Array(parts) = value else {
+    let Value::Array(items) = value else {
         return Err(wrong_type(path, value, "an expression"));
     };
-    match parts.as_slice() {
+    match items.as_slice() {
         [Value::String(attribute), Value::String(operator), vector] if operator == "VectorDist" => {
             Ok(Compute::VectorDist {
                 attribute: attribute.clone(),
@@ -71,7 +71,7 @@ fn parse_computation(path: &str, value: &Value) -> Result<Compute> {
                 format!("`{operator}` orders rows: expected `VectorDist` or a rank expression");
             Err(invalid(path, message))
         }
-        parts if is_score(parts) => Ok(Compute::Score(parse_score(path, value)?)),
+        items if is_score(items) => Ok(Compute::Score(parse_score(path, value)?)),
         _ => Err(malformed(
             path,
             "unknown form: expected [attribute, \"VectorDist\", vector], [\"Highlight\", attribute] or a rank expression",
@@ -111,7 +111,7 @@ fn parse_highlight(path: &str, attribute: &str, options: &Map<String, Value>) ->
             by: options
                 .fragment_by
                 .get()?
-                .map_or(FragmentBy::Sentence, |by| by.0),
+                .map_or(FragmentBy::Sentence, |keyword| keyword.0),
             // At most 1,024.
             limit: limit as usize,
             offsets: options.include_offsets.get()?.map(|unit| unit.0),

@@ -7,14 +7,14 @@ use crate::query::reply::Dist;
 pub(crate) struct DistView(pub(crate) Dist);
 
 impl Serialize for DistView {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
             // Print with `f32` precision if the value is in range.
             Dist::Distance(distance) if (distance as f32).is_finite() => {
-                out.serialize_f32(distance as f32)
+                serializer.serialize_f32(distance as f32)
             }
-            Dist::Distance(distance) => out.serialize_f64(distance),
-            Dist::Score(score) => out.serialize_f64(score),
+            Dist::Distance(distance) => serializer.serialize_f64(distance),
+            Dist::Score(score) => serializer.serialize_f64(score),
         }
     }
 }

@@ -83,7 +83,7 @@ impl<'a> ExplanationView<'a> {
         let conditions = |is_satisfied: bool| {
             let outcomes = profile.conditions.iter().zip(&explanation.satisfies);
             outcomes
-                .filter(|(_, holds)| **holds == is_satisfied)
+                .filter(|(_, is_true)| **is_true == is_satisfied)
                 .map(|(text, _)| &**text)
                 .collect()
         };
@@ -93,7 +93,7 @@ impl<'a> ExplanationView<'a> {
             DistanceMetric::EuclideanSquared => "Euclidean",
             DistanceMetric::DotProduct => "DotProduct",
         });
-        let basis = match raw_score {
+        let score_phrase = match raw_score {
             Some(score) => format!(
                 "with score {score:.4} ({})",
                 distance_metric.unwrap_or("relevance")
@@ -128,7 +128,7 @@ impl<'a> ExplanationView<'a> {
                 vectors_compared: work.vectors,
             },
             explanation_text: format!(
-                "Ranked #{} {basis}, {filter}, {} candidates evaluated.",
+                "Ranked #{} {score_phrase}, {filter}, {} candidates evaluated.",
                 explanation.rank, profile.candidates
             ),
         }

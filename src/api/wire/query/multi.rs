@@ -94,16 +94,16 @@ pub(crate) fn parse_multi(
     if non_null(fields, "cursor").is_some() {
         return Err(cursor_error());
     }
-    let (multi, unknown) = MultiQuery::read_known("", fields)?;
-    if let Some((name, _)) = unknown.iter().find(|(_, value)| !value.is_null()) {
+    let (multi_query, unknown_fields) = MultiQuery::read_known("", fields)?;
+    if let Some((name, _)) = unknown_fields.iter().find(|(_, value)| !value.is_null()) {
         let message = format!("`{}` belongs inside each query of `{QUERIES}`", clip(name));
         return Err(Error::invalid(message));
     }
-    let Queries(queries) = required(multi.queries.parse()?, "", QUERIES)?;
+    let Queries(queries) = required(multi_query.queries.parse()?, "", QUERIES)?;
     let options = QueryOptions::names();
     let mut subqueries = Vec::with_capacity(queries.len());
-    for (at, query) in queries.iter().enumerate() {
-        let path = format!("{QUERIES}[{at}]");
+    for (query_index, query) in queries.iter().enumerate() {
+        let path = format!("{QUERIES}[{query_index}]");
         let query = as_object(&path, query, "a map")?;
         for name in options.iter().chain(&[QUERIES, RERANK, FUSION]) {
             if non_null(query, name).is_some() {
@@ -114,13 +114,13 @@ pub(crate) fn parse_multi(
         if non_null(query, "cursor").is_some() {
             return Err(cursor_error().within(&path));
         }
-        let subquery = SingleQuery::read_known("", query).and_then(|(single, unknown)| {
-            reject_unknown(unknown, query)?;
-            single.to_subquery(consistency, allow_degraded, Paging::Off)
+        let subquery = SingleQuery::read_known("", query).and_then(|(single_query, unknown_fields)| {
+            reject_unknown(unknown_fields, query)?;
+            single_query.to_subquery(consistency, allow_degraded, Paging::Off)
         });
         subqueries.push(subquery.map_err(|error| error.within(&path))?);
     }
-    let fuse = parse_fuse(&multi, &subqueries)?;
+    let fuse = parse_fuse(&multi_query, &subqueries)?;
     Ok((subqueries, fuse))
 }
 
@@ -202,9 +202,9 @@ fn parse_score_fusion(
     } else {
         None
     };
-    let number = required(alpha, FUSION, "alpha")?;
-    if !(0.0..=1.0).contains(&number) {
-        return Err(invalid(path, format!("expected 0 to 1, found {number}")));
+    let alpha_value = required(alpha, FUSION, "alpha")?;
+    if !(0.0..=1.0).contains(&alpha_value) {
+        return Err(invalid(path, format!("expected 0 to 1, found {alpha_value}")));
     }
     let is_scored = |subquery: &Subquery| match subquery.base() {
         Subquery::Rows(query) => match query.rank_by {
@@ -220,7 +220,7 @@ fn parse_score_fusion(
             "expected two queries that rank by a vector or a score",
         ));
     }
-    Ok((FuseBy::Scores, vec![number, 1.0 - number]))
+    Ok((FuseBy::Scores, vec![alpha_value, 1.0 - alpha_value]))
 }
 
 /// Validates rank fusion and returns a weight for each query.

@@ -41,10 +41,10 @@ impl FromJson<'_> for PointExpr {
             timestamp,
             snapshot,
         } = PointFields::from_json(path, value)?;
-        let invalid_field = |field, expected: &str, actual: &str| {
+        let invalid_field = |field, expected_form: &str, field_text: &str| {
             invalid(
                 &child_path(path, field),
-                format!("expected {expected}, found `{}`", clip(actual)),
+                format!("expected {expected_form}, found `{}`", clip(field_text)),
             )
         };
         Ok(Self(match (seq.0, namespace_id, timestamp, snapshot) {

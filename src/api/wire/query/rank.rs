@@ -40,18 +40,18 @@ fn parse_rank(value: &Value) -> Result<RankBy> {
     match items.as_slice() {
         [] => Err(invalid(RANK_BY, "empty list: expected at least one key")),
         [Value::Array(_), ..] => parse_keys(items),
-        [Value::String(attribute), Value::String(operator), rest @ ..]
-            if is_attribute_ranking(operator, rest) || !is_score(items) =>
+        [Value::String(attribute), Value::String(operator), operands @ ..]
+            if is_attribute_ranking(operator, operands) || !is_score(items) =>
         {
-            parse_attribute_ranking(attribute, operator, rest)
+            parse_attribute_ranking(attribute, operator, operands)
         }
         items if is_score(items) => parse_score(RANK_BY, value).map(RankBy::Score),
         _ => Err(unknown_form()),
     }
 }
 
-fn parse_attribute_ranking(attribute: &str, operator: &str, rest: &[Value]) -> Result<RankBy> {
-    match (operator, rest) {
+fn parse_attribute_ranking(attribute: &str, operator: &str, operands: &[Value]) -> Result<RankBy> {
+    match (operator, operands) {
         ("ANN" | "kNN", [vector]) => Ok(RankBy::Vector {
             attribute: attribute.to_owned(),
             vector: parse_vector(RANK_BY, vector)?,
@@ -67,7 +67,7 @@ fn parse_attribute_ranking(attribute: &str, operator: &str, rest: &[Value]) -> R
         ("ANN" | "kNN" | "asc" | "desc", _) => {
             let message = format!(
                 "invalid length {}, expected {}",
-                rest.len() + 2,
+                operands.len() + 2,
                 expected_form(operator)
             );
             Err(malformed(RANK_BY, message))
@@ -83,10 +83,10 @@ fn parse_attribute_ranking(attribute: &str, operator: &str, rest: &[Value]) -> R
 }
 
 /// Whether this ranks by a single attribute, which may share its name with a function.
-fn is_attribute_ranking(operator: &str, rest: &[Value]) -> bool {
+fn is_attribute_ranking(operator: &str, operands: &[Value]) -> bool {
     match operator {
-        "asc" | "desc" => rest.is_empty(),
-        "ANN" | "kNN" => rest.len() == 1,
+        "asc" | "desc" => operands.is_empty(),
+        "ANN" | "kNN" => operands.len() == 1,
         operator => operator == UNSUPPORTED_OPERATOR,
     }
 }
@@ -152,13 +152,13 @@ pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
         }
         _ => {}
     }
-    let number = |part: &Value| {
-        part.as_f64()
-            .ok_or_else(|| wrong_type(path, part, "a number"))
+    let parse_component = |component: &Value| {
+        component.as_f64()
+            .ok_or_else(|| wrong_type(path, component, "a number"))
     };
     Ok(RawValue::Numbers {
-        values: items.iter().map(number).collect::<Result<_>>()?,
-        integers: items.iter().all(|part| !part.is_f64()),
+        values: items.iter().map(parse_component).collect::<Result<_>>()?,
+        integers: items.iter().all(|component| !component.is_f64()),
     })
 }
 

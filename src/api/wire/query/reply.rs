@@ -270,9 +270,9 @@ impl<'a> QueryReply<'a> {
                 billable_logical_bytes_returned: response.found.iter().map(result_bytes).sum(),
             },
             performance: Performance::new(&response.coverage, elapsed_ms),
-            degraded: response.degraded.as_ref().map(|degraded| Degradation {
-                segments: &degraded.segments,
-                rows_missing: degraded.rows_missing,
+            degraded: response.degraded.as_ref().map(|degradation| Degradation {
+                segments: &degradation.segments,
+                rows_missing: degradation.rows_missing,
             }),
         }
     }
@@ -315,12 +315,12 @@ fn row_bytes(row: &Row) -> u64 {
         + row
             .computed
             .iter()
-            .map(|(_, computed)| computed_bytes(computed))
+            .map(|(_, computed_value)| computed_bytes(computed_value))
             .sum::<u64>()
 }
 
-fn computed_bytes(computed: &ComputedValue) -> u64 {
-    match computed {
+fn computed_bytes(computed_value: &ComputedValue) -> u64 {
+    match computed_value {
         ComputedValue::Dist(_) => 8,
         ComputedValue::Change(_) => 0,
         ComputedValue::Fragments(fragments) => fragments

@@ -68,10 +68,10 @@ struct Parser<'a> {
 impl Parser<'_> {
     fn expr(&mut self, value: &Value, depth: usize) -> Result<ScoreExpr> {
         self.clauses += 1;
-        let limit_error = |what: &str, limit: usize| {
+        let limit_error = |subject: &str, limit: usize| {
             invalid(
                 self.path,
-                format!("too many {what}: expected at most {limit}"),
+                format!("too many {subject}: expected at most {limit}"),
             )
         };
         if depth > limits::RANK_DEPTH_MAX {
@@ -89,15 +89,15 @@ impl Parser<'_> {
             other => return Err(wrong_type(self.path, other, "a rank expression")),
         };
         match items {
-            [Value::String(attribute), Value::String(operator), rest @ ..]
+            [Value::String(attribute), Value::String(operator), operands @ ..]
                 if operator == BM25_OPERATOR =>
             {
-                self.text(attribute, rest)
+                self.text(attribute, operands)
             }
-            [Value::String(attribute), Value::String(operator), rest @ ..]
+            [Value::String(attribute), Value::String(operator), operands @ ..]
                 if operator == SPARSE_OPERATOR =>
             {
-                self.sparse(attribute, rest)
+                self.sparse(attribute, operands)
             }
             [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => {
                 Ok(ScoreExpr::Filter(filter::parse_at(self.path, value)?))
@@ -155,40 +155,40 @@ impl Parser<'_> {
     fn max(&mut self, items: &[Value], depth: usize) -> Result<ScoreExpr> {
         let mut clauses = Vec::new();
         let mut floor: Option<f64> = None;
-        for part in items {
-            if part.is_number() {
-                let number = self.at_least_zero("a number in `Max`", part)?;
-                floor = Some(floor.map_or(number, |floor| floor.max(number)));
+        for item in items {
+            if item.is_number() {
+                let constant = self.at_least_zero("a number in `Max`", item)?;
+                floor = Some(floor.map_or(constant, |floor| floor.max(constant)));
             } else {
-                clauses.push(self.expr(part, depth + 1)?);
+                clauses.push(self.expr(item, depth + 1)?);
             }
         }
         Ok(ScoreExpr::Max { clauses, floor })
     }
 
-    fn sparse(&mut self, attribute: &str, rest: &[Value]) -> Result<ScoreExpr> {
-        match rest {
+    fn sparse(&mut self, attribute: &str, operands: &[Value]) -> Result<ScoreExpr> {
+        match operands {
             [vector @ Value::Object(_)] => Ok(ScoreExpr::Sparse {
                 attribute: attribute.to_owned(),
                 vector: filter::raw(vector),
             }),
             [other] => Err(wrong_type(self.path, other, "a map of numbers")),
             _ => {
-                let expected = format!("[attribute, \"{SPARSE_OPERATOR}\", {{dimension: weight}}]");
-                let message = format!("invalid length {}, expected {expected}", rest.len() + 2);
+                let expected_syntax = format!("[attribute, \"{SPARSE_OPERATOR}\", {{dimension: weight}}]");
+                let message = format!("invalid length {}, expected {expected_syntax}", operands.len() + 2);
                 Err(malformed(self.path, message))
             }
         }
     }
 
-    fn text(&self, attribute: &str, rest: &[Value]) -> Result<ScoreExpr> {
-        let (query, options) = match rest {
+    fn text(&self, attribute: &str, operands: &[Value]) -> Result<ScoreExpr> {
+        let (query, options) = match operands {
             [query] => (query, None),
             [query, Value::Object(options)] => (query, Some(options)),
             [_, other] => return Err(wrong_type(self.path, other, "a map of options")),
             _ => {
-                let expected = format!("[attribute, \"{BM25_OPERATOR}\", text]");
-                let message = format!("invalid length {}, expected {expected}", rest.len() + 2);
+                let expected_syntax = format!("[attribute, \"{BM25_OPERATOR}\", text]");
+                let message = format!("invalid length {}, expected {expected_syntax}", operands.len() + 2);
                 return Err(malformed(self.path, message));
             }
         };
@@ -251,12 +251,12 @@ impl Parser<'_> {
     /// Parses a duration such as `6h` into milliseconds.
     fn duration(&self, text: &str) -> Result<f64> {
         let duration_ms = DURATION_UNITS.iter().find_map(|(unit, ms)| {
-            let number = text.strip_suffix(unit)?;
-            let is_decimal = number
+            let amount_text = text.strip_suffix(unit)?;
+            let is_decimal = amount_text
                 .bytes()
                 .all(|byte| byte.is_ascii_digit() || byte == b'.');
-            let number = number.parse::<f64>().ok().filter(|_| is_decimal)?;
-            let duration = number * ms;
+            let amount = amount_text.parse::<f64>().ok().filter(|_| is_decimal)?;
+            let duration = amount * ms;
             (duration > 0.0 && duration.is_finite()).then_some(duration)
         });
         duration_ms.ok_or_else(|| {
@@ -268,24 +268,24 @@ impl Parser<'_> {
         })
     }
 
-    fn above_zero(&self, what: &str, value: &Value) -> Result<f64> {
-        let number = self.number(what, value)?;
+    fn above_zero(&self, subject: &str, value: &Value) -> Result<f64> {
+        let number = self.number(subject, value)?;
         numbers::positive(number)
-            .map_err(|problem| invalid(self.path, format!("{what}: {problem}")))?;
+            .map_err(|problem| invalid(self.path, format!("{subject}: {problem}")))?;
         Ok(number)
     }
 
-    fn at_least_zero(&self, what: &str, value: &Value) -> Result<f64> {
-        let number = self.number(what, value)?;
+    fn at_least_zero(&self, subject: &str, value: &Value) -> Result<f64> {
+        let number = self.number(subject, value)?;
         numbers::not_negative(number)
-            .map_err(|problem| invalid(self.path, format!("{what}: {problem}")))?;
+            .map_err(|problem| invalid(self.path, format!("{subject}: {problem}")))?;
         Ok(number)
     }
 
-    fn number(&self, what: &str, value: &Value) -> Result<f64> {
+    fn number(&self, subject: &str, value: &Value) -> Result<f64> {
         value
             .as_f64()
-            .ok_or_else(|| wrong_type(self.path, value, &format!("{what}, a number")))
+            .ok_or_else(|| wrong_type(self.path, value, &format!("{subject}, a number")))
     }
 }
 

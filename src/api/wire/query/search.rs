@@ -153,7 +153,7 @@ impl FromJson<'_> for Facets {
                 }
             };
             let attribute = required(options.attribute, path, "attribute")?.to_owned();
-            if facets.iter().any(|other| other.attribute == attribute) {
+            if facets.iter().any(|earlier_facet| earlier_facet.attribute == attribute) {
                 return Err(invalid(
                     path,
                     format!(

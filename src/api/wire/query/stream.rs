@@ -41,11 +41,11 @@ impl Messages {
 
     /// Appends a message. Errors: `Internal` if serialization fails, which the types rule out.
     pub fn push(&mut self, message: &impl Serialize) -> Result<()> {
-        let (start, Delimiters(before, after)) = (self.bytes.len(), self.delimiters);
-        self.bytes.extend_from_slice(before.as_bytes());
+        let (start, Delimiters(prefix, suffix)) = (self.bytes.len(), self.delimiters);
+        self.bytes.extend_from_slice(prefix.as_bytes());
         serde_json::to_writer(&mut self.bytes, message)
             .map_err(|error| Error::internal("cannot encode a message").with_source(error))?;
-        self.bytes.extend_from_slice(after.as_bytes());
+        self.bytes.extend_from_slice(suffix.as_bytes());
         self.ranges.push(start..self.bytes.len());
         Ok(())
     }

@@ -77,10 +77,10 @@ impl<'a> FromJson<'a> for BoolOr<CursorText<'a>> {
 
 /// Rejects the unknown fields of a query, with a hint that may quote its `entries`.
 pub(crate) fn reject_unknown(
-    unknown: UnknownFields<'_>,
+    unknown_fields: UnknownFields<'_>,
     entries: &Map<String, Value>,
 ) -> Result<()> {
-    for (name, value) in unknown {
+    for (name, value) in unknown_fields {
         return Err(match (name, value) {
             ("fusion" | "rerank_by", Value::Null | Value::Bool(false)) => continue,
             ("fusion" | "rerank_by", _) => Error::invalid(format!("`{name}` needs `queries`")),

@@ -49,9 +49,9 @@ pub(crate) struct Rows<'a> {
 }
 
 impl Serialize for Rows<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let format = self.format;
-        out.collect_seq(self.rows.iter().map(|row| RowView { row, format }))
+        serializer.collect_seq(self.rows.iter().map(|row| RowView { row, format }))
     }
 }
 
@@ -71,15 +71,15 @@ pub struct RowView<'a> {
 }
 
 impl Serialize for RowView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
         map.serialize_entry("id", &IdView(&self.row.id))?;
         if let Some(dist) = self.row.dist {
             map.serialize_entry("$dist", &DistView(dist))?;
         }
         ObjectView::new(&self.row.attributes, self.format).add_to(&mut map)?;
-        for (name, computed) in &self.row.computed {
-            match computed {
+        for (name, computed_value) in &self.row.computed {
+            match computed_value {
                 ComputedValue::Dist(dist) => map.serialize_entry(&**name, &DistView(*dist))?,
                 ComputedValue::Change(change) => map.serialize_entry(&**name, change.name())?,
                 ComputedValue::Fragments(fragments) => {
@@ -132,12 +132,12 @@ impl<'a> ObjectView<'a> {
         let mut remaining_attributes = self.attributes;
         while let [(name, value), later @ ..] = remaining_attributes {
             if let Some(path) = nested_name(name) {
-                let n_nested = remaining_attributes
+                let n_nested_attributes = remaining_attributes
                     .iter()
-                    .take_while(|(other, _)| is_below(other, path))
+                    .take_while(|(attribute_name, _)| is_below(attribute_name, path))
                     .count();
                 let attributes = remaining_attributes
-                    .split_off(..n_nested)
+                    .split_off(..n_nested_attributes)
                     .unwrap_or_default();
                 map.serialize_entry(
                     key(path),
@@ -163,8 +163,8 @@ impl<'a> ObjectView<'a> {
 }
 
 impl Serialize for ObjectView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
         self.add_to(&mut map)?;
         map.end()
     }
@@ -208,21 +208,21 @@ fn fragment_view(fragment: &Fragment) -> Json {
 pub(crate) struct TotalsView<'a>(pub(crate) &'a [(Arc<str>, Total)]);
 
 impl Serialize for TotalsView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let totals = self.0.iter();
-        out.collect_map(totals.map(|(label, total)| (&**label, TotalView(*total))))
+        serializer.collect_map(totals.map(|(label, total)| (&**label, TotalView(*total))))
     }
 }
 
 struct TotalView(Total);
 
 impl Serialize for TotalView {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
-            Total::Integer(total) => out.serialize_i128(total),
-            Total::Float(total) => out.serialize_f64(total),
-            Total::Datetime(time) => out.serialize_str(&format_datetime(time)),
-            Total::Missing => out.serialize_unit(),
+            Total::Integer(total) => serializer.serialize_i128(total),
+            Total::Float(total) => serializer.serialize_f64(total),
+            Total::Datetime(time) => serializer.serialize_str(&format_datetime(time)),
+            Total::Missing => serializer.serialize_unit(),
         }
     }
 }
@@ -240,8 +240,8 @@ pub(crate) struct GroupsView<'a> {
 }
 
 impl Serialize for GroupsView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        out.collect_seq(self.groups.iter().map(|group| GroupView {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.groups.iter().map(|group| GroupView {
             keys: self.keys,
             labels: self.labels,
             group,
@@ -256,8 +256,8 @@ pub(crate) struct GroupView<'a> {
 }
 
 impl Serialize for GroupView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let mut map = out.serialize_map(None)?;
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
         for (name, value) in self.keys.iter().zip(&self.group.key) {
             let encoding = VectorEncoding::Float;
             map.serialize_entry(&**name, &ValueView { value, encoding })?;
@@ -279,11 +279,11 @@ impl Serialize for GroupView<'_> {
 pub(crate) struct IdView<'a>(pub(crate) &'a DocId);
 
 impl Serialize for IdView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
-            DocId::Uint(id) => out.serialize_u64(*id),
-            DocId::Uuid(id) => out.collect_str(&id.as_hyphenated()),
-            DocId::String(id) => out.serialize_str(id),
+            DocId::Uint(id) => serializer.serialize_u64(*id),
+            DocId::Uuid(id) => serializer.collect_str(&id.as_hyphenated()),
+            DocId::String(id) => serializer.serialize_str(id),
         }
     }
 }
@@ -294,27 +294,27 @@ pub(crate) struct ValueView<'a> {
 }
 
 impl Serialize for ValueView<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.value {
-            Value::Null => out.serialize_unit(),
-            Value::Bool(value) => out.serialize_bool(*value),
-            Value::Int(value) => out.serialize_i64(*value),
-            Value::Uint(value) => out.serialize_u64(*value),
-            Value::Float(value) => out.serialize_f64(*value),
-            Value::Datetime(time) => out.serialize_str(&format_datetime(*time)),
-            Value::Uuid(id) => out.collect_str(&id.as_hyphenated()),
-            Value::String(text) => out.serialize_str(text),
-            Value::Bytes(bytes) => out.serialize_str(&STANDARD.encode(bytes)),
+            Value::Null => serializer.serialize_unit(),
+            Value::Bool(value) => serializer.serialize_bool(*value),
+            Value::Int(value) => serializer.serialize_i64(*value),
+            Value::Uint(value) => serializer.serialize_u64(*value),
+            Value::Float(value) => serializer.serialize_f64(*value),
+            Value::Datetime(time) => serializer.serialize_str(&format_datetime(*time)),
+            Value::Uuid(id) => serializer.collect_str(&id.as_hyphenated()),
+            Value::String(text) => serializer.serialize_str(text),
+            Value::Bytes(bytes) => serializer.serialize_str(&STANDARD.encode(bytes)),
             Value::Sparse(entries) => {
-                out.collect_map(entries.iter().map(|(dim, weight)| (&**dim, weight)))
+                serializer.collect_map(entries.iter().map(|(dim, weight)| (&**dim, weight)))
             }
             Value::Array(values) => {
                 let encoding = self.encoding;
-                out.collect_seq(values.iter().map(|value| ValueView { value, encoding }))
+                serializer.collect_seq(values.iter().map(|value| ValueView { value, encoding }))
             }
             Value::Vector(numbers) => match self.encoding {
                 VectorEncoding::Float => {
-                    let mut list = out.serialize_seq(Some(numbers.len()))?;
+                    let mut list = serializer.serialize_seq(Some(numbers.len()))?;
                     for number in numbers.iter() {
                         list.serialize_element(number)?;
                     }
@@ -325,7 +325,7 @@ impl Serialize for ValueView<'_> {
                         .iter()
                         .flat_map(|number| number.to_le_bytes())
                         .collect();
-                    out.serialize_str(&STANDARD.encode(bytes))
+                    serializer.serialize_str(&STANDARD.encode(bytes))
                 }
             },
         }

@@ -121,45 +121,45 @@ fn malformed_aggregation_is_refused_with_status_and_message() {
 fn aggregations_and_group_by_are_parsed() {
     let body = r#"{"aggregate_by":{"n":["Count","id"],"s":["Sum","x"]},"group_by":["g",{"t":["ForEachUnique","tags"]}],"limit":{"total":7},"filters":["x","Gt",1],"consistency":{"level":"eventual"}}"#;
     let body = parse_query(body.as_bytes(), &meter()).expect("valid");
-    let [Subquery::Totals(asked)] = body.request.asks.as_slice() else {
+    let [Subquery::Totals(aggregate)] = body.request.asks.as_slice() else {
         panic!("numbers, not {:?}", body.request.asks);
     };
     let folds = [
         ("n".to_owned(), Fold::Count),
         ("s".to_owned(), Fold::Sum("x".to_owned())),
     ];
-    assert_eq!(asked.folds, folds);
+    assert_eq!(aggregate.folds, folds);
     let group = |label: &str, attribute: &str, each| GroupBy {
         label: label.to_owned(),
         attribute: attribute.to_owned(),
         each,
     };
     assert_eq!(
-        asked.groups,
+        aggregate.groups,
         [group("g", "g", false), group("t", "tags", true)]
     );
-    assert_eq!(asked.limit, 7);
-    assert!(asked.filter.is_some());
+    assert_eq!(aggregate.limit, 7);
+    assert!(aggregate.filter.is_some());
 }
 
 #[test]
 fn aggregation_responses_encode_to_the_expected_json() {
-    let answers = |found| QueryResponse {
-        found: vec![found],
+    let response_with = |result| QueryResponse {
+        found: vec![result],
         ..QueryResponse::default()
     };
-    let text = |found| {
-        let bytes = encode_query(&answers(found), ResponseFormat::default(), 0).expect("encodes");
+    let text = |result| {
+        let bytes = encode_query(&response_with(result), ResponseFormat::default(), 0).expect("encodes");
         String::from_utf8(bytes).expect("UTF-8")
     };
     let totals: Vec<(Arc<str>, Total)> = vec![
         ("a".into(), Total::Integer(i128::from(u64::MAX) * 3)),
         ("b".into(), Total::Float(0.0)),
     ];
-    let found = text(SubqueryResult::Totals(totals));
-    let expected = r#"{"aggregations":{"a":55340232221128654845,"b":0.0},"billing":{"billable_logical_bytes_queried":256000000,"billable_logical_bytes_returned":16},"performance""#;
-    assert!(found.starts_with(expected), "{found}");
-    let found = text(SubqueryResult::Groups {
+    let response_json = text(SubqueryResult::Totals(totals));
+    let expected_json = r#"{"aggregations":{"a":55340232221128654845,"b":0.0},"billing":{"billable_logical_bytes_queried":256000000,"billable_logical_bytes_returned":16},"performance""#;
+    assert!(response_json.starts_with(expected_json), "{response_json}");
+    let response_json = text(SubqueryResult::Groups {
         keys: Arc::from(["g".into()]),
         labels: Arc::from(["n".into()]),
         groups: vec![
@@ -173,6 +173,6 @@ fn aggregation_responses_encode_to_the_expected_json() {
             },
         ],
     });
-    let expected = r#"{"aggregation_groups":[{"g":null,"n":2},{"g":-1,"n":1}],"billing""#;
-    assert!(found.starts_with(expected), "{found}");
+    let expected_json = r#"{"aggregation_groups":[{"g":null,"n":2},{"g":-1,"n":1}],"billing""#;
+    assert!(response_json.starts_with(expected_json), "{response_json}");
 }

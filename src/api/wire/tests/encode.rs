@@ -58,16 +58,16 @@ fn reply() -> Reply {
 
 #[test]
 fn multi_query_response_is_a_list_of_results() {
-    let mut scored = reply().rows.remove(0);
-    scored.dist = Some(Dist::Score(1.0 / 61.0));
-    scored.attributes.clear();
-    scored.computed = vec![
+    let mut scored_row = reply().rows.remove(0);
+    scored_row.dist = Some(Dist::Score(1.0 / 61.0));
+    scored_row.attributes.clear();
+    scored_row.computed = vec![
         ("far".into(), ComputedValue::Dist(Dist::Distance(0.7))),
         ("score".into(), ComputedValue::Dist(Dist::Score(2.0))),
     ];
-    let answers = QueryResponse {
+    let response = QueryResponse {
         found: vec![
-            SubqueryResult::Rows(vec![scored]),
+            SubqueryResult::Rows(vec![scored_row]),
             SubqueryResult::Totals(Vec::new()),
         ],
         ..QueryResponse::default()
@@ -76,7 +76,7 @@ fn multi_query_response_is_a_list_of_results() {
         is_multi: true,
         ..ResponseFormat::default()
     };
-    let bytes = encode_query(&answers, form, 0).expect("encodes");
+    let bytes = encode_query(&response, form, 0).expect("encodes");
     let text = String::from_utf8(bytes).expect("UTF-8");
     let start = r#"{"results":[{"rows":[{"id":18446744073709551615,"$dist":0.01639344262295082,"far":0.7,"score":2.0}]},{"aggregations":{}}],"billing""#;
     assert!(text.starts_with(start), "{text}");
@@ -97,7 +97,7 @@ fn degraded_response_lists_the_missing_segments() {
 
 #[test]
 fn paged_response_has_a_next_cursor_or_null() {
-    let next = Cursor {
+    let next_cursor = Cursor {
         namespace: NamespaceId(Uuid::from_u128(1)),
         seq: WalSeq(4),
         place: [1, 2].into(),
@@ -106,30 +106,30 @@ fn paged_response_has_a_next_cursor_or_null() {
         cursor_fingerprint: Some(9),
         ..ResponseFormat::default()
     };
-    let text = format!(r#""next_cursor":"{}","billing""#, next.to_text(9));
-    for (next, expected) in [
-        (Some(next), text.as_str()),
+    let text = format!(r#""next_cursor":"{}","billing""#, next_cursor.to_text(9));
+    for (next_cursor, expected_json) in [
+        (Some(next_cursor), text.as_str()),
         (None, r#""next_cursor":null,"billing""#),
     ] {
-        let answers = QueryResponse {
-            next,
+        let response = QueryResponse {
+            next: next_cursor,
             ..reply().into()
         };
-        let bytes = encode_query(&answers, form, 0).expect("encodes");
+        let bytes = encode_query(&response, form, 0).expect("encodes");
         let text = String::from_utf8(bytes).expect("UTF-8");
-        assert!(text.contains(expected), "{text}");
+        assert!(text.contains(expected_json), "{text}");
     }
 }
 
 #[test]
 fn query_response_encodes_to_the_expected_json() {
     let bytes = encode_query(&reply().into(), ResponseFormat::default(), 0).expect("encodes");
-    let expected = r#"{"rows":[{"id":18446744073709551615,"$dist":0.1,"at":"2024-03-02T00:00:00.000000000Z","n":-9007199254740993,"tags":["a"],"u":"00000000-0000-0000-0000-000000000001","vector":[0.7,1.0,-2.5e-8]}],"billing":{"billable_logical_bytes_queried":256000000,"billable_logical_bytes_returned":57},"performance":{"cache_hit_ratio":1.0,"cache_temperature":"hot","server_total_ms":1,"query_execution_ms":1,"exhaustive_search_count":1,"approx_namespace_size":1,"as_of_seq":4,"round_trips":0,"store_gets":0,"store_bytes":0,"disk_bytes":0,"memory_bytes":0,"unindexed_rows":1,"segments_searched":0,"segments_pruned":0,"result_cached":false}}"#;
-    assert_eq!(String::from_utf8(bytes).expect("UTF-8"), expected);
+    let expected_json = r#"{"rows":[{"id":18446744073709551615,"$dist":0.1,"at":"2024-03-02T00:00:00.000000000Z","n":-9007199254740993,"tags":["a"],"u":"00000000-0000-0000-0000-000000000001","vector":[0.7,1.0,-2.5e-8]}],"billing":{"billable_logical_bytes_queried":256000000,"billable_logical_bytes_returned":57},"performance":{"cache_hit_ratio":1.0,"cache_temperature":"hot","server_total_ms":1,"query_execution_ms":1,"exhaustive_search_count":1,"approx_namespace_size":1,"as_of_seq":4,"round_trips":0,"store_gets":0,"store_bytes":0,"disk_bytes":0,"memory_bytes":0,"unindexed_rows":1,"segments_searched":0,"segments_pruned":0,"result_cached":false}}"#;
+    assert_eq!(String::from_utf8(bytes).expect("UTF-8"), expected_json);
 }
 
 #[test]
-fn reply_base64_vector_is_little_endian_f32() {
+fn base64_vector_in_a_response_is_little_endian_f32() {
     let mut reply = reply();
     reply.rows[0].attributes = vec![("v".into(), Value::Vector(vec![1.0].into()))];
     reply.rows[0].dist = None;
@@ -156,8 +156,8 @@ fn write_response_has_counts_only_for_requested_operations() {
         ..WriteOutcome::default()
     };
     let bytes = encode_write(&outcome, false, 2).expect("encodes");
-    let expected = r#"{"status":"OK","message":"documents upserted","rows_affected":0,"rows_upserted":0,"upserted_ids":["a"],"seq":3,"billing":{"billable_logical_bytes_written":5},"performance":{"server_total_ms":2}}"#;
-    assert_eq!(String::from_utf8(bytes).expect("UTF-8"), expected);
+    let expected_json = r#"{"status":"OK","message":"documents upserted","rows_affected":0,"rows_upserted":0,"upserted_ids":["a"],"seq":3,"billing":{"billable_logical_bytes_written":5},"performance":{"server_total_ms":2}}"#;
+    assert_eq!(String::from_utf8(bytes).expect("UTF-8"), expected_json);
 }
 
 fn description() -> Description {
@@ -196,8 +196,8 @@ fn description() -> Description {
         let kind = AttributeType::parse(kind).expect("a type");
         schema.add(name, kind, true).expect("legal");
     }
-    let searched = schema.attributes.get_mut("u").expect("added");
-    (searched.regex, searched.glob) = (true, true);
+    let searchable_attribute = schema.attributes.get_mut("u").expect("added");
+    (searchable_attribute.regex, searchable_attribute.glob) = (true, true);
     Description {
         settings: Settings::default(),
         schema: Arc::new(schema),
@@ -212,9 +212,9 @@ fn description() -> Description {
 }
 
 #[test]
-fn schema_views_differ_in_nulls_and_metric() {
+fn schema_and_metadata_responses_differ_in_null_options_and_distance_metric() {
     let description = description();
-    let own = json!({
+    let expected_schema = json!({
         "id": {"type": "uint", "filterable": null, "full_text_search": null},
         "b": {"type": "bytes", "filterable": false, "full_text_search": null},
         "h": {"type": "[2]f16", "ann": true, "filterable": false, "full_text_search": null},
@@ -226,22 +226,22 @@ fn schema_views_differ_in_nulls_and_metric() {
         "vector": {"type": "[2]f32", "ann": true, "filterable": null, "full_text_search": null},
         "w": {"type": "[3]f32", "ann": true, "filterable": false, "full_text_search": null},
     });
-    assert_eq!(json!(schema_view(&description.schema)), own);
+    assert_eq!(json!(schema_view(&description.schema)), expected_schema);
     let view = json!(metadata_view(&description, MetadataVersion::V2));
     assert_eq!(view["schema"]["id"], json!({"type": "uint"}));
     let vector = json!({"type": "[2]f32", "ann": {"distance_metric": "cosine_distance"}});
     assert_eq!(view["schema"]["vector"], vector);
-    let searched = json!({"type": "string", "filterable": false, "regex": true, "glob": true});
-    assert_eq!(view["schema"]["u"], searched);
-    let rest = json!({
+    let searchable_attribute = json!({"type": "string", "filterable": false, "regex": true, "glob": true});
+    assert_eq!(view["schema"]["u"], searchable_attribute);
+    let other_attributes = json!({
         "b": {"type": "bytes", "filterable": false},
         "h": {"type": "[2]f16", "ann": {"distance_metric": "cosine_distance"}},
         "l": {"type": "[]unknown", "filterable": true},
         "s": {"type": "{}f16", "filterable": false, "sparse_knn": {"distance_metric": "dot_product"}},
         "t": {"type": "string", "filterable": true},
     });
-    for (name, expected) in rest.as_object().expect("a map") {
-        assert_eq!(&view["schema"][name], expected, "{name}");
+    for (name, expected_json) in other_attributes.as_object().expect("a map") {
+        assert_eq!(&view["schema"][name], expected_json, "{name}");
     }
     assert_eq!(view["index"]["status"], "updating");
     assert_eq!(view["encryption"], json!({"mode": "default"}));
@@ -250,7 +250,7 @@ fn schema_views_differ_in_nulls_and_metric() {
 }
 
 #[test]
-fn listing_cursor_round_trips_and_wrong_ones_are_refused() {
+fn namespace_list_cursor_round_trips_and_invalid_cursors_are_refused() {
     let name = NamespaceName::parse("b-2").expect("legal");
     let page = NamespacePage {
         names: vec![name.clone()],

@@ -62,8 +62,8 @@ fn of_tree(value: &Value) -> usize {
     }
 }
 
-fn many(part: &str, n: usize) -> String {
-    vec![part; n].join(",")
+fn repeat_joined(item: &str, n: usize) -> String {
+    vec![item; n].join(",")
 }
 
 /// Write bodies: typical ones, then ones crafted to expand when parsed.
@@ -74,42 +74,42 @@ fn writes() -> Vec<String> {
         vector.join(",")
     );
     let columns: Vec<String> = (0..100)
-        .map(|n| format!(r#""c{n}":[{}]"#, many("1", 200)))
+        .map(|n| format!(r#""c{n}":[{}]"#, repeat_joined("1", 200)))
         .collect();
     vec![
-        format!(r#"{{"upsert_rows":[{}]}}"#, many(&row, 50)),
-        format!(r#"{{"upsert_rows":[{}]}}"#, many(r#"{"id":1}"#, 5_000)),
+        format!(r#"{{"upsert_rows":[{}]}}"#, repeat_joined(&row, 50)),
+        format!(r#"{{"upsert_rows":[{}]}}"#, repeat_joined(r#"{"id":1}"#, 5_000)),
         format!(
             r#"{{"upsert_rows":[{}]}}"#,
-            many(r#"{"id":1,"a":1}"#, 5_000)
+            repeat_joined(r#"{"id":1,"a":1}"#, 5_000)
         ),
         format!(
             r#"{{"upsert_rows":[{}]}}"#,
-            many(r#"{"id":1,"a":[1],"b":""}"#, 5_000)
+            repeat_joined(r#"{"id":1,"a":[1],"b":""}"#, 5_000)
         ),
         format!(
             r#"{{"upsert_rows":[{{"id":1,"a":[{}]}}]}}"#,
-            many("[]", 20_000)
+            repeat_joined("[]", 20_000)
         ),
         format!(
             r#"{{"upsert_rows":[{{"id":1,"a":[{}]}}]}}"#,
-            many(r#""""#, 20_000)
+            repeat_joined(r#""""#, 20_000)
         ),
         format!(
             r#"{{"upsert_rows":[{{"id":1,"a":[{}]}}]}}"#,
-            many("[[1]]", 20_000)
+            repeat_joined("[[1]]", 20_000)
         ),
         format!(
             r#"{{"upsert_rows":[{{"id":1,"a":[{},""]}}]}}"#,
-            many("1", 20_000)
+            repeat_joined("1", 20_000)
         ),
         format!(
             r#"{{"upsert_columns":{{"id":[{}],{}}}}}"#,
-            many("1", 200),
+            repeat_joined("1", 200),
             columns.join(",")
         ),
-        format!(r#"{{"deletes":[{}]}}"#, many("1", 20_000)),
-        format!(r#"{{"deletes":[{}]}}"#, many(r#""\n""#, 20_000)),
+        format!(r#"{{"deletes":[{}]}}"#, repeat_joined("1", 20_000)),
+        format!(r#"{{"deletes":[{}]}}"#, repeat_joined(r#""\n""#, 20_000)),
     ]
 }
 
@@ -118,23 +118,23 @@ fn parsed_write_uses_no_more_memory_than_was_charged() {
     for body in writes() {
         let meter = meter();
         let batch = parse_write(body.as_bytes(), &meter).expect("valid");
-        let (taken, counted) = (of_batch(&batch), meter.charged());
+        let (used_bytes, charged_bytes) = (of_batch(&batch), meter.charged());
         let start = &body[..60];
-        assert!(taken as u64 <= counted, "{start}: {taken} of {counted}");
+        assert!(used_bytes as u64 <= charged_bytes, "{start}: {used_bytes} of {charged_bytes}");
         assert!(
-            counted <= 3 * taken as u64,
-            "{start}: {taken} of {counted} is far too much"
+            charged_bytes <= 3 * used_bytes as u64,
+            "{start}: {used_bytes} of {charged_bytes} is far too much"
         );
         println!(
             "{:5.1} times its bytes: {start}",
-            counted as f64 / body.len() as f64
+            charged_bytes as f64 / body.len() as f64
         );
     }
 }
 
 #[test]
 fn parsed_json_tree_is_charged_at_least_three_times_its_size() {
-    let list = |part: &str| format!(r#"{{"filters":["a","In",[{}]]}}"#, many(part, 20_000));
+    let list = |item: &str| format!(r#"{{"filters":["a","In",[{}]]}}"#, repeat_joined(item, 20_000));
     let names: Vec<String> = (0..20_000).map(|n| format!(r#""{n}":1"#)).collect();
     for body in [
         list("1"),
@@ -146,18 +146,18 @@ fn parsed_json_tree_is_charged_at_least_three_times_its_size() {
     ] {
         let meter = meter();
         let tree = Value::Object(parse_object(body.as_bytes(), &meter).expect("valid"));
-        let (taken, counted) = (of_tree(&tree), meter.charged());
+        let (used_bytes, charged_bytes) = (of_tree(&tree), meter.charged());
         let start = &body[..40];
-        assert!(3 * taken as u64 <= counted, "{start}: {taken} of {counted}");
+        assert!(3 * used_bytes as u64 <= charged_bytes, "{start}: {used_bytes} of {charged_bytes}");
         println!(
             "{:5.1} times its bytes: {start}",
-            counted as f64 / body.len() as f64
+            charged_bytes as f64 / body.len() as f64
         );
     }
 }
 
 /// Asserts that `parse` rejects bodies that would expand far beyond their size.
-fn refused(parse: impl Fn(&[u8], &Meter) -> crate::error::Result<()>, bodies: &[String]) {
+fn assert_too_large(parse: impl Fn(&[u8], &Meter) -> crate::error::Result<()>, bodies: &[String]) {
     const LIMIT: u64 = 1 << 20;
     for body in bodies {
         let start = &body[..40];
@@ -182,48 +182,48 @@ fn refused(parse: impl Fn(&[u8], &Meter) -> crate::error::Result<()>, bodies: &[
 }
 
 #[test]
-fn body_over_the_memory_limit_once_parsed_is_too_large() {
+fn body_whose_parsed_form_exceeds_the_memory_limit_is_refused_as_too_large() {
     let columns: Vec<String> = (0..1_000).map(|n| format!(r#""c{n}":[]"#)).collect();
-    let wide: Vec<String> = (0..1_000)
-        .map(|n| format!(r#""c{n}":[{}]"#, many("1", 30)))
+    let many_attributes: Vec<String> = (0..1_000)
+        .map(|n| format!(r#""c{n}":[{}]"#, repeat_joined("1", 30)))
         .collect();
-    let long = format!(r#"{{"deletes":["\n{}"]}}"#, "x".repeat(1 << 20));
+    let long_string_body = format!(r#"{{"deletes":["\n{}"]}}"#, "x".repeat(1 << 20));
     let writes: Vec<String> = [
-        format!(r#"{{"upsert_rows":[{}]}}"#, many(r#"{"id":1}"#, 100_000)),
+        format!(r#"{{"upsert_rows":[{}]}}"#, repeat_joined(r#"{"id":1}"#, 100_000)),
         format!(
             r#"{{"upsert_rows":[{{"id":1,"a":[{}]}}]}}"#,
-            many("[[]]", 100_000)
+            repeat_joined("[[]]", 100_000)
         ),
         format!(
             r#"{{"upsert_columns":{{"id":[{}],{}}}}}"#,
-            many("1", 30),
-            wide.join(",")
+            repeat_joined("1", 30),
+            many_attributes.join(",")
         ),
-        format!(r#"{{"deletes":[{}]}}"#, many("1", 100_000)),
-        format!(r#"{{"schema":[{}]}}"#, many(r#"{"":1}"#, 100_000)),
-        format!(r#"{{"upsert_condition":[{}]}}"#, many("1", 100_000)),
-        long,
+        format!(r#"{{"deletes":[{}]}}"#, repeat_joined("1", 100_000)),
+        format!(r#"{{"schema":[{}]}}"#, repeat_joined(r#"{"":1}"#, 100_000)),
+        format!(r#"{{"upsert_condition":[{}]}}"#, repeat_joined("1", 100_000)),
+        long_string_body,
     ]
     .to_vec();
-    refused(|body, meter| parse_write(body, meter).map(drop), &writes);
+    assert_too_large(|body, meter| parse_write(body, meter).map(drop), &writes);
     let trees = [
-        format!(r#"{{"filters":[{}]}}"#, many(r#"{"":1}"#, 100_000)),
-        format!(r#"{{"rank_by":["v","ANN",[{}]]}}"#, many("1", 100_000)),
+        format!(r#"{{"filters":[{}]}}"#, repeat_joined(r#"{"":1}"#, 100_000)),
+        format!(r#"{{"rank_by":["v","ANN",[{}]]}}"#, repeat_joined("1", 100_000)),
     ];
-    refused(|body, meter| parse_query(body, meter).map(drop), &trees);
-    refused(
+    assert_too_large(|body, meter| parse_query(body, meter).map(drop), &trees);
+    assert_too_large(
         |body, meter| parse_schema_body(body, meter).map(drop),
         &trees,
     );
 
     // Mismatched columns are rejected before transposing, which would allocate 100 MB of rows.
-    let short = format!(
+    let short_columns_body = format!(
         r#"{{"upsert_columns":{{"id":[{}],{}}}}}"#,
-        many("1", 2_000),
+        repeat_joined("1", 2_000),
         columns.join(",")
     );
     let meter = Meter::new(MemoryBudget::new("tests", 1 << 30, 0), 0, 1 << 20);
-    let error = parse_write(short.as_bytes(), &meter).expect_err("columns differ");
+    let error = parse_write(short_columns_body.as_bytes(), &meter).expect_err("columns differ");
     assert_eq!(
         error.kind(),
         ErrorKind::InvalidRequest,
@@ -233,29 +233,29 @@ fn body_over_the_memory_limit_once_parsed_is_too_large() {
 }
 
 #[test]
-fn body_nested_too_deep_is_refused_wherever_it_is() {
-    let deep = "[".repeat(100_000);
-    let maps = r#"{"a":"#.repeat(100_000);
-    for nested in [deep, maps] {
-        let check = |what: &str, outcome: crate::error::Result<()>| {
-            let error = outcome.expect_err(what);
+fn json_nested_too_deep_is_refused_in_any_field_of_a_body() {
+    let nested_lists = "[".repeat(100_000);
+    let nested_maps = r#"{"a":"#.repeat(100_000);
+    for nested_json in [nested_lists, nested_maps] {
+        let check = |case_name: &str, outcome: crate::error::Result<()>| {
+            let error = outcome.expect_err(case_name);
             assert_eq!(
                 error.kind(),
                 ErrorKind::InvalidRequest,
-                "{what}: {}",
+                "{case_name}: {}",
                 error.message()
             );
             assert!(
                 error.message().contains("recursion limit"),
-                "{what}: {}",
+                "{case_name}: {}",
                 error.message()
             );
         };
         for field in ["schema", "upsert_condition", "patch_rows"] {
-            let body = format!(r#"{{"{field}":{nested}"#);
+            let body = format!(r#"{{"{field}":{nested_json}"#);
             check(field, parse_write(body.as_bytes(), &meter()).map(drop));
         }
-        for body in [format!(r#"{{"filters":{nested}"#), nested.clone()] {
+        for body in [format!(r#"{{"filters":{nested_json}"#), nested_json.clone()] {
             check("query", parse_query(body.as_bytes(), &meter()).map(drop));
             check(
                 "schema",
@@ -270,5 +270,5 @@ fn body_copy_for_a_lone_surrogate_counts_against_the_memory_limit() {
     // Nothing else in the body allocates.
     let row = r#"{"upsert_rows":[{"id":1,"t":"\ud83d"}]"#;
     let body = format!("{row}{}}}", " ".repeat(1 << 20));
-    refused(|body, meter| parse_write(body, meter).map(drop), &[body]);
+    assert_too_large(|body, meter| parse_write(body, meter).map(drop), &[body]);
 }

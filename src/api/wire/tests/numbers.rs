@@ -31,14 +31,14 @@ fn first_row(values: &str) -> Vec<RawValue> {
 }
 
 #[test]
-fn floats_are_correctly_rounded_alone_and_in_lists() {
+fn json_floats_are_correctly_rounded_alone_and_in_lists() {
     for text in EXACT {
-        let expected: f64 = text.parse().expect("a number");
+        let expected_float: f64 = text.parse().expect("a number");
         let values = first_row(&format!(r#""a":{text},"b":[{text}],"c":[{text},null]"#));
         let RawValue::Float(alone) = values[0] else {
             panic!("{text}: {:?}", values[0])
         };
-        assert_eq!(alone.to_bits(), expected.to_bits(), "{text} alone");
+        assert_eq!(alone.to_bits(), expected_float.to_bits(), "{text} alone");
         let RawValue::Numbers {
             values: list,
             integers,
@@ -46,17 +46,17 @@ fn floats_are_correctly_rounded_alone_and_in_lists() {
         else {
             panic!("{text}: {:?}", values[1])
         };
-        assert_eq!(list[0].to_bits(), expected.to_bits(), "{text} in a list");
+        assert_eq!(list[0].to_bits(), expected_float.to_bits(), "{text} in a list");
         assert!(!integers, "{text}");
-        let RawValue::Array(mixed) = &values[2] else {
+        let RawValue::Array(mixed_list) = &values[2] else {
             panic!("{text}: {:?}", values[2])
         };
-        assert_eq!(mixed[0], RawValue::Float(expected), "{text} beside null");
+        assert_eq!(mixed_list[0], RawValue::Float(expected_float), "{text} beside null");
     }
 }
 
 #[test]
-fn fast_path_accepts_only_lists_of_plain_numbers() {
+fn fast_list_parser_accepts_only_lists_of_plain_numbers() {
     for text in [
         "1",
         "[]",
@@ -81,9 +81,9 @@ fn fast_path_accepts_only_lists_of_plain_numbers() {
         let n = count(text).expect("begins with a number");
         assert_eq!(read(text, n), None, "{text}");
     }
-    let spaced = "[ 1 ,\n-2\t, 3.5 ]";
-    assert_eq!(count(spaced), Some(3));
-    assert_eq!(read(spaced, 3), Some((vec![1.0, -2.0, 3.5], false)));
+    let spaced_list = "[ 1 ,\n-2\t, 3.5 ]";
+    assert_eq!(count(spaced_list), Some(3));
+    assert_eq!(read(spaced_list, 3), Some((vec![1.0, -2.0, 3.5], false)));
     assert_eq!(
         read("[999999999999999]", 1),
         Some((vec![999_999_999_999_999.0], true))
@@ -91,7 +91,7 @@ fn fast_path_accepts_only_lists_of_plain_numbers() {
 }
 
 /// A number as a client may write it.
-fn written() -> impl Strategy<Value = String> {
+fn number_literal() -> impl Strategy<Value = String> {
     prop_oneof![
         any::<i64>().prop_map(|n| n.to_string()),
         (-1_000i64..1_000).prop_map(|n| n.to_string()),
@@ -102,13 +102,13 @@ fn written() -> impl Strategy<Value = String> {
             .prop_filter("JSON has no others", |n| n.is_finite())
             .prop_map(|n| n.to_string()),
         (any::<u64>(), 0i32..340).prop_map(|(digits, shift)| format!("{digits}e-{shift}")),
-        (any::<u64>(), any::<u64>()).prop_map(|(whole, part)| format!("{whole}.{part}")),
+        (any::<u64>(), any::<u64>()).prop_map(|(whole, fraction)| format!("{whole}.{fraction}")),
     ]
 }
 
 proptest! {
     #[test]
-    fn fast_path_agrees_with_parsing_each_number(texts in vec(written(), 1..40)) {
+    fn fast_list_parser_agrees_with_parsing_each_number(texts in vec(number_literal(), 1..40)) {
         let list = format!("[{}]", texts.join(","));
         prop_assert_eq!(count(&list), Some(texts.len()));
         let integer = |text: &String| text != "-0" && !text.contains(['.', 'e']);
@@ -116,9 +116,9 @@ proptest! {
             prop_assert!(texts.iter().any(|text| text.len() > 15 && integer(text)));
             return Ok(());
         };
-        let expected: Vec<u64> = texts.iter().map(|text| text.parse::<f64>().expect("a number").to_bits()).collect();
-        let found: Vec<u64> = numbers.iter().map(|number| number.to_bits()).collect();
-        prop_assert_eq!(found, expected);
+        let expected_bits: Vec<u64> = texts.iter().map(|text| text.parse::<f64>().expect("a number").to_bits()).collect();
+        let parsed_bits: Vec<u64> = numbers.iter().map(|number| number.to_bits()).collect();
+        prop_assert_eq!(parsed_bits, expected_bits);
         prop_assert_eq!(integers, texts.iter().all(integer));
     }
 }

@@ -9,21 +9,21 @@ use crate::types::{AttributeType, DistanceMetric, VectorElement};
 pub(super) type Case<'a> = (&'a str, u16, &'a str);
 
 pub(super) fn check(cases: &[Case<'_>], parse: impl Fn(&[u8]) -> Result<(), Error>) {
-    for (body, status, part) in cases {
+    for (body, status, message_fragment) in cases {
         let error = match parse(body.as_bytes()) {
             Ok(()) => panic!("{body}: accepted"),
             Err(error) => error,
         };
-        let found = match error.kind() {
+        let actual_status = match error.kind() {
             _ if error.code() == Code::NotSupported => 501,
             ErrorKind::InvalidRequest => 400,
             ErrorKind::TooLarge => 413,
             ErrorKind::Malformed => 422,
             kind => panic!("{body}: {kind:?}"),
         };
-        assert_eq!(found, *status, "{body}: {}", error.message());
+        assert_eq!(actual_status, *status, "{body}: {}", error.message());
         assert!(
-            error.message().contains(part),
+            error.message().contains(message_fragment),
             "{body}: {}",
             error.message()
         );
@@ -237,8 +237,8 @@ fn malformed_write_is_refused_with_status_and_message() {
 
 #[test]
 fn write_nested_too_deep_is_refused() {
-    let (open, close) = ("[".repeat(100_000), "]".repeat(100_000));
-    let body = format!(r#"{{"upsert_rows":[{{"id":1,"a":{open}{close}}}]}}"#);
+    let (open_brackets, close_brackets) = ("[".repeat(100_000), "]".repeat(100_000));
+    let body = format!(r#"{{"upsert_rows":[{{"id":1,"a":{open_brackets}{close_brackets}}}]}}"#);
     let error = parse_write(body.as_bytes()).expect_err("too deep");
     assert_eq!(error.kind(), ErrorKind::InvalidRequest);
     assert!(
@@ -383,7 +383,7 @@ fn malformed_or_unsupported_schema_is_refused() {
 }
 
 #[test]
-fn schema_options_turned_off_are_accepted() {
+fn schema_with_options_set_to_false_or_null_is_accepted() {
     let body = r#"{"id":"uuid","t":{"type":"string","filterable":false,"full_text_search":false,"regex":null},
         "vector":{"type":"[4]f32","ann":{"distance_metric":"euclidean_squared"}},"w":{"type":"[2]f32","ann":true}}"#;
     let spec = parse_schema_body(body.as_bytes()).expect("valid");
@@ -431,7 +431,7 @@ fn regex_and_glob_options_are_parsed_and_a_bare_type_turns_them_off() {
 }
 
 #[test]
-fn write_rows_and_columns_mean_the_same() {
+fn row_and_column_writes_parse_to_the_same_documents() {
     let rows = r#"{"upsert_rows":[{"id":18446744073709551615,"v":[1,0.5],"t":"x"},{"id":2,"v":[3,4],"t":null}]}"#;
     let columns =
         r#"{"upsert_columns":{"id":[18446744073709551615,2],"v":[[1,0.5],[3,4]],"t":["x",null]}}"#;
@@ -445,15 +445,15 @@ fn write_rows_and_columns_mean_the_same() {
     };
     assert_eq!(rows.upserts[1].attributes[0], (Arc::from("v"), vector));
     assert_eq!(rows.upserts[1].attributes[1].1, RawValue::Null);
-    let shared = Arc::ptr_eq(
+    let is_name_shared = Arc::ptr_eq(
         &rows.upserts[0].attributes[0].0,
         &rows.upserts[1].attributes[0].0,
     );
-    assert!(shared, "names are shared among rows");
+    assert!(is_name_shared, "names are shared among rows");
 }
 
 #[test]
-fn write_integers_beyond_f64_stay_exact() {
+fn written_integers_beyond_f64_precision_stay_exact() {
     let body =
         r#"{"upsert_rows":[{"id":1,"a":[1,9007199254740993],"b":[],"c":[9007199254740992]}]}"#;
     let batch = parse_write(body.as_bytes()).expect("valid");
@@ -462,9 +462,9 @@ fn write_integers_beyond_f64_stay_exact() {
         .iter()
         .map(|(_, value)| value)
         .collect();
-    let exact = RawValue::Array(vec![RawValue::Int(1), RawValue::Int(9_007_199_254_740_993)]);
-    assert_eq!(values[0], &exact);
+    let exact_integers = RawValue::Array(vec![RawValue::Int(1), RawValue::Int(9_007_199_254_740_993)]);
+    assert_eq!(values[0], &exact_integers);
     assert_eq!(values[1], &RawValue::Array(Vec::new()));
-    let next = RawValue::Array(vec![RawValue::Int(9_007_199_254_740_992)]);
-    assert_eq!(values[2], &next);
+    let adjacent_integer = RawValue::Array(vec![RawValue::Int(9_007_199_254_740_992)]);
+    assert_eq!(values[2], &adjacent_integer);
 }

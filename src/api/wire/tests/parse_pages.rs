@@ -17,7 +17,7 @@ fn text_for(body: &str, cursor: &Cursor) -> String {
 }
 
 #[test]
-fn cursor_and_as_of_are_parsed() {
+fn query_with_cursor_or_as_of_parses_to_its_page_and_point() {
     let cursor = Cursor {
         namespace: NamespaceId(uuid::Uuid::from_u128(5)),
         seq: WalSeq(70),
@@ -27,23 +27,23 @@ fn cursor_and_as_of_are_parsed() {
         r#""rank_by":["year","asc"],"filters":["a","Eq",1]"#,
         r#""aggregate_by":{"n":["Count"]},"group_by":["year"]"#,
     ] {
-        let first = format!(r#"{{{fields},"limit":3,"cursor":true}}"#);
-        let asked = parse(&first).expect("a first page").request;
-        assert_eq!(asked.asks[0].paging(), &Paging::First);
-        assert_eq!(asked.as_of, None);
-        let text = text_for(&first, &cursor);
+        let first_page_body = format!(r#"{{{fields},"limit":3,"cursor":true}}"#);
+        let request = parse(&first_page_body).expect("a first page").request;
+        assert_eq!(request.asks[0].paging(), &Paging::First);
+        assert_eq!(request.as_of, None);
+        let text = text_for(&first_page_body, &cursor);
         // The limit and returned attributes may change between pages; the query may not.
-        let next = format!(r#"{{{fields},"limit":5,"cursor":"{text}"}}"#);
-        let body = parse(&next).expect("a next page");
-        let place = Paging::After(cursor.place.clone());
-        assert_eq!(body.request.asks[0].paging(), &place);
+        let next_page_body = format!(r#"{{{fields},"limit":5,"cursor":"{text}"}}"#);
+        let body = parse(&next_page_body).expect("a next page");
+        let expected_paging = Paging::After(cursor.place.clone());
+        assert_eq!(body.request.asks[0].paging(), &expected_paging);
         assert_eq!(body.request.as_of, Some(cursor.as_of().into()));
-        let other = next.replace("year", "yeah");
-        let error = parse(&other).expect_err("another question");
+        let changed_body = next_page_body.replace("year", "yeah");
+        let error = parse(&changed_body).expect_err("another question");
         assert_eq!(error.code(), Code::CursorInvalid);
     }
-    for off in ["", r#","cursor":false"#, r#","cursor":null,"as_of":null"#] {
-        let body = parse(&format!(r#"{{"rank_by":["id","asc"],"limit":3{off}}}"#));
+    for unpaged_fields in ["", r#","cursor":false"#, r#","cursor":null,"as_of":null"#] {
+        let body = parse(&format!(r#"{{"rank_by":["id","asc"],"limit":3{unpaged_fields}}}"#));
         let body = body.expect("no page");
         assert_eq!(body.request.asks[0].paging(), &Paging::Off);
         assert_eq!(
@@ -57,27 +57,27 @@ fn cursor_and_as_of_are_parsed() {
         namespace: None,
     };
     assert_eq!(body.expect("valid").request.as_of, Some(as_of.into()));
-    let several = r#"{"queries":[{"rank_by":["id","asc"],"limit":3}],"as_of":{"seq":12}}"#;
+    let multi_query = r#"{"queries":[{"rank_by":["id","asc"],"limit":3}],"as_of":{"seq":12}}"#;
     assert_eq!(
-        parse(several).expect("valid").request.as_of,
+        parse(multi_query).expect("valid").request.as_of,
         Some(as_of.into())
     );
 }
 
 #[test]
 fn malformed_cursor_or_as_of_is_refused_with_status_and_message() {
-    let first = r#"{"rank_by":["id","asc"],"limit":3,"cursor":true}"#;
+    let first_page_body = r#"{"rank_by":["id","asc"],"limit":3,"cursor":true}"#;
     let cursor = Cursor {
         namespace: NamespaceId(uuid::Uuid::from_u128(5)),
         seq: WalSeq(70),
         place: [1].into(),
     };
-    let with = |rest: &str| format!(r#"{{"rank_by":["id","asc"],"limit":3,{rest}}}"#);
-    let both = format!(
+    let body_with = |extra_fields: &str| format!(r#"{{"rank_by":["id","asc"],"limit":3,{extra_fields}}}"#);
+    let conflicting_body = format!(
         r#""cursor":"{}","as_of":{{"seq":1}}"#,
-        text_for(first, &cursor)
+        text_for(first_page_body, &cursor)
     );
-    for (rest, status, part) in [
+    for (extra_fields, status, message_fragment) in [
         (r#""cursor":7"#, 422, "cursor"),
         (r#""cursor":{}"#, 422, "cursor"),
         (r#""cursor":"""#, 400, "`next_cursor`"),
@@ -88,14 +88,14 @@ fn malformed_cursor_or_as_of_is_refused_with_status_and_message() {
         (r#""as_of":{"seq":1,"seqs":2}"#, 400, "`seqs`"),
         (r#""as_of":{"timestamp":"noon"}"#, 400, "expected a time"),
         (r#""as_of":{"snapshot":"a","seq":1}"#, 400, "only one of"),
-        (both.as_str(), 400, "as_of"),
+        (conflicting_body.as_str(), 400, "as_of"),
     ] {
-        let body = with(rest);
-        check(&[(body.as_str(), status, part)], |body| {
+        let body = body_with(extra_fields);
+        check(&[(body.as_str(), status, message_fragment)], |body| {
             query::parse_query(body, &meter()).map(|_| ())
         });
     }
-    let several = [
+    let multi_query_cases = [
         (
             r#"{"queries":[{"rank_by":["id","asc"],"limit":3}],"cursor":true}"#,
             400,
@@ -112,7 +112,7 @@ fn malformed_cursor_or_as_of_is_refused_with_status_and_message() {
             "belongs next to",
         ),
     ];
-    check(&several, |body| {
+    check(&multi_query_cases, |body| {
         query::parse_query(body, &meter()).map(|_| ())
     });
 }

@@ -179,12 +179,12 @@ fn vector_and_ordered_queries_are_parsed() {
         values: vec![1.0, 2.5],
         integers: false,
     };
-    let expected = RankBy::Vector {
+    let expected_rank = RankBy::Vector {
         attribute: "v".to_owned(),
         vector,
         exact: false,
     };
-    assert_eq!(query.rank_by, expected);
+    assert_eq!(query.rank_by, expected_rank);
     assert_eq!((query.limit, query.offset), (3, 1));
     assert_eq!(query.include, Include::Only(vec!["a".to_owned()]));
     assert_eq!(encoding, VectorEncoding::Base64);
@@ -215,11 +215,11 @@ fn query_plan_accepts_only_known_plan_names() {
         query::parse_query(body.as_bytes(), &meter()).map(|query| query.request.plan)
     };
     assert_eq!(plan("null").ok(), Some(None));
-    for known in Plan::ALL {
-        assert_eq!(plan(&format!("{:?}", known.name())).ok(), Some(Some(known)));
+    for known_plan in Plan::ALL {
+        assert_eq!(plan(&format!("{:?}", known_plan.name())).ok(), Some(Some(known_plan)));
     }
-    for wrong in ["\"guess\"", "1", "[]"] {
-        let error = plan(wrong).expect_err(wrong);
+    for invalid_value in ["\"guess\"", "1", "[]"] {
+        let error = plan(invalid_value).expect_err(invalid_value);
         assert!(error.message().contains("plan"), "{error}");
     }
 }
@@ -230,11 +230,11 @@ fn query_target_recall_must_be_at_least_half_and_below_one() {
         let body = format!(r#"{{"rank_by":["id","asc"],"limit":1,"target_recall":{value}}}"#);
         query::parse_query(body.as_bytes(), &meter()).map(|query| query.request.target_recall)
     };
-    for (value, found) in [("null", None), ("0.5", Some(0.5)), ("0.999", Some(0.999))] {
-        assert_eq!(target(value).ok(), Some(found));
+    for (value, expected_recall) in [("null", None), ("0.5", Some(0.5)), ("0.999", Some(0.999))] {
+        assert_eq!(target(value).ok(), Some(expected_recall));
     }
-    for wrong in ["1", "0.4", "-1", "\"high\"", "[]"] {
-        let error = target(wrong).expect_err(wrong);
+    for invalid_value in ["1", "0.4", "-1", "\"high\"", "[]"] {
+        let error = target(invalid_value).expect_err(invalid_value);
         assert!(error.message().contains("target_recall"), "{error}");
     }
 }
@@ -245,17 +245,17 @@ fn query_allow_degraded_is_a_boolean_and_defaults_to_false() {
         let body = format!(r#"{{"filters":["a","Eq",1],"limit":1{field}}}"#);
         parse_query(body.as_bytes()).map(|(query, _)| query.allow_degraded)
     };
-    for (field, expected) in [
+    for (field, allows_degraded) in [
         ("", false),
         (r#","allow_degraded":null"#, false),
         (r#","allow_degraded":false"#, false),
         (r#","allow_degraded":true"#, true),
     ] {
-        assert_eq!(flag(field).ok(), Some(expected), "{field}");
+        assert_eq!(flag(field).ok(), Some(allows_degraded), "{field}");
     }
-    for wrong in ["1", r#""true""#, "[]", "{}"] {
-        let error = flag(&format!(r#","allow_degraded":{wrong}"#)).expect_err(wrong);
-        assert_eq!(error.kind(), ErrorKind::Malformed, "{wrong}");
+    for invalid_value in ["1", r#""true""#, "[]", "{}"] {
+        let error = flag(&format!(r#","allow_degraded":{invalid_value}"#)).expect_err(invalid_value);
+        assert_eq!(error.kind(), ErrorKind::Malformed, "{invalid_value}");
         assert!(error.message().contains("allow_degraded"), "{error}");
     }
 }

@@ -11,7 +11,7 @@ fn rank_of(rank: &str) -> RankBy {
 }
 
 #[test]
-fn rank_expressions_are_parsed() {
+fn rank_by_expressions_parse_to_the_expected_score_trees() {
     let attribute = |name: &str| ScoreExpr::Attribute(name.to_owned());
     let curve = |midpoint, is_duration, exponent| Curve {
         midpoint,
@@ -22,7 +22,7 @@ fn rank_expressions_are_parsed() {
         attribute: "at".to_owned(),
         origin: RawValue::String("2026-01-01".into()),
     };
-    for (text, expected) in [
+    for (text, expected_score) in [
         (r#"["Attribute","a"]"#, attribute("a")),
         (
             r#"["Sum","SparseKNN",{"x":1,"":-0.5}]"#,
@@ -70,7 +70,7 @@ fn rank_expressions_are_parsed() {
             },
         ),
     ] {
-        assert_eq!(rank_of(text), RankBy::Score(expected), "{text}");
+        assert_eq!(rank_of(text), RankBy::Score(expected_score), "{text}");
     }
     for text in [
         r#"["a","Eq",1]"#,
@@ -96,8 +96,8 @@ fn rank_expressions_are_parsed() {
 }
 
 #[test]
-fn durations_of_every_unit_are_milliseconds() {
-    for (text, expected) in [
+fn rank_durations_in_any_unit_parse_to_milliseconds() {
+    for (text, expected_ms) in [
         ("500ms", Some(500.0)),
         ("2s", Some(2_000.0)),
         ("3m", Some(180_000.0)),
@@ -116,14 +116,14 @@ fn durations_of_every_unit_are_milliseconds() {
         let body = format!(
             r#"{{"rank_by":["Saturate",["Attribute","a"],{{"midpoint":"{text}"}}],"limit":1}}"#
         );
-        match (parse_query(body.as_bytes()), expected) {
-            (Ok((query, _)), Some(expected)) => {
+        match (parse_query(body.as_bytes()), expected_ms) {
+            (Ok((query, _)), Some(expected_ms)) => {
                 let RankBy::Score(ScoreExpr::Saturate { curve, .. }) = query.rank_by else {
                     panic!("a curve, not {:?}", query.rank_by);
                 };
                 assert_eq!(
                     (curve.midpoint, curve.is_duration),
-                    (expected, true),
+                    (expected_ms, true),
                     "{text}"
                 );
             }
@@ -136,19 +136,19 @@ fn durations_of_every_unit_are_milliseconds() {
 #[test]
 fn malformed_rank_computed_attribute_or_limit_per_is_refused() {
     let rank = |rank: &str| format!(r#"{{"limit":1,"rank_by":{rank}}}"#);
-    let computed =
+    let body_computing =
         |expr: &str| format!(r#"{{"limit":1,"rank_by":["id","asc"],"compute_attributes":{expr}}}"#);
     let per =
         |per: &str| format!(r#"{{"limit":{{"total":1,"per":{per}}},"rank_by":["id","asc"]}}"#);
-    let deep = format!(
+    let deep_expression = format!(
         "{}{}{}",
         r#"["Sum",["#.repeat(40),
         r#"["Attribute","a"]"#,
         "]]".repeat(40)
     );
-    let wide = vec![r#"["Attribute","a"]"#; 300].join(",");
-    let many: Vec<String> = (0..257)
-        .map(|at| format!(r#""c{at}":["Attribute","a"]"#))
+    let many_clauses = vec![r#"["Attribute","a"]"#; 300].join(",");
+    let computed_entries: Vec<String> = (0..257)
+        .map(|index| format!(r#""c{index}":["Attribute","a"]"#))
         .collect();
     let cases = [
         (rank(r#"["Sum",["Attribute","a"]]"#), 422, "`rank_by`"),
@@ -217,29 +217,29 @@ fn malformed_rank_computed_attribute_or_limit_per_is_refused() {
             422,
             "invalid length 4",
         ),
-        (rank(&deep), 400, "too many levels"),
+        (rank(&deep_expression), 400, "too many levels"),
         (
-            rank(&format!(r#"["Sum",[{wide}]]"#)),
+            rank(&format!(r#"["Sum",[{many_clauses}]]"#)),
             400,
             "too many clauses",
         ),
-        (computed("[]"), 422, "expected a map"),
-        (computed(r#"{"x":1}"#), 422, "`compute_attributes.x`"),
-        (computed(r#"{"x":["a","asc"]}"#), 400, "`asc` orders rows"),
+        (body_computing("[]"), 422, "expected a map"),
+        (body_computing(r#"{"x":1}"#), 422, "`compute_attributes.x`"),
+        (body_computing(r#"{"x":["a","asc"]}"#), 400, "`asc` orders rows"),
         (
-            computed(r#"{"x":["a","ANN",[1]]}"#),
+            body_computing(r#"{"x":["a","ANN",[1]]}"#),
             400,
             "`ANN` orders rows",
         ),
-        (computed(r#"{"x":["a","VectorDist",[]]}"#), 400, "empty"),
+        (body_computing(r#"{"x":["a","VectorDist",[]]}"#), 400, "empty"),
         (
-            computed(r#"{"x":["Highlight","a",{"fragment_limit":1025}]}"#),
+            body_computing(r#"{"x":["Highlight","a",{"fragment_limit":1025}]}"#),
             400,
             "expected 1 to 1024",
         ),
-        (computed(r#"{"x":["a","VectorDist"]}"#), 422, "unknown form"),
+        (body_computing(r#"{"x":["a","VectorDist"]}"#), 422, "unknown form"),
         (
-            computed(&format!("{{{}}}", many.join(","))),
+            body_computing(&format!("{{{}}}", computed_entries.join(","))),
             400,
             "at most 256, found 257",
         ),
@@ -292,9 +292,9 @@ const Q: &str = r#"{"rank_by":["id","asc"],"limit":3},{"rank_by":["id","desc"],"
 
 #[test]
 fn multi_query_and_rank_fusion_are_parsed() {
-    let of = |rest: &str| {
-        let body = format!(r#"{{"queries":[{Q}]{rest}}}"#);
-        questions_of(&body).expect(rest)
+    let parse_with = |extra_fields: &str| {
+        let body = format!(r#"{{"queries":[{Q}]{extra_fields}}}"#);
+        questions_of(&body).expect(extra_fields)
     };
     let fuse = |constant, weights: [f64; 2], limit, offset| {
         let weights = weights.to_vec();
@@ -305,7 +305,7 @@ fn multi_query_and_rank_fusion_are_parsed() {
             offset,
         })
     };
-    for (rest, expected) in [
+    for (extra_fields, expected_fusion) in [
         ("", None),
         (r#","rerank_by":["RRF"]"#, fuse(60.0, [1.0, 1.0], 7, 0)),
         (
@@ -317,78 +317,78 @@ fn multi_query_and_rank_fusion_are_parsed() {
             fuse(1.0, [2.0, 0.5], 5, 0),
         ),
     ] {
-        assert_eq!(of(rest), (2, expected), "{rest}");
+        assert_eq!(parse_with(extra_fields), (2, expected_fusion), "{extra_fields}");
     }
 }
 
 #[test]
 fn malformed_multi_query_is_refused_with_status_and_message() {
-    let with = |rest: &str| format!(r#"{{"queries":[{Q}]{rest}}}"#);
-    let of = |queries: &str| format!(r#"{{"queries":{queries}}}"#);
-    let one = r#"{"rank_by":["id","asc"],"limit":3}"#;
+    let body_with = |extra_fields: &str| format!(r#"{{"queries":[{Q}]{extra_fields}}}"#);
+    let body_with_queries = |queries: &str| format!(r#"{{"queries":{queries}}}"#);
+    let subquery = r#"{"rank_by":["id","asc"],"limit":3}"#;
     let cases = [
-        (of("[]"), 400, "expected 1 to 16, found 0"),
+        (body_with_queries("[]"), 400, "expected 1 to 16, found 0"),
         (
-            of(&format!("[{}]", vec![one; 17].join(","))),
+            body_with_queries(&format!("[{}]", vec![subquery; 17].join(","))),
             400,
             "expected 1 to 16, found 17",
         ),
-        (of("{}"), 422, "`queries`"),
-        (of("[1]"), 422, "`queries[0]`"),
+        (body_with_queries("{}"), 422, "`queries`"),
+        (body_with_queries("[1]"), 422, "`queries[0]`"),
         (
-            of(&format!("[{one},{{}}]")),
+            body_with_queries(&format!("[{subquery},{{}}]")),
             400,
             "queries[1]: the query is empty",
         ),
         (
-            of(r#"[{"rank_by":["id","asc"],"limit":1,"consistency":{"level":"strong"}}]"#),
+            body_with_queries(r#"[{"rank_by":["id","asc"],"limit":1,"consistency":{"level":"strong"}}]"#),
             400,
             "`consistency` belongs next to",
         ),
-        (of(r#"[{"queries":[]}]"#), 400, "`queries` belongs next to"),
+        (body_with_queries(r#"[{"queries":[]}]"#), 400, "`queries` belongs next to"),
         (
-            with(r#","rank_by":["id","asc"]"#),
+            body_with(r#","rank_by":["id","asc"]"#),
             400,
             "`rank_by` belongs inside",
         ),
-        (with(r#","limit":1"#), 400, "need `rerank_by`"),
-        (with(r#","offset":1"#), 400, "need `rerank_by`"),
-        (with(r#","rerank_by":["RRF"],"limit":0"#), 400, "found 0"),
+        (body_with(r#","limit":1"#), 400, "need `rerank_by`"),
+        (body_with(r#","offset":1"#), 400, "need `rerank_by`"),
+        (body_with(r#","rerank_by":["RRF"],"limit":0"#), 400, "found 0"),
         (
-            with(r#","rerank_by":["RRF"],"limit":{"total":1,"per":{}}"#),
+            body_with(r#","rerank_by":["RRF"],"limit":{"total":1,"per":{}}"#),
             400,
             "unknown field `per`",
         ),
         (
-            with(r#","rerank_by":["rrf"]"#),
+            body_with(r#","rerank_by":["rrf"]"#),
             422,
             "unknown variant `rrf`",
         ),
-        (with(r#","rerank_by":["RRF",1]"#), 422, "unknown form"),
-        (with(r#","rerank_by":"RRF""#), 422, "`rerank_by`"),
-        (with(r#","rerank_by":{"model":"m"}"#), 400, "by a model"),
+        (body_with(r#","rerank_by":["RRF",1]"#), 422, "unknown form"),
+        (body_with(r#","rerank_by":"RRF""#), 422, "`rerank_by`"),
+        (body_with(r#","rerank_by":{"model":"m"}"#), 400, "by a model"),
         (
-            with(r#","rerank_by":["RRF",{"weights":[1]}]"#),
+            body_with(r#","rerank_by":["RRF",{"weights":[1]}]"#),
             400,
             "one per query (2), found 1",
         ),
         (
-            with(r#","rerank_by":["RRF",{"weights":[1,0]}]"#),
+            body_with(r#","rerank_by":["RRF",{"weights":[1,0]}]"#),
             400,
             "above 0, found 0",
         ),
         (
-            with(r#","rerank_by":["RRF",{"weights":[1,"2"]}]"#),
+            body_with(r#","rerank_by":["RRF",{"weights":[1,"2"]}]"#),
             422,
             "rerank_by.weights",
         ),
         (
-            with(r#","rerank_by":["RRF",{"rank_constant":0}]"#),
+            body_with(r#","rerank_by":["RRF",{"rank_constant":0}]"#),
             400,
             "rank_constant",
         ),
         (
-            with(r#","rerank_by":["RRF",{"k":1}]"#),
+            body_with(r#","rerank_by":["RRF",{"k":1}]"#),
             400,
             "unknown field `k`",
         ),

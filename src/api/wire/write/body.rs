@@ -104,7 +104,7 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
         scope: &scope,
         names,
         id: "id",
-        first_number: None,
+        first_row_number: None,
     };
     let reader = Body {
         upserts: rows(&upsert_names),
@@ -271,11 +271,11 @@ impl<'de> Visitor<'de> for Body<'_> {
                 }
                 field if Write::names().contains(&field) => {
                     let value = json::next_tree(scope, &mut map)?;
-                    scope.lift(fields.set("", field, &value))?;
+                    scope.to_serde_result(fields.set("", field, &value))?;
                 }
                 field if UNSUPPORTED_FIELDS.contains(&field) => {
                     let value = json::next_tree(scope, &mut map)?;
-                    scope.lift(reject_unsupported(field, &value))?;
+                    scope.to_serde_result(reject_unsupported(field, &value))?;
                 }
                 _ => return Err(scope.refuse(unknown_write_field(&name))),
             }

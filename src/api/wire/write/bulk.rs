@@ -21,20 +21,20 @@ fn is_memory_error(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::TooLarge | ErrorKind::Unavailable)
 }
 
-/// Parses the documents of a piece, recording a failure for each invalid one. With `first_number`, a document without an id
+/// Parses the documents of a piece, recording a failure for each invalid one. With `first_row_number`, a document without an id
 /// gets its number.
 ///
 /// Errors: `TooLarge` or `Unavailable` if memory is short.
 pub(crate) fn parse_texts(
     texts: &RawDocuments,
     names: &ColumnNames,
-    first_number: Option<u64>,
+    first_row_number: Option<u64>,
     keeps_object: &dyn Fn(&str) -> bool,
     meter: &Meter,
 ) -> Result<Piece> {
     let id = names.id.as_deref().unwrap_or("id");
     let mut piece = Piece::default();
-    match parse_list(&texts.list, id, first_number, meter) {
+    match parse_list(&texts.list, id, first_row_number, meter) {
         Ok(documents) if documents.len() == texts.lines.len() => {
             piece.documents = documents;
             piece.lines.clone_from(&texts.lines);
@@ -46,7 +46,7 @@ pub(crate) fn parse_texts(
                 match parse_document(
                     &texts.list[range.clone()],
                     id,
-                    first_number.map(|first| first + index),
+                    first_row_number.map(|row_number| row_number + index),
                     meter,
                 ) {
                     Ok(document) => {
@@ -81,7 +81,7 @@ pub(crate) fn parse_texts(
 fn parse_list(
     list: &[u8],
     id: &str,
-    first_number: Option<u64>,
+    first_row_number: Option<u64>,
     meter: &Meter,
 ) -> Result<Vec<Document>> {
     let (scope, names) = (Scope::new(meter), Names::default());
@@ -89,7 +89,7 @@ fn parse_list(
         scope: &scope,
         names: &names,
         id,
-        first_number,
+        first_row_number,
     };
     Ok(json::parse(list, &scope, rows)?.unwrap_or_default())
 }
@@ -97,7 +97,7 @@ fn parse_list(
 fn parse_document(
     text: &[u8],
     id: &str,
-    first_number: Option<u64>,
+    first_row_number: Option<u64>,
     meter: &Meter,
 ) -> Result<Document> {
     let (scope, names) = (Scope::new(meter), Names::default());
@@ -105,7 +105,7 @@ fn parse_document(
         scope: &scope,
         names: &names,
         id,
-        first_number,
+        first_row_number,
     };
     json::parse(text, &scope, Row { rows, row_idx: 0 })
 }
@@ -123,7 +123,7 @@ fn flatten(
     if document.attributes.iter().all(is_flat) {
         return Ok(None);
     }
-    let mut last_flattened = None;
+    let mut last_flattened_name = None;
     let mut flat_attributes = Vec::with_capacity(document.attributes.len());
     for (name, value) in std::mem::take(&mut document.attributes) {
         match value {
@@ -148,14 +148,14 @@ fn flatten(
                     &mut flat_attributes,
                 )?;
                 let last_attribute = flat_attributes.last().filter(|_| is_object);
-                last_flattened = last_attribute
+                last_flattened_name = last_attribute
                     .map(|(name, _)| Arc::clone(name))
-                    .or(last_flattened);
+                    .or(last_flattened_name);
             }
         }
     }
     document.attributes = flat_attributes;
-    Ok(last_flattened)
+    Ok(last_flattened_name)
 }
 
 fn flatten_value(
@@ -170,9 +170,9 @@ fn flatten_value(
         RawValue::Object(entries)
             if !keeps_object(&name) && name.len() <= limits::ATTRIBUTE_NAME_BYTES_MAX =>
         {
-            for (inner, value) in entries {
-                meter.charge((name.len() + inner.len() + HEAP_BYTES) as u64)?;
-                let name = Arc::from(format!("{name}.{inner}"));
+            for (child_name, value) in entries {
+                meter.charge((name.len() + child_name.len() + HEAP_BYTES) as u64)?;
+                let name = Arc::from(format!("{name}.{child_name}"));
                 flatten_value(name, value, keeps_object, meter, flat_attributes)?;
             }
         }

@@ -72,8 +72,8 @@ pub(crate) fn build_batch(
         ..Batch::read("", options)?
     };
     let operations = batch.operations.into_iter().enumerate();
-    let operations = operations.map(|(at, record)| {
-        parse_operation(record).map_err(|error| error.within(&format!("`operations[{at}]`")))
+    let operations = operations.map(|(index, record)| {
+        parse_operation(record).map_err(|error| error.within(&format!("`operations[{index}]`")))
     });
     Ok(WriteBatch {
         schema: batch.schema.map(|schema| schema.0),

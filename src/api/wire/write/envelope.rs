@@ -23,7 +23,7 @@ pub(crate) fn parse_attributes(body: &[u8], meter: &Meter) -> Result<RawAttribut
         scope: &scope,
         names: &names,
         id: "",
-        first_number: Some(0),
+        first_row_number: Some(0),
     };
     Ok(json::parse(body, &scope, Row { rows, row_idx: 0 })?.attributes)
 }
@@ -39,7 +39,7 @@ pub(crate) fn parse_list(
         scope: &scope,
         names: &names,
         id: "id",
-        first_number: None,
+        first_row_number: None,
     };
     let (documents, options) = json::parse(body, &scope, Envelope { rows, list })?;
     Ok((required(documents, "", list)?, options))
@@ -47,7 +47,7 @@ pub(crate) fn parse_list(
 
 /// Removes a field from attributes and returns its value.
 pub(crate) fn take_attribute(attributes: &mut RawAttributes, name: &str) -> Option<RawValue> {
-    let index = attributes.iter().position(|(other, _)| **other == *name)?;
+    let index = attributes.iter().position(|(attribute_name, _)| **attribute_name == *name)?;
     Some(attributes.remove(index).1)
 }
 
@@ -75,11 +75,11 @@ impl<'de> Visitor<'de> for Envelope<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Contents, A::Error> {
         let scope = self.rows.scope;
-        let (mut documents, mut options, mut seen) = (None, Map::new(), KeySet::default());
+        let (mut documents, mut options, mut seen_keys) = (None, Map::new(), KeySet::default());
         while let Some(name) = map.next_key::<String>()? {
             // The name is held twice, each time in a tree node.
             scope.charge(2 * (name.len() + size_of::<(String, Value)>() + json::HEAP_BYTES))?;
-            seen.insert_unique(scope, &name)?;
+            seen_keys.insert_unique(scope, &name)?;
             if name == self.list {
                 documents = scope.within(Step::Field(self.list.into()), || {
                     map.next_value_seed(self.rows)

@@ -9,7 +9,7 @@ use serde_json::value::RawValue as RawJson;
 use crate::error::{Error, Result};
 use crate::types::document::{Document, RawValue};
 use crate::wire::json::escapes;
-use crate::wire::json::reader::{HEAP_BYTES, Name, Scope, Step, expected, list_bytes, shape_error};
+use crate::wire::json::reader::{HEAP_BYTES, Name, Scope, Step, list_bytes, shape_error, type_mismatch_error};
 use crate::wire::json::value::{AnyRaw, Names};
 
 /// Memory overhead of an interned name.
@@ -27,7 +27,7 @@ pub(crate) struct Rows<'a> {
     /// Name of the id field.
     pub(crate) id: &'a str,
     /// The number of the first row, if rows without an id get their number as one.
-    pub(crate) first_number: Option<u64>,
+    pub(crate) first_row_number: Option<u64>,
 }
 
 impl<'de> DeserializeSeed<'de> for Rows<'_> {
@@ -131,10 +131,10 @@ impl<'de> Visitor<'de> for Row<'_> {
         };
         let row_number_id = || {
             Some(RawValue::Uint(
-                self.rows.first_number? + self.row_idx as u64,
+                self.rows.first_row_number? + self.row_idx as u64,
             ))
         };
-        let id = scope.lift(id.or_else(row_number_id).ok_or_else(missing_id_error))?;
+        let id = scope.to_serde_result(id.or_else(row_number_id).ok_or_else(missing_id_error))?;
         scope.shrink(&mut attributes);
         Ok(Document { id, attributes })
     }
@@ -165,7 +165,7 @@ impl Visitor<'_> for Key<'_> {
     fn visit_str<E: serde::de::Error>(self, name: &str) -> ParseResult<Name, E> {
         let (scope, names) = (self.rows.scope, self.rows.names);
         let n_interned = names.len();
-        let shared_name = scope.lift(names.intern(name, self.row_idx))?;
+        let shared_name = scope.to_serde_result(names.intern(name, self.row_idx))?;
         if names.len() > n_interned {
             scope.charge(name.len() + NAME_BYTES)?;
         }
@@ -199,7 +199,7 @@ impl<'de> DeserializeSeed<'de> for Id<'_> {
             RawValue::Numbers { .. } | RawValue::Array(_) => Unexpected::Seq,
             RawValue::Object(_) => Unexpected::Map,
         };
-        Err(expected(unexpected_value, EXPECTED_ID))
+        Err(type_mismatch_error(unexpected_value, EXPECTED_ID))
     }
 }
 
@@ -302,7 +302,7 @@ impl<'de> Visitor<'de> for Columns<'_> {
                 _ => scope.push(&mut columns, (name, column))?,
             }
         }
-        let ids: Vec<RawValue> = scope.lift(validate_columns(ids, &columns))?;
+        let ids: Vec<RawValue> = scope.to_serde_result(validate_columns(ids, &columns))?;
         scope.charge(documents_bytes(ids.len(), columns.len()))?;
         Ok(Some(transpose(ids, columns)))
     }

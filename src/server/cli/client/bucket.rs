@@ -49,8 +49,8 @@ impl BucketClient {
         // Direct access to the bucket needs no API key, and is not metered.
         (settings.auth, settings.jwt, settings.usage.flush_secs) =
             (AuthSettings::default(), JwtSettings::default(), 0);
-        let parts = Parts::open(&settings).await?;
-        let node = Node::without_disk_cache(&settings, &parts)?;
+        let node_parts = Parts::open(&settings).await?;
+        let node = Node::without_disk_cache(&settings, &node_parts)?;
         let service = Service::new(ServiceParts::open(&node, &settings).await?);
         Ok(Self { service, node })
     }
@@ -285,9 +285,9 @@ mod tests {
     use crate::error::{Code, ErrorKind, Fact};
 
     #[test]
-    fn service_errors_get_the_kind_and_code_of_a_server_refusal() {
+    fn bucket_client_maps_service_errors_to_the_kind_and_code_of_a_server_refusal() {
         use ErrorKind::{InvalidRequest, NotFound, OutcomeUnknown, QuotaExceeded, Unavailable};
-        for (kind, code, expected) in [
+        for (kind, code, expected_refusal) in [
             (
                 InvalidRequest,
                 Code::InvalidNamespaceName,
@@ -315,7 +315,7 @@ mod tests {
             ),
         ] {
             let error = to_refusal(Error::new(kind, code, "refused").with_fact(Fact::Limit(7)));
-            assert_eq!((error.kind(), error.code()), expected);
+            assert_eq!((error.kind(), error.code()), expected_refusal);
             assert_eq!(error.message(), "refused");
             assert_eq!(error.facts(), [Fact::Limit(7)]);
         }

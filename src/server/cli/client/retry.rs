@@ -37,8 +37,8 @@ mod tests {
     use crate::error::ErrorKind;
 
     #[tokio::test(start_paused = true)]
-    async fn only_rate_limited_calls_are_retried_and_not_forever() {
-        for (code, expected) in [(Code::RateLimited, 241), (Code::QuotaExceeded, 1)] {
+    async fn client_retries_only_rate_limited_calls_up_to_an_attempt_limit() {
+        for (code, expected_calls) in [(Code::RateLimited, 241), (Code::QuotaExceeded, 1)] {
             let mut n_attempts = 0;
             let outcome = while_rate_limited(|| {
                 n_attempts += 1;
@@ -46,7 +46,7 @@ mod tests {
             })
             .await;
             assert_eq!(outcome.expect_err("always refused").code(), code);
-            assert_eq!(n_attempts, expected);
+            assert_eq!(n_attempts, expected_calls);
         }
     }
 }

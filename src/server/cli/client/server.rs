@@ -30,13 +30,13 @@ pub(in crate::cli) struct ServerClient {
 impl ServerClient {
     /// Errors: `InvalidRequest` for the certificates of the flags.
     pub(super) fn new(target: &TargetArgs) -> Result<Self> {
-        let http = target.server.http()?;
+        let client_builder = target.server.http()?;
         // A server under backpressure may stop reading for a while.
         #[cfg(target_os = "linux")]
-        let http = http.tcp_user_timeout(None);
-        let http = http.build();
+        let client_builder = client_builder.tcp_user_timeout(None);
+        let http_client = client_builder.build();
         Ok(Self {
-            http: http.map_err(|error| {
+            http: http_client.map_err(|error| {
                 Error::internal("cannot create an HTTP client").with_source(error)
             })?,
             url: target.server.url(),

@@ -39,12 +39,12 @@ impl ServerArgs {
                 Error::invalid(format!("cannot read `{}`", path.display())).with_source(error)
             })
         };
-        let mut http = reqwest::Client::builder();
+        let mut client_builder = reqwest::Client::builder();
         if let Some(path) = &self.ca_cert {
             let authorities = reqwest::Certificate::from_pem_bundle(&read_file(path)?)
                 .ok()
                 .filter(|certificates| !certificates.is_empty());
-            http = http.tls_certs_merge(
+            client_builder = client_builder.tls_certs_merge(
                 authorities
                     .ok_or_else(|| Error::invalid("--ca-cert: expected PEM certificates"))?,
             );
@@ -57,9 +57,9 @@ impl ServerArgs {
                 .map(|path| read_file(path));
             let identity =
                 reqwest::Identity::from_pem(&files.collect::<Result<Vec<_>>>()?.join(&b'\n'));
-            http = http.identity(identity.map_err(|_| Error::invalid("--client-cert and --client-key: expected a PEM certificate and its private key"))?);
+            client_builder = client_builder.identity(identity.map_err(|_| Error::invalid("--client-cert and --client-key: expected a PEM certificate and its private key"))?);
         }
-        Ok(http)
+        Ok(client_builder)
     }
 
     /// The URL with a scheme and no trailing slash.

@@ -60,9 +60,9 @@ impl ParquetFile {
         });
         let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(write_error)?;
         if let Some(output) = self.output.take() {
-            let level = ZstdLevel::try_new(3).map_err(write_error)?;
+            let zstd_level = ZstdLevel::try_new(3).map_err(write_error)?;
             let properties = WriterProperties::builder()
-                .set_compression(Compression::ZSTD(level))
+                .set_compression(Compression::ZSTD(zstd_level))
                 .set_max_row_group_row_count(Some(ROW_GROUP_ROWS))
                 .build();
             let writer = ArrowWriter::try_new(output, batch.schema(), Some(properties));
@@ -91,10 +91,10 @@ fn column(kind: AttributeType, values: &[&Value]) -> ArrayRef {
         AttributeType::Scalar(kind) => scalars(kind, values),
         AttributeType::Array(element) => lists(values, |items| scalars(element, items)),
         AttributeType::Vector { .. } => lists(values, |items| {
-            let numbers = items
+            let components = items
                 .iter()
                 .map(|item| item.as_f64().map(|value| value as f32));
-            Arc::new(numbers.collect::<Float32Array>())
+            Arc::new(components.collect::<Float32Array>())
         }),
         AttributeType::Bytes => {
             let bytes = values

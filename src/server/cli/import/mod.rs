@@ -144,12 +144,12 @@ async fn import_file(
     let mut backoff = BACKOFF.build();
     let mut outcome = transfer.send(attempt.as_ref(), &mut backoff).await;
     if matches!(&outcome, Err(Failure::Request(error)) if error.code() == Code::IdempotencyKeyReused)
-        && let Some(interrupted) = attempt.take_if(|attempt| attempt.is_resumed)
+        && let Some(interrupted_attempt) = attempt.take_if(|attempt| attempt.is_resumed)
     {
         eprintln!(
             "elacsym: the interrupted import of {label} may have been taken back; loading all rows"
         );
-        attempt = Some(interrupted.restart());
+        attempt = Some(interrupted_attempt.restart());
         outcome = transfer.send(attempt.as_ref(), &mut backoff).await;
     }
     let response = outcome.map_err(|failure| match failure {
@@ -158,10 +158,10 @@ async fn import_file(
     })?;
     report(&label, name, &response, args);
     if let Some(attempt) = attempt {
-        let n_repeated = response["rows_repeated"].as_u64().unwrap_or_default();
-        if attempt.is_resumed && n_repeated > 0 && !args.json {
+        let n_repeated_rows = response["rows_repeated"].as_u64().unwrap_or_default();
+        if attempt.is_resumed && n_repeated_rows > 0 && !args.json {
             eprintln!(
-                "  {n_repeated} of them are from an interrupted import and were not written again: repeat the command to write all"
+                "  {n_repeated_rows} of them are from an interrupted import and were not written again: repeat the command to write all"
             );
         }
         attempt.finish();
@@ -220,9 +220,9 @@ fn report(label: &str, name: &NamespaceName, response: &Value, args: &ImportArgs
     } else if args.dry_run {
         writeln!(stdout, "{response:#}")
     } else {
-        let count = |field: &str| response[field].as_u64().unwrap_or_default();
-        let rows = count("rows_upserted") + count("rows_repeated");
-        let seconds = count("duration_ms") as f64 / 1_000.0;
+        let read_count = |field: &str| response[field].as_u64().unwrap_or_default();
+        let rows = read_count("rows_upserted") + read_count("rows_repeated");
+        let seconds = read_count("duration_ms") as f64 / 1_000.0;
         writeln!(
             stdout,
             "{label}: {rows} rows in `{name}`, {seconds:.1} s, {:.0} rows/s",

@@ -135,7 +135,7 @@ mod tests {
     use super::BACKOFF;
 
     #[test]
-    fn backoff_doubles_up_to_four_seconds_and_ends() {
+    fn import_retry_backoff_doubles_to_four_seconds_then_gives_up() {
         let waits_ms: Vec<u128> = BACKOFF.build().map(|wait| wait.as_millis()).collect();
         assert_eq!(waits_ms, [500, 1_000, 2_000, 4_000]);
     }

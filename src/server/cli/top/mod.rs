@@ -43,7 +43,7 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
     let url = args.server.url().trim_end_matches("/metrics").to_owned();
     let clock = SystemClock::new();
     startup::runtime()?.block_on(async {
-        let (mut last, mut last_us) = (fetch(&client, &url).await?, clock.monotonic_us());
+        let (mut last_scrape, mut last_scrape_us) = (fetch(&client, &url).await?, clock.monotonic_us());
         for _ in 0..args.count.unwrap_or(u64::MAX) {
             sleep_ms(args.interval * 1_000).await;
             let mut lines = vec![
@@ -54,9 +54,9 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
                 Ok(now) => {
                     lines.extend(screen::render(
                         &now,
-                        &now.rates_since(&last, clock.seconds_since(last_us)),
+                        &now.rates_since(&last_scrape, clock.seconds_since(last_scrape_us)),
                     ));
-                    (last, last_us) = (now, clock.monotonic_us());
+                    (last_scrape, last_scrape_us) = (now, clock.monotonic_us());
                 }
                 Err(error) => lines.push(error.chain()),
             }

@@ -31,11 +31,11 @@ impl Scrape {
     }
 
     /// The per-second rate of every series. A decrease is treated as a counter reset.
-    pub(super) fn rates_since(&self, earlier: &Self, seconds: f64) -> Self {
+    pub(super) fn rates_since(&self, earlier_scrape: &Self, seconds: f64) -> Self {
         let start_time = |scrape: &Self| scrape.sum("process_start_time_seconds", &[]);
-        let is_same_process = start_time(self) == start_time(earlier);
+        let is_same_process = start_time(self) == start_time(earlier_scrape);
         let rates = self.0.iter().map(|(series, now)| {
-            let earlier_value = match earlier.0.get(series) {
+            let earlier_value = match earlier_scrape.0.get(series) {
                 Some(earlier_value) if is_same_process && earlier_value <= now => *earlier_value,
                 // A namespace newly among the busiest appears with its accumulated count.
                 None if series.1.contains_key("namespace") => *now,
@@ -115,18 +115,18 @@ mod tests {
     use super::Scrape;
 
     #[test]
-    fn rates_survive_resets_new_series_and_braces_in_labels() {
-        let earlier = Scrape::parse("# HELP a 1\na{route=\"/{ns}\",x=\"1\"} 10\nreset 50\n");
+    fn metric_rates_stay_correct_with_counter_resets_new_series_and_braces_in_labels() {
+        let earlier_scrape = Scrape::parse("# HELP a 1\na{route=\"/{ns}\",x=\"1\"} 10\nreset 50\n");
         let now = Scrape::parse(
             "a{route=\"/{ns}\",x=\"1\"} 30\na{route=\"/{ns}\"} 2\nreset 4\nn{namespace=\"b\"} 900\n<html>",
         );
-        let rates = now.rates_since(&earlier, 2.0);
+        let rates = now.rates_since(&earlier_scrape, 2.0);
         assert_eq!(rates.sum_by("a", "route"), [("/{ns}", 11.0)]);
         assert_eq!((rates.sum("reset", &[]), rates.sum("n", &[])), (2.0, 0.0));
     }
 
     #[test]
-    fn quantile_is_interpolated_within_its_bucket_and_ends_at_the_last_bound() {
+    fn histogram_quantile_is_interpolated_in_its_bucket_and_capped_at_the_last_bound() {
         let scrape = Scrape::parse(
             "t_bucket{le=\"2\"} 40\nt_bucket{le=\"10\"} 80\nt_bucket{le=\"+Inf\"} 100\n",
         );

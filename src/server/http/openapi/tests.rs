@@ -23,7 +23,7 @@ fn document() -> Value {
     clippy::disallowed_methods,
     reason = "a switch of this test, not a setting"
 )]
-fn checked_in_document_matches_the_types() {
+fn checked_in_openapi_document_matches_the_generated_one() {
     let text = format!("{:#}\n", document());
     if std::env::var_os("ELACSYM_TEST_WRITE_GOLDEN").is_some() {
         return std::fs::write("docs/openapi.json", text).expect("the document is written");
@@ -38,22 +38,22 @@ fn checked_in_document_matches_the_types() {
 fn documented_routes_match_the_served_routes() {
     let document = document();
     let paths = document["paths"].as_object().expect("paths");
-    let described: BTreeSet<&str> = paths.keys().map(String::as_str).collect();
-    let served = crate::http::routes().iter().map(|route| route.path);
+    let documented_paths: BTreeSet<&str> = paths.keys().map(String::as_str).collect();
+    let served_paths = crate::http::routes().iter().map(|route| route.path);
     assert_eq!(
-        described,
-        served
+        documented_paths,
+        served_paths
             .filter(|path| !crate::http::console::serves_path(path))
             .collect()
     );
 }
 
 #[test]
-fn every_reference_names_a_component() {
+fn every_openapi_schema_reference_names_a_defined_component() {
     let document = document();
     let text = document.to_string();
-    for part in text.split("\"#/components/schemas/").skip(1) {
-        let name = part.split('"').next().unwrap_or_default();
+    for reference_text in text.split("\"#/components/schemas/").skip(1) {
+        let name = reference_text.split('"').next().unwrap_or_default();
         let component = &document["components"]["schemas"][name];
         assert!(component.is_object(), "{name}");
     }
