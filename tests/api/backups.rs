@@ -95,7 +95,7 @@ async fn backup_in_a_second_bucket_restores_into_an_empty_one_under_any_name() {
 }
 
 #[tokio::test]
-async fn later_backups_copy_only_new_files_and_a_delete_keeps_the_shared_ones() {
+async fn incremental_backup_copies_only_new_files_and_deleting_one_keeps_shared_files() {
     let rig = Rig::with(forgetful);
     fill(&rig).await;
     back_up(&rig, "first").await;
@@ -227,7 +227,7 @@ async fn corrupt_or_missing_backup_object_fails_verify_and_restore_with_its_key(
 }
 
 #[tokio::test]
-async fn damaged_source_fails_the_backup_and_leaves_nothing() {
+async fn backup_of_a_corrupt_segment_fails_and_leaves_no_backup_objects() {
     let rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.post("flush").await;
@@ -245,7 +245,7 @@ async fn damaged_source_fails_the_backup_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn schedule_backs_up_what_changed_once_an_interval_and_keeps_the_newest() {
+async fn scheduled_backup_covers_changed_namespaces_once_per_interval_and_keeps_the_newest() {
     let mut rig = Rig::with(|options| {
         forgetful(options);
         (
@@ -279,7 +279,7 @@ async fn schedule_backs_up_what_changed_once_an_interval_and_keeps_the_newest() 
 }
 
 #[tokio::test]
-async fn wrong_backup_request_names_the_cause() {
+async fn invalid_backup_request_is_refused_with_the_cause() {
     let rig = Rig::new();
     fill(&rig).await;
     back_up(&rig, "b").await;

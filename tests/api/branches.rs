@@ -95,7 +95,7 @@ async fn branch_and_copy_start_equal_to_their_source_and_diverge_independently()
 }
 
 #[tokio::test]
-async fn files_stay_while_any_branch_of_a_chain_needs_them_and_no_longer() {
+async fn gc_keeps_shared_files_only_while_a_descendant_branch_needs_them() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.write_to("child", json!({"branch_from_namespace": "t"}))
@@ -133,7 +133,7 @@ async fn files_stay_while_any_branch_of_a_chain_needs_them_and_no_longer() {
 }
 
 #[tokio::test]
-async fn merge_base_holds_the_first_files_of_a_branch_until_it_is_deleted() {
+async fn merge_base_snapshot_keeps_its_files_from_gc_until_it_is_deleted() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.write_to("b", json!({"branch_from_namespace": "t"}))
@@ -162,7 +162,7 @@ async fn merge_base_holds_the_first_files_of_a_branch_until_it_is_deleted() {
 }
 
 #[tokio::test]
-async fn damaged_or_missing_pin_is_reported_and_a_damaged_one_stops_collection() {
+async fn corrupt_or_missing_branch_pin_is_reported_and_a_corrupt_one_stops_gc() {
     let rig = Rig::with(forgetful);
     fill(&rig).await;
     rig.write_to("b", json!({"branch_from_namespace": "t"}))
@@ -358,7 +358,7 @@ async fn copy_with_prefer_respond_async_returns_202_and_can_be_polled() {
 }
 
 #[tokio::test]
-async fn wrong_branch_or_copy_names_the_cause_and_changes_nothing() {
+async fn invalid_branch_or_copy_request_is_refused_with_the_cause_and_changes_nothing() {
     let rig = Rig::new();
     fill(&rig).await;
     rig.post("flush").await;
@@ -428,7 +428,7 @@ async fn wrong_branch_or_copy_names_the_cause_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn branches_and_snapshots_under_writes_hold_a_prefix_with_every_acknowledged_one() {
+async fn branches_and_snapshots_taken_during_writes_contain_every_acknowledged_write() {
     let rig = Rig::new();
     let acknowledged = std::cell::Cell::new(0);
     let write = async |id: u64| {

@@ -142,7 +142,7 @@ async fn ambiguous_numbers_and_dates_get_a_note_and_load_as_the_declared_type() 
 }
 
 #[tokio::test]
-async fn new_namespace_is_searchable_without_a_schema() {
+async fn bulk_load_without_a_schema_makes_vectors_and_text_searchable() {
     let app = app(&[]).await;
     let row = |id: u32| {
         let vector: Vec<f32> = (0..8).map(|at| (id + at) as f32 / 8.0).collect();
@@ -265,7 +265,7 @@ async fn interrupted_load_resumes_when_resent_with_its_idempotency_key() {
 }
 
 #[tokio::test]
-async fn large_load_becomes_segments_and_keeps_the_pieces_before_a_bad_row() {
+async fn large_load_writes_segments_and_keeps_the_commits_before_an_invalid_row() {
     // Six pieces, of which the first two are logged; the bad row is in the last.
     let line = |id: u32| match id {
         10_900 => format!("{{\"id\":{id},\"t\":7}}\n"),

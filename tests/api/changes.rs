@@ -177,7 +177,7 @@ async fn expired_document_leaves_the_feed_without_a_write() {
 }
 
 #[tokio::test]
-async fn ranked_query_returns_what_entered_changed_in_or_left_its_result() {
+async fn change_feed_of_a_ranked_query_lists_rows_that_entered_changed_or_left() {
     let mut rig = Rig::new();
     let seq = rig.write(books(10..20, 1)).await["seq"].take();
     rig.write(books(9..11, 2)).await;
@@ -268,7 +268,7 @@ async fn followed_feed_sends_later_commits_of_any_server_and_resumes_by_event_id
 }
 
 #[tokio::test]
-async fn invalid_since_is_refused_with_its_cause() {
+async fn invalid_change_feed_request_is_refused_with_its_cause() {
     let mut rig = Rig::with(forgetful);
     fill(&rig).await;
     let (_, stale) = pages(&rig, json!({"since": {"seq": 0}})).await;

@@ -26,7 +26,7 @@ fn done(dir: &Path, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn export_is_imported_again_as_the_same_documents() {
+fn export_then_import_reproduces_the_same_documents() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
     let schema = json!({
@@ -219,7 +219,7 @@ fn every_command_takes_its_namespace_as_an_argument_or_an_option() {
 }
 
 #[test]
-fn closed_output_ends_every_command_quietly_and_keeps_its_status() {
+fn every_command_exits_quietly_with_its_usual_status_on_a_closed_output_pipe() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
     std::fs::write(dir.join("a.csv"), "id,title\n1,a pink sky\n").expect("written");

@@ -171,7 +171,7 @@ async fn vector_patch_is_atomic_for_concurrent_readers() {
 }
 
 #[tokio::test]
-async fn soft_delete_hides_from_every_read_and_is_counted() {
+async fn soft_deleted_document_is_hidden_from_every_read_and_counted_in_stats() {
     for is_flushed in [false, true] {
         let rig = three().await;
         rig.post("documents/2/soft-delete").await;
@@ -214,7 +214,7 @@ async fn soft_delete_hides_from_every_read_and_is_counted() {
 }
 
 #[tokio::test]
-async fn restore_brings_back_the_same_vector_and_attributes() {
+async fn restore_of_a_soft_deleted_document_brings_back_its_vector_and_attributes() {
     let mut rig = three().await;
     let before = rig.get("documents/2").await;
     rig.post("documents/2/soft-delete").await;
@@ -292,7 +292,7 @@ async fn conditional_compaction_purges_at_either_threshold_and_always_gives_a_re
 }
 
 #[tokio::test]
-async fn batch_applies_good_operations_in_order_and_names_the_others() {
+async fn batch_applies_valid_operations_in_order_and_reports_the_failed_ones() {
     let mut rig = three().await;
     let seq = rig.get("stats").await["seq"].as_u64().expect("a seq");
     let operations = json!([

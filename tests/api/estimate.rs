@@ -73,7 +73,7 @@ async fn estimated_cost_grows_with_the_limit_and_with_a_filter() {
 }
 
 #[tokio::test]
-async fn invalid_query_is_reported_with_status_200() {
+async fn estimate_of_an_invalid_query_returns_200_with_the_errors() {
     let rig = small().await;
     for (query, part) in [
         (
@@ -95,7 +95,7 @@ async fn invalid_query_is_reported_with_status_200() {
 }
 
 #[tokio::test]
-async fn recommendations_name_overfetch_filters_and_limits_above_a_thousand() {
+async fn estimate_gives_recommendations_for_overfetching_filters_and_limits_above_1000() {
     let rig = small().await;
     let filtered = estimate(&rig, 10, json!("n = 1")).await;
     let advice = filtered["recommendations"].to_string();

@@ -134,7 +134,7 @@ async fn invalid_expiry_is_refused_with_its_cause() {
 }
 
 #[tokio::test]
-async fn expire_deletes_exactly_the_expired_documents_for_good_and_counts_them() {
+async fn expire_purges_exactly_the_expired_documents_and_counts_them() {
     let mut rig = Rig::new();
     // More than a stored schedule lists.
     let lifetimes: Vec<u64> = (0..3_000).map(|id| 1 + id).collect();

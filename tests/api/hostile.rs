@@ -28,7 +28,7 @@ async fn look(app: &axum::Router) -> [Value; 2] {
 }
 
 #[tokio::test]
-async fn hostile_request_gets_a_clear_answer_in_time_and_changes_nothing() {
+async fn hostile_request_gets_a_clear_response_without_hanging_and_changes_nothing() {
     let app = app(&[]).await;
     let schema = json!({
         "t": "string", "r": {"type": "string", "regex": true}, "n": "int", "u": "uint", "f": "float",

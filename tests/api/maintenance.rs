@@ -9,7 +9,7 @@ use super::refusing::RefusingBucket;
 use super::rig::{Rig, WRITE};
 
 #[tokio::test]
-async fn maintenance_reaches_a_namespace_that_another_server_created_again() {
+async fn flush_compact_and_expire_work_on_a_namespace_recreated_by_another_server() {
     for route in ["flush", "compact", "expire"] {
         // With `reads`, the first server has seen that its namespace was deleted.
         for reads in [false, true] {
@@ -32,7 +32,7 @@ async fn maintenance_reaches_a_namespace_that_another_server_created_again() {
 }
 
 #[tokio::test]
-async fn states_before_the_first_flush_are_retained_like_later_ones() {
+async fn as_of_query_can_read_states_from_before_the_first_flush() {
     let mut rig = Rig::with(|options| {
         (options.history_ms, options.keep_blocks) = (u64::MAX, 0);
         options.rotation.slots_max = 4;
@@ -53,7 +53,7 @@ async fn states_before_the_first_flush_are_retained_like_later_ones() {
 }
 
 #[tokio::test]
-async fn committed_change_is_never_reported_as_failed() {
+async fn committed_schema_or_config_change_is_not_reported_failed_if_a_store_read_fails() {
     for (method, route, change, pointer) in [
         ("POST", "schema", json!({"n": "int"}), "/n"),
         (

@@ -86,7 +86,7 @@ fn messages(text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn examples_of_the_manual_run_and_answer_as_printed() {
+async fn examples_in_the_manual_return_their_documented_responses() {
     for page in PAGES {
         let text = std::fs::read_to_string(format!("docs/api/{page}.md")).expect("a page");
         let (rig, mut last, mut n_checked) = (Rig::new(), String::new(), 0);

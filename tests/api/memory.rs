@@ -25,7 +25,7 @@ fn filled(head: &str, part: &str, foot: &str) -> String {
 }
 
 #[tokio::test]
-async fn hostile_body_at_the_size_limit_gets_a_clear_refusal_and_the_next_request_an_answer() {
+async fn hostile_body_at_the_size_limit_is_refused_and_the_server_keeps_serving() {
     let app = app(&[]).await;
     let too_large = StatusCode::PAYLOAD_TOO_LARGE;
     let bad = StatusCode::BAD_REQUEST;

@@ -97,7 +97,7 @@ async fn conflict_rules_give_the_same_merge_in_tail_flushed_and_compacted_data()
 }
 
 #[tokio::test]
-async fn second_merge_brings_only_later_changes_and_no_old_conflict() {
+async fn second_merge_applies_only_later_changes_and_repeats_no_conflict() {
     let mut rig = Rig::with(forgetful);
     diverge(&rig).await;
     rig.ok("POST", "merge", json!({"from": "b", "on_conflict": "ours"}))
@@ -156,7 +156,7 @@ async fn merge_carries_new_attributes_of_every_kind_and_drops_none() {
 }
 
 #[tokio::test]
-async fn large_merge_takes_several_commits() {
+async fn large_branch_merge_is_split_into_several_commits() {
     let rig = Rig::new();
     rig.write(json!({"upsert_rows": [{"id": 0}], "schema": {"text": {"type": "string", "filterable": false}}})).await;
     rig.write_to("b", json!({"branch_from_namespace": "t"}))
@@ -181,7 +181,7 @@ async fn large_merge_takes_several_commits() {
 }
 
 #[tokio::test]
-async fn wrong_merge_names_the_cause_and_changes_nothing() {
+async fn invalid_merge_request_is_refused_with_the_cause_and_changes_nothing() {
     let rig = Rig::new();
     diverge(&rig).await;
     rig.write_to("c", json!({"branch_from_namespace": "b"}))

@@ -100,7 +100,7 @@ async fn patch_merges_objects_replaces_lists_and_removes_by_null() {
 }
 
 #[tokio::test]
-async fn shape_that_contradicts_the_schema_is_refused_by_path() {
+async fn nested_value_that_contradicts_the_schema_is_refused_with_its_path() {
     let rig = Rig::new();
     rig.write(json!({"upsert_rows": people()})).await;
     for (row, part) in [

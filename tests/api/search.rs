@@ -376,7 +376,7 @@ fn random_text(rng: &mut Rng) -> String {
 }
 
 #[tokio::test]
-async fn ten_thousand_random_strings_are_never_an_error() {
+async fn search_accepts_ten_thousand_random_query_strings_without_an_error() {
     let (rig, mut rng) = (shelf().await, Rng(7));
     rig.post("flush").await;
     rig.write(json!({"upsert_rows": [{"id": 6, "title": "東京 wolf", "price": 1}]}))

@@ -121,7 +121,7 @@ async fn restore_to_a_new_name_leaves_the_source_and_outlives_the_snapshot() {
 }
 
 #[tokio::test]
-async fn as_of_a_time_reads_the_last_commit_at_or_before_it() {
+async fn query_as_of_a_timestamp_reads_the_last_commit_at_or_before_it() {
     let mut rig =
         Rig::with(|options| (options.rotation.slots_max, options.history_ms) = (3, u64::MAX));
     for id in 0..20 {
@@ -196,7 +196,7 @@ async fn as_of_position_or_time_of_an_earlier_incarnation_returns_410() {
 }
 
 #[tokio::test]
-async fn wrong_snapshot_request_names_the_cause() {
+async fn invalid_snapshot_request_is_refused_with_the_cause() {
     let rig = Rig::new();
     fill(&rig).await;
     rig.ok("POST", "snapshots", json!({"name": "s"})).await;

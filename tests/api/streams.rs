@@ -125,7 +125,7 @@ pub(super) async fn converse(socket: &mut Socket, query: impl ToString) -> (Vec<
 }
 
 #[tokio::test]
-async fn websocket_answers_query_after_query_like_http_and_survives_errors() {
+async fn websocket_answers_successive_queries_like_http_and_survives_errors() {
     let rig = hundred().await;
     serving(rig.app.clone(), async |address| {
         let mut socket = connect(&address, "/v1/namespaces/t/query/stream", &[]).await.expect("a socket");

@@ -211,7 +211,7 @@ async fn score_ties_are_ordered_by_id_in_tail_and_segments() {
 }
 
 #[tokio::test]
-async fn filters_on_tokens_find_sets_sequences_and_prefixes_in_the_tail_and_in_segments() {
+async fn token_filters_match_sets_sequences_and_prefixes_in_tail_and_segments() {
     let app = app(&[]).await;
     let texts = [
         json!("The quick brown fox"),
@@ -401,7 +401,7 @@ async fn highlights_return_the_best_fragments_and_their_offsets() {
 }
 
 #[tokio::test]
-async fn fuzzy_filters_find_text_a_few_edits_away() {
+async fn fuzzy_filters_match_text_within_the_edit_distance() {
     let app = app(&[]).await;
     let texts = [
         "prefix turbopuffer suffix",
@@ -432,7 +432,7 @@ async fn fuzzy_filters_find_text_a_few_edits_away() {
 }
 
 #[tokio::test]
-async fn hybrid_search_fuses_both_rankings() {
+async fn hybrid_search_fuses_the_vector_and_bm25_rankings() {
     let app = app(&[]).await;
     let row = |id: u64, text: &str, vector: [f32; 2]| json!({"id": id, "x": text, "n": id, "vector": vector});
     let rows = [

@@ -152,7 +152,7 @@ async fn undo_by_key_keeps_later_writes_of_others_in_tail_and_segments() {
 }
 
 #[tokio::test]
-async fn undo_takes_back_a_bulk_load_that_wrote_segments() {
+async fn undo_reverts_a_bulk_load_that_wrote_segments() {
     let rig = Rig::with(|options| (options.history_ms, options.flush_bytes) = (u64::MAX, 1 << 20));
     let editors = Editors::of(&rig);
     // The first 8 MiB of a load goes through the log.
@@ -198,7 +198,7 @@ async fn undo_takes_back_a_bulk_load_that_wrote_segments() {
 }
 
 #[tokio::test]
-async fn undo_under_writes_of_another_server_loses_none_of_them() {
+async fn undo_preserves_concurrent_writes_of_another_server() {
     let mut rig = Rig::new();
     let other = rig.another();
     let seq = rig

@@ -32,7 +32,7 @@ async fn all(rig: &Rig) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn upsert_stores_one_record_and_refuses_a_wrong_one() {
+async fn upsert_stores_a_record_and_refuses_a_vector_of_the_wrong_dimension() {
     let rig = library().await;
     let reply = rig
         .ok(
@@ -139,7 +139,7 @@ async fn delete_on_both_routes_removes_a_record() {
 }
 
 #[tokio::test]
-async fn soft_delete_restore_compact_and_stats_agree() {
+async fn soft_deleted_record_is_counted_in_stats_and_restorable_until_compaction() {
     let rig = library().await;
     for id in ["doc1", "doc2"] {
         assert_eq!(

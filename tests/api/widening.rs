@@ -18,7 +18,7 @@ async fn load(rig: &Rig, parameters: &str, body: &str) -> (u16, Value) {
 }
 
 #[tokio::test]
-async fn fraction_for_an_int_suggests_a_widening_that_keeps_all_values() {
+async fn fraction_in_an_int_attribute_suggests_widening_to_float_which_keeps_all_values() {
     let mut rig = Rig::new();
     let rows = json!([{"id": 1, "price": 10, "l": [1, 2], "o": [{"k": 1}]}, {"id": 2, "l": []}, {"id": 3, "price": -(1_i64 << 53)}]);
     rig.write(
@@ -159,7 +159,7 @@ async fn as_of_feeds_and_undo_span_a_widening_but_merge_needs_both_sides_widened
 }
 
 #[tokio::test]
-async fn import_widens_an_integer_unless_it_declares_one() {
+async fn import_widens_an_int_attribute_to_float_unless_its_schema_declares_int() {
     for (format, fractions) in [
         (
             "ndjson",

@@ -44,7 +44,7 @@ fn searched(options: Value) -> Value {
 }
 
 #[tokio::test]
-async fn word_is_found_in_each_of_its_spellings() {
+async fn text_search_matches_a_word_across_case_and_unicode_variants() {
     let cases = [
         (
             json!(true),
@@ -224,7 +224,7 @@ async fn highlight_offsets_refer_to_the_original_unnormalised_text() {
 }
 
 #[tokio::test]
-async fn attribute_keeps_its_tokenizer_until_another_is_named() {
+async fn attribute_keeps_its_tokenizer_until_a_schema_update_names_another() {
     let app = app(&[]).await;
     let tokenizer = async |options: Value| {
         let told = ask(&app, "POST", "/v1/namespaces/t/schema", searched(options)).await;

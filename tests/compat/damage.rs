@@ -19,7 +19,7 @@ pub(crate) fn refusal(golden: &Golden, bytes: &[u8], damage: &str) -> Error {
 }
 
 #[test]
-fn any_flipped_bit_or_byte_is_reported_as_corrupt() {
+fn golden_object_with_any_flipped_bit_or_byte_is_reported_as_corrupt() {
     for golden in GOLDENS {
         let good = golden.read();
         for at in 0..good.len() {
@@ -41,7 +41,7 @@ fn any_flipped_bit_or_byte_is_reported_as_corrupt() {
 }
 
 #[test]
-fn any_truncation_is_reported_as_corrupt() {
+fn golden_object_truncated_at_any_length_is_reported_as_corrupt() {
     for golden in GOLDENS {
         let good = golden.read();
         for length in 0..good.len() {
@@ -52,7 +52,7 @@ fn any_truncation_is_reported_as_corrupt() {
 }
 
 #[test]
-fn appended_byte_is_reported_as_corrupt() {
+fn golden_object_with_an_appended_byte_is_reported_as_corrupt() {
     for golden in GOLDENS {
         let mut bad = golden.read();
         bad.push(0);
@@ -79,7 +79,7 @@ fn flipped_byte_in_a_slot_header_is_detected_without_the_body() {
 
 /// An object is never decoded as another kind, even with valid checksums.
 #[test]
-fn object_of_another_kind_is_reported_as_corrupt() {
+fn golden_object_decoded_as_another_kind_is_reported_as_corrupt() {
     for golden in GOLDENS {
         for other in GOLDENS.iter().filter(|other| !other.is_of_kind_of(golden)) {
             let damage = format!("the bytes of {}", other.object);

@@ -19,7 +19,7 @@ mod vector_index;
 use goldens::GOLDENS;
 
 #[test]
-fn golden_each_object_decodes_to_its_value() {
+fn each_golden_file_decodes_to_its_expected_value() {
     for golden in GOLDENS {
         let bytes = golden.read();
         match (golden.decodes)(&bytes) {
@@ -31,7 +31,7 @@ fn golden_each_object_decodes_to_its_value() {
 }
 
 #[test]
-fn golden_each_object_encodes_to_the_same_bytes() {
+fn each_canonical_golden_value_encodes_to_the_bytes_of_its_file() {
     for golden in GOLDENS.iter().filter(|golden| golden.canonical) {
         let (expected, found) = (golden.read(), (golden.encode)());
         assert!(
@@ -46,7 +46,7 @@ fn golden_each_object_encodes_to_the_same_bytes() {
 
 /// Compressed bytes may differ between zstd versions, but must still round-trip.
 #[test]
-fn golden_each_object_encoded_now_decodes_to_its_value() {
+fn each_golden_value_round_trips_through_the_current_encoder() {
     for golden in GOLDENS {
         let decoded = (golden.decodes)(&(golden.encode)());
         assert!(
@@ -58,7 +58,7 @@ fn golden_each_object_encoded_now_decodes_to_its_value() {
 }
 
 #[test]
-fn golden_each_object_says_how_it_was_made() {
+fn each_golden_file_has_a_page_that_documents_how_it_was_made() {
     for golden in GOLDENS {
         let page = golden.path().replace(".bin", ".md");
         let text = std::fs::read_to_string(&page).unwrap_or_default();

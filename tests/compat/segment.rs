@@ -212,12 +212,12 @@ impl Files {
 }
 
 #[test]
-fn segment_golden_holds_the_expected_rows() {
+fn golden_segment_decodes_to_the_expected_rows() {
     assert_expected_rows(&Files::golden("v1", sealed));
 }
 
 #[test]
-fn segment_golden_of_level_6_holds_the_expected_rows() {
+fn golden_segment_of_format_level_6_decodes_to_the_expected_rows() {
     assert_expected_rows(&Files::golden("v6", sealed_at_level_6));
 }
 

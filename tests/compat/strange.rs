@@ -149,7 +149,7 @@ fn assert_unknown(golden: &Golden, bytes: &[u8], what: &str) {
 }
 
 #[test]
-fn unsupported_format_level_is_an_unknown_format() {
+fn unsupported_format_level_is_refused_as_an_unknown_format() {
     for golden in GOLDENS {
         for level in [0_u16, 1, 2, 3, frame::NEWEST_LEVEL + 1, u16::MAX] {
             let mut bytes = golden.read();
@@ -167,7 +167,7 @@ fn unsupported_format_level_is_an_unknown_format() {
 }
 
 #[test]
-fn unrecognised_header_flag_is_an_unknown_format() {
+fn unrecognised_header_flag_is_refused_as_an_unknown_format() {
     for golden in GOLDENS {
         for flag in (0..32).map(|bit| 1_u32 << bit) {
             let mut bytes = golden.read();
@@ -179,7 +179,7 @@ fn unrecognised_header_flag_is_an_unknown_format() {
 }
 
 #[test]
-fn unrecognised_entry_kind_is_an_unknown_format() {
+fn unrecognised_log_entry_kind_is_refused_as_an_unknown_format() {
     for golden in GOLDENS.iter().filter(|golden| golden.is_slot()) {
         for kind in [0_u16, 16, 24, 255, u16::MAX] {
             let mut bytes = golden.read();
@@ -228,7 +228,7 @@ fn corrupt_body_with_valid_checksums_does_not_panic() {
 }
 
 #[test]
-fn nonzero_reserved_header_byte_is_an_unknown_format() {
+fn nonzero_reserved_header_byte_is_refused_as_an_unknown_format() {
     for golden in GOLDENS {
         let reserved: Vec<usize> = match golden.object {
             "slot-linked"

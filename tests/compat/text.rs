@@ -82,7 +82,7 @@ fn golden() -> (Bytes, FooterRef) {
 }
 
 #[test]
-fn text_golden_holds_the_words_of_its_rows() {
+fn golden_text_index_matches_the_tokens_of_its_rows() {
     let (index, place) = golden();
     let rows = batch();
     prove(&index, &place, &sums(&rows)).expect("the golden holds the rows");

@@ -293,7 +293,7 @@ impl Difference {
 }
 
 #[test]
-fn audit_of_lost_phantom_or_torn_writes_fails() {
+fn journal_audit_detects_lost_phantom_and_torn_writes() {
     let journal = || Journal {
         acknowledged: Values::from([(1, 5), (2, 6)]),
         unanswered: Some(Change {

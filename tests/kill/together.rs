@@ -61,7 +61,7 @@ fn write_here_read_there(nodes: &[Client; 2], writer: u64) {
 }
 
 #[test]
-fn insert_only_writes_of_one_id_apply_once() {
+fn concurrent_insert_only_writes_of_one_id_have_exactly_one_winner() {
     let (_directory, servers) = two_servers();
     // The first id also races to create the namespace.
     for id in [1, 2] {
@@ -100,7 +100,7 @@ fn insert(node: &Client, id: u64, value: u64) -> u64 {
 }
 
 #[test]
-fn delete_and_recreate_while_another_node_holds_the_old_incarnation() {
+fn server_that_cached_a_deleted_namespace_reads_and_writes_the_recreated_one() {
     let (_directory, servers) = two_servers();
     let ids = [1, 2, 3, 4];
     for first in ["read", "write", "nothing"] {

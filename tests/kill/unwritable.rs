@@ -120,7 +120,7 @@ fn restarted(wrapper: &[&str], directory: &Path, server: Server) -> Server {
 }
 
 #[test]
-fn write_over_the_file_size_limit_is_refused_and_smaller_ones_go_on() {
+fn write_over_the_file_size_limit_is_refused_and_smaller_writes_succeed() {
     // Blocks of 512 or 1,024 bytes, as the shell counts. The signal that would end the process is ignored.
     let wrapper = [
         "sh",

@@ -240,7 +240,7 @@ impl Simulation {
 }
 
 #[test]
-fn mixed_features_match_the_model() {
+fn simulation_of_mixed_features_matches_the_reference_model() {
     let counts = run_seeds("mixed", "mixed_features", SEEDS, &EVENTS, simulate);
     let n_abandoned = counts.get(ABANDONED).copied().unwrap_or_default();
     assert!(
@@ -250,7 +250,7 @@ fn mixed_features_match_the_model() {
 }
 
 #[test]
-fn mixed_seed_replays_the_same_trace() {
+fn mixed_simulation_gives_the_same_trace_for_the_same_seed() {
     for seed in 0..4 {
         let [first, second] = [(); 2].map(|()| simulate(seed, false).trace_hash);
         assert_eq!(first, second, "seed {seed}");

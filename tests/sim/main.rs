@@ -109,14 +109,14 @@ const NAME_FAULTS: [&str; 12] = [
 ];
 
 #[test]
-fn seeds_keep_every_invariant() {
+fn simulated_seeds_keep_every_invariant_under_faults() {
     run_seeds("sim", "seeds_keep", SEEDS, &FAULTS, |seed, trace| {
         simulate(seed, StoreDefect::None, trace)
     });
 }
 
 #[test]
-fn names_keep_their_invariants_under_delete_and_undelete() {
+fn namespace_names_keep_their_invariants_under_delete_and_undelete() {
     run_seeds(
         "sim",
         "names_keep",

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn register_accepts_overlapping_operations_in_either_order() {
+    fn register_model_accepts_overlapping_operations_in_either_order() {
         let write = operation(1, 10, done(Change::Put(1)));
         for found in [None, Some(1)] {
             assert!(is_linearizable(&[
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn register_refuses_lost_stale_and_invented_values() {
+    fn register_model_rejects_lost_stale_and_invented_values() {
         let write = |at: u64, value| operation(at, at + 1, done(Change::Put(value)));
         let read = |at: u64, found| operation(at, at + 1, Observation::Read(found));
         let wrong = [
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn register_applies_a_write_of_unknown_outcome_at_most_once() {
+    fn register_model_applies_a_write_of_unknown_outcome_at_most_once() {
         let unknown = operation(1, u64::MAX, Observation::Unknown(Change::Put(1)));
         let read = |at: u64, found| operation(at, at + 1, Observation::Read(found));
         let write = |at: u64, value| operation(at, at + 1, done(Change::Put(value)));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn register_checks_the_outcomes_of_conditional_writes() {
+    fn register_model_verifies_the_outcomes_of_conditional_writes() {
         let put = operation(1, 2, done(Change::Put(5)));
         assert!(is_linearizable(&[
             put,

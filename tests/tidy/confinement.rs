@@ -187,7 +187,7 @@ pub(crate) fn check_select(path: &str, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn clock_and_runtime_in_a_pure_module_are_found() {
+fn lint_reports_system_clock_and_tokio_use_in_a_pure_module() {
     let text = "use std::time::SystemTime;\n#[tokio::test]\nasync fn f() {}\n";
     assert_eq!(check_pure("src/vector/metric.rs", text).len(), 2);
     assert_eq!(check_pure("src/store/store/mod.rs", text), [""; 0]);
@@ -196,7 +196,7 @@ fn clock_and_runtime_in_a_pure_module_are_found() {
 }
 
 #[test]
-fn environment_outside_the_loader_is_found() {
+fn lint_reports_environment_access_outside_the_config_loader() {
     let text = "let home = std::env::var(name);\n";
     assert_eq!(check_pure("src/store/config/sections.rs", text).len(), 1);
     assert_eq!(check_pure("src/store/config/load.rs", text), [""; 0]);
@@ -206,7 +206,7 @@ fn environment_outside_the_loader_is_found() {
 }
 
 #[test]
-fn restricted_name_outside_its_owning_module_is_found() {
+fn lint_reports_a_restricted_crate_or_type_outside_its_owning_module() {
     let text = "use object_store::path::Path;\n";
     assert_eq!(check_exclusive("src/engine/wal/append.rs", text).len(), 1);
     assert_eq!(check_exclusive("src/store/store/s3.rs", text), [""; 0]);
@@ -217,7 +217,7 @@ fn restricted_name_outside_its_owning_module_is_found() {
 }
 
 #[test]
-fn unsafe_outside_the_kernels_is_found() {
+fn lint_reports_unsafe_code_outside_the_kernels() {
     let text = "fn f() { unsafe { g() } }\n";
     assert_eq!(check_unsafe("src/store/store/local.rs", text).len(), 1);
     assert_eq!(check_unsafe("src/vector/kernel/x86_64.rs", text), [""; 0]);
@@ -226,7 +226,7 @@ fn unsafe_outside_the_kernels_is_found() {
 }
 
 #[test]
-fn unbiased_select_in_the_engine_is_found() {
+fn lint_reports_an_unbiased_select_macro_in_the_engine() {
     let path = "src/engine/wal/append.rs";
     let unbiased = "tokio::select! {\n    // biased;\n    () = a => {}\n}\n";
     assert_eq!(check_select(path, unbiased).len(), 1);
@@ -245,7 +245,7 @@ fn unbiased_select_in_the_engine_is_found() {
 }
 
 #[test]
-fn engine_node_and_tenancy_in_the_http_adapter_are_found() {
+fn lint_reports_engine_node_and_tenancy_use_in_the_http_adapter() {
     let path = "src/server/http/admin.rs";
     let text = "fn f(a: Engine, b: &Node, c: Arc<Tenancy>, d: NodeHealth) {} // Engine\n";
     assert_eq!(check_adapter(path, text).len(), 3);

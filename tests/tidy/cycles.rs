@@ -109,7 +109,7 @@ fn depends_on<'a>(imports: &Imports<'a>, start: &[&'a str], goal: &[&'a str]) ->
 }
 
 #[test]
-fn cycle_through_three_siblings_is_found() {
+fn lint_reports_an_import_cycle_through_three_sibling_modules() {
     let files = tree::of(&[
         ("src/engine/read/a.rs", "use super::{b::B, d};"),
         ("src/engine/read/b.rs", "\nfn f() { crate::read::c::f() }"),
@@ -127,7 +127,7 @@ fn cycle_through_three_siblings_is_found() {
 }
 
 #[test]
-fn cycle_between_folders_is_found() {
+fn lint_reports_an_import_cycle_between_folders() {
     let files = tree::of(&[
         ("src/api/wire/json/mod.rs", ""),
         ("src/api/wire/json/a.rs", "use super::super::query::Query;"),

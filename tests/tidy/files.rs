@@ -96,14 +96,14 @@ pub(crate) fn check_dead_suites(files: &Tree) -> Vec<String> {
 }
 
 #[test]
-fn file_over_the_length_limit_is_found() {
+fn lint_reports_a_source_file_over_the_line_limit() {
     let long = "x\n".repeat(FILE_LINES_MAX + 1);
     assert_eq!(check_size("src/a.rs", &long).len(), 1);
     assert_eq!(check_size("src/a.rs", &long[2..]), [""; 0]);
 }
 
 #[test]
-fn source_file_without_a_mod_declaration_is_found() {
+fn lint_reports_a_source_file_without_a_mod_declaration() {
     let files = tree::of(&[
         ("src/engine/lib.rs", "pub mod wal;\n// mod lost;\n"),
         ("src/engine/wal/mod.rs", "mod append;\n"),
@@ -119,7 +119,7 @@ fn source_file_without_a_mod_declaration_is_found() {
 }
 
 #[test]
-fn suite_outside_the_default_cargo_targets_is_found() {
+fn lint_reports_a_test_suite_outside_the_default_cargo_targets() {
     let workspace = r#"
         members = ["tests/sim", "tests/model", "benches/vector"]
         default-members = ["tests/sim", "benches/vector"]

@@ -223,7 +223,7 @@ fn layer_table_lists_each_module_once_and_allows_only_downward_imports() {
 }
 
 #[test]
-fn upward_import_is_found() {
+fn lint_reports_an_import_from_a_higher_layer() {
     let found = check_imports("src/core/lsm/state.rs", "use crate::store::Bucket;\n");
     assert_eq!(
         found,
@@ -232,7 +232,7 @@ fn upward_import_is_found() {
 }
 
 #[test]
-fn sideways_import_in_a_group_is_found() {
+fn lint_reports_an_import_between_peer_modules_of_one_layer() {
     let text = "use crate::{\n    error::{Error, Result},\n    manifest::load,\n};\n";
     assert_eq!(check_imports("src/engine/wal/append.rs", text).len(), 1);
     let text = "use crate::{error::Error, store::Bucket, types};\n";
@@ -240,7 +240,7 @@ fn sideways_import_in_a_group_is_found() {
 }
 
 #[test]
-fn forbidden_import_by_inline_path_or_super_is_found() {
+fn lint_reports_a_forbidden_import_by_inline_path_or_super() {
     let text = "fn f() { crate::http::router() }\n";
     assert_eq!(check_imports("src/engine/wal/mod.rs", text).len(), 1);
     let text = "use super::super::store::Bucket;\n";
@@ -252,7 +252,7 @@ fn forbidden_import_by_inline_path_or_super_is_found() {
 }
 
 #[test]
-fn comments_and_strings_are_not_imports() {
+fn import_lint_ignores_paths_in_comments_and_strings() {
     let text = "// crate::store\n/* crate::wal */\nconst A: &str = \"crate::http\";\n";
     assert_eq!(check_imports("src/core/lsm/mod.rs", text), [""; 0]);
 }
@@ -271,12 +271,12 @@ fn tests_may_import_only_lower_layers() {
 }
 
 #[test]
-fn module_without_a_layer_is_found() {
+fn lint_reports_a_module_missing_from_the_layer_table() {
     assert_eq!(check_imports("src/core/helpers/mod.rs", "").len(), 1);
 }
 
 #[test]
-fn impl_outside_the_defining_module_is_found() {
+fn lint_reports_an_inherent_impl_outside_the_module_of_its_type() {
     let files = tree::of(&[
         ("src/engine/manifest/mod.rs", "pub struct Bucket;"),
         ("src/engine/manifest/load.rs", "impl Bucket {}"),
@@ -292,13 +292,13 @@ fn impl_outside_the_defining_module_is_found() {
 }
 
 #[test]
-fn forbidden_import_through_a_crate_name_is_found() {
+fn lint_reports_a_forbidden_import_through_a_crate_name() {
     let text = "use elacsym_engine::store::Bucket;\nuse elacsym_core::{lsm, types};\n";
     assert_eq!(check_imports("src/server/http/mod.rs", text).len(), 2);
 }
 
 #[test]
-fn vector_crate_is_one_module() {
+fn import_lint_treats_the_vector_crate_as_one_module() {
     let text = "use crate::{kernel, types};\nuse elacsym_store::runtime;\n";
     assert_eq!(
         check_imports("src/vector/ivf/mod.rs", text),
@@ -312,7 +312,7 @@ fn vector_crate_is_one_module() {
 }
 
 #[test]
-fn type_at_the_root_of_the_api_crate_belongs_to_the_service() {
+fn import_lint_assigns_root_types_of_the_api_crate_to_the_service_module() {
     let text = "use elacsym_api::{Caller, Tenant};\n";
     assert_eq!(check_imports("src/server/http/mod.rs", text), [""; 0]);
     assert_eq!(

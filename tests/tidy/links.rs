@@ -174,7 +174,7 @@ fn sample_pages() -> Tree {
 }
 
 #[test]
-fn broken_link_and_anchor_are_found() {
+fn lint_reports_broken_markdown_links_and_anchors() {
     let check = |text| check_links("docs/a.md", text, &sample_pages(), |path| path == "grafana");
     assert_eq!(
         check("```\n```\n[a](b.md)"),
@@ -204,7 +204,7 @@ fn broken_link_and_anchor_are_found() {
 }
 
 #[test]
-fn missing_page_named_in_any_file_is_found() {
+fn lint_reports_a_reference_to_a_missing_docs_page_in_any_file() {
     let check = |text| check_page_paths("Dockerfile", text, &sample_pages());
     for text in ["See docs/b.md.", "`docs/a.md#start`", "\"../docs/b/a.md\""] {
         assert_eq!(check(text).len(), 1, "{text}");
@@ -219,7 +219,7 @@ fn missing_page_named_in_any_file_is_found() {
 }
 
 #[test]
-fn missing_source_file_is_found() {
+fn lint_reports_a_format_page_that_names_no_existing_source_file() {
     let page = "docs/format/wal.md";
     assert_eq!(check_source_paths(page, "The log.\n", |_| true).len(), 1);
     assert_eq!(

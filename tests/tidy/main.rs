@@ -42,7 +42,7 @@ fn assert_none(violations: &[Vec<String>]) {
 }
 
 #[test]
-fn dependencies_follow_the_layers() {
+fn module_imports_obey_the_layer_table() {
     assert_none(&[
         each(".rs", layers::check_imports),
         layers::check_impls(&TREE),
@@ -66,7 +66,7 @@ fn side_effects_and_unsafe_stay_in_their_allowed_modules() {
 }
 
 #[test]
-fn files_are_small_and_reachable() {
+fn source_files_are_within_the_line_limit_and_part_of_a_cargo_target() {
     assert_none(&[
         each(".rs", files::check_size),
         files::check_dead_files(&TREE),
@@ -75,7 +75,7 @@ fn files_are_small_and_reachable() {
 }
 
 #[test]
-fn wording_follows_the_rules() {
+fn comments_type_names_and_log_messages_pass_the_wording_lints() {
     assert_none(&[
         each("", wording::check_banned),
         each(".rs", wording::check_doc_openers),
@@ -99,7 +99,7 @@ fn metrics_and_error_codes_are_documented() {
 }
 
 #[test]
-fn links_resolve() {
+fn documentation_links_and_source_paths_point_to_existing_files() {
     assert_none(&[
         each(".md", |path, text| {
             links::check_links(path, text, &TREE, exists)

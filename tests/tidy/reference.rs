@@ -53,7 +53,7 @@ fn lists_metric(page: &str, name: &str) -> bool {
 }
 
 #[test]
-fn undocumented_metric_and_error_code_are_found() {
+fn lint_reports_an_undocumented_metric_or_error_code() {
     let text = "Self::TooOld => \"too_old\", counter(\"elacsym_x_total\", \"Help.\")";
     let check =
         |metrics, errors| check_documented("src/types/error/code.rs", text, metrics, errors).len();
@@ -63,7 +63,7 @@ fn undocumented_metric_and_error_code_are_found() {
 }
 
 #[test]
-fn undocumented_metric_in_a_dashboard_is_found() {
+fn lint_reports_an_undocumented_metric_in_a_dashboard() {
     let expr = "rate(elacsym_x_seconds_bucket{a=\"b\"}[1m]) + elacsym_y";
     let check = |metrics| check_dashboard("grafana/dashboards/a.json", expr, metrics).len();
     assert_eq!(check("`elacsym_x_seconds{kind}`, `elacsym_y`"), 0);

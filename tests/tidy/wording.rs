@@ -173,7 +173,7 @@ fn message_of(text: &str, start: usize, end: usize) -> Option<&str> {
 }
 
 #[test]
-fn each_banned_word_is_found() {
+fn lint_reports_each_banned_word() {
     for word in BANNED {
         let text = format!("a line\nthen {word} here\n");
         assert!(
@@ -186,7 +186,7 @@ fn each_banned_word_is_found() {
 }
 
 #[test]
-fn each_vague_opener_is_found() {
+fn lint_reports_a_doc_comment_that_starts_with_a_vague_word() {
     for word in VAGUE_OPENERS {
         let text = format!("//! {word} is here.\n\n    /// {word}.\n");
         assert_eq!(check_doc_openers("tests/a.rs", &text).len(), 2, "{word}");
@@ -203,7 +203,7 @@ fn each_vague_opener_is_found() {
 }
 
 #[test]
-fn mod_without_doc_is_found() {
+fn lint_reports_a_module_without_a_doc_comment() {
     assert_eq!(
         check_mod_doc("src/engine/wal/mod.rs", "use std::fmt;\n").len(),
         1
@@ -215,7 +215,7 @@ fn mod_without_doc_is_found() {
 }
 
 #[test]
-fn bare_participle_as_a_type_name_is_found() {
+fn lint_reports_a_bare_participle_as_a_type_name() {
     for text in [
         "pub struct Parsed;",
         "enum Found<T> {}",
@@ -236,7 +236,7 @@ fn bare_participle_as_a_type_name_is_found() {
 }
 
 #[test]
-fn upper_case_and_full_stop_in_a_log_message_are_found() {
+fn lint_reports_a_log_message_with_a_leading_capital_or_a_full_stop() {
     let text = "tracing::info!(seq = 1, name = \"A.\", \"Opened.\");\n";
     assert_eq!(check_log_form("src/a.rs", text).len(), 2);
     let text = "warn!(\n    target: \"Audit\",\n    \"slot is gone\"\n);\n";

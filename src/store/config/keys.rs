@@ -11,19 +11,19 @@ pub(super) struct Key {
     pub(super) name: &'static str,
     /// The name of a duration or size without its unit, under which the value must have one.
     pub(super) unitless_name: Option<&'static str>,
-    field: Field,
+    field: FieldAccessor,
 }
 
 /// The way to a key's field.
-enum Field {
+enum FieldAccessor {
     /// A function that parses a value by the field's type and stores it.
-    Plain(fn(&mut Settings, &RawValue) -> Result<(), Mismatch>),
+    Plain(fn(&mut Settings, &RawValue) -> Result<(), TypeMismatch>),
     /// A duration or size, counted in this unit.
     Quantity(Unit, fn(&mut Settings) -> &mut u64),
 }
 
 /// A value of the wrong type.
-pub(super) struct Mismatch {
+pub(super) struct TypeMismatch {
     pub(super) expected: String,
     pub(super) found: String,
 }
@@ -35,15 +35,15 @@ impl Key {
         settings: &mut Settings,
         name: &str,
         value: &RawValue,
-    ) -> Result<(), Mismatch> {
+    ) -> Result<(), TypeMismatch> {
         match self.field {
-            Field::Plain(set) => set(settings, value),
-            Field::Quantity(unit, field) => {
+            FieldAccessor::Plain(set) => set(settings, value),
+            FieldAccessor::Quantity(unit, field) => {
                 let allows_bare_number = name == self.name;
                 let quantity = u64::read(value)
                     .filter(|_| allows_bare_number)
                     .or_else(|| unit.parse(value.text()?));
-                *field(settings) = quantity.ok_or_else(|| Mismatch {
+                *field(settings) = quantity.ok_or_else(|| TypeMismatch {
                     expected: unit.describe(allows_bare_number),
                     found: value.describe(true),
                 })?;
@@ -57,9 +57,9 @@ impl Key {
     }
 }
 
-fn assign<T: Value>(field: &mut T, value: &RawValue) -> Result<(), Mismatch> {
-    *field = T::read(value).ok_or_else(|| Mismatch {
-        expected: T::EXPECTED.to_owned(),
+fn assign<T: Value>(field: &mut T, value: &RawValue) -> Result<(), TypeMismatch> {
+    *field = T::read(value).ok_or_else(|| TypeMismatch {
+        expected: T::EXPECTED_FORM.to_owned(),
         found: value.describe(T::IS_PRINTABLE),
     })?;
     Ok(())
@@ -71,10 +71,10 @@ macro_rules! keys {
         Some(concat!(stringify!($section), ".", stringify!($name)))
     };
     (@field $section:ident $field:ident) => {
-        Field::Plain(|settings, value| assign(&mut settings.$section.$field, value))
+        FieldAccessor::Plain(|settings, value| assign(&mut settings.$section.$field, value))
     };
     (@field $section:ident $field:ident $unit:ident) => {
-        Field::Quantity(Unit::$unit, |settings| &mut settings.$section.$field)
+        FieldAccessor::Quantity(Unit::$unit, |settings| &mut settings.$section.$field)
     };
     ($($section:ident . $field:ident $(: $unit:ident $(as $unitless:ident)?)?),* $(,)?) => {
         &[$(Key {

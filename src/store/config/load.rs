@@ -52,7 +52,7 @@ pub fn resolve(
     assignments.extend(source::from_environment(environment));
     assignments.extend(source::from_flags(flags));
 
-    settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_level));
+    settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_log_level));
     apply_and_validate(settings, &assignments, problems)
 }
 
@@ -104,7 +104,7 @@ fn apply_and_validate(
 }
 
 /// Whether the assignment overrides `RUST_LOG`. A default value in a file does not, since the sample file lists every key.
-fn sets_level(assignment: &Assignment) -> bool {
+fn sets_log_level(assignment: &Assignment) -> bool {
     let is_default = assignment.value.text() == Some(LogSettings::default().level.as_str());
     let is_from_file = matches!(assignment.origin, Origin::File { .. });
     assignment.name == "log.level" && !(is_from_file && is_default)
@@ -151,13 +151,13 @@ fn describe_unknown(assignment: &Assignment) -> String {
         }
     };
     let is_nested = assignment.value == RawValue::Other("table") && assignment.name.contains('.');
-    let hint = if is_nested {
+    let nesting_hint = if is_nested {
         " (sections do not nest)"
     } else {
         ""
     };
     format!(
-        "{} is unknown{hint}: the nearest known one is `{nearest_name}`",
+        "{} is unknown{nesting_hint}: the nearest known one is `{nearest_name}`",
         describe_assignment(assignment)
     )
 }
@@ -196,8 +196,8 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
     let path = file.unwrap_or(Path::new(DEFAULT_FILE));
     let invalid_file_error =
         |message: String| Error::new(ErrorKind::InvalidRequest, Code::InvalidConfig, message);
-    let handle = match std::fs::File::open(path) {
-        Ok(handle) => handle,
+    let open_file = match std::fs::File::open(path) {
+        Ok(open_file) => open_file,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound && file.is_none() => {
             return Ok(None);
         }
@@ -207,7 +207,7 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
         }
     };
     let mut text = String::new();
-    handle
+    open_file
         .take(FILE_BYTES_MAX + 1)
         .read_to_string(&mut text)
         .map_err(|error| {

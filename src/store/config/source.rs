@@ -114,7 +114,7 @@ fn is_service_link(variable: &str, value: &OsStr) -> bool {
     variable.ends_with("_SERVICE_HOST")
         || ["_SERVICE_PORT", "_PORT_"]
             .iter()
-            .any(|part| variable.contains(part))
+            .any(|infix| variable.contains(infix))
         || (variable.ends_with("_PORT") && is_address)
 }
 
@@ -130,7 +130,7 @@ pub(super) fn from_environment(
             let is_setting = variable.starts_with(VARIABLE_PREFIX)
                 && ![TEST_PREFIX, DATA_PREFIX]
                     .iter()
-                    .any(|other| variable.starts_with(other))
+                    .any(|reserved_prefix| variable.starts_with(reserved_prefix))
                 && !CLIENT_VARIABLES.contains(&variable.as_str())
                 && (variable.contains("__") || !is_service_link(&variable, &value));
             if !is_setting {

@@ -21,21 +21,21 @@ fn from_flag(name: &str, value: &str) -> Result<Settings> {
     resolve(None, [], &[(name.to_owned(), value.to_owned())])
 }
 
-/// Asserts that the settings are rejected with a message containing all `parts`.
-fn refused(result: Result<Settings>, parts: &[&str]) {
+/// Asserts that the settings are rejected with a message containing all `fragments`.
+fn assert_refused(result: Result<Settings>, fragments: &[&str]) {
     let error = result.expect_err("the settings must be refused");
     assert_eq!(error.code(), Code::InvalidConfig);
-    for part in parts {
+    for fragment in fragments {
         assert!(
-            error.message().contains(part),
-            "no `{part}` in `{}`",
+            error.message().contains(fragment),
+            "no `{fragment}` in `{}`",
             error.message()
         );
     }
 }
 
 #[test]
-fn sample_file_equals_defaults() {
+fn sample_config_file_parses_to_the_default_settings() {
     assert_eq!(
         from_file(SAMPLE).expect("the sample is valid"),
         Settings::default()
@@ -43,30 +43,30 @@ fn sample_file_equals_defaults() {
 }
 
 #[test]
-fn sample_file_holds_every_key_with_comment() {
+fn sample_config_file_lists_every_setting_with_a_comment() {
     let mut section = "";
-    let mut seen = Vec::new();
-    let mut above = "";
+    let mut sample_keys = Vec::new();
+    let mut previous_line = "";
     for line in SAMPLE.lines() {
         if let Some(name) = line.strip_prefix('[') {
             section = name.trim_end_matches(']');
         } else if let Some((key, _)) = line.split_once(" = ").filter(|_| !line.starts_with('#')) {
             assert!(
-                above.starts_with("# "),
+                previous_line.starts_with("# "),
                 "no comment above `{section}.{key}`"
             );
-            seen.push(format!("{section}.{key}"));
+            sample_keys.push(format!("{section}.{key}"));
         }
-        above = line;
+        previous_line = line;
     }
     let names = keys::KEYS
         .iter()
         .map(|key| key.unitless_name.unwrap_or(key.name));
-    assert_eq!(seen, names.collect::<Vec<_>>());
+    assert_eq!(sample_keys, names.collect::<Vec<_>>());
 }
 
 #[test]
-fn table_of_keys_holds_every_field() {
+fn config_key_table_lists_every_field_of_the_settings() {
     let mut settings = Settings::default();
     settings.storage.endpoint = Some("e".to_owned());
     settings.storage.region = Some("r".to_owned());
@@ -143,7 +143,7 @@ fn incomplete_access_settings_and_invalid_prices_and_tiers_are_refused() {
 }
 
 #[test]
-fn later_source_wins_over_earlier() {
+fn flag_overrides_environment_variable_which_overrides_config_file() {
     let file = Some((
         "node.toml",
         "[log]\nlevel = \"warn\"\n[query]\nmax_queue_ms = 1\nmax_concurrent = 1",
@@ -162,25 +162,25 @@ fn later_source_wins_over_earlier() {
 
 #[test]
 fn unknown_key_in_file_is_refused_with_its_line_and_a_suggestion() {
-    refused(
+    assert_refused(
         from_file("[server]\nlisten = \"127.0.0.1:1\"\n\nlisen = \"127.0.0.1:1\""),
         &["`server.lisen`", "`node.toml` line 4", "`server.listen`"],
     );
-    refused(
+    assert_refused(
         from_file("[sever]\nlisten = \"x\""),
         &["`sever.listen`", "line 2", "`server.listen`"],
     );
-    refused(from_file("[nothing]"), &["`nothing`", "line 1"]);
-    refused(from_file("\nlisten = 3"), &["`listen`", "line 2"]);
-    refused(
+    assert_refused(from_file("[nothing]"), &["`nothing`", "line 1"]);
+    assert_refused(from_file("\nlisten = 3"), &["`listen`", "line 2"]);
+    assert_refused(
         from_file("[log.level]\nx = 1"),
         &["`log.level`", "line 1", "expected text", "a table"],
     );
 }
 
 #[test]
-fn unknown_variable_is_refused_with_a_suggestion() {
-    refused(
+fn unknown_environment_variable_is_refused_with_a_suggestion() {
+    assert_refused(
         from_environment(&[("ELACSYM_SERVER__LISEN", "x")]),
         &["`ELACSYM_SERVER__LISEN`", "`ELACSYM_SERVER__LISTEN`"],
     );
@@ -190,7 +190,7 @@ fn unknown_variable_is_refused_with_a_suggestion() {
         "ELACSYM_SERVER_LISTEN",
         "ELACSYM_",
     ] {
-        refused(
+        assert_refused(
             from_environment(&[(unknown, "127.0.0.1:1")]),
             &[unknown, "is unknown"],
         );
@@ -198,7 +198,7 @@ fn unknown_variable_is_refused_with_a_suggestion() {
 }
 
 #[test]
-fn foreign_variables_are_ignored() {
+fn unrelated_environment_variables_leave_the_settings_at_their_defaults() {
     let variables = [
         ("PATH", "/bin"),
         ("ELACSYM_TEST_SEED", "1"),
@@ -212,14 +212,14 @@ fn foreign_variables_are_ignored() {
 
 #[test]
 fn unknown_flag_is_refused_with_a_suggestion() {
-    refused(
+    assert_refused(
         from_flag("storage.uri", "x"),
         &["`storage.uri`", "command line", "`storage.url`"],
     );
 }
 
 #[test]
-fn wrong_type_names_key_expected_and_found() {
+fn setting_of_the_wrong_type_is_refused_with_its_key_and_the_expected_type() {
     let cases: &[(&str, &[&str])] = &[
         (
             "[query]\nmax_queue_ms = \"8\"",
@@ -249,10 +249,10 @@ fn wrong_type_names_key_expected_and_found() {
         ),
         ("[auth]\nkey_digests = [1]", &["64 hex digits", "list"]),
     ];
-    for (text, parts) in cases {
-        refused(from_file(text), parts);
+    for (text, fragments) in cases {
+        assert_refused(from_file(text), fragments);
     }
-    refused(
+    assert_refused(
         from_environment(&[("ELACSYM_COMPUTE__THREADS", "many")]),
         &["whole number", "`many`"],
     );
@@ -268,11 +268,11 @@ fn numbers_in_the_file_accept_underscores_and_radix_prefixes() {
 }
 
 #[test]
-fn several_problems_are_reported_at_once() {
+fn several_invalid_settings_are_reported_in_one_error() {
     let result = from_file("[log]\nleve = \"x\"\nformat = 3\n[query]\nmax_queue_ms = true");
     let error = result.expect_err("three problems");
     assert_eq!(error.facts().len(), 3);
-    refused(
+    assert_refused(
         Err(error),
         &[
             "3 problems",
@@ -284,14 +284,14 @@ fn several_problems_are_reported_at_once() {
 }
 
 #[test]
-fn broken_toml_is_refused_with_line_but_not_quoted() {
+fn toml_syntax_error_gives_the_line_number_without_quoting_the_line() {
     let error = from_file("[storage]\nsecret_access_key = hunter2\n").expect_err("not TOML");
     assert!(error.message().contains("line 2"), "{}", error.message());
     assert!(!error.message().contains("hunter2"), "{}", error.message());
 }
 
 #[test]
-fn secrets_are_never_shown() {
+fn secret_settings_are_redacted_in_debug_json_and_error_messages() {
     let settings = from_environment(&[
         ("ELACSYM_STORAGE__ACCESS_KEY_ID", "id"),
         ("ELACSYM_STORAGE__SECRET_ACCESS_KEY", "hunter2"),
@@ -311,7 +311,7 @@ fn secrets_are_never_shown() {
 }
 
 #[test]
-fn digests_are_parsed_with_and_without_name() {
+fn api_key_digests_are_parsed_with_and_without_a_name() {
     let upper = DIGEST.to_uppercase().replace('2', "3");
     let settings = from_flag("auth.key_digests", &format!("ops:{DIGEST}, {upper}")).expect("valid");
     let [named, plain] = settings.auth.key_digests.as_slice() else {
@@ -326,7 +326,7 @@ fn digests_are_parsed_with_and_without_name() {
 }
 
 #[test]
-fn digest_of_wrong_shape_is_refused() {
+fn malformed_api_key_digest_is_refused() {
     let long_name = format!("{}:{DIGEST}", "n".repeat(65));
     let no_hex = DIGEST.replace('2', "g");
     let two_bytes = DIGEST.replacen("2b", "é", 1);
@@ -343,8 +343,8 @@ fn digest_of_wrong_shape_is_refused() {
 }
 
 #[test]
-fn public_address_without_key_is_refused_with_advice() {
-    refused(
+fn public_listen_address_without_an_api_key_is_refused_with_advice() {
+    assert_refused(
         from_flag("server.listen", "0.0.0.0:3000"),
         &[
             "`server.listen` is `0.0.0.0:3000`",
@@ -398,31 +398,31 @@ fn out_of_range_and_conflicting_settings_are_refused() {
         ("[compute]\nthreads = 5000", "0 to 4096"),
         ("[compute]\nbackground_threads = 5000", "0 to 4096"),
     ];
-    for (text, part) in cases {
-        refused(from_file(text), &[part]);
+    for (text, fragment) in cases {
+        assert_refused(from_file(text), &[fragment]);
     }
     let twice = format!("[auth]\nkey_digests = [\"a:{DIGEST}\", \"b:{DIGEST}\"]");
-    refused(from_file(&twice), &["entry 2", "repeats"]);
+    assert_refused(from_file(&twice), &["entry 2", "repeats"]);
     let two_rules = "[storage]\naccess_key_id = \"id\"\n[compute]\nthreads = 5000";
-    refused(
+    assert_refused(
         from_file(two_rules),
         &["2 problems", "must be set together", "0 to 4096"],
     );
 }
 
 #[test]
-fn named_file_that_is_missing_is_refused() {
+fn explicit_config_file_that_is_missing_is_refused() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("absent.toml");
-    refused(load(Some(&path), &[]), &["cannot open", "absent.toml"]);
+    assert_refused(load(Some(&path), &[]), &["cannot open", "absent.toml"]);
 }
 
 #[test]
-fn named_file_too_large_is_refused() {
+fn config_file_over_the_size_limit_is_refused() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("large.toml");
     std::fs::write(&path, "#".repeat((1 << 20) + 1)).expect("written");
-    refused(load(Some(&path), &[]), &["too large", "large.toml"]);
+    assert_refused(load(Some(&path), &[]), &["too large", "large.toml"]);
 }
 
 #[test]
@@ -430,11 +430,11 @@ fn node_tail_budget_defaults_to_a_quarter_of_memory_and_at_least_one_tail() {
     let tail = TailSettings::default();
     assert_eq!(tail.node_bytes_of(16 << 30), 4 << 30);
     assert_eq!(tail.node_bytes_of(512 << 20), tail.max_bytes);
-    let fixed = TailSettings {
+    let explicit_settings = TailSettings {
         node_bytes: 1 << 30,
         ..tail
     };
-    assert_eq!(fixed.node_bytes_of(16 << 30), 1 << 30);
+    assert_eq!(explicit_settings.node_bytes_of(16 << 30), 1 << 30);
 }
 
 #[test]
@@ -443,15 +443,15 @@ fn cache_defaults_to_half_of_memory_with_a_minimum() {
     assert_eq!(cache.memory_bytes_of(512 << 20), 256 << 20);
     assert_eq!(cache.memory_bytes_of(16 << 30), 8 << 30);
     assert_eq!(cache.memory_bytes_of(1 << 20), 16 << 20);
-    let fixed = CacheSettings {
+    let explicit_settings = CacheSettings {
         memory_bytes: 1 << 30,
         ..CacheSettings::default()
     };
-    assert_eq!(fixed.memory_bytes_of(16 << 30), 1 << 30);
+    assert_eq!(explicit_settings.memory_bytes_of(16 << 30), 1 << 30);
 }
 
 #[test]
-fn variables_of_clients_and_of_kubernetes_are_ignored() {
+fn client_and_kubernetes_environment_variables_are_not_read_as_settings() {
     let variables = [
         ("ELACSYM_URL", "http://127.0.0.1:3000"),
         ("ELACSYM_API_KEY", "hunter2"),
@@ -472,7 +472,7 @@ fn variables_of_clients_and_of_kubernetes_are_ignored() {
         Settings::default()
     );
     for (unknown, value) in [("ELACSYM_PORT", "3000"), ("ELACSYM_URLS", "x")] {
-        refused(
+        assert_refused(
             from_environment(&[(unknown, value)]),
             &[unknown, "is unknown"],
         );

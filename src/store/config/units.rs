@@ -36,29 +36,29 @@ impl Unit {
             Self::Seconds => ("seconds", duration),
             Self::Bytes => ("bytes", "a size with a unit, such as `512MiB` or `2GB`"),
         };
-        let number = if allows_bare_number {
+        let bare_number_phrase = if allows_bare_number {
             "a number or "
         } else {
             ""
         };
-        format!("{number}{text}, that comes to a whole number of {name} below 2^64")
+        format!("{bare_number_phrase}{text}, that comes to a whole number of {name} below 2^64")
     }
 }
 
 /// Parses a sum of terms, such as `1h 30m`. `humantime` gets one term at a time: it reads `1 5s` as 15 s, and a sum that overflows
 /// can make it panic.
 fn parse_duration(mut text: &str) -> Option<Duration> {
-    let mut total = Duration::ZERO;
+    let mut total_duration = Duration::ZERO;
     loop {
-        let (number, unit, rest) = split_term(text)?;
+        let (amount, unit, rest) = split_term(text)?;
         // Months to `humantime`, but more likely meant as minutes.
         if unit == "M" {
             return None;
         }
-        let term = humantime::parse_duration(&format!("{number}{unit}")).ok()?;
-        total = total.checked_add(term)?;
+        let term_duration = humantime::parse_duration(&format!("{amount}{unit}")).ok()?;
+        total_duration = total_duration.checked_add(term_duration)?;
         if rest.is_empty() {
-            return Some(total);
+            return Some(total_duration);
         }
         text = rest;
     }
@@ -66,25 +66,25 @@ fn parse_duration(mut text: &str) -> Option<Duration> {
 
 /// Parses a size, such as `1.5GiB`, to bytes. `bytesize` supplies only the factor: it rounds fractions and saturates on overflow.
 fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit, rest) = split_term(text)?;
+    let (amount, unit, rest) = split_term(text)?;
     if !rest.is_empty() || !SIZE_UNITS.contains(&unit) {
         return None;
     }
-    let factor = format!("1{unit}").parse::<ByteSize>().ok()?.as_u64();
-    let (integer, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let unit_bytes = format!("1{unit}").parse::<ByteSize>().ok()?.as_u64();
+    let (integer, fraction) = amount.split_once('.').unwrap_or((amount, "0"));
     if integer.is_empty() || fraction.is_empty() {
         return None;
     }
     let mantissa: u128 = format!("{integer}{fraction}").parse().ok()?;
-    let scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    divide_exactly(mantissa.checked_mul(u128::from(factor))?, scale)
+    let decimal_scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    divide_exactly(mantissa.checked_mul(u128::from(unit_bytes))?, decimal_scale)
 }
 
 /// Splits text into a number, its unit and the rest; `None` if the number or the unit is missing.
 fn split_term(text: &str) -> Option<(&str, &str, &str)> {
-    let (number, rest) = split_while(text, |c| c.is_ascii_digit() || c == '.');
+    let (amount, rest) = split_while(text, |c| c.is_ascii_digit() || c == '.');
     let (unit, rest) = split_while(rest.trim_start(), char::is_alphabetic);
-    (!number.is_empty() && !unit.is_empty()).then_some((number, unit, rest.trim_start()))
+    (!amount.is_empty() && !unit.is_empty()).then_some((amount, unit, rest.trim_start()))
 }
 
 fn split_while(text: &str, predicate: impl Fn(char) -> bool) -> (&str, &str) {

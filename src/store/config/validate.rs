@@ -26,7 +26,7 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     }
     check_tail(&settings.tail, &mut problems);
     check_compaction(&settings.compaction, &mut problems);
-    check_pace(&settings.compaction, &mut problems);
+    check_compaction_rate(&settings.compaction, &mut problems);
     check_vector_index(&settings.vector_index, &mut problems);
     check_cache(&settings.cache, &mut problems);
     check_remote(&settings.remote, &mut problems);
@@ -88,12 +88,12 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
 }
 
 fn check_remote(remote: &RemoteSettings, problems: &mut Vec<String>) {
-    let is_pair = |entry: &&String| {
+    let is_region_entry = |entry: &&String| {
         entry
             .split_once('=')
             .is_some_and(|(region, url)| !region.is_empty() && !url.is_empty())
     };
-    for entry in remote.regions.iter().filter(|entry| !is_pair(entry)) {
+    for entry in remote.regions.iter().filter(|entry| !is_region_entry(entry)) {
         problems.push(format!(
             "`remote.regions`: expected `region=URL`, found `{entry}`"
         ));
@@ -115,8 +115,8 @@ fn check_access(settings: &Settings, problems: &mut Vec<String>) {
     let Settings {
         server, jwt, tls, ..
     } = settings;
-    let jwt_keys_given = [&jwt.jwks, &jwt.issuer, &jwt.audience].map(Option::is_some);
-    if jwt_keys_given.contains(&true) && jwt_keys_given.contains(&false) {
+    let jwt_settings_present = [&jwt.jwks, &jwt.issuer, &jwt.audience].map(Option::is_some);
+    if jwt_settings_present.contains(&true) && jwt_settings_present.contains(&false) {
         problems
             .push("`jwt.jwks`, `jwt.issuer` and `jwt.audience`: expected all or none".to_owned());
     }
@@ -165,7 +165,7 @@ fn check_browsers(settings: &Settings, problems: &mut Vec<String>) {
 
 /// Whether a browser could send this text as `Origin`. Other schemes than HTTP are those of extensions and desktop applications.
 fn is_origin(text: &str) -> bool {
-    let is_serialized = |url: url::Url| {
+    let is_canonical_origin = |url: url::Url| {
         let port = url
             .port()
             .map(|port| format!(":{port}"))
@@ -174,14 +174,14 @@ fn is_origin(text: &str) -> bool {
             text.eq_ignore_ascii_case(&format!("{}://{host}{port}", url.scheme()))
         })
     };
-    !text.contains('*') && url::Url::parse(text).is_ok_and(is_serialized)
+    !text.contains('*') && url::Url::parse(text).is_ok_and(is_canonical_origin)
 }
 
 fn check_digests(auth: &AuthSettings, problems: &mut Vec<String>) {
     for (idx, digest) in auth.key_digests.iter().enumerate() {
         let earlier_digests = auth.key_digests.iter().take(idx);
-        let mut earlier_digests = earlier_digests.filter(|other| {
-            other.sha256 == digest.sha256 || (other.name.is_some() && other.name == digest.name)
+        let mut earlier_digests = earlier_digests.filter(|earlier| {
+            earlier.sha256 == digest.sha256 || (earlier.name.is_some() && earlier.name == digest.name)
         });
         if earlier_digests.next().is_some() {
             problems.push(format!(
@@ -261,7 +261,7 @@ fn check_tail(tail: &TailSettings, problems: &mut Vec<String>) {
 }
 
 fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>) {
-    let ranges = [
+    let bounded_settings = [
         ("fan_in", compaction.fan_in as u64, 2, 64),
         ("max_segments", compaction.max_segments as u64, 2, 1_000),
         ("target_bytes", compaction.target_bytes, 1 << 20, 1 << 32),
@@ -273,7 +273,7 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
         ),
         ("dead_percent", compaction.dead_percent, 1, 100),
     ];
-    for (name, value, min, max) in ranges {
+    for (name, value, min, max) in bounded_settings {
         if value < min || value > max {
             problems.push(format!(
                 "`compaction.{name}` is out of range: expected {min} to {max}, found {value}"
@@ -283,11 +283,11 @@ fn check_compaction(compaction: &CompactionSettings, problems: &mut Vec<String>)
 }
 
 fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
-    let ranges = [
+    let bounded_settings = [
         ("min_rows", index.min_rows, 1, 100_000),
         ("build_bytes", index.build_bytes, 64 << 20, 64 << 30),
     ];
-    for (name, value, min, max) in ranges {
+    for (name, value, min, max) in bounded_settings {
         if !(min..=max).contains(&value) {
             problems.push(format!(
                 "`vector_index.{name}` is out of range: expected {min} to {max}, found {value}"
@@ -296,7 +296,7 @@ fn check_vector_index(index: &VectorIndexSettings, problems: &mut Vec<String>) {
     }
 }
 
-fn check_pace(compaction: &CompactionSettings, problems: &mut Vec<String>) {
+fn check_compaction_rate(compaction: &CompactionSettings, problems: &mut Vec<String>) {
     let (rate, min) = (compaction.bytes_per_second, limits::COMPACTION_RATE_MIN);
     if rate != 0 && rate < min {
         problems.push(format!(

@@ -103,10 +103,10 @@ impl KeyDigest {
             Some((name, digits)) => (Some(name), digits),
             None => (None, text.trim()),
         };
-        let is_legal =
+        let is_name_byte =
             |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         let is_name_valid = name.is_none_or(|name| {
-            (1..=Self::NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal)
+            (1..=Self::NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_name_byte)
         });
         let sha256 = decode_hex(digits)?;
         is_name_valid.then(|| Self {
@@ -149,7 +149,7 @@ fn decode_hex(digits: &str) -> Option<[u8; 32]> {
 /// The type of a setting.
 pub(super) trait Value: Sized {
     /// Description of the type, for errors.
-    const EXPECTED: &'static str;
+    const EXPECTED_FORM: &'static str;
     /// Whether an error may show the value that was found.
     const IS_PRINTABLE: bool = true;
     /// Parses a value; `None` on a mismatch.
@@ -157,7 +157,7 @@ pub(super) trait Value: Sized {
 }
 
 impl Value for String {
-    const EXPECTED: &'static str = "text";
+    const EXPECTED_FORM: &'static str = "text";
     fn read(value: &RawValue) -> Option<Self> {
         value
             .text()
@@ -167,7 +167,7 @@ impl Value for String {
 }
 
 impl Value for bool {
-    const EXPECTED: &'static str = "true or false";
+    const EXPECTED_FORM: &'static str = "true or false";
     fn read(value: &RawValue) -> Option<Self> {
         match value {
             RawValue::Boolean(value) => Some(*value),
@@ -184,7 +184,7 @@ impl Value for bool {
 macro_rules! whole_number {
     ($($number:ty),*) => {$(
         impl Value for $number {
-            const EXPECTED: &'static str = "a whole number";
+            const EXPECTED_FORM: &'static str = "a whole number";
             fn read(value: &RawValue) -> Option<Self> {
                 match value {
                     RawValue::Integer { digits, radix } => <$number>::from_str_radix(digits, *radix).ok(),
@@ -198,14 +198,14 @@ macro_rules! whole_number {
 whole_number!(u16, u32, u64, usize);
 
 impl Value for SocketAddr {
-    const EXPECTED: &'static str = "an IP address and port such as `127.0.0.1:3000`";
+    const EXPECTED_FORM: &'static str = "an IP address and port such as `127.0.0.1:3000`";
     fn read(value: &RawValue) -> Option<Self> {
         value.text()?.parse().ok()
     }
 }
 
 impl Value for ConsoleMode {
-    const EXPECTED: &'static str = "`on`, `read_only` or `off`";
+    const EXPECTED_FORM: &'static str = "`on`, `read_only` or `off`";
     fn read(value: &RawValue) -> Option<Self> {
         match value.text()? {
             "on" => Some(Self::On),
@@ -217,7 +217,7 @@ impl Value for ConsoleMode {
 }
 
 impl Value for Price {
-    const EXPECTED: &'static str = "a price such as 0.4";
+    const EXPECTED_FORM: &'static str = "a price such as 0.4";
     fn read(value: &RawValue) -> Option<Self> {
         let amount: f64 = match value {
             RawValue::Float(digits) | RawValue::Integer { digits, radix: 10 } => {
@@ -230,14 +230,14 @@ impl Value for Price {
 }
 
 impl Value for Tier {
-    const EXPECTED: &'static str = "`free`, `pro` or `enterprise`";
+    const EXPECTED_FORM: &'static str = "`free`, `pro` or `enterprise`";
     fn read(value: &RawValue) -> Option<Self> {
         Self::parse(value.text()?)
     }
 }
 
 impl Value for LogFormat {
-    const EXPECTED: &'static str = "`text` or `json`";
+    const EXPECTED_FORM: &'static str = "`text` or `json`";
     fn read(value: &RawValue) -> Option<Self> {
         match value.text()? {
             "text" => Some(Self::Text),
@@ -248,7 +248,7 @@ impl Value for LogFormat {
 }
 
 impl Value for Freshness {
-    const EXPECTED: &'static str = "`auto` or `always_check`";
+    const EXPECTED_FORM: &'static str = "`auto` or `always_check`";
     fn read(value: &RawValue) -> Option<Self> {
         match value.text()? {
             "auto" => Some(Self::Auto),
@@ -260,7 +260,7 @@ impl Value for Freshness {
 
 /// An empty string means unset: Compose passes unset variables as empty strings.
 impl Value for Option<String> {
-    const EXPECTED: &'static str = String::EXPECTED;
+    const EXPECTED_FORM: &'static str = String::EXPECTED_FORM;
     fn read(value: &RawValue) -> Option<Self> {
         let text = value.text()?;
         Some((!text.is_empty()).then(|| text.to_owned()))
@@ -268,7 +268,7 @@ impl Value for Option<String> {
 }
 
 impl Value for Option<Secret> {
-    const EXPECTED: &'static str = String::EXPECTED;
+    const EXPECTED_FORM: &'static str = String::EXPECTED_FORM;
     const IS_PRINTABLE: bool = false;
     fn read(value: &RawValue) -> Option<Self> {
         Some(Option::<String>::read(value)?.map(Secret))
@@ -276,7 +276,7 @@ impl Value for Option<Secret> {
 }
 
 impl Value for Vec<String> {
-    const EXPECTED: &'static str = "a list of texts";
+    const EXPECTED_FORM: &'static str = "a list of texts";
     fn read(value: &RawValue) -> Option<Self> {
         match value {
             RawValue::List(items) => Some(items.clone()),
@@ -299,7 +299,7 @@ impl Value for Vec<String> {
 
 /// Not shown in errors: a key pasted in place of its digest must not reach a log.
 impl Value for Vec<KeyDigest> {
-    const EXPECTED: &'static str =
+    const EXPECTED_FORM: &'static str =
         "a list of `[name:]digest`, each digest the 64 hex digits of a SHA-256";
     const IS_PRINTABLE: bool = false;
     fn read(value: &RawValue) -> Option<Self> {

@@ -18,11 +18,11 @@ pub fn use_huge_pages(array: &[u8]) {
     /// Requires Linux 6.1. Older kernels collapse pages in the background.
     const MADV_COLLAPSE: libc::c_int = 25;
     // A collapse would override the administrator's choice.
-    let is_allowed = || {
+    let are_huge_pages_enabled = || {
         std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled")
             .is_ok_and(|mode| !mode.contains("[never]"))
     };
-    if array.len() < HUGE_PAGE || !is_allowed() {
+    if array.len() < HUGE_PAGE || !are_huge_pages_enabled() {
         return;
     }
     let offset = array.as_ptr().addr() % HUGE_PAGE;
@@ -45,8 +45,8 @@ pub(super) fn physical_bytes() -> Option<u64> {
     #[cfg(any(target_os = "linux", target_os = "macos", target_os = "freebsd"))]
     {
         // SAFETY: `sysconf` takes no pointer and changes nothing.
-        let value = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
-        value(libc::_SC_PHYS_PAGES)?.checked_mul(value(libc::_SC_PAGESIZE)?)
+        let read_sysconf = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+        read_sysconf(libc::_SC_PHYS_PAGES)?.checked_mul(read_sysconf(libc::_SC_PAGESIZE)?)
     }
     #[cfg(not(any(target_os = "linux", target_os = "macos", target_os = "freebsd")))]
     None
@@ -56,7 +56,7 @@ pub(super) fn physical_bytes() -> Option<u64> {
 mod tests {
     #[test]
     fn huge_pages_leave_an_array_and_its_neighbours_unchanged() {
-        let bytes = || (0..5 << 20).map(|at| (at % 251) as u8);
+        let bytes = || (0..5 << 20).map(|index| (index % 251) as u8);
         let array: Vec<u8> = bytes().collect();
         super::use_huge_pages(&array[1_001..3 << 20]);
         assert!(array.into_iter().eq(bytes()));

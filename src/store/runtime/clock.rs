@@ -38,8 +38,8 @@ impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
         let to_ms = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         Timestamp(match SystemTime::now().duration_since(UNIX_EPOCH) {
-            Ok(after) => to_ms(after),
-            Err(before) => -to_ms(before.duration()),
+            Ok(since_epoch) => to_ms(since_epoch),
+            Err(before_epoch) => -to_ms(before_epoch.duration()),
         })
     }
 
@@ -165,16 +165,16 @@ mod tests {
     fn system_clock_has_a_plausible_date_and_monotonic_time_starts_near_zero() {
         let clock = SystemClock::new();
         assert!(clock.now() > Timestamp(1_700_000_000_000));
-        let before = clock.monotonic_ms();
-        assert!(clock.monotonic_ms() >= before);
+        let start_ms = clock.monotonic_ms();
+        assert!(clock.monotonic_ms() >= start_ms);
         assert!(
-            before < 60_000,
-            "the monotonic side starts near 0, found {before}"
+            start_ms < 60_000,
+            "the monotonic side starts near 0, found {start_ms}"
         );
     }
 
     #[test]
-    fn manual_clock_moves_only_when_told() {
+    fn manual_clock_advances_both_times_but_set_now_changes_only_wall_time() {
         let clock = ManualClock::new(Timestamp(1_000));
         clock.advance_ms(5);
         assert_eq!((clock.now(), clock.monotonic_ms()), (Timestamp(1_005), 5));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn seeded_entropy_matches_published_sequence() {
+    fn seeded_entropy_matches_the_published_splitmix64_sequence() {
         let entropy = SeededEntropy::new(1_234_567);
         let expected = [6_457_827_717_110_365_317, 3_203_168_211_198_807_973];
         assert_eq!([entropy.next_u64(), entropy.next_u64()], expected);

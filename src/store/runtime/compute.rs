@@ -31,20 +31,20 @@ type Job = Box<dyn FnOnce() + Send>;
 ///
 /// Dropping the pool drains the queue, then joins the threads.
 pub struct ComputePool {
-    shared: Arc<PoolState>,
+    state: Arc<PoolState>,
     threads: Vec<JoinHandle<()>>,
     /// Whether jobs run on the calling task, without threads.
-    inline: bool,
+    is_inline: bool,
     /// A separate pool for background work.
-    background: Option<Box<ComputePool>>,
+    background_pool: Option<Box<ComputePool>>,
     /// A separate pool for demoted tenants.
-    demoted: Option<Box<ComputePool>>,
+    demoted_pool: Option<Box<ComputePool>>,
 }
 
 struct PoolState {
     queue: Mutex<Queue>,
     /// Wakes one thread per job, and all threads on close.
-    wake: Condvar,
+    job_available: Condvar,
     /// Queue capacity. A permit is released when its job starts.
     queue_capacity: Arc<Semaphore>,
 }
@@ -73,13 +73,13 @@ impl ComputePool {
             n => n,
         };
         let pool = Self::start(n_threads, "background", lower_priority)?;
-        self.background = Some(Box::new(pool));
+        self.background_pool = Some(Box::new(pool));
         Ok(self)
     }
 
     /// Adds as many threads again for demoted tenants, which run only on idle cores. Errors: `Internal` if a thread cannot start.
     pub fn with_fairness(mut self) -> Result<Self> {
-        self.demoted = Some(Box::new(Self::start(
+        self.demoted_pool = Some(Box::new(Self::start(
             self.n_threads(),
             "demoted",
             scheduler::run_when_idle,
@@ -89,28 +89,28 @@ impl ComputePool {
 
     /// Starts threads, each of which runs `on_start` first.
     fn start(n_threads: usize, name: &str, on_start: fn()) -> Result<Self> {
-        let shared = Arc::new(PoolState {
+        let state = Arc::new(PoolState {
             queue: Mutex::default(),
-            wake: Condvar::new(),
+            job_available: Condvar::new(),
             queue_capacity: Arc::new(Semaphore::new(
                 n_threads.saturating_mul(QUEUE_JOBS_PER_THREAD),
             )),
         });
         // Built first so that, if a thread fails to start, dropping the pool stops the others.
         let mut pool = Self {
-            shared,
+            state,
             threads: Vec::new(),
-            inline: false,
-            background: None,
-            demoted: None,
+            is_inline: false,
+            background_pool: None,
+            demoted_pool: None,
         };
         for idx in 0..n_threads {
-            let shared = Arc::clone(&pool.shared);
+            let state = Arc::clone(&pool.state);
             let thread = std::thread::Builder::new()
                 .name(format!("{name}-{idx}"))
                 .spawn(move || {
                     on_start();
-                    shared.work();
+                    state.work();
                 })
                 .map_err(|error| {
                     Error::internal(format!("cannot start compute thread {idx} of {n_threads}"))
@@ -124,15 +124,15 @@ impl ComputePool {
     /// Creates a pool that runs each job on the calling task after one yield. For deterministic simulation.
     pub fn inline() -> Self {
         Self {
-            shared: Arc::new(PoolState {
+            state: Arc::new(PoolState {
                 queue: Mutex::default(),
-                wake: Condvar::new(),
+                job_available: Condvar::new(),
                 queue_capacity: Arc::new(Semaphore::new(QUEUE_JOBS_PER_THREAD)),
             }),
             threads: Vec::new(),
-            inline: true,
-            background: None,
-            demoted: None,
+            is_inline: true,
+            background_pool: None,
+            demoted_pool: None,
         }
     }
 
@@ -150,20 +150,20 @@ impl ComputePool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        if self.inline {
+        if self.is_inline {
             // Let other tasks run first, as they could while a job is queued.
             tokio::task::yield_now().await;
             return catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic));
         }
         let share = CpuShare::current();
         let pool = self.demoted_pool(share.as_ref()).unwrap_or(self);
-        let queue_capacity = Arc::clone(&pool.shared.queue_capacity);
+        let queue_capacity = Arc::clone(&pool.state.queue_capacity);
         let queue_permit = queue_capacity
             .acquire_owned()
             .await
             .map_err(|_| Error::internal("the compute pool is closed"))?;
         let (sender, receiver) = oneshot::channel();
-        pool.shared.push(queue_permit, move || {
+        pool.state.push(queue_permit, move || {
             if !sender.is_closed() {
                 let cpu_start = share.map(|share| (share, scheduler::thread_cpu_us()));
                 let outcome =
@@ -182,7 +182,7 @@ impl ComputePool {
 
     /// The pool for demoted tenants, if the share is of one.
     fn demoted_pool(&self, share: Option<&CpuShare>) -> Option<&Self> {
-        self.demoted
+        self.demoted_pool
             .as_deref()
             .filter(|_| share.is_some_and(CpuShare::is_demoted))
     }
@@ -195,7 +195,7 @@ impl ComputePool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        self.background.as_deref().unwrap_or(self).run(work).await
+        self.background_pool.as_deref().unwrap_or(self).run(work).await
     }
 
     /// Runs `work` over about `bytes` bytes: inline if the input is small and the tenant is not demoted, otherwise as `run`.
@@ -213,22 +213,22 @@ impl ComputePool {
         catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic))
     }
 
-    /// Runs all `parts` in parallel and returns their results in the same order.
+    /// Runs all `jobs` in parallel and returns their results in the same order.
     ///
-    /// Errors: the first panic; parts not yet started are skipped. Cancel safe: as `run`. The caller bounds the number of parts.
-    pub async fn run_many<T, F>(&self, parts: Vec<F>) -> Result<Vec<T>>
+    /// Errors: the first panic; jobs not yet started are skipped. Cancel safe: as `run`. The caller bounds the number of jobs.
+    pub async fn run_many<T, F>(&self, jobs: Vec<F>) -> Result<Vec<T>>
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        try_join_all(parts.into_iter().map(|part| self.run(part))).await
+        try_join_all(jobs.into_iter().map(|job| self.run(job))).await
     }
 }
 
 impl Drop for ComputePool {
     fn drop(&mut self) {
-        self.shared.queue.lock().is_closed = true;
-        self.shared.wake.notify_all();
+        self.state.queue.lock().is_closed = true;
+        self.state.job_available.notify_all();
         for thread in self.threads.drain(..) {
             // A job may drop the last handle, and a thread cannot join itself.
             if thread.thread().id() != std::thread::current().id() {
@@ -254,17 +254,17 @@ impl PoolState {
             job();
         });
         self.queue.lock().jobs.push_back(job);
-        self.wake.notify_one();
+        self.job_available.notify_one();
     }
 
     fn work(&self) {
-        while let Some(job) = self.next() {
+        while let Some(job) = self.next_job() {
             job();
         }
     }
 
     /// Waits for a job; `None` once the pool is closed and the queue is empty.
-    fn next(&self) -> Option<Job> {
+    fn next_job(&self) -> Option<Job> {
         let mut queue = self.queue.lock();
         loop {
             if let Some(job) = queue.jobs.pop_front() {
@@ -273,7 +273,7 @@ impl PoolState {
             if queue.is_closed {
                 return None;
             }
-            self.wake.wait(&mut queue);
+            self.job_available.wait(&mut queue);
         }
     }
 }
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn run_returns_result_from_another_thread() {
+    async fn job_runs_on_a_pool_thread_and_returns_its_result() {
         let name = pool(1)
             .run(|| std::thread::current().name().map(str::to_owned))
             .await;
@@ -358,12 +358,12 @@ mod tests {
     #[tokio::test]
     async fn only_background_threads_run_at_lower_priority() {
         let niceness = || rustix::process::getpriority_process(None).unwrap_or(-1);
-        let before = niceness();
+        let base_niceness = niceness();
         let both = pool(1).with_background(1).expect("threads start");
-        assert_eq!(both.run(niceness).await.ok(), Some(before));
+        assert_eq!(both.run(niceness).await.ok(), Some(base_niceness));
         assert_eq!(
             both.run_background(niceness).await.ok(),
-            Some(before.max(BACKGROUND_NICENESS))
+            Some(base_niceness.max(BACKGROUND_NICENESS))
         );
     }
 
@@ -397,60 +397,60 @@ mod tests {
 
     #[tokio::test]
     async fn run_many_keeps_order_with_more_jobs_than_the_queue_holds() {
-        let n_parts = 4 * QUEUE_JOBS_PER_THREAD;
-        let parts: Vec<_> = (0..n_parts).map(|idx| move || idx).collect();
-        let results = pool(2).run_many(parts).await.expect("no panic");
-        assert_eq!(results, (0..n_parts).collect::<Vec<_>>());
+        let n_jobs = 4 * QUEUE_JOBS_PER_THREAD;
+        let jobs: Vec<_> = (0..n_jobs).map(|idx| move || idx).collect();
+        let results = pool(2).run_many(jobs).await.expect("no panic");
+        assert_eq!(results, (0..n_jobs).collect::<Vec<_>>());
     }
 
     #[tokio::test]
     async fn run_many_uses_threads_in_parallel() {
         let barrier = Arc::new(std::sync::Barrier::new(2));
-        let part = || {
+        let job = || {
             let barrier = Arc::clone(&barrier);
             move || barrier.wait().is_leader()
         };
         let leaders = pool(2)
-            .run_many(vec![part(), part()])
+            .run_many(vec![job(), job()])
             .await
             .expect("no panic");
         assert_eq!(leaders.iter().filter(|leader| **leader).count(), 1);
     }
 
     #[tokio::test]
-    async fn run_dropped_before_it_begins_is_never_run() {
+    async fn job_cancelled_while_queued_never_runs() {
         let pool = pool(1);
-        let ran = Arc::new(AtomicUsize::new(0));
-        let (release, held) = mpsc::channel::<()>();
-        let mut blocker = Box::pin(pool.run(move || held.recv()));
+        let n_runs = Arc::new(AtomicUsize::new(0));
+        let (release, release_receiver) = mpsc::channel::<()>();
+        let mut blocker = Box::pin(pool.run(move || release_receiver.recv()));
         assert!(futures::poll!(blocker.as_mut()).is_pending());
         {
-            let ran = Arc::clone(&ran);
-            let mut dropped = Box::pin(pool.run(move || ran.fetch_add(1, Ordering::SeqCst)));
-            assert!(futures::poll!(dropped.as_mut()).is_pending());
+            let n_runs = Arc::clone(&n_runs);
+            let mut cancelled_job = Box::pin(pool.run(move || n_runs.fetch_add(1, Ordering::SeqCst)));
+            assert!(futures::poll!(cancelled_job.as_mut()).is_pending());
         }
         release.send(()).expect("the blocker listens");
         blocker.await.expect("no panic").expect("released");
         pool.run(|| ()).await.expect("no panic");
-        assert_eq!(ran.load(Ordering::SeqCst), 0);
+        assert_eq!(n_runs.load(Ordering::SeqCst), 0);
     }
 
     #[tokio::test]
-    async fn queue_is_bounded() {
+    async fn job_queue_stays_within_its_capacity_and_excess_jobs_wait() {
         let pool = pool(1);
-        let (release, held) = mpsc::channel::<()>();
-        let mut blocker = Box::pin(pool.run(move || held.recv()));
+        let (release, release_receiver) = mpsc::channel::<()>();
+        let mut blocker = Box::pin(pool.run(move || release_receiver.recv()));
         assert!(futures::poll!(blocker.as_mut()).is_pending());
-        let mut waiting: Vec<_> = (0..3 * QUEUE_JOBS_PER_THREAD)
+        let mut queued_jobs: Vec<_> = (0..3 * QUEUE_JOBS_PER_THREAD)
             .map(|idx| Box::pin(pool.run(move || idx)))
             .collect();
-        for future in &mut waiting {
+        for future in &mut queued_jobs {
             assert!(futures::poll!(future.as_mut()).is_pending());
         }
-        let n_queued = pool.shared.queue.lock().jobs.len();
+        let n_queued = pool.state.queue.lock().jobs.len();
         assert!(n_queued <= QUEUE_JOBS_PER_THREAD, "{n_queued} jobs queued");
         release.send(()).expect("the blocker listens");
-        let results = try_join_all(waiting).await.expect("no panic");
+        let results = try_join_all(queued_jobs).await.expect("no panic");
         assert_eq!(results.len(), 3 * QUEUE_JOBS_PER_THREAD);
     }
 
@@ -460,12 +460,12 @@ mod tests {
         let (ended, end) = mpsc::channel();
         let (start, started) = mpsc::channel::<()>();
         let (begin, begun) = mpsc::channel();
-        let last = Arc::clone(&pool);
+        let last_handle = Arc::clone(&pool);
         let mut job = Box::pin(pool.run(move || {
             // Wait for the caller to drop its handle, so that this one is the last.
             let _ = begin.send(());
             let _ = started.recv();
-            drop(last);
+            drop(last_handle);
             let _ = ended.send(());
         }));
         assert!(futures::poll!(job.as_mut()).is_pending());

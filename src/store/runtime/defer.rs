@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn repeated_polls_do_not_end_the_wait_before_other_tasks_ran() {
+    async fn after_ready_tasks_stays_pending_until_other_tasks_ran_despite_repeated_polls() {
         let mut others = JoinSet::new();
         let other = others.spawn(async {});
         let mut waiting = pin!(after_ready_tasks());

@@ -25,7 +25,7 @@ pub struct EventLoops(Vec<EventLoop>);
 struct EventLoop {
     runtime: Runtime,
     /// Reference count: one for the loop plus one per connection.
-    open: Arc<()>,
+    connection_token: Arc<()>,
 }
 
 /// Assignment of a connection to an event loop, held while the connection is open.
@@ -33,7 +33,7 @@ struct EventLoop {
 pub struct Assignment {
     /// Runtime of the connection.
     pub runtime: Handle,
-    _open: Option<Arc<()>>,
+    _connection_token: Option<Arc<()>>,
 }
 
 impl EventLoops {
@@ -57,8 +57,8 @@ impl EventLoops {
                     sleep_ms(STANDING_TIMER_MS).await;
                 }
             });
-            let open = Arc::default();
-            Ok(EventLoop { runtime, open })
+            let connection_token = Arc::default();
+            Ok(EventLoop { runtime, connection_token })
         };
         Ok(Self((0..n_loops).map(start_loop).collect::<Result<_>>()?))
     }
@@ -68,24 +68,24 @@ impl EventLoops {
     /// # Panics
     /// If there are no loops and no current runtime.
     pub fn assign(&self) -> Assignment {
-        let least_loaded = self
+        let least_loaded_loop = self
             .0
             .iter()
-            .min_by_key(|event_loop| Arc::strong_count(&event_loop.open));
+            .min_by_key(|event_loop| Arc::strong_count(&event_loop.connection_token));
         Assignment {
-            runtime: least_loaded.map_or_else(Handle::current, |event_loop| {
+            runtime: least_loaded_loop.map_or_else(Handle::current, |event_loop| {
                 event_loop.runtime.handle().clone()
             }),
-            _open: least_loaded.map(|event_loop| Arc::clone(&event_loop.open)),
+            _connection_token: least_loaded_loop.map(|event_loop| Arc::clone(&event_loop.connection_token)),
         }
     }
 }
 
 impl Drop for EventLoops {
     fn drop(&mut self) {
-        for one in self.0.drain(..) {
+        for event_loop in self.0.drain(..) {
             // A blocking shutdown is not allowed in an async context.
-            one.runtime.shutdown_background();
+            event_loop.runtime.shutdown_background();
         }
     }
 }
@@ -95,25 +95,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_are_spread_evenly_over_loops_also_once_some_have_ended() {
+    fn new_connection_goes_to_the_event_loop_with_the_fewest_open_connections() {
         let loops = EventLoops::start(3).expect("threads start");
         let counts = || {
-            let open = |one: &EventLoop| Arc::strong_count(&one.open) - 1;
-            loops.0.iter().map(open).collect::<Vec<usize>>()
+            let count_connections = |event_loop: &EventLoop| Arc::strong_count(&event_loop.connection_token) - 1;
+            loops.0.iter().map(count_connections).collect::<Vec<usize>>()
         };
-        let mut open: Vec<Assignment> = (0..7).map(|_| loops.assign()).collect();
+        let mut connections: Vec<Assignment> = (0..7).map(|_| loops.assign()).collect();
         assert_eq!(counts(), [3, 2, 2]);
         // Close the second loop's connections.
-        open.remove(4);
-        open.remove(1);
+        connections.remove(4);
+        connections.remove(1);
         assert_eq!(counts(), [3, 0, 2]);
-        open.push(loops.assign());
+        connections.push(loops.assign());
         assert_eq!(counts(), [3, 1, 2]);
     }
 
     #[tokio::test]
     async fn connections_use_the_current_runtime_without_event_loops() {
-        let assigned = EventLoops::default().assign();
-        assert_eq!(assigned.runtime.id(), Handle::current().id());
+        let assignment = EventLoops::default().assign();
+        assert_eq!(assignment.runtime.id(), Handle::current().id());
     }
 }

@@ -172,9 +172,9 @@ mod armed {
         point: FailPoint,
         action: Action,
         /// The first hit that fires, counted from 1.
-        hit: u64,
+        firing_arrival: u64,
         /// Whether later hits fire too.
-        repeats: bool,
+        is_repeating: bool,
     }
 
     #[derive(Debug)]
@@ -214,38 +214,38 @@ mod armed {
         let (point, rest) = text
             .split_once('=')
             .ok_or_else(|| spec_error("POINT=ACTION@HIT"))?;
-        let (action, hit) = rest
+        let (action, firing_arrival) = rest
             .split_once('@')
             .ok_or_else(|| spec_error("POINT=ACTION@HIT"))?;
         let point = FailPoint::ALL
             .into_iter()
-            .find(|known| known.name() == point)
+            .find(|candidate| candidate.name() == point)
             .ok_or_else(|| spec_error(&names(&FailPoint::ALL.map(FailPoint::name))))?;
         let action = Action::ALL
             .into_iter()
-            .find(|known| known.name() == action)
+            .find(|candidate| candidate.name() == action)
             .ok_or_else(|| spec_error(&names(&Action::ALL.map(Action::name))))?;
-        let (hit, repeats) = match hit.strip_suffix('+') {
-            Some(hit) => (hit, true),
-            None => (hit, false),
+        let (firing_arrival, is_repeating) = match firing_arrival.strip_suffix('+') {
+            Some(firing_arrival) => (firing_arrival, true),
+            None => (firing_arrival, false),
         };
-        let hit = hit.parse().ok().filter(|hit| *hit > 0);
+        let firing_arrival = firing_arrival.parse().ok().filter(|firing_arrival| *firing_arrival > 0);
         Ok(Spec {
             point,
             action,
-            hit: hit.ok_or_else(|| spec_error("a hit from 1"))?,
-            repeats,
+            firing_arrival: firing_arrival.ok_or_else(|| spec_error("a hit from 1"))?,
+            is_repeating,
         })
     }
 
     impl Spec {
         fn fires_at(self, arrival: u64) -> bool {
-            arrival == self.hit || (self.repeats && arrival > self.hit)
+            arrival == self.firing_arrival || (self.is_repeating && arrival > self.firing_arrival)
         }
     }
 
     impl ArmedPoint {
-        fn arrive(&self) -> bool {
+        fn record_arrival(&self) -> bool {
             let arrival = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
             self.spec.fires_at(arrival)
         }
@@ -257,19 +257,19 @@ mod armed {
 
     /// Records a hit of a failpoint.
     pub fn reach(point: FailPoint) -> Arrival {
-        let fired_point = armed(point).filter(|armed| armed.arrive());
+        let fired_point = armed(point).filter(|armed| armed.record_arrival());
         Arrival(fired_point.map(|armed| (point, armed.spec.action)))
     }
 
     /// Records a hit and returns whether the failpoint forces a passing check to fail.
     pub fn forces(point: FailPoint) -> bool {
-        armed(point).is_some_and(ArmedPoint::arrive)
+        armed(point).is_some_and(ArmedPoint::record_arrival)
     }
 
     /// Hits a failpoint that fires only after `forces` has failed its check.
     pub fn reach_forced(point: FailPoint) -> Arrival {
         let forced_point =
-            armed(point).filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.spec.hit);
+            armed(point).filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.spec.firing_arrival);
         Arrival(forced_point.map(|armed| (point, armed.spec.action)))
     }
 
@@ -341,11 +341,11 @@ mod armed {
         fn valid_failpoint_spec_is_parsed() {
             for point in FailPoint::ALL {
                 for action in Action::ALL {
-                    for (hit, repeats) in [("1", false), ("20+", true)] {
-                        let text = format!("{}={}@{hit}", point.name(), action.name());
+                    for (firing_arrival, is_repeating) in [("1", false), ("20+", true)] {
+                        let text = format!("{}={}@{firing_arrival}", point.name(), action.name());
                         let spec = parse(&text).expect("an order");
                         assert_eq!((spec.point, spec.action), (point, action), "{text}");
-                        assert_eq!(spec.repeats, repeats, "{text}");
+                        assert_eq!(spec.is_repeating, is_repeating, "{text}");
                     }
                 }
             }

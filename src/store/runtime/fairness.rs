@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 /// Interval between reviews of all tenants, milliseconds.
-const REVIEW_MS: u64 = 100;
+const REVIEW_INTERVAL_MS: u64 = 100;
 /// Time constant of the moving average of a tenant's load.
-const AVERAGE_MS: f64 = 500.0;
+const LOAD_TIME_CONSTANT_MS: f64 = 500.0;
 /// Time after its last request for which a tenant is protected.
-const ACTIVE_MS: u64 = 30_000;
+const TENANT_IDLE_MS: u64 = 30_000;
 /// The load, in cores, below which no tenant is demoted.
-const HEAVY_CORES: f64 = 0.25;
+const DEMOTION_CORES_MIN: f64 = 0.25;
 /// The CPU time charged for a request's work on the event loop, microseconds.
-const REQUEST_US: u64 = 100;
+const REQUEST_CPU_US: u64 = 100;
 
 tokio::task_local! {
     static CURRENT: Option<CpuShare>;
@@ -65,7 +65,7 @@ pub struct Fairness(Mutex<Tenants>);
 #[derive(Debug, Default)]
 struct Tenants {
     by_key: BTreeMap<u64, Tenant>,
-    reviewed_ms: u64,
+    last_review_ms: u64,
 }
 
 #[derive(Debug, Default)]
@@ -73,7 +73,7 @@ struct Tenant {
     share: CpuShare,
     /// The moving average of its load.
     cores: f64,
-    seen_ms: u64,
+    last_request_ms: u64,
 }
 
 impl Fairness {
@@ -81,38 +81,38 @@ impl Fairness {
     pub fn share(&self, key: u64, now_ms: u64) -> CpuShare {
         let mut tenants = self.0.lock();
         let tenant = tenants.by_key.entry(key).or_default();
-        tenant.seen_ms = now_ms;
+        tenant.last_request_ms = now_ms;
         let share = tenant.share.clone();
-        if now_ms >= tenants.reviewed_ms + REVIEW_MS {
+        if now_ms >= tenants.last_review_ms + REVIEW_INTERVAL_MS {
             tenants.review(now_ms);
         }
-        share.charge(REQUEST_US);
+        share.charge(REQUEST_CPU_US);
         share
     }
 }
 
 impl Tenants {
     fn review(&mut self, now_ms: u64) {
-        let elapsed_ms = (now_ms - std::mem::replace(&mut self.reviewed_ms, now_ms)) as f64;
-        let decay = (-elapsed_ms / AVERAGE_MS).exp();
-        let (mut least, mut most) = (f64::MAX, 0.0_f64);
+        let elapsed_ms = (now_ms - std::mem::replace(&mut self.last_review_ms, now_ms)) as f64;
+        let decay = (-elapsed_ms / LOAD_TIME_CONSTANT_MS).exp();
+        let (mut min_cores, mut max_cores) = (f64::MAX, 0.0_f64);
         self.by_key.retain(|_, tenant| {
             let is_running = Arc::strong_count(&tenant.share.0) > 1;
-            if !is_running && now_ms >= tenant.seen_ms + ACTIVE_MS {
+            if !is_running && now_ms >= tenant.last_request_ms + TENANT_IDLE_MS {
                 return false;
             }
             let used_ms = tenant.share.0.used_us.swap(0, Ordering::Relaxed) as f64 / 1e3;
             tenant.cores = decay * tenant.cores + (1.0 - decay) * used_ms / elapsed_ms;
-            (least, most) = (least.min(tenant.cores), most.max(tenant.cores));
+            (min_cores, max_cores) = (min_cores.min(tenant.cores), max_cores.max(tenant.cores));
             true
         });
-        let threshold = HEAVY_CORES.max(2.0 * least).max(most / 2.0);
+        let demotion_cores = DEMOTION_CORES_MIN.max(2.0 * min_cores).max(max_cores / 2.0);
         for tenant in self.by_key.values() {
             tenant
                 .share
                 .0
                 .is_demoted
-                .store(tenant.cores > threshold, Ordering::Relaxed);
+                .store(tenant.cores > demotion_cores, Ordering::Relaxed);
         }
     }
 }
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_heaviest_tenants_are_demoted_and_only_beside_a_lighter_one() {
+    fn tenants_with_the_most_cpu_load_are_demoted_only_if_a_lighter_one_is_active() {
         for (cores, expected) in [
             (&[2.0][..], &[false][..]),
             (&[2.0, 0.0], &[true, false]),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn demotion_ends_when_the_tenant_starves_or_the_others_leave() {
+    fn cpu_demotion_ends_when_the_tenants_load_drops_or_other_tenants_go_idle() {
         let (fairness, now_ms) = (Fairness::default(), &mut 0);
         assert_eq!(run(&fairness, now_ms, 1, &[2.0, 0.0]), [true, false]);
         assert_eq!(run(&fairness, now_ms, 2, &[0.01, 0.0]), [false, false]);

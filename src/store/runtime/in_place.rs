@@ -79,9 +79,9 @@ struct Relay {
 impl Relay {
     /// Ends a poll; returns `false` if a wakeup arrived during it.
     fn end_poll(&self) -> bool {
-        let (order, failed) = (Ordering::SeqCst, Ordering::SeqCst);
+        let (success_order, failure_order) = (Ordering::SeqCst, Ordering::SeqCst);
         self.state
-            .compare_exchange(RUNNING, IDLE, order, failed)
+            .compare_exchange(RUNNING, IDLE, success_order, failure_order)
             .is_ok()
     }
 }
@@ -92,8 +92,8 @@ impl Wake for Relay {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        let (order, failed) = (Ordering::SeqCst, Ordering::SeqCst);
-        let previous_state = self.state.compare_exchange(RUNNING, WOKEN, order, failed);
+        let (success_order, failure_order) = (Ordering::SeqCst, Ordering::SeqCst);
+        let previous_state = self.state.compare_exchange(RUNNING, WOKEN, success_order, failure_order);
         if previous_state == Err(IDLE) {
             self.task.wake();
         }
@@ -127,9 +127,9 @@ mod tests {
     /// Wakes itself in its first `times` polls, and is ready in the one after.
     fn self_waking(times: usize) -> (Arc<AtomicUsize>, impl Future<Output = ()>) {
         let polls = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&polls);
+        let poll_counter = Arc::clone(&polls);
         let future = std::future::poll_fn(move |cx| {
-            if counted.fetch_add(1, Ordering::SeqCst) == times {
+            if poll_counter.fetch_add(1, Ordering::SeqCst) == times {
                 return Poll::Ready(());
             }
             cx.waker().wake_by_ref();
@@ -144,8 +144,8 @@ mod tests {
         let waker = Waker::from(Arc::clone(&wakes));
         let (polls, future) = self_waking(POLLS_MAX - 1);
         let mut future = std::pin::pin!(RepollFuture::new(future));
-        let done = future.as_mut().poll(&mut Context::from_waker(&waker));
-        assert!(done.is_ready());
+        let poll = future.as_mut().poll(&mut Context::from_waker(&waker));
+        assert!(poll.is_ready());
         assert_eq!(
             (polls.load(Ordering::SeqCst), wakes.count()),
             (POLLS_MAX, 0)
@@ -159,8 +159,8 @@ mod tests {
         let (polls, future) = self_waking(usize::MAX);
         let mut future = std::pin::pin!(RepollFuture::new(future));
         for turn in 1..=3 {
-            let done = future.as_mut().poll(&mut Context::from_waker(&waker));
-            assert!(done.is_pending());
+            let poll = future.as_mut().poll(&mut Context::from_waker(&waker));
+            assert!(poll.is_pending());
             let polls = polls.load(Ordering::SeqCst);
             assert_eq!((polls, wakes.count()), (turn * POLLS_MAX, turn));
         }
@@ -168,24 +168,24 @@ mod tests {
 
     #[test]
     fn external_wake_uses_the_latest_waker() {
-        let (first, last) = (Arc::new(Wakes::default()), Arc::new(Wakes::default()));
+        let (old_wakes, new_wakes) = (Arc::new(Wakes::default()), Arc::new(Wakes::default()));
         let (sender, receiver) = oneshot::channel();
         let mut future = std::pin::pin!(RepollFuture::new(receiver));
-        for wakes in [&first, &last] {
+        for wakes in [&old_wakes, &new_wakes] {
             let waker = Waker::from(Arc::clone(wakes));
-            let done = future.as_mut().poll(&mut Context::from_waker(&waker));
-            assert!(done.is_pending());
+            let poll = future.as_mut().poll(&mut Context::from_waker(&waker));
+            assert!(poll.is_pending());
         }
         sender.send(7).expect("a receiver");
-        assert_eq!((first.count(), last.count()), (0, 1));
-        let waker = Waker::from(Arc::clone(&last));
-        let done = future.as_mut().poll(&mut Context::from_waker(&waker));
-        assert_eq!(done, Poll::Ready(Ok(7)));
+        assert_eq!((old_wakes.count(), new_wakes.count()), (0, 1));
+        let waker = Waker::from(Arc::clone(&new_wakes));
+        let poll = future.as_mut().poll(&mut Context::from_waker(&waker));
+        assert_eq!(poll, Poll::Ready(Ok(7)));
     }
 
     /// A wakeup from another thread that races with a poll is never lost; otherwise this test would hang.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn wakes_of_other_threads_are_never_lost() {
+    async fn wakeup_from_another_thread_during_a_poll_is_never_lost() {
         for _ in 0..2_000 {
             let (sender, receiver) = oneshot::channel();
             let receiving = tokio::task::JoinSet::from_iter([RepollFuture::new(receiver)]);

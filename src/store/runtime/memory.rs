@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_the_smaller_of_machine_and_container() {
+    fn detected_memory_is_the_smaller_of_physical_memory_and_the_container_limit() {
         let meminfo = ("proc/meminfo", "MemFree:  1 kB\nMemTotal:       2048 kB\n");
         let max = "sys/fs/cgroup/memory.max";
         check(&[], FALLBACK_BYTES);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_the_lowest_limit_of_the_cgroup_and_its_ancestors() {
+    fn detected_memory_is_the_lowest_limit_of_the_cgroup_and_its_ancestors() {
         let meminfo = ("proc/meminfo", "MemTotal: 2048 kB\n");
         let own_group = ("proc/self/cgroup", "0::/a.slice/b.service\n");
         let (slice, service) = (
@@ -131,7 +131,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn memory_without_proc_is_what_the_system_reports() {
+    fn memory_detection_falls_back_to_physical_memory_without_procfs() {
         let root = tempfile::tempdir().expect("a temporary folder");
         let (bytes, source) = detect(root.path(), allocator::physical_bytes());
         assert!(bytes > 64 << 20 && source == "machine", "{bytes} {source}");

@@ -15,20 +15,20 @@ pub struct Meter {
     budget: MemoryBudget,
     /// Bytes the request has reserved outside this meter.
     held_bytes: u64,
-    limit: u64,
-    charged: Cell<u64>,
+    limit_bytes: u64,
+    charged_bytes: Cell<u64>,
     reserved_bytes: Cell<u64>,
     permits: RefCell<Vec<Permit>>,
 }
 
 impl Meter {
-    /// Creates a meter capped at `limit` bytes, for a request that has already reserved `held_bytes`.
-    pub fn new(budget: MemoryBudget, held_bytes: u64, limit: u64) -> Self {
+    /// Creates a meter capped at `limit_bytes`, for a request that has already reserved `held_bytes`.
+    pub fn new(budget: MemoryBudget, held_bytes: u64, limit_bytes: u64) -> Self {
         Self {
             budget,
             held_bytes,
-            limit,
-            charged: Cell::new(0),
+            limit_bytes,
+            charged_bytes: Cell::new(0),
             reserved_bytes: Cell::new(0),
             permits: RefCell::default(),
         }
@@ -38,15 +38,15 @@ impl Meter {
     ///
     /// Errors: `TooLarge` above the request's limit or the whole budget, `Unavailable` if the budget is exhausted.
     pub fn charge(&self, bytes: u64) -> Result<()> {
-        let charged_bytes = self.charged.get().saturating_add(bytes);
-        if charged_bytes > self.limit {
+        let charged_bytes = self.charged_bytes.get().saturating_add(bytes);
+        if charged_bytes > self.limit_bytes {
             let message = format!(
                 "the request is too large once parsed: expected at most {} bytes in memory, found at least \
                  {charged_bytes}; send fewer or larger values at a time",
-                self.limit
+                self.limit_bytes
             );
             let error = Error::new(ErrorKind::TooLarge, Code::TooLarge, message);
-            return Err(error.with_fact(Fact::Limit(self.limit)));
+            return Err(error.with_fact(Fact::Limit(self.limit_bytes)));
         }
         let reserved_bytes = self.reserved_bytes.get();
         if charged_bytes > reserved_bytes {
@@ -58,18 +58,18 @@ impl Meter {
             self.permits.borrow_mut().push(permit);
             self.reserved_bytes.set(reserved_bytes + extra_bytes);
         }
-        self.charged.set(charged_bytes);
+        self.charged_bytes.set(charged_bytes);
         Ok(())
     }
 
     /// Refunds freed bytes.
     pub fn refund(&self, bytes: u64) {
-        self.charged.set(self.charged.get().saturating_sub(bytes));
+        self.charged_bytes.set(self.charged_bytes.get().saturating_sub(bytes));
     }
 
     /// Bytes currently charged.
     pub fn charged(&self) -> u64 {
-        self.charged.get()
+        self.charged_bytes.get()
     }
 
     /// Returns the permits, which keep the memory reserved until dropped.
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn charge_over_the_limit_or_the_whole_budget_is_too_large() {
+    fn memory_charge_over_the_limit_or_the_whole_budget_fails_as_too_large() {
         let budget = MemoryBudget::new("bodies", 4 * MIB, 1);
         let meter = Meter::new(budget.clone(), 0, MIB);
         let error = meter.charge(MIB + 1).expect_err("over the limit");
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn charge_while_others_hold_the_budget_is_unavailable() {
+    fn memory_charge_fails_as_unavailable_while_others_hold_the_budget() {
         let budget = MemoryBudget::new("bodies", 4 * MIB, 1);
         let _other = budget.try_reserve(3 * MIB, 0).expect("fits");
         let meter = Meter::new(budget, 0, 4 * MIB);

@@ -25,12 +25,12 @@ pub struct MemoryBudget {
     units: Arc<Semaphore>,
     /// The shares that reservations count against too.
     shares: Vec<Arc<Semaphore>>,
-    holders: Arc<Holders>,
+    holder_shares: Arc<HolderShares>,
 }
 
 /// The shares of a budget that are in use, by holder.
 #[derive(Debug)]
-struct Holders {
+struct HolderShares {
     budget_units: u32,
     shares: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
@@ -115,7 +115,7 @@ impl MemoryBudget {
             wait_ms,
             units: Arc::new(Semaphore::new(total_units as usize)),
             shares: Vec::new(),
-            holders: Arc::new(Holders {
+            holder_shares: Arc::new(HolderShares {
                 budget_units: total_units,
                 shares: Mutex::default(),
             }),
@@ -124,8 +124,8 @@ impl MemoryBudget {
 
     /// Returns this budget for a `holder`, all of whose reservations together may take `eighths` of the whole.
     pub fn share(&self, holder: &str, eighths: u32) -> Self {
-        let units = self.holders.budget_units / 8 * eighths.min(8);
-        let mut shares = self.holders.shares.lock();
+        let units = self.holder_shares.budget_units / 8 * eighths.min(8);
+        let mut shares = self.holder_shares.shares.lock();
         let existing_share = shares.get(holder).and_then(Weak::upgrade);
         let share = existing_share.unwrap_or_else(|| {
             // Only holders with a request in flight remain.
@@ -190,8 +190,8 @@ impl MemoryBudget {
             return Err(self.too_large_error(needed_bytes));
         }
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
-        let acquire = |from: &Arc<Semaphore>| {
-            let permit = Arc::clone(from).try_acquire_many_owned(units);
+        let acquire = |semaphore: &Arc<Semaphore>| {
+            let permit = Arc::clone(semaphore).try_acquire_many_owned(units);
             permit.map_err(|_| self.exhausted_error(bytes, 0))
         };
         Ok(Permit {
@@ -231,7 +231,7 @@ mod tests {
     const NEVER_MS: u64 = 3_600_000;
 
     #[tokio::test]
-    async fn permit_dropped_gives_bytes_back() {
+    async fn dropped_permit_returns_its_bytes_to_the_memory_budget() {
         let budget = MemoryBudget::new("bodies", 8 << 10, 1);
         let permit = budget.reserve(4_097).await.expect("fits");
         assert_eq!((permit.bytes(), budget.free_bytes()), (4_097, 0));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reserve_more_than_whole_budget_is_too_large() {
+    async fn reservation_over_the_whole_memory_budget_fails_as_too_large() {
         let budget = MemoryBudget::new("bodies", 8 << 10, NEVER_MS);
         for bytes in [(8 << 10) + 1, u64::MAX] {
             let error = budget.reserve(bytes).await.expect_err("larger than all");
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reserve_from_used_up_budget_is_unavailable_with_retry() {
+    async fn reservation_from_an_exhausted_budget_fails_as_unavailable_with_retry_after() {
         let budget = MemoryBudget::new("bodies", 8 << 10, 1);
         let _held = budget.reserve(5 << 10).await.expect("fits");
         let error = budget.reserve(1).await.expect_err("nothing is free");
@@ -267,24 +267,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reserve_waits_until_bytes_come_free() {
+    async fn memory_reservation_waits_until_another_permit_is_dropped() {
         let budget = MemoryBudget::new("bodies", 4 << 10, NEVER_MS);
-        let held = budget.reserve(1).await.expect("fits");
-        let mut waiting = Box::pin(budget.reserve(1));
-        assert!(futures::poll!(waiting.as_mut()).is_pending());
-        drop(held);
-        assert_eq!(waiting.await.expect("came free").bytes(), 1);
+        let held_permit = budget.reserve(1).await.expect("fits");
+        let mut reservation = Box::pin(budget.reserve(1));
+        assert!(futures::poll!(reservation.as_mut()).is_pending());
+        drop(held_permit);
+        assert_eq!(reservation.await.expect("came free").bytes(), 1);
     }
 
     #[tokio::test]
-    async fn reserve_dropped_while_waiting_reserves_nothing() {
+    async fn memory_reservation_cancelled_while_waiting_leaks_no_bytes() {
         let budget = MemoryBudget::new("bodies", 4 << 10, NEVER_MS);
-        let held = budget.reserve(1).await.expect("fits");
+        let held_permit = budget.reserve(1).await.expect("fits");
         {
-            let mut waiting = Box::pin(budget.reserve(1));
-            assert!(futures::poll!(waiting.as_mut()).is_pending());
+            let mut reservation = Box::pin(budget.reserve(1));
+            assert!(futures::poll!(reservation.as_mut()).is_pending());
         }
-        drop(held);
+        drop(held_permit);
         assert_eq!(budget.free_bytes(), 4 << 10);
     }
 

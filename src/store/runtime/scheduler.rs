@@ -9,8 +9,8 @@ pub(super) fn run_when_idle() {
     #[cfg(target_os = "linux")]
     // SAFETY: zeroes are a valid `sched_param`, which outlives the call; id 0 is the calling thread.
     unsafe {
-        let parameters: libc::sched_param = std::mem::zeroed();
-        libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters);
+        let sched_params: libc::sched_param = std::mem::zeroed();
+        libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const sched_params);
     }
 }
 
@@ -19,12 +19,12 @@ pub(super) fn thread_cpu_us() -> u64 {
     #[cfg(unix)]
     {
         // SAFETY: zeroes are a valid `timespec`, which outlives the call that fills it.
-        let time = unsafe {
-            let mut time: libc::timespec = std::mem::zeroed();
-            libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time);
-            time
+        let cpu_time = unsafe {
+            let mut cpu_time: libc::timespec = std::mem::zeroed();
+            libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut cpu_time);
+            cpu_time
         };
-        time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000
+        cpu_time.tv_sec as u64 * 1_000_000 + cpu_time.tv_nsec as u64 / 1_000
     }
     #[cfg(not(unix))]
     0

@@ -36,10 +36,10 @@ pub enum Rejection {
 
 /// A fair semaphore, shared by clones.
 #[derive(Debug, Clone)]
-pub struct FairSemaphore(Arc<Inner>);
+pub struct FairSemaphore(Arc<SharedSemaphore>);
 
 #[derive(Debug)]
-struct Inner {
+struct SharedSemaphore {
     limits: SemaphoreLimits,
     state: Mutex<State>,
 }
@@ -73,7 +73,7 @@ impl FairSemaphore {
             n_free: limits.total,
             ..State::default()
         });
-        Self(Arc::new(Inner { limits, state }))
+        Self(Arc::new(SharedSemaphore { limits, state }))
     }
 
     /// Acquires a permit for `key`. Cancel safe: no permit is taken.
@@ -116,7 +116,7 @@ impl FairSemaphore {
     /// Grants free permits to waiters.
     fn grant_to_waiters(&self) {
         loop {
-            let next_waiter = self.0.state.lock().next(&self.0.limits);
+            let next_waiter = self.0.state.lock().pop_next_waiter(&self.0.limits);
             let Some((key, sender)) = next_waiter else {
                 return;
             };
@@ -135,7 +135,7 @@ struct QueueEntry<'a> {
 
 impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
-        self.semaphore.0.state.lock().leave(self.key, self.ticket);
+        self.semaphore.0.state.lock().leave_queue(self.key, self.ticket);
     }
 }
 
@@ -158,7 +158,7 @@ struct KeyState {
 impl State {
     /// Takes a permit for a key if one is available immediately.
     fn grant(&mut self, key: u64, limits: &SemaphoreLimits) -> bool {
-        let n_held = self.keys.get(&key).map_or(0, |share| share.n_held);
+        let n_held = self.keys.get(&key).map_or(0, |key_state| key_state.n_held);
         // No queue jumping: if permits are free, all waiters are at their key's limit.
         if self.n_free == 0 || n_held >= limits.per_key {
             return false;
@@ -173,22 +173,22 @@ impl State {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         self.n_waiting += 1;
-        let share = self.keys.entry(key).or_default();
-        share.waiting.push_back((ticket, sender));
+        let key_state = self.keys.entry(key).or_default();
+        key_state.waiting.push_back((ticket, sender));
         (ticket, receiver)
     }
 
     /// Rejects the newest waiter of the longest queue, if that makes the queues more even. Source: longest queue drop,
     /// McKenney, Stochastic Fairness Queueing (1990).
     fn shed_longest_queue(&mut self, key: u64) -> bool {
-        let queue_len = self.keys.get(&key).map_or(0, |share| share.waiting.len());
+        let queue_len = self.keys.get(&key).map_or(0, |key_state| key_state.waiting.len());
         let longest_queue = self
             .keys
             .values_mut()
-            .max_by_key(|share| share.waiting.len());
+            .max_by_key(|key_state| key_state.waiting.len());
         match longest_queue {
-            Some(share) if share.waiting.len() > queue_len + 1 => {
-                share.waiting.pop_back();
+            Some(key_state) if key_state.waiting.len() > queue_len + 1 => {
+                key_state.waiting.pop_back();
                 self.n_waiting -= 1;
                 true
             }
@@ -196,15 +196,15 @@ impl State {
         }
     }
 
-    fn leave(&mut self, key: u64, ticket: u64) {
-        let Some(share) = self.keys.get_mut(&key) else {
+    fn leave_queue(&mut self, key: u64, ticket: u64) {
+        let Some(key_state) = self.keys.get_mut(&key) else {
             return;
         };
-        if let Ok(position) = share
+        if let Ok(position) = key_state
             .waiting
             .binary_search_by_key(&ticket, |waiter| waiter.0)
         {
-            share.waiting.remove(position);
+            key_state.waiting.remove(position);
             self.n_waiting -= 1;
         }
         self.forget_idle(key);
@@ -212,39 +212,39 @@ impl State {
 
     fn release(&mut self, key: u64) {
         self.n_free += 1;
-        if let Some(share) = self.keys.get_mut(&key) {
-            share.n_held = share.n_held.saturating_sub(1);
+        if let Some(key_state) = self.keys.get_mut(&key) {
+            key_state.n_held = key_state.n_held.saturating_sub(1);
         }
         self.forget_idle(key);
     }
 
     fn forget_idle(&mut self, key: u64) {
-        let is_idle = |share: &KeyState| share.n_held == 0 && share.waiting.is_empty();
+        let is_idle = |key_state: &KeyState| key_state.n_held == 0 && key_state.waiting.is_empty();
         if self.keys.get(&key).is_some_and(is_idle) {
             self.keys.remove(&key);
         }
     }
 
     /// Takes a free permit for the next waiter in fair order.
-    fn next(&mut self, limits: &SemaphoreLimits) -> Option<(u64, oneshot::Sender<FairPermit>)> {
+    fn pop_next_waiter(&mut self, limits: &SemaphoreLimits) -> Option<(u64, oneshot::Sender<FairPermit>)> {
         if self.n_free == 0 || self.n_waiting == 0 {
             return None;
         }
-        let first_waiters = self.keys.iter_mut().filter_map(|(key, share)| {
-            let (ticket, _) = share.waiting.front()?;
-            (share.n_held < limits.per_key).then_some((share.n_held, *ticket, *key, share))
+        let first_waiters = self.keys.iter_mut().filter_map(|(key, key_state)| {
+            let (ticket, _) = key_state.waiting.front()?;
+            (key_state.n_held < limits.per_key).then_some((key_state.n_held, *ticket, *key, key_state))
         });
-        let (_, _, key, share) =
+        let (_, _, key, key_state) =
             first_waiters.min_by_key(|(n_held, ticket, ..)| (*n_held, *ticket))?;
-        let (_, sender) = share.waiting.pop_front()?;
-        share.n_held += 1;
+        let (_, sender) = key_state.waiting.pop_front()?;
+        key_state.n_held += 1;
         self.n_free -= 1;
         self.n_waiting -= 1;
         Some((key, sender))
     }
 
     fn rejection(&self, key: u64, limits: &SemaphoreLimits) -> Rejection {
-        let n_held = self.keys.get(&key).map_or(0, |share| share.n_held);
+        let n_held = self.keys.get(&key).map_or(0, |key_state| key_state.n_held);
         if n_held >= limits.per_key && limits.per_key < limits.total {
             Rejection::KeyBusy
         } else {
@@ -280,7 +280,7 @@ mod tests {
         permit
     }
 
-    fn taken(semaphore: &FairSemaphore, key: u64) -> FairPermit {
+    fn take_now(semaphore: &FairSemaphore, key: u64) -> FairPermit {
         let permit = semaphore.take(key).now_or_never().expect("no wait");
         permit.expect("a turn")
     }
@@ -288,27 +288,27 @@ mod tests {
     #[tokio::test]
     async fn freed_permit_goes_to_the_key_with_fewest_permits_then_the_longest_waiting() {
         let semaphore = semaphore(3, 3);
-        let mut held = vec![
-            taken(&semaphore, 1),
-            taken(&semaphore, 1),
-            taken(&semaphore, 2),
+        let mut permits = vec![
+            take_now(&semaphore, 1),
+            take_now(&semaphore, 1),
+            take_now(&semaphore, 2),
         ];
-        let mut many = [waiting(&semaphore, 1), waiting(&semaphore, 1)];
-        let mut few = [waiting(&semaphore, 2), waiting(&semaphore, 3)];
+        let mut busy_key_waiters = [waiting(&semaphore, 1), waiting(&semaphore, 1)];
+        let mut other_key_waiters = [waiting(&semaphore, 2), waiting(&semaphore, 3)];
         // Keys 1 and 2 hold one permit each, key 3 none.
-        drop(held.remove(0));
-        let third = (&mut few[1]).now_or_never().expect("its turn");
+        drop(permits.remove(0));
+        let key_3_permit = (&mut other_key_waiters[1]).now_or_never().expect("its turn");
         // Key 1 holds none, so it goes before key 2.
-        drop(held.remove(0));
-        assert!((&mut few[0]).now_or_never().is_none());
-        let first = (&mut many[0]).now_or_never().expect("its turn");
+        drop(permits.remove(0));
+        assert!((&mut other_key_waiters[0]).now_or_never().is_none());
+        let key_1_permit = (&mut busy_key_waiters[0]).now_or_never().expect("its turn");
         // Both have one; 1 has waited longer.
-        drop(third);
-        assert!((&mut few[0]).now_or_never().is_none());
-        let again = (&mut many[1]).now_or_never().expect("its turn");
-        drop((first, again));
-        assert!((&mut few[0]).now_or_never().is_some());
-        drop((held, many, few));
+        drop(key_3_permit);
+        assert!((&mut other_key_waiters[0]).now_or_never().is_none());
+        let second_key_1_permit = (&mut busy_key_waiters[1]).now_or_never().expect("its turn");
+        drop((key_1_permit, second_key_1_permit));
+        assert!((&mut other_key_waiters[0]).now_or_never().is_some());
+        drop((permits, busy_key_waiters, other_key_waiters));
         let state = semaphore.0.state.lock();
         assert_eq!((state.n_free, state.n_waiting, state.keys.len()), (3, 0, 0));
     }
@@ -316,11 +316,11 @@ mod tests {
     #[tokio::test]
     async fn key_at_its_limit_does_not_block_other_keys() {
         let semaphore = semaphore(2, 1);
-        let held = taken(&semaphore, 1);
+        let held_permit = take_now(&semaphore, 1);
         let mut second = waiting(&semaphore, 1);
-        drop(taken(&semaphore, 2));
+        drop(take_now(&semaphore, 2));
         assert!((&mut second).now_or_never().is_none());
-        drop(held);
+        drop(held_permit);
         assert!((&mut second).now_or_never().is_some());
     }
 
@@ -332,17 +332,17 @@ mod tests {
             waiting: 3,
             wait_ms: NEVER_MS,
         });
-        let held = taken(&semaphore, 1);
-        let mut many = [(); 3].map(|()| waiting(&semaphore, 1));
-        let refused = semaphore.take(1).now_or_never().expect("no place");
-        assert_eq!(refused.err(), Some(Rejection::AllBusy));
-        let other = waiting(&semaphore, 2);
-        let last = (&mut many[2]).now_or_never().expect("it was sent away");
-        assert_eq!(last.err(), Some(Rejection::AllBusy));
+        let held_permit = take_now(&semaphore, 1);
+        let mut busy_key_waiters = [(); 3].map(|()| waiting(&semaphore, 1));
+        let rejection = semaphore.take(1).now_or_never().expect("no place");
+        assert_eq!(rejection.err(), Some(Rejection::AllBusy));
+        let other_key_waiter = waiting(&semaphore, 2);
+        let newest_waiter = (&mut busy_key_waiters[2]).now_or_never().expect("it was sent away");
+        assert_eq!(newest_waiter.err(), Some(Rejection::AllBusy));
         assert_eq!(semaphore.waiting(), 3);
-        drop(held);
-        let [first, second, _] = many;
-        for permit in [first, second, other] {
+        drop(held_permit);
+        let [first, second, _] = busy_key_waiters;
+        for permit in [first, second, other_key_waiter] {
             assert!(permit.now_or_never().expect("its turn").is_ok());
         }
         assert_eq!(semaphore.waiting(), 0);
@@ -351,15 +351,15 @@ mod tests {
     #[tokio::test]
     async fn cancelled_waiter_does_not_leak_a_permit() {
         let semaphore = semaphore(1, 1);
-        let held = taken(&semaphore, 1);
+        let held_permit = take_now(&semaphore, 1);
         drop(waiting(&semaphore, 2));
-        let given_and_dropped = waiting(&semaphore, 3);
-        let mut last = waiting(&semaphore, 4);
+        let cancelled_waiter = waiting(&semaphore, 3);
+        let mut newest_waiter = waiting(&semaphore, 4);
         assert_eq!(semaphore.waiting(), 2);
-        drop(held);
+        drop(held_permit);
         // Cancelled after the permit was granted.
-        drop(given_and_dropped);
-        assert!((&mut last).now_or_never().is_some());
+        drop(cancelled_waiter);
+        assert!((&mut newest_waiter).now_or_never().is_some());
     }
 
     #[tokio::test]
@@ -371,9 +371,9 @@ mod tests {
                 waiting,
                 wait_ms,
             });
-            let _first = taken(&semaphore, 1);
+            let _first = take_now(&semaphore, 1);
             assert_eq!(semaphore.take(1).await.err(), Some(Rejection::KeyBusy));
-            let _second = taken(&semaphore, 2);
+            let _second = take_now(&semaphore, 2);
             assert_eq!(semaphore.take(3).await.err(), Some(Rejection::AllBusy));
             assert_eq!(semaphore.waiting(), 0);
         }

@@ -43,12 +43,12 @@ pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()>
             Error::internal(format!("cannot listen for signal {name}")).with_source(error)
         })
     };
-    let mut terminate = listen(SignalKind::terminate(), "SIGTERM")?;
-    let mut interrupt = listen(SignalKind::interrupt(), "SIGINT")?;
+    let mut sigterm = listen(SignalKind::terminate(), "SIGTERM")?;
+    let mut sigint = listen(SignalKind::interrupt(), "SIGINT")?;
     Ok(async move {
         tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            _ = sigterm.recv() => {}
+            _ = sigint.recv() => {}
             () = shutdown.triggered() => {}
         }
         shutdown.trigger();
@@ -62,16 +62,16 @@ pub fn listen_for_signals(shutdown: Shutdown) -> Result<impl Future<Output = ()>
 
     let listen_error =
         |error: std::io::Error| Error::internal("cannot listen for Ctrl-C").with_source(error);
-    let mut interrupt = ctrl_c().map_err(listen_error)?;
-    let mut quit = ctrl_break().map_err(listen_error)?;
-    let mut close = ctrl_close().map_err(listen_error)?;
-    let mut terminate = ctrl_shutdown().map_err(listen_error)?;
+    let mut sigint = ctrl_c().map_err(listen_error)?;
+    let mut break_signal = ctrl_break().map_err(listen_error)?;
+    let mut close_signal = ctrl_close().map_err(listen_error)?;
+    let mut sigterm = ctrl_shutdown().map_err(listen_error)?;
     Ok(async move {
         tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = quit.recv() => {}
-            _ = close.recv() => {}
-            _ = terminate.recv() => {}
+            _ = sigint.recv() => {}
+            _ = break_signal.recv() => {}
+            _ = close_signal.recv() => {}
+            _ = sigterm.recv() => {}
             () = shutdown.triggered() => {}
         }
         shutdown.trigger();
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn trigger_wakes_current_and_later_waiters_on_a_clone() {
+    async fn shutdown_trigger_wakes_current_and_later_waiters_on_a_clone() {
         let shutdown = Shutdown::new();
         let clone = shutdown.clone();
         let mut waiting = Box::pin(clone.triggered());

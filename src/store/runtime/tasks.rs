@@ -10,17 +10,17 @@ use tokio_util::task::TaskTracker;
 #[derive(Debug, Default)]
 pub struct Tasks {
     tracker: TaskTracker,
-    abort: CancellationToken,
+    abort_token: CancellationToken,
 }
 
 impl Tasks {
     /// Spawns a task that outlives its caller.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Boxed, since the wrapper would otherwise reserve room for the task twice.
-        let (task, abort) = (Box::pin(task), self.abort.clone());
+        let (task, abort_token) = (Box::pin(task), self.abort_token.clone());
         self.tracker.spawn(async move {
             // The token is polled first, so an aborted task takes no further step. `run_until_cancelled` would allow it one.
-            select(pin!(abort.cancelled()), task).await;
+            select(pin!(abort_token.cancelled()), task).await;
         });
     }
 
@@ -36,7 +36,7 @@ impl Tasks {
 
 impl Drop for Tasks {
     fn drop(&mut self) {
-        self.abort.cancel();
+        self.abort_token.cancel();
     }
 }
 

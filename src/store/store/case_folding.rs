@@ -30,8 +30,8 @@ impl CaseInsensitiveBucket {
 
     fn stored_key(&self, key: &str) -> String {
         key.split_inclusive('/')
-            .fold(String::new(), |folder, part| {
-                let path = folder + part;
+            .fold(String::new(), |folder, component| {
+                let path = folder + component;
                 self.spellings
                     .lock()
                     .entry(path.to_lowercase())
@@ -62,17 +62,17 @@ impl Bucket for CaseInsensitiveBucket {
     async fn list(
         &self,
         prefix: &str,
-        after: Option<&str>,
+        start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<ListEntry>, StoreError> {
-        let (folder, rest) = key::split_prefix(prefix);
-        let mut rows = self
+        let (folder, name_prefix) = key::split_prefix(prefix);
+        let mut entries = self
             .inner
-            .list(&(self.stored_key(folder) + rest), after, limit)
+            .list(&(self.stored_key(folder) + name_prefix), start_after, limit)
             .await?;
-        rows.iter_mut()
+        entries.iter_mut()
             .for_each(|row| row.key.replace_range(..folder.len(), folder));
-        Ok(rows)
+        Ok(entries)
     }
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {

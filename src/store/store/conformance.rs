@@ -91,7 +91,7 @@ pub async fn check(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Vio
 
 async fn check_once(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Violation> {
     let prefix = format!("conformance/{:032x}/", entropy.next_u128());
-    let verdict = check_under(bucket, &prefix).await;
+    let verdict = check_under_prefix(bucket, &prefix).await;
     let sweep_result = sweep(bucket, &prefix).await;
     verdict?;
     sweep_result.map_err(|error| Violation {
@@ -102,7 +102,7 @@ async fn check_once(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Vi
     })
 }
 
-async fn check_under(bucket: &dyn Bucket, prefix: &str) -> Result<(), Violation> {
+async fn check_under_prefix(bucket: &dyn Bucket, prefix: &str) -> Result<(), Violation> {
     for (check_name, run) in CHECKS {
         let scratch = Scratch {
             bucket,
@@ -115,8 +115,8 @@ async fn check_under(bucket: &dyn Bucket, prefix: &str) -> Result<(), Violation>
 }
 
 async fn sweep(bucket: &dyn Bucket, prefix: &str) -> Result<(), StoreError> {
-    for row in bucket.list(prefix, None, None).await? {
-        bucket.delete(&row.key).await?;
+    for entry in bucket.list(prefix, None, None).await? {
+        bucket.delete(&entry.key).await?;
     }
     Ok(())
 }
@@ -142,21 +142,21 @@ impl Scratch<'_> {
 
     fn expect(
         &self,
-        is_met: bool,
+        is_satisfied: bool,
         expected: &str,
-        actual: impl fmt::Debug,
+        observation: impl fmt::Debug,
     ) -> Result<(), Violation> {
-        if is_met {
+        if is_satisfied {
             return Ok(());
         }
-        Err(self.violation(expected, format!("{actual:?}")))
+        Err(self.violation(expected, format!("{observation:?}")))
     }
 
-    fn violation(&self, expected: &str, actual: String) -> Violation {
+    fn violation(&self, expected: &str, observation: String) -> Violation {
         Violation {
             check_name: self.check_name,
             expected: expected.to_owned(),
-            found: actual.chars().take(2_000).collect(),
+            found: observation.chars().take(2_000).collect(),
             lost: false,
         }
     }
@@ -171,13 +171,13 @@ impl Scratch<'_> {
     /// Checks the outcome of a create.
     fn expect_outcome(
         &self,
-        is_met: bool,
+        is_satisfied: bool,
         expected: &str,
-        actual: &CreateOutcome,
+        outcome: &CreateOutcome,
     ) -> Result<(), Violation> {
-        self.expect(is_met, expected, actual)
+        self.expect(is_satisfied, expected, outcome)
             .map_err(|violation| Violation {
-                lost: matches!(actual, CreateOutcome::Unknown(_)),
+                lost: matches!(outcome, CreateOutcome::Unknown(_)),
                 ..violation
             })
     }
@@ -229,9 +229,9 @@ impl Scratch<'_> {
     }
 
     async fn must_hold(&self, name: &str, bytes: &Bytes, expected: &str) -> Result<(), Violation> {
-        let actual = self.expect_response(self.bucket.get(&self.key(name)).await)?;
-        let actual = actual.into_bytes();
-        self.expect(actual.as_ref() == Some(bytes), expected, actual)
+        let stored_body = self.expect_response(self.bucket.get(&self.key(name)).await)?;
+        let stored_body = stored_body.into_bytes();
+        self.expect(stored_body.as_ref() == Some(bytes), expected, stored_body)
     }
 
     async fn names(
@@ -241,7 +241,7 @@ impl Scratch<'_> {
         limit: Option<usize>,
     ) -> Result<Vec<String>, Violation> {
         let start_after = start_after.map(|name| self.key(name));
-        let rows = self
+        let entries = self
             .bucket
             .list(&self.key(prefix), start_after.as_deref(), limit)
             .await;
@@ -250,8 +250,8 @@ impl Scratch<'_> {
                 .map(str::to_owned)
                 .unwrap_or(key)
         };
-        let rows = self.expect_response(rows)?;
-        Ok(rows.into_iter().map(|row| strip_prefix(row.key)).collect())
+        let entries = self.expect_response(entries)?;
+        Ok(entries.into_iter().map(|entry| strip_prefix(entry.key)).collect())
     }
 }
 
@@ -297,23 +297,23 @@ async fn judge_race(
         }
     }
     let has_one_winner = winners.len() == 1 || (winners.is_empty() && !unknown_racers.is_empty());
-    let actual = format!("{} of {RACERS}: {winners:?}", winners.len());
+    let winner_summary = format!("{} of {RACERS}: {winners:?}", winners.len());
     scratch.expect(
         has_one_winner,
         "exactly one of all racers to be Created",
-        actual,
+        winner_summary,
     )?;
     let Some(winner) = winners.first() else {
         // The object must be missing or hold the bytes of a racer whose response was lost.
         let stored_bytes = scratch.expect_response(scratch.bucket.get(&scratch.key(name)).await)?;
         let stored_bytes = stored_bytes.into_bytes();
-        let is_legal = stored_bytes.as_ref().is_none_or(|stored_bytes| {
+        let is_possible_body = stored_bytes.as_ref().is_none_or(|stored_bytes| {
             unknown_racers
                 .iter()
                 .any(|racer| bodies[*racer] == stored_bytes)
         });
         return scratch.expect(
-            is_legal,
+            is_possible_body,
             "bytes of a racer whose response was lost",
             stored_bytes,
         );
@@ -349,10 +349,10 @@ async fn get_after_create(scratch: Scratch<'_>) -> Result<(), Violation> {
 
 async fn get_missing(scratch: Scratch<'_>) -> Result<(), Violation> {
     let key = scratch.key("missing");
-    let actual = scratch.expect_response(scratch.bucket.get(&key).await)?;
-    scratch.expect(actual.is_missing(), "nothing under a missing key", actual)?;
-    let actual = scratch.expect_response(scratch.bucket.get_range(&key, 0..4).await)?;
-    scratch.expect(actual.is_missing(), "no range of a missing key", actual)?;
+    let outcome = scratch.expect_response(scratch.bucket.get(&key).await)?;
+    scratch.expect(outcome.is_missing(), "nothing under a missing key", outcome)?;
+    let outcome = scratch.expect_response(scratch.bucket.get_range(&key, 0..4).await)?;
+    scratch.expect(outcome.is_missing(), "no range of a missing key", outcome)?;
     let names = scratch.names("", None, None).await?;
     scratch.expect(names.is_empty(), "an empty listing", names)
 }
@@ -373,12 +373,12 @@ async fn ranges(scratch: Scratch<'_>) -> Result<(), Violation> {
     ];
     for (name, range, expected) in cases {
         let key = scratch.key(name);
-        let actual =
+        let range_body =
             scratch.expect_response(scratch.bucket.get_range(&key, range.clone()).await)?;
-        let actual = actual.into_bytes();
-        let is_met = actual.as_deref() == Some(expected.as_bytes());
+        let range_body = range_body.into_bytes();
+        let is_satisfied = range_body.as_deref() == Some(expected.as_bytes());
         let expected = format!("bytes {range:?} of `{name}` to be `{expected}`");
-        scratch.expect(is_met, &expected, actual)?;
+        scratch.expect(is_satisfied, &expected, range_body)?;
     }
     Ok(())
 }
@@ -411,24 +411,24 @@ async fn create_listed(scratch: &Scratch<'_>) -> Result<Vec<String>, Violation> 
 
 async fn list_complete(scratch: Scratch<'_>) -> Result<(), Violation> {
     let names = create_listed(&scratch).await?;
-    let actual = scratch.names("", None, None).await?;
+    let listing = scratch.names("", None, None).await?;
     let expected = "every key just created, sorted by bytes";
-    scratch.expect(actual == names, expected, actual)?;
+    scratch.expect(listing == names, expected, listing)?;
     for prefix in ["a", "a/", "a/d", "b/", "b/0", "zzz", "a/k"] {
         let expected: Vec<_> = names
             .iter()
             .filter(|name| name.starts_with(prefix))
             .cloned()
             .collect();
-        let actual = scratch.names(prefix, None, None).await?;
+        let listing = scratch.names(prefix, None, None).await?;
         let expectation = format!("keys that start with `{prefix}`: {expected:?}");
-        scratch.expect(actual == expected, &expectation, actual)?;
+        scratch.expect(listing == expected, &expectation, listing)?;
     }
-    let rows = scratch.bucket.list(&scratch.key("a.b"), None, None).await;
+    let entries = scratch.bucket.list(&scratch.key("a.b"), None, None).await;
     let sizes: Vec<_> = scratch
-        .expect_response(rows)?
+        .expect_response(entries)?
         .iter()
-        .map(|row| row.size_bytes)
+        .map(|entry| entry.size_bytes)
         .collect();
     scratch.expect(sizes == [3], "the size of `a.b` to be 3 bytes", sizes)
 }
@@ -444,37 +444,37 @@ async fn list_start_after(scratch: Scratch<'_>) -> Result<(), Violation> {
                 .take(limit.unwrap_or(usize::MAX))
                 .cloned()
                 .collect();
-            let actual = scratch.names("", Some(after), limit).await?;
+            let listing = scratch.names("", Some(after), limit).await?;
             let expectation = format!("limit {limit:?} after `{after}`: {expected:?}");
-            scratch.expect(actual == expected, &expectation, actual)?;
+            scratch.expect(listing == expected, &expectation, listing)?;
         }
     }
-    let actual = scratch.names("", None, Some(2)).await?;
-    scratch.expect(actual == names[..2], "the first two keys", actual)
+    let listing = scratch.names("", None, Some(2)).await?;
+    scratch.expect(listing == names[..2], "the first two keys", listing)
 }
 
 async fn delete_then_create(scratch: Scratch<'_>) -> Result<(), Violation> {
-    let (old, new) = (Bytes::from_static(b"old"), Bytes::from_static(b"new"));
-    scratch.must_create("again", &old).await?;
+    let (old_body, new_body) = (Bytes::from_static(b"old"), Bytes::from_static(b"new"));
+    scratch.must_create("again", &old_body).await?;
     let key = scratch.key("again");
     scratch.expect_response(scratch.bucket.delete(&key).await)?;
-    let actual = scratch.expect_response(scratch.bucket.get(&key).await)?;
-    scratch.expect(actual.is_missing(), "nothing after a delete", actual)?;
+    let outcome = scratch.expect_response(scratch.bucket.get(&key).await)?;
+    scratch.expect(outcome.is_missing(), "nothing after a delete", outcome)?;
     let names = scratch.names("", None, None).await?;
     scratch.expect(names.is_empty(), "no deleted key in a listing", names)?;
-    scratch.must_create("again", &new).await?;
+    scratch.must_create("again", &new_body).await?;
     let expected = "the bytes created after the delete";
-    scratch.must_hold("again", &new, expected).await
+    scratch.must_hold("again", &new_body, expected).await
 }
 
 async fn delete_missing(scratch: Scratch<'_>) -> Result<(), Violation> {
     for name in ["never", "no/such/folder"] {
         let delete_result = scratch.bucket.delete(&scratch.key(name)).await;
-        let actual = delete_result.as_ref().err().map(ToString::to_string);
+        let delete_error = delete_result.as_ref().err().map(ToString::to_string);
         scratch.expect(
             delete_result.is_ok(),
             "deleting a missing key to succeed",
-            actual,
+            delete_error,
         )?;
     }
     Ok(())
@@ -505,10 +505,10 @@ async fn case_sensitive(scratch: Scratch<'_>) -> Result<(), Violation> {
     scratch
         .must_create("Case", &Bytes::from_static(b"upper"))
         .await?;
-    let actual = scratch.expect_response(scratch.bucket.get(&scratch.key("case")).await)?;
+    let outcome = scratch.expect_response(scratch.bucket.get(&scratch.key("case")).await)?;
     scratch.expect(
-        actual.is_missing(),
+        outcome.is_missing(),
         "`Case` and `case` to be two keys",
-        actual,
+        outcome,
     )
 }

@@ -107,7 +107,7 @@ impl RequestCounter {
     /// Whether the current counter is such a one.
     pub fn is_billed() -> bool {
         CURRENT
-            .try_with(|current| current.0.is_billed)
+            .try_with(|counter| counter.0.is_billed)
             .unwrap_or(false)
     }
 
@@ -140,7 +140,7 @@ impl RequestCounter {
     }
 
     /// Runs a request in the next wave.
-    async fn wave<F: Future>(&self, request: F) -> F::Output {
+    async fn run_in_next_wave<F: Future>(&self, request: F) -> F::Output {
         let wave = self.0.waves.load(Ordering::Relaxed) + 1;
         let outcome = request.await;
         self.0.waves.fetch_max(wave, Ordering::Relaxed);
@@ -161,7 +161,7 @@ pub(super) fn record_disk_hit(n_bytes: usize) {
 fn record_hit(cell: impl Fn(&Counters) -> &AtomicU64, n_bytes: usize) {
     // There is no counter outside a request.
     let _ =
-        CURRENT.try_with(|current| cell(&current.0).fetch_add(n_bytes as u64, Ordering::Relaxed));
+        CURRENT.try_with(|counter| cell(&counter.0).fetch_add(n_bytes as u64, Ordering::Relaxed));
 }
 
 /// A bucket layer that counts requests.
@@ -188,13 +188,13 @@ impl CountingLayer {
     fn add(&self, cell: impl Fn(&Counters) -> &AtomicU64, n: u64) {
         cell(&self.total.0).fetch_add(n, Ordering::Relaxed);
         // Outside a request, only the total is updated.
-        let _ = CURRENT.try_with(|current| cell(&current.0).fetch_add(n, Ordering::Relaxed));
+        let _ = CURRENT.try_with(|counter| cell(&counter.0).fetch_add(n, Ordering::Relaxed));
     }
 
     /// Runs a store request, tracking its wave in the current counter.
     async fn track_wave<F: Future>(&self, request: F) -> F::Output {
         match RequestCounter::current() {
-            Some(current) => current.wave(request).await,
+            Some(counter) => counter.run_in_next_wave(request).await,
             None => request.await,
         }
     }

@@ -54,7 +54,7 @@ impl DatedBucket {
         Some(Timestamp(self.now_ms.load(Ordering::Relaxed)))
     }
 
-    fn stamp(&self, outcome: GetOutcome) -> GetOutcome {
+    fn with_store_date(&self, outcome: GetOutcome) -> GetOutcome {
         let store_date = self.date();
         match outcome {
             GetOutcome::Found(ObjectData { bytes, .. }) => {
@@ -86,11 +86,11 @@ impl Bucket for DatedBucket {
     }
 
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        Ok(self.stamp(self.inner.get(key).await?))
+        Ok(self.with_store_date(self.inner.get(key).await?))
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        Ok(self.stamp(self.inner.get_range(key, range).await?))
+        Ok(self.with_store_date(self.inner.get_range(key, range).await?))
     }
 
     async fn list(

@@ -117,8 +117,8 @@ impl From<StoreError> for Error {
 }
 
 /// The root cause of an error.
-pub(super) fn innermost<'a>(
+pub(super) fn root_cause<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> &'a (dyn std::error::Error + 'static) {
-    error.source().map_or(error, innermost)
+    error.source().map_or(error, root_cause)
 }

@@ -96,7 +96,7 @@ struct State {
     script: BTreeMap<u64, CreateFault>,
     n_reads: u64,
     read_script: BTreeMap<u64, ReadFault>,
-    late: VecDeque<(String, Bytes)>,
+    late_creates: VecDeque<(String, Bytes)>,
     pauses: Vec<(Point, String, Pause)>,
 }
 
@@ -151,7 +151,7 @@ impl FaultLayer {
                 script: BTreeMap::new(),
                 n_reads: 0,
                 read_script: BTreeMap::new(),
-                late: VecDeque::new(),
+                late_creates: VecDeque::new(),
                 pauses: Vec::new(),
             }),
         }
@@ -193,7 +193,7 @@ impl FaultLayer {
     /// Applies all delayed creates.
     pub async fn deliver_late(&self) {
         loop {
-            let Some((key, bytes)) = self.state.lock().late.pop_front() else {
+            let Some((key, bytes)) = self.state.lock().late_creates.pop_front() else {
                 return;
             };
             // The caller already got `Unknown`.
@@ -203,7 +203,7 @@ impl FaultLayer {
 
     /// Discards all delayed creates.
     pub fn drop_late(&self) {
-        self.state.lock().late.clear();
+        self.state.lock().late_creates.clear();
     }
 
     async fn pause_at(&self, point: Point, key: &str) {
@@ -212,7 +212,7 @@ impl FaultLayer {
             let pause_index = state
                 .pauses
                 .iter()
-                .position(|(at, part, _)| *at == point && key.contains(part.as_str()));
+                .position(|(pause_point, key_part, _)| *pause_point == point && key.contains(key_part.as_str()));
             pause_index.map(|position| state.pauses.remove(position).2)
         };
         if let Some(pause) = pause {
@@ -227,10 +227,10 @@ impl FaultLayer {
     async fn maybe_deliver(&self) {
         let late_create = {
             let mut state = self.state.lock();
-            if state.late.is_empty() || !state.random.happens(500) {
+            if state.late_creates.is_empty() || !state.random.chance_per_thousand(500) {
                 None
             } else {
-                state.late.pop_front()
+                state.late_creates.pop_front()
             }
         };
         if let Some((key, bytes)) = late_create {
@@ -247,33 +247,33 @@ impl FaultLayer {
         if let Some(fault) = state.script.remove(&n) {
             return fault;
         }
-        let kinds = [
+        let fault_rates = [
             (rates.refuse, CreateFault::Refuse),
             (rates.lose, CreateFault::Lose),
             (rates.lose_answer, CreateFault::LoseAnswer),
             (rates.late, CreateFault::Late),
             (rates.duplicate, CreateFault::Duplicate),
         ];
-        kinds
+        fault_rates
             .into_iter()
-            .find(|(rate, _)| state.random.happens(*rate))
+            .find(|(rate, _)| state.random.chance_per_thousand(*rate))
             .map_or(CreateFault::None, |(_, fault)| fault)
     }
 
     /// May fail an idempotent operation before it reaches the store.
     fn fail_before(&self, operation: &'static str, key: &str) -> Result<(), StoreError> {
         let mut state = self.state.lock();
-        if state.random.happens(self.rates.refuse) {
+        if state.random.chance_per_thousand(self.rates.refuse) {
             return Err(StoreError::determinate(operation, key, "injected refusal"));
         }
-        if state.random.happens(self.rates.lose) {
+        if state.random.chance_per_thousand(self.rates.lose) {
             return Err(lost_response(operation, key));
         }
         Ok(())
     }
 
     fn fail_after(&self, operation: &'static str, key: &str) -> Result<(), StoreError> {
-        let is_lost = self.state.lock().random.happens(self.rates.lose_answer);
+        let is_lost = self.state.lock().random.chance_per_thousand(self.rates.lose_answer);
         if is_lost {
             Err(lost_response(operation, key))
         } else {
@@ -313,9 +313,9 @@ impl FaultLayer {
     fn maybe_truncate(&self, outcome: GetOutcome) -> GetOutcome {
         outcome.map_bytes(|mut bytes| {
             let mut state = self.state.lock();
-            if state.random.happens(self.rates.truncate) && !bytes.is_empty() {
-                let n_kept = state.random.next() % bytes.len() as u64;
-                bytes.truncate(n_kept as usize);
+            if state.random.chance_per_thousand(self.rates.truncate) && !bytes.is_empty() {
+                let kept_bytes = state.random.next() % bytes.len() as u64;
+                bytes.truncate(kept_bytes as usize);
             }
             bytes
         })
@@ -323,15 +323,15 @@ impl FaultLayer {
 
     fn delay_create(&self, key: &str, bytes: Bytes) {
         let mut state = self.state.lock();
-        if state.late.len() < LATE_CREATES_MAX {
-            state.late.push_back((key.to_owned(), bytes));
+        if state.late_creates.len() < LATE_CREATES_MAX {
+            state.late_creates.push_back((key.to_owned(), bytes));
         }
     }
 }
 
 fn corrupt(mut bytes: Bytes, fault: ReadFault) -> Bytes {
     match fault {
-        ReadFault::Truncate(n_kept) => bytes.truncate(n_kept),
+        ReadFault::Truncate(kept_bytes) => bytes.truncate(kept_bytes),
         ReadFault::Flip(position) => {
             let mut corrupt_bytes = bytes.to_vec();
             if let Some(byte) = corrupt_bytes.get_mut(position) {
@@ -365,7 +365,7 @@ impl Bucket for FaultLayer {
             }
             CreateFault::Duplicate => match self.inner.create(key, bytes.clone()).await {
                 Ok(_) => self.inner.create(key, bytes).await,
-                refused => refused,
+                refusal => refusal,
             },
             CreateFault::FalseExists => Ok(CreateOutcome::Exists),
         };
@@ -432,7 +432,7 @@ impl SplitMix {
         z ^ (z >> 31)
     }
 
-    fn happens(&mut self, per_thousand: u16) -> bool {
+    fn chance_per_thousand(&mut self, per_thousand: u16) -> bool {
         // Drawn even at rate zero, so that changing one rate does not shift the others.
         self.next() % 1_000 < u64::from(per_thousand)
     }

@@ -46,7 +46,7 @@ struct LatencyWindow {
     /// The 95th percentile, once the window is full.
     p95_ms: Option<u64>,
     /// Unspent hedge budget, in reads.
-    credit: u32,
+    hedge_credit: u32,
 }
 
 impl LatencyWindow {
@@ -56,7 +56,7 @@ impl LatencyWindow {
             None => self.latencies_ms.push(latency_ms),
         }
         self.next_index = (self.next_index + 1) % WINDOW_SAMPLES;
-        self.credit = (self.credit + 1).min(HEDGES_MAX * READS_PER_HEDGE);
+        self.hedge_credit = (self.hedge_credit + 1).min(HEDGES_MAX * READS_PER_HEDGE);
         // Once per window, so the sort is negligible.
         if self.next_index == 0 {
             let mut latencies_ms = self.latencies_ms.clone();
@@ -67,8 +67,8 @@ impl LatencyWindow {
 
     /// Takes one hedge from the budget; `false` if it is exhausted.
     fn try_spend(&mut self) -> bool {
-        let remaining_credit = self.credit.checked_sub(READS_PER_HEDGE);
-        self.credit = remaining_credit.unwrap_or(self.credit);
+        let remaining_credit = self.hedge_credit.checked_sub(READS_PER_HEDGE);
+        self.hedge_credit = remaining_credit.unwrap_or(self.hedge_credit);
         remaining_credit.is_some()
     }
 }
@@ -101,7 +101,7 @@ impl HedgeLayer {
         let outcome = match early_outcome {
             Some(outcome) => outcome,
             None if self.window.lock().try_spend() => match select(first_read, read()).await {
-                Either::Left((Err(_), other)) | Either::Right((Err(_), other)) => other.await,
+                Either::Left((Err(_), other_read)) | Either::Right((Err(_), other_read)) => other_read.await,
                 Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
             },
             None => first_read.await,

@@ -27,7 +27,7 @@ pub fn check(operation: &'static str, key: &str) -> Result<(), StoreError> {
     if key.split('/').count() > KEY_PARTS_MAX {
         return refuse("expected at most 32 parts");
     }
-    match key.split('/').find_map(part_problem) {
+    match key.split('/').find_map(component_problem) {
         Some(reason) => refuse(reason),
         None => Ok(()),
     }
@@ -58,18 +58,18 @@ pub fn split_prefix(prefix: &str) -> (&str, &str) {
     }
 }
 
-fn part_problem(part: &str) -> Option<&'static str> {
-    if part.is_empty() {
+fn component_problem(component: &str) -> Option<&'static str> {
+    if component.is_empty() {
         return Some("it has an empty part");
     }
-    if part == "." || part == ".." {
+    if component == "." || component == ".." {
         return Some("`.` and `..` are not allowed as parts");
     }
-    if part.starts_with(TEMP_PREFIX) {
+    if component.starts_with(TEMP_PREFIX) {
         return Some("names that start with `~tmp-` are reserved");
     }
     let is_illegal = |byte: u8| byte.is_ascii_control() || byte == b'\\';
-    part.bytes()
+    component.bytes()
         .any(is_illegal)
         .then_some("it has a control character or a backslash")
 }

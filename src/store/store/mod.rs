@@ -91,14 +91,14 @@ impl GetOutcome {
     /// Returns the object, if it exists.
     pub fn found(self) -> Option<ObjectData> {
         match self {
-            Self::Found(fetched) => Some(fetched),
+            Self::Found(object) => Some(object),
             Self::Missing { .. } => None,
         }
     }
 
     /// Returns the object's bytes, if it exists.
     pub fn into_bytes(self) -> Option<Bytes> {
-        self.found().map(|fetched| fetched.bytes)
+        self.found().map(|object| object.bytes)
     }
 
     /// Whether the object is missing.
@@ -109,9 +109,9 @@ impl GetOutcome {
     /// Maps the object's bytes, if it exists.
     pub fn map_bytes(self, change: impl FnOnce(Bytes) -> Bytes) -> Self {
         match self {
-            Self::Found(fetched) => Self::Found(ObjectData {
-                bytes: change(fetched.bytes),
-                store_date: fetched.store_date,
+            Self::Found(object) => Self::Found(ObjectData {
+                bytes: change(object.bytes),
+                store_date: object.store_date,
             }),
             missing @ Self::Missing { .. } => missing,
         }

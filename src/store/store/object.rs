@@ -20,7 +20,7 @@ use object_store::{
 
 #[cfg(feature = "cloud")]
 use super::cloud::clients::Clients;
-use super::error::innermost;
+use super::error::root_cause;
 use super::exchange::Exchange;
 use super::{
     Bucket, CreateOutcome, GetOutcome, ListEntry, ObjectData, Provider, StoreError, StoreKind, key,
@@ -37,7 +37,7 @@ pub struct ObjectBucket {
     /// Retries idempotent requests.
     retrying_client: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix; absent in memory.
-    pages: Option<Arc<dyn PaginatedListStore>>,
+    paginated_client: Option<Arc<dyn PaginatedListStore>>,
     /// Prefix of every key; empty or ending in `/`.
     root: String,
     kind: StoreKind,
@@ -51,7 +51,7 @@ impl ObjectBucket {
         Self {
             single_try_client: store.clone(),
             retrying_client: store,
-            pages: None,
+            paginated_client: None,
             root: String::new(),
             kind: StoreKind::Memory,
             url: "memory://".to_owned(),
@@ -64,7 +64,7 @@ impl ObjectBucket {
         Self {
             single_try_client: clients.single_try_client,
             retrying_client: clients.retrying_client,
-            pages: Some(clients.pages),
+            paginated_client: Some(clients.paginated_client),
             root,
             kind: StoreKind::Http,
             url,
@@ -139,45 +139,45 @@ impl ObjectBucket {
 
     async fn list_pages(
         &self,
-        pages: &dyn PaginatedListStore,
+        paginated_client: &dyn PaginatedListStore,
         prefix: &str,
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<ListEntry>, StoreError> {
         let mut full_prefix = format!("{}{prefix}", self.root);
         // The Azure client drops a blob whose name equals the prefix, taking it for a directory.
-        let is_widened = self.provider() == Some(Provider::Azure)
+        let is_prefix_shortened = self.provider() == Some(Provider::Azure)
             && !full_prefix.ends_with('/')
             && full_prefix.pop().is_some();
         let offset = start_after.map(|after| format!("{}{after}", self.root));
-        let mut rows = Vec::new();
+        let mut entries = Vec::new();
         let mut token = None;
         for _ in 0..LIST_PAGES_MAX {
-            let page_size = limit.map(|limit| limit.saturating_sub(rows.len()).clamp(1, 1_000));
+            let page_size = limit.map(|limit| limit.saturating_sub(entries.len()).clamp(1, 1_000));
             let options = PaginatedListOptions {
                 offset: offset.clone(),
-                max_keys: page_size.filter(|_| !is_widened),
+                max_keys: page_size.filter(|_| !is_prefix_shortened),
                 page_token: token,
                 ..PaginatedListOptions::default()
             };
-            let page = pages.list_paginated(
+            let page = paginated_client.list_paginated(
                 (!full_prefix.is_empty()).then_some(full_prefix.as_str()),
                 options,
             );
             let (page, exchange) = Exchange::capture(page).await;
             let page =
                 page.map_err(|error| self.to_store_error("list", prefix, &error, exchange))?;
-            rows.extend(
+            entries.extend(
                 page.result
                     .objects
                     .into_iter()
-                    .filter_map(|meta| self.row(meta))
-                    .filter(|row| matches_listing(&row.key, prefix, start_after)),
+                    .filter_map(|meta| self.to_list_entry(meta))
+                    .filter(|entry| matches_listing(&entry.key, prefix, start_after)),
             );
             token = page.page_token;
-            let is_limit_reached = limit.is_some_and(|limit| rows.len() >= limit);
+            let is_limit_reached = limit.is_some_and(|limit| entries.len() >= limit);
             if token.is_none() || is_limit_reached {
-                return Ok(rows);
+                return Ok(entries);
             }
         }
         Err(StoreError::indeterminate(
@@ -196,18 +196,18 @@ impl ObjectBucket {
         let (folder, _) = key::split_prefix(prefix);
         let folder =
             Path::parse(folder).map_err(|error| StoreError::determinate("list", prefix, error))?;
-        let mut rows = Vec::new();
+        let mut entries = Vec::new();
         let mut stream = self.retrying_client.list(Some(&folder));
         while let Some(meta) = stream.try_next().await.map_err(list_error)? {
-            rows.extend(
-                self.row(meta)
-                    .filter(|row| matches_listing(&row.key, prefix, start_after)),
+            entries.extend(
+                self.to_list_entry(meta)
+                    .filter(|entry| matches_listing(&entry.key, prefix, start_after)),
             );
         }
-        Ok(rows)
+        Ok(entries)
     }
 
-    fn row(&self, meta: ObjectMeta) -> Option<ListEntry> {
+    fn to_list_entry(&self, meta: ObjectMeta) -> Option<ListEntry> {
         let key = meta.location.as_ref().strip_prefix(&self.root)?;
         Some(ListEntry {
             key: key.to_owned(),
@@ -287,17 +287,17 @@ impl Bucket for ObjectBucket {
         if limit == Some(0) {
             return Ok(Vec::new());
         }
-        let mut rows = match &self.pages {
-            Some(pages) => {
-                self.list_pages(&**pages, prefix, start_after, limit)
+        let mut entries = match &self.paginated_client {
+            Some(paginated_client) => {
+                self.list_pages(&**paginated_client, prefix, start_after, limit)
                     .await?
             }
             None => self.list_stream(prefix, start_after).await?,
         };
         // Do not rely on the store's order.
-        rows.sort_unstable_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
-        rows.truncate(limit.unwrap_or(usize::MAX));
-        Ok(rows)
+        entries.sort_unstable_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
+        entries.truncate(limit.unwrap_or(usize::MAX));
+        Ok(entries)
     }
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
@@ -350,7 +350,7 @@ fn matches_listing(key: &str, prefix: &str, start_after: Option<&str>) -> bool {
 /// "error sending request" alone is not actionable.
 fn describe(error: &ObjectError) -> String {
     let mut text = error.to_string();
-    let cause = innermost(error).to_string();
+    let cause = root_cause(error).to_string();
     if !text.contains(&cause) {
         text = format!("{text}: {cause}");
     }

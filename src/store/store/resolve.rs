@@ -46,8 +46,8 @@ pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result
             }
         }
         match bucket.get(key).await {
-            Ok(GetOutcome::Found(found)) if found.bytes == bytes => return Ok(Ownership::Ours),
-            Ok(GetOutcome::Found(found)) => return Ok(Ownership::Other(found.bytes)),
+            Ok(GetOutcome::Found(object)) if object.bytes == bytes => return Ok(Ownership::Ours),
+            Ok(GetOutcome::Found(object)) => return Ok(Ownership::Other(object.bytes)),
             // Not there: nothing was written, or not yet. The next create decides.
             Ok(GetOutcome::Missing { .. }) => tokio::task::yield_now().await,
             Err(error) => return Err(outcome_unknown(key, error)),

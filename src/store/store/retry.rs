@@ -112,7 +112,7 @@ impl RetryLayer {
         jitter_ms.saturating_add(retry_after_ms.unwrap_or(0))
     }
 
-    async fn repeat<T, F>(&self, attempt: impl Fn() -> F + Send + Sync) -> Result<T, StoreError>
+    async fn run_with_retries<T, F>(&self, attempt: impl Fn() -> F + Send + Sync) -> Result<T, StoreError>
     where
         T: Send,
         F: Future<Output = Result<T, StoreError>> + Send,
@@ -122,9 +122,9 @@ impl RetryLayer {
         loop {
             let error = match attempt().await {
                 Err(error) if error.is_transient() => error,
-                decided => {
+                final_result => {
                     self.credit.earn();
-                    return decided;
+                    return final_result;
                 }
             };
             n_failed += 1;
@@ -148,15 +148,15 @@ impl Layer for RetryLayer {
     }
 
     async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.repeat(|| self.inner.put(key, bytes.clone())).await
+        self.run_with_retries(|| self.inner.put(key, bytes.clone())).await
     }
 
     async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
-        self.repeat(|| self.inner.get(key)).await
+        self.run_with_retries(|| self.inner.get(key)).await
     }
 
     async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
-        self.repeat(|| self.inner.get_range(key, range.clone()))
+        self.run_with_retries(|| self.inner.get_range(key, range.clone()))
             .await
     }
 
@@ -166,12 +166,12 @@ impl Layer for RetryLayer {
         start_after: Option<&str>,
         limit: Option<usize>,
     ) -> Result<Vec<ListEntry>, StoreError> {
-        self.repeat(|| self.inner.list(prefix, start_after, limit))
+        self.run_with_retries(|| self.inner.list(prefix, start_after, limit))
             .await
     }
 
     async fn on_delete(&self, key: &str) -> Result<(), StoreError> {
-        self.repeat(|| self.inner.delete(key)).await
+        self.run_with_retries(|| self.inner.delete(key)).await
     }
 
     async fn on_back_off(&self, attempts: &mut Attempts, retry_after_ms: Option<u64>) -> bool {

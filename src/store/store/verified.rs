@@ -22,7 +22,7 @@ impl<T> VerifiedRead<T> {
     /// Returns the object, if it exists.
     pub fn found(self) -> Option<T> {
         match self {
-            Self::Found(found) => Some(found),
+            Self::Found(value) => Some(value),
             Self::Missing { .. } => None,
         }
     }
@@ -47,10 +47,10 @@ where
             (GetOutcome::Missing { store_date }, None) => {
                 return Ok(VerifiedRead::Missing { store_date });
             }
-            (GetOutcome::Found(found), Some(_)) => {
-                return decode(found.bytes).map(VerifiedRead::Found);
+            (GetOutcome::Found(object), Some(_)) => {
+                return decode(object.bytes).map(VerifiedRead::Found);
             }
-            (GetOutcome::Found(found), None) => found.bytes,
+            (GetOutcome::Found(object), None) => object.bytes,
         };
         match decode(bytes) {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
@@ -61,7 +61,7 @@ where
                 );
                 corruption_error = Some(error);
             }
-            decoded => return decoded.map(VerifiedRead::Found),
+            decode_result => return decode_result.map(VerifiedRead::Found),
         }
     }
 }

@@ -76,7 +76,7 @@ impl Metrics {
     /// Creates and registers all metrics. Errors: `Internal` on a duplicate name.
     pub fn new() -> Result<Self> {
         let mut registrar = Registrar::default();
-        registrar.process()?;
+        registrar.register_process_metrics()?;
         Ok(Self {
             http: HttpMetrics::new(&mut registrar)?,
             wal: WalMetrics::new(&mut registrar)?,
@@ -501,7 +501,7 @@ impl Registrar {
 
     /// Registers the standard process metrics: CPU time, memory and open files.
     #[cfg(target_os = "linux")]
-    fn process(&mut self) -> Result<()> {
+    fn register_process_metrics(&mut self) -> Result<()> {
         let collector = prometheus::process_collector::ProcessCollector::for_self();
         self.registry
             .register(Box::new(collector))
@@ -509,7 +509,7 @@ impl Registrar {
     }
 
     #[cfg(not(target_os = "linux"))]
-    fn process(&mut self) -> Result<()> {
+    fn register_process_metrics(&mut self) -> Result<()> {
         Ok(())
     }
 }

@@ -26,15 +26,15 @@ impl HeadSampler {
             static DECISIONS: Cell<u64> = const { Cell::new(1) };
         }
         let decisions = match DECISIONS.get() {
-            1 => self.draw(),
-            left => left,
+            1 => self.draw_decisions(),
+            remaining_decisions => remaining_decisions,
         };
         DECISIONS.set(decisions >> 1);
         decisions & 1 == 1
     }
 
     #[cold]
-    fn draw(&self) -> u64 {
+    fn draw_decisions(&self) -> u64 {
         (0..DECISIONS_PER_BATCH).fold(1, |decisions, _| {
             let trace = RandomIdGenerator::default().new_trace_id();
             let result = self
@@ -71,16 +71,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn roots_are_sampled_at_the_configured_ratio() {
+    fn root_spans_are_sampled_at_the_configured_ratio() {
         // The middle range is ten standard deviations wide on each side.
         for (ratio, expected) in [(0.0, 0..=0), (0.01, 380..=880), (1.0, 63_000..=63_000)] {
             let sampler = HeadSampler(Box::new(Sampler::ParentBased(Box::new(
                 Sampler::TraceIdRatioBased(ratio),
             ))));
-            let sampled = (0..1_000 * DECISIONS_PER_BATCH)
+            let n_sampled = (0..1_000 * DECISIONS_PER_BATCH)
                 .filter(|_| sampler.samples_root())
                 .count();
-            assert!(expected.contains(&sampled), "{sampled} at {ratio}");
+            assert!(expected.contains(&n_sampled), "{n_sampled} at {ratio}");
         }
     }
 }

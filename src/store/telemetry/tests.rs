@@ -6,10 +6,10 @@ fn metrics() -> Metrics {
 }
 
 /// Asserts that the rendered metrics contain `line`.
-fn shows(metrics: &Metrics, line: &str) {
+fn assert_rendered(metrics: &Metrics, line: &str) {
     let text = metrics.render();
     assert!(
-        text.lines().any(|found| found == line),
+        text.lines().any(|rendered_line| rendered_line == line),
         "no `{line}` in:\n{text}"
     );
 }
@@ -59,7 +59,7 @@ fn every_counter_and_only_a_counter_ends_in_total() {
 }
 
 #[test]
-fn render_shows_every_metric_and_the_process() {
+fn rendered_metrics_include_every_registered_name_and_process_metrics() {
     let metrics = metrics();
     record_everything(&metrics);
     let text = metrics.render();
@@ -71,25 +71,25 @@ fn render_shows_every_metric_and_the_process() {
 }
 
 #[test]
-fn recorded_values_are_rendered() {
+fn recorded_metric_values_appear_in_the_prometheus_output() {
     let metrics = metrics();
     record_everything(&metrics);
     metrics.namespace.tail_bytes.add(42);
-    shows(
+    assert_rendered(
         &metrics,
         r#"elacsym_http_requests_total{method="POST",route="/v2/namespaces/{namespace}",status="200"} 1"#,
     );
-    shows(&metrics, r#"elacsym_query_seconds_count{kind="vector"} 1"#);
-    shows(&metrics, "elacsym_query_scanned_rows_total 1000");
-    shows(&metrics, "elacsym_wal_group_requests_sum 3");
-    shows(&metrics, "elacsym_tail_bytes 42");
+    assert_rendered(&metrics, r#"elacsym_query_seconds_count{kind="vector"} 1"#);
+    assert_rendered(&metrics, "elacsym_query_scanned_rows_total 1000");
+    assert_rendered(&metrics, "elacsym_wal_group_requests_sum 3");
+    assert_rendered(&metrics, "elacsym_tail_bytes 42");
 }
 
 #[test]
 fn wal_outcome_counters_are_rendered_at_zero() {
     let metrics = metrics();
     for outcome in ["committed", "failed", "unknown"] {
-        shows(
+        assert_rendered(
             &metrics,
             &format!("elacsym_wal_appends_total{{outcome=\"{outcome}\"}} 0"),
         );
@@ -100,17 +100,17 @@ fn wal_outcome_counters_are_rendered_at_zero() {
 fn unknown_http_method_is_labelled_other() {
     let metrics = metrics();
     metrics.http.observe("/", "BREW", 405, 0.0);
-    shows(
+    assert_rendered(
         &metrics,
         r#"elacsym_http_requests_total{method="other",route="/",status="405"} 1"#,
     );
 }
 
 #[test]
-fn no_label_is_a_namespace() {
+fn default_metrics_have_no_namespace_label() {
     let metrics = metrics();
     record_everything(&metrics);
-    let allowed = [
+    let allowed_labels = [
         "route",
         "method",
         "status",
@@ -129,9 +129,9 @@ fn no_label_is_a_namespace() {
         .filter(|line| line.starts_with("elacsym_"))
     {
         // Values may contain braces and commas, so locate names by the following `="`.
-        for before in line.rsplit("=\"").skip(1) {
-            let name = before.rsplit(['{', ',']).next().unwrap_or(before);
-            assert!(allowed.contains(&name), "label `{name}` in `{line}`");
+        for text_before_value in line.rsplit("=\"").skip(1) {
+            let name = text_before_value.rsplit(['{', ',']).next().unwrap_or(text_before_value);
+            assert!(allowed_labels.contains(&name), "label `{name}` in `{line}`");
         }
     }
 }

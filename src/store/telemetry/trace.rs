@@ -85,14 +85,14 @@ impl Span {
         let mut sampled_contexts = requests
             .filter_map(|request| request.0.as_ref())
             .filter(|request| is_sampled(request));
-        let Some(first) = sampled_contexts.next() else {
+        let Some(parent) = sampled_contexts.next() else {
             return Self::default();
         };
-        let shared_span = Self::start(SpanBuilder::from_name(name), first);
+        let shared_span = Self::start(SpanBuilder::from_name(name), parent);
         shared_span.record(|shared_span| {
-            for other in sampled_contexts.map(Context::span) {
-                shared_span.add_link(other.span_context().clone(), Vec::new());
-                other.add_link(shared_span.span_context().clone(), Vec::new());
+            for linked_span in sampled_contexts.map(Context::span) {
+                shared_span.add_link(linked_span.span_context().clone(), Vec::new());
+                linked_span.add_link(shared_span.span_context().clone(), Vec::new());
             }
         });
         shared_span

@@ -33,7 +33,7 @@ async fn flip_byte(bucket: &Arc<impl Bucket>, key: &str) {
 }
 
 #[tokio::test]
-async fn damaged_or_missing_file_of_a_backup_is_copied_again_by_the_next() {
+async fn corrupt_or_missing_backup_file_is_copied_again_by_the_next_backup() {
     for (suffix, is_missing) in [(".parquet", false), (".idx", false), (".idx", true)] {
         let rig = Rig::with(hourly);
         fill(&rig).await;
@@ -60,7 +60,7 @@ async fn damaged_or_missing_file_of_a_backup_is_copied_again_by_the_next() {
 }
 
 #[tokio::test]
-async fn damaged_record_or_manifest_stops_neither_the_listing_nor_the_schedule() {
+async fn corrupt_backup_record_or_manifest_stops_neither_listing_nor_scheduled_backups() {
     for part in ["!/names/", "!/manifests/"] {
         let rig = Rig::with(hourly);
         fill(&rig).await;
@@ -79,7 +79,7 @@ async fn damaged_record_or_manifest_stops_neither_the_listing_nor_the_schedule()
 }
 
 #[tokio::test]
-async fn schedule_skips_maintenance_and_backs_up_every_change_of_contents() {
+async fn scheduled_backup_runs_after_every_content_change_but_not_after_maintenance() {
     let mut rig = Rig::with(hourly);
     fill(&rig).await;
     rig.ok("POST", "snapshots", json!({"name": "start"})).await;

@@ -71,7 +71,7 @@ async fn row_number_that_collides_with_an_id_in_the_same_file_is_refused() {
 }
 
 #[tokio::test]
-async fn numbered_load_can_be_repeated_but_cannot_overwrite_another_file() {
+async fn load_with_row_number_ids_can_be_repeated_but_cannot_overwrite_another_file() {
     let rich = r#"{"t": "a b c", "vector": [0.1, 2], "o": {"k": [1, 2], "l": [{"m": 1}]}, "f": 0.1, "e": [], "z": null}"#;
     for (parameters, headers, first, second, line) in [
         (NUMBERED, CSV, "t,n\na,1\nb,2\n", "t,n\na,1\nb,3\n", 3),
@@ -109,7 +109,7 @@ async fn numbered_load_can_be_repeated_but_cannot_overwrite_another_file() {
 }
 
 #[tokio::test]
-async fn numbered_arrow_load_cannot_overwrite_a_changed_document() {
+async fn arrow_load_with_row_number_ids_cannot_overwrite_a_changed_document() {
     let app = app(&[]).await;
     // The file has the same length with its id column renamed.
     let mut file = seeds::arrow().swap_remove(0);

@@ -208,7 +208,7 @@ async fn since_query_may_use_attributes_and_index_options_added_later() {
 }
 
 #[tokio::test]
-async fn dropped_attribute_changes_the_documents_that_had_it() {
+async fn dropping_an_attribute_reports_the_documents_that_had_it_as_changed() {
     let mut rig = Rig::new();
     rig.write(json!({"upsert_rows": [{"id": 1, "x": "a"}, {"id": 2}]}))
         .await;

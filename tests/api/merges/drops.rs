@@ -108,7 +108,7 @@ async fn value_rewritten_after_a_branch_drop_conflicts_only_if_the_source_change
 }
 
 #[tokio::test]
-async fn attribute_that_both_sides_dropped_is_compared_as_a_new_one() {
+async fn merge_treats_an_attribute_dropped_on_both_sides_and_rewritten_as_new() {
     let rig = shared(&json!(1), false).await;
     for name in ["t", "b"] {
         rig.write_to(name, drop_x()).await;

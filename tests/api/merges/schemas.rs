@@ -6,7 +6,7 @@ use super::{branched, merge, patch, upsert};
 use crate::rig::{Rig, assert_includes};
 
 #[tokio::test]
-async fn merge_refuses_what_a_write_would_and_changes_nothing() {
+async fn merge_of_documents_that_violate_the_schema_is_refused_and_changes_nothing() {
     let row = |name: &str, value: Value| upsert(json!([{"id": 2, name: value}]));
     let objects = json!({"upsert_rows": [{"id": 3, "l": [{"j": 1}]}]});
     let with_vector =

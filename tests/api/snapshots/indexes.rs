@@ -45,7 +45,7 @@ async fn repair(rig: &mut Rig) -> bool {
 }
 
 #[tokio::test]
-async fn snapshot_with_damaged_indexes_answers_as_before_and_restores() {
+async fn snapshot_with_corrupt_indexes_gives_the_same_results_and_can_be_restored() {
     for damage in DAMAGES {
         let mut rig = Rig::with(forgetful);
         fill(&rig).await;

@@ -144,7 +144,7 @@ async fn tenant_listing_pages_through_both_namespaces_and_tenant_records() {
 }
 
 #[tokio::test]
-async fn wrong_admin_request_names_its_cause_and_changes_nothing() {
+async fn invalid_admin_request_is_refused_with_the_cause_and_changes_nothing() {
     let server = Server::new().await;
     server.write(upsert([1])).await.ok();
     for (method, rest, body, status, cause) in [
@@ -275,7 +275,7 @@ async fn pending_deletion_takes_effect_after_the_grace_period_unless_reactivated
 }
 
 #[tokio::test]
-async fn deletion_is_permanent_and_leaves_no_document_in_the_bucket() {
+async fn tenant_deletion_is_permanent_and_leaves_no_document_in_the_bucket() {
     for is_deleted_by_user in [false, true] {
         let mut server = Server::new().await;
         server.create("t", json!({"max_vectors": 1})).await;

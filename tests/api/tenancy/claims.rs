@@ -47,7 +47,7 @@ async fn restriction_claims_apply_under_any_prefix_or_depth_and_combine() {
 }
 
 #[tokio::test]
-async fn restriction_that_cannot_be_understood_refuses_the_token() {
+async fn jwt_with_a_misspelt_or_malformed_restriction_claim_is_refused() {
     let (issuer, server) = stage(|_| {}).await;
     for claims in [
         json!({"custom:elacsym_filter": "n = 1"}),
@@ -70,7 +70,7 @@ async fn restriction_that_cannot_be_understood_refuses_the_token() {
 }
 
 #[tokio::test]
-async fn required_filter_refuses_tokens_without_one() {
+async fn jwt_without_a_filter_claim_is_refused_if_require_filter_is_set() {
     let (issuer, server) = stage(|jwt| jwt.require_filter = true).await;
     for claims in [
         json!({}),
@@ -151,7 +151,7 @@ async fn invalid_jwt_filter_template_fails_at_startup() {
 }
 
 #[tokio::test]
-async fn claim_that_contains_its_separator_grants_nothing() {
+async fn jwt_claim_containing_the_scope_map_separator_grants_no_access() {
     let rules = [
         "*=write:{org}.*",
         "*=write:{org}",

@@ -290,7 +290,7 @@ async fn client_that_never_completes_a_request_is_disconnected() {
 }
 
 #[tokio::test]
-async fn request_may_outlast_the_idle_timeout() {
+async fn idle_timeout_does_not_close_a_connection_with_a_request_in_progress() {
     listening(ServerSettings { idle_timeout_ms: 400, ..ServerSettings::default() }, &TlsSettings::default(), async |address| {
         let (mut stream, mut answer) = (TcpStream::connect(address).await.expect("a connection"), String::new());
         let head = "POST /v1/admin/namespaces HTTP/1.1\r\nhost: a\r\nconnection: close\r\nauthorization: Bearer secret\r\ncontent-length: 10\r\n\r\n";

@@ -94,7 +94,7 @@ async fn names(server: &Server) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn every_way_to_create_a_namespace_counts_and_is_refused_at_the_limit() {
+async fn every_way_to_create_a_namespace_counts_towards_the_namespace_limit() {
     for (method, path, body) in ways_to_create() {
         let mut server = with_source().await;
         let key = limited_key(&server, 1).await;
@@ -156,7 +156,7 @@ async fn namespace_limit_ignores_refused_creations_and_counts_recreated_names() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_race_on_three_servers_create_exactly_the_limit() {
+async fn concurrent_creations_on_three_servers_stop_exactly_at_the_namespace_limit() {
     let mut first = Server::with_rig(slow_rig(), |_| {}).await;
     let key = limited_key(&first, 7).await;
     let servers = [
@@ -188,7 +188,7 @@ async fn clients_that_race_on_three_servers_create_exactly_the_limit() {
 }
 
 #[tokio::test]
-async fn reservation_of_a_crashed_creation_expires() {
+async fn namespace_limit_reservation_expires_if_the_creation_crashed() {
     let server = Server::new().await;
     let key = limited_key(&server, 1).await;
     let principal = server
@@ -215,7 +215,7 @@ async fn reservation_of_a_crashed_creation_expires() {
 }
 
 #[tokio::test]
-async fn default_tier_limits_keys_and_each_subject_but_no_operator() {
+async fn default_tier_limits_namespaces_per_key_and_token_subject_but_not_operators() {
     let issuer = Issuer::new();
     let server = Server::with(|settings| {
         issuer.configure(settings);

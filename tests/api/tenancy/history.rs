@@ -48,7 +48,7 @@ impl Server {
 }
 
 #[tokio::test]
-async fn snapshots_and_backups_each_hold_twice_the_storage_quota() {
+async fn snapshots_and_backups_are_each_limited_to_twice_the_storage_quota() {
     for kind in ["snapshots", "backups"] {
         let server = Server::on_options(forgetful).await;
         server.create("t", json!({"max_storage_bytes": ROOM})).await;
@@ -134,7 +134,7 @@ async fn tenant_with_a_storage_quota_retains_only_its_last_deleted_incarnation()
 }
 
 #[tokio::test]
-async fn undelete_obeys_the_quotas_and_an_operator_still_deletes_for_good() {
+async fn undelete_obeys_the_quotas_and_an_operators_delete_stays_permanent() {
     for (quota, most) in [
         ("max_vectors", 3),
         ("max_storage_bytes", 9),

@@ -76,7 +76,7 @@ async fn key_works_at_once_on_all_servers_until_it_is_rotated_or_revoked() {
 }
 
 #[tokio::test]
-async fn servers_that_race_for_names_create_each_key_once() {
+async fn api_key_created_concurrently_on_several_servers_is_created_once() {
     let mut first = Server::new().await;
     let servers = [
         first.another().await,
@@ -182,7 +182,7 @@ async fn invalid_key_admin_request_reports_the_cause_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn listing_has_only_the_keys_namespaces_at_every_page_size() {
+async fn namespace_listing_shows_only_those_in_the_api_keys_scope_at_every_page_size() {
     let server = Server::new().await;
     for name in ["a", "a-1", "a-2", "a-3", "ab", "b", "b1", "c1", "d"] {
         server
@@ -271,7 +271,7 @@ async fn feed_ends_when_its_key_is_revoked_or_its_namespace_suspended() {
 }
 
 #[tokio::test]
-async fn socket_closes_when_its_key_is_revoked() {
+async fn websocket_closes_when_its_api_key_is_revoked() {
     let server = Server::new().await;
     server.write(upsert([1])).await.ok();
     let bearer = format!("Bearer {}", server.scoped("k", "read", &["t"]).await);

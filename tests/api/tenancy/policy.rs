@@ -330,7 +330,7 @@ async fn restricted_key_cannot_fork_or_use_allow_degraded_or_disable_cache() {
 }
 
 #[tokio::test]
-async fn filter_that_does_not_fit_the_schema_shows_nothing() {
+async fn row_security_filter_that_does_not_fit_the_schema_matches_no_document() {
     let server = Server::new().await;
     server.write(upsert(0..3)).await.ok();
     for (name, filter) in [("missing", "team != 'b'"), ("mistyped", "n != 'b'")] {
@@ -345,7 +345,7 @@ async fn filter_that_does_not_fit_the_schema_shows_nothing() {
 }
 
 #[tokio::test]
-async fn policy_holds_on_sockets_and_in_an_open_feed() {
+async fn row_security_policy_applies_to_websockets_and_followed_change_feeds() {
     let twins = Twins::new().await;
     twins.write(0..3, 0).await;
     let mut feed = twins.whole.follow(&twins.key).await;

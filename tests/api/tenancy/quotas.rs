@@ -390,7 +390,7 @@ async fn pair(quotas: Value) -> [Server; 2] {
 }
 
 #[tokio::test]
-async fn eight_clients_on_two_servers_never_exceed_a_quota_of_size() {
+async fn concurrent_writers_on_two_servers_never_exceed_the_vector_or_storage_quota() {
     for (quota, most, field) in [
         ("max_vectors", 500, "vector_count"),
         ("max_storage_bytes", 8_000, "storage_bytes"),
@@ -453,7 +453,7 @@ async fn rate_limit_is_shared_across_servers_with_one_second_of_burst() {
 }
 
 #[tokio::test]
-async fn two_servers_together_run_no_more_queries_than_the_quota() {
+async fn concurrent_query_quota_is_shared_between_two_servers() {
     let servers = pair(json!({"max_concurrent_queries": 4})).await;
     let mut feeds = Vec::new();
     for server in &servers {
@@ -484,7 +484,7 @@ async fn default_tier_limits_namespaces_without_quotas_of_their_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn open_feed_obeys_quotas_that_are_set_later() {
+async fn followed_change_feed_obeys_quotas_set_after_it_started() {
     for (quotas, cause) in [
         (json!({"max_results_per_query": 2}), "Result limit exceeded"),
         (json!({"max_query_cost": 0}), "Query cost limit exceeded"),
@@ -515,7 +515,7 @@ async fn open_feed_obeys_quotas_that_are_set_later() {
 }
 
 #[tokio::test]
-async fn running_load_obeys_a_quota_that_is_set_later() {
+async fn bulk_load_obeys_a_quota_set_after_it_started() {
     let server = Server::new().await;
     server.write(upsert([1])).await.ok();
     let (started, has_started) = tokio::sync::oneshot::channel();

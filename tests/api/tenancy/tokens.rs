@@ -113,7 +113,7 @@ async fn externally_signed_tokens_verify_in_every_algorithm_unless_tampered_with
 }
 
 #[tokio::test]
-async fn claims_are_checked_with_leeway_and_the_wrong_one_is_named() {
+async fn jwt_claims_are_checked_with_clock_leeway_and_the_error_names_the_invalid_one() {
     let issuer = Issuer::new();
     let server = Server::with(|settings| issuer.configure(settings)).await;
     server.write(upsert([1])).await.ok();

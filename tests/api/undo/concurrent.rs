@@ -9,7 +9,7 @@ use crate::rig::{Rig, WRITE, assert_includes};
 const IDS: std::ops::Range<u64> = 0..10;
 
 #[tokio::test]
-async fn undo_separates_keys_that_wrote_one_document_at_the_same_moment() {
+async fn undo_reverts_only_one_api_keys_write_if_two_wrote_a_document_concurrently() {
     let patch = |id: u64, name: &str| json!({"patch_rows": [{"id": id, name: 1}]});
     let ways: [(&str, &dyn Fn(u64) -> Value); 4] = [
         (WRITE, &|id| patch(id, "price")),
@@ -49,7 +49,7 @@ async fn undo_separates_keys_that_wrote_one_document_at_the_same_moment() {
 }
 
 #[tokio::test]
-async fn two_keys_on_one_document_take_two_commits_and_keep_their_order() {
+async fn concurrent_patches_of_a_document_by_two_api_keys_commit_separately_in_order() {
     let rig = Rig::new();
     let editors = Editors::of(&rig);
     rig.write(json!({"upsert_rows": [{"id": 1}]})).await;

@@ -52,7 +52,7 @@ async fn two_undos_give_one_result_in_either_order_and_each_can_be_undone() {
 }
 
 #[tokio::test]
-async fn two_undos_on_two_servers_at_once_take_back_both_keys() {
+async fn concurrent_undos_on_two_servers_revert_the_writes_of_both_api_keys() {
     for delay in 0..12 {
         let mut rig = Rig::with(|options| options.history_ms = u64::MAX);
         let other = rig.another();

@@ -163,7 +163,7 @@ impl Golden {
 }
 
 #[test]
-fn bucket_of_each_version_answers_as_when_it_was_written() {
+fn golden_bucket_of_each_version_returns_its_recorded_responses() {
     for version in VERSIONS {
         let golden = Golden::read(version);
         let bucket = Folder::of(&golden.objects);
@@ -175,7 +175,7 @@ fn bucket_of_each_version_answers_as_when_it_was_written() {
 }
 
 #[test]
-fn bucket_of_each_version_takes_writes_and_flushes() {
+fn golden_bucket_of_each_version_accepts_writes_and_flushes() {
     for version in VERSIONS {
         let golden = Golden::read(version);
         let bucket = Folder::of(&golden.objects);
@@ -229,7 +229,7 @@ async fn writes_stay(bucket: &Folder, shelf: &story::NamespaceFixture) {
 }
 
 #[test]
-fn bucket_of_each_version_supports_branch_backup_and_restore() {
+fn golden_bucket_of_each_version_supports_branch_backup_and_restore() {
     for version in VERSIONS {
         let bucket = Folder::of(&Golden::read(version).objects);
         block(async {
@@ -297,7 +297,7 @@ fn golden_bucket_keeps_undone_idempotency_keys_and_merge_lineage() {
 }
 
 #[test]
-fn bucket_of_each_version_answers_the_same_after_compaction_and_gc() {
+fn golden_bucket_of_each_version_returns_the_same_results_after_compaction_and_gc() {
     for version in VERSIONS {
         let golden = Golden::read(version);
         let bucket = Folder::of(&golden.objects);
@@ -451,7 +451,7 @@ fn new_bucket_is_reproducible_and_answers_like_the_newest_golden() {
 }
 
 #[test]
-fn new_bucket_of_level_5_has_no_vector_index_and_answers_like_its_golden() {
+fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_responses() {
     let made = block(Golden::make(5));
     assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
     let bucket = Folder::of(&made.objects);

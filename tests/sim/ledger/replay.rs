@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn replay_refuses_each_wrong_answer() {
+    async fn replay_reports_a_violation_for_each_inconsistent_response() {
         let (events, state) = history(counted(3));
         let mut lost = state.content.clone();
         lost.remove(&1);

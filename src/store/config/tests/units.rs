@@ -3,12 +3,12 @@ use std::ffi::OsString;
 use super::super::keys::{self, KEYS};
 use super::super::source::RawValue;
 use super::super::{Settings, from_options, resolve};
-use super::{from_environment, from_file, from_flag, refused};
+use super::{from_environment, from_file, from_flag, assert_refused};
 
 #[test]
-fn every_key_with_a_unit_reads_numbers_and_text_alike() {
+fn every_duration_and_size_setting_accepts_a_number_or_a_value_with_a_unit() {
     for key in KEYS {
-        let (text, number) = match key.name {
+        let (text, bare_number) = match key.name {
             name if name.ends_with("_ms") => ("7m", "420000"),
             name if name.ends_with("_secs") => ("7m", "420"),
             name if name.contains("bytes") => ("7MiB", "7340032"),
@@ -23,7 +23,7 @@ fn every_key_with_a_unit_reads_numbers_and_text_alike() {
             let outcome = key.set(&mut settings, name, &RawValue::Untyped(value.to_owned()));
             outcome.is_ok().then_some(settings)
         };
-        let expected = set(key.name, number).expect("a number is accepted");
+        let expected = set(key.name, bare_number).expect("a number is accepted");
         assert_ne!(expected, Settings::default(), "{}", key.name);
         assert_eq!(
             set(key.name, text).as_ref(),
@@ -36,12 +36,12 @@ fn every_key_with_a_unit_reads_numbers_and_text_alike() {
             continue;
         };
         assert_eq!(set(name, text), Some(expected), "{name}");
-        assert_eq!(set(name, number), None, "{name}");
+        assert_eq!(set(name, bare_number), None, "{name}");
     }
 }
 
 #[test]
-fn every_source_accepts_durations_and_sizes() {
+fn config_file_environment_and_flags_accept_durations_and_sizes() {
     let pairs = [("background.sweep", "2h"), ("cache.memory", "512MiB")];
     let flags = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
     for result in [
@@ -61,7 +61,7 @@ fn every_source_accepts_durations_and_sizes() {
 }
 
 #[test]
-fn durations_are_converted_exactly() {
+fn duration_settings_with_units_are_parsed_without_rounding() {
     for (text, ms) in [
         ("0s", 0),
         ("500ms", 500),
@@ -78,7 +78,7 @@ fn durations_are_converted_exactly() {
 }
 
 #[test]
-fn sizes_are_converted_exactly() {
+fn size_settings_with_units_are_parsed_to_exact_bytes() {
     for (text, bytes) in [
         ("0B", 0),
         ("2kB", 2_000),
@@ -95,8 +95,8 @@ fn sizes_are_converted_exactly() {
 }
 
 #[test]
-fn bare_number_under_a_unitless_name_is_refused() {
-    refused(
+fn bare_number_is_refused_if_the_setting_name_has_no_unit() {
+    assert_refused(
         from_file("[background]\nsweep = 24"),
         &[
             "`background.sweep`",
@@ -105,7 +105,7 @@ fn bare_number_under_a_unitless_name_is_refused() {
             "number `24`",
         ],
     );
-    refused(
+    assert_refused(
         from_environment(&[("ELACSYM_CACHE__MEMORY", "512")]),
         &[
             "`ELACSYM_CACHE__MEMORY`",
@@ -133,13 +133,13 @@ fn ambiguous_inexact_negative_and_overflowing_durations_are_refused() {
             "18446744073709551615s 1000ms",
         ] {
             let (key, value) = (format!("`{name}`"), format!("found text `{text}`"));
-            refused(
+            assert_refused(
                 from_flag(name, text),
                 &[&key, "whole number of milliseconds", &value],
             );
         }
     }
-    refused(
+    assert_refused(
         from_flag("backup.interval", "1500ms"),
         &["`backup.interval`", "whole number of seconds", "`1500ms`"],
     );
@@ -166,7 +166,7 @@ fn ambiguous_inexact_negative_and_overflowing_sizes_are_refused() {
             "18446744073709551616B",
         ] {
             let (key, value) = (format!("`{name}`"), format!("found text `{text}`"));
-            refused(
+            assert_refused(
                 from_flag(name, text),
                 &[&key, "whole number of bytes", &value],
             );
@@ -175,8 +175,8 @@ fn ambiguous_inexact_negative_and_overflowing_sizes_are_refused() {
 }
 
 #[test]
-fn setting_under_both_its_names_in_one_source_is_refused() {
-    refused(
+fn setting_given_with_and_without_its_unit_suffix_in_one_source_is_refused() {
+    assert_refused(
         from_file("[flush]\nage = \"1s\"\nage_ms = 1000"),
         &[
             "`flush.age`",
@@ -186,7 +186,7 @@ fn setting_under_both_its_names_in_one_source_is_refused() {
             "found both",
         ],
     );
-    refused(
+    assert_refused(
         from_environment(&[("ELACSYM_FLUSH__AGE", "1s"), ("ELACSYM_FLUSH__AGE_MS", "5")]),
         &[
             "`ELACSYM_FLUSH__AGE`",
@@ -197,12 +197,12 @@ fn setting_under_both_its_names_in_one_source_is_refused() {
     let pairs = [("flush.bytes", "5"), ("flush.size", "1MiB")];
     let flags = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
     for result in [resolve(None, [], &flags), from_options(pairs)] {
-        refused(result, &["`flush.size`", "`flush.bytes`", "found both"]);
+        assert_refused(result, &["`flush.size`", "`flush.bytes`", "found both"]);
     }
 }
 
 #[test]
-fn later_source_wins_under_either_name() {
+fn flag_and_environment_precedence_holds_across_aliases_of_a_setting() {
     let file = "[flush]\nage = \"1s\"\nbytes = 1\n[gc]\ninterval = \"1s\"";
     let environment = [
         ("ELACSYM_FLUSH__AGE_MS", "2"),
@@ -218,6 +218,6 @@ fn later_source_wins_under_either_name() {
 }
 
 #[test]
-fn misspelt_unitless_name_gets_a_unitless_suggestion() {
-    refused(from_flag("cache.memroy", "1GiB"), &["`cache.memory`"]);
+fn misspelt_setting_without_a_unit_suffix_gets_a_suggestion_without_one() {
+    assert_refused(from_flag("cache.memroy", "1GiB"), &["`cache.memory`"]);
 }

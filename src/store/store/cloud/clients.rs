@@ -17,7 +17,7 @@ use object_store::{BackoffConfig, ClientOptions, CredentialProvider, ObjectStore
 use super::config::ClientConfig;
 use super::transport::StoreConnector;
 use crate::error::{Code, Error, ErrorKind, Result};
-use crate::store::error::innermost;
+use crate::store::error::root_cause;
 use crate::store::{Provider, StoreOptions};
 
 /// Retries per credential request. A commit is never retried, so one failed refresh must not fail it.
@@ -37,7 +37,7 @@ pub(crate) struct Clients {
     /// Retries idempotent requests.
     pub(crate) retrying_client: Arc<dyn ObjectStore>,
     /// Lists by plain string prefix.
-    pub(crate) pages: Arc<dyn PaginatedListStore>,
+    pub(crate) paginated_client: Arc<dyn PaginatedListStore>,
 }
 
 impl Clients {
@@ -81,7 +81,7 @@ impl Clients {
                 let retrying_client = build_client(options.retries_max)?;
                 Self {
                     single_try_client: build_client(0)?,
-                    pages: retrying_client.clone(),
+                    paginated_client: retrying_client.clone(),
                     retrying_client,
                 }
             }};
@@ -101,7 +101,7 @@ pub(crate) async fn fetch_credentials<C>(
 ) -> Result<()> {
     source.get_credential().await.map(drop).map_err(|error| {
         // The outer errors repeat the URL, which may hold a token.
-        let cause = innermost(&error);
+        let cause = root_cause(&error);
         let message = format!(
             "no credentials for the store ({cause}): {}",
             provider.credential_sources()
@@ -112,7 +112,7 @@ pub(crate) async fn fetch_credentials<C>(
 
 /// Describes a builder error without its message, which may contain a secret.
 fn invalid_settings(provider: Provider, error: &object_store::Error) -> Error {
-    let cause = match innermost(error).downcast_ref::<std::io::Error>() {
+    let cause = match root_cause(error).downcast_ref::<std::io::Error>() {
         Some(error) => format!("the file of the store's credentials cannot be read ({error})"),
         None => "the store's settings or variables are incomplete or malformed".to_owned(),
     };

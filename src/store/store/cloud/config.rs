@@ -144,7 +144,7 @@ impl ClientConfig {
         self.values.get(name).map(String::as_str)
     }
 
-    fn is_on(&self, name: &str) -> bool {
+    fn is_enabled(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| {
             matches!(
                 &*value.to_ascii_lowercase(),
@@ -161,7 +161,7 @@ impl ClientConfig {
             "azure_skip_signature",
         ]
         .iter()
-        .any(|name| self.is_on(name))
+        .any(|name| self.is_enabled(name))
     }
 
     /// Applies all options to the provider's builder.
@@ -179,8 +179,8 @@ impl ClientConfig {
 
     /// The effective endpoint, without user, password or query; `None` if it is not a URL.
     pub(crate) fn endpoint(&self) -> Option<String> {
-        let get_either = |first, second| self.get(first).or(self.get(second));
-        let (configured, default) = match self.provider {
+        let get_either = |name, fallback_name| self.get(name).or(self.get(fallback_name));
+        let (configured_url, default_url) = match self.provider {
             Provider::S3 => {
                 let region = get_either("aws_region", "aws_default_region").unwrap_or("us-east-1");
                 (
@@ -192,12 +192,12 @@ impl ClientConfig {
                 self.get("google_base_url"),
                 "https://storage.googleapis.com".to_owned(),
             ),
-            Provider::Azure if self.is_on("azure_storage_use_emulator") => {
+            Provider::Azure if self.is_enabled("azure_storage_use_emulator") => {
                 return Some("the Azure emulator".to_owned());
             }
             Provider::Azure => {
                 let account = self.get("azure_storage_account_name").unwrap_or("account");
-                let domain = if self.is_on("azure_use_fabric_endpoint") {
+                let domain = if self.is_enabled("azure_use_fabric_endpoint") {
                     "fabric.microsoft.com"
                 } else {
                     "core.windows.net"
@@ -208,7 +208,7 @@ impl ClientConfig {
                 )
             }
         };
-        let url = url::Url::parse(configured.unwrap_or(&default))
+        let url = url::Url::parse(configured_url.unwrap_or(&default_url))
             .ok()
             .filter(url::Url::has_host)?;
         Some(url.origin().ascii_serialization() + url.path().trim_end_matches('/'))

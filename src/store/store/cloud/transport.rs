@@ -22,18 +22,18 @@ const UPLOAD_MS_PER_MIB: u64 = 1_000;
 /// Maximum size of an error body.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Backoff after a write gets 429 without `Retry-After`: Google Cloud Storage and R2 allow one write per key per second.
-const KEY_INTERVAL_MS: u64 = 1_000;
+const KEY_WRITE_INTERVAL_MS: u64 = 1_000;
 
 impl Exchange {
     /// Describes a reply; `code` is the store's error code.
     fn from_response(method: &Method, status: u16, headers: &HeaderMap, code: &str) -> Self {
-        let date = text(headers, header::DATE.as_str()).and_then(parse_date);
-        let retry_after = text(headers, header::RETRY_AFTER.as_str()).and_then(|after| match after
+        let date = header_text(headers, header::DATE.as_str()).and_then(parse_date);
+        let retry_after = header_text(headers, header::RETRY_AFTER.as_str()).and_then(|value| match value
             .trim()
             .parse::<u64>()
         {
             Ok(seconds) => Some(seconds.saturating_mul(1_000)),
-            Err(_) => u64::try_from(parse_date(after)?.0 - date?.0).ok(),
+            Err(_) => u64::try_from(parse_date(value)?.0 - date?.0).ok(),
         });
         let is_rate_limited = status == 429 && method != Method::GET;
         Self {
@@ -47,15 +47,15 @@ impl Exchange {
             },
             // Azurite answers a range that starts at the very end with an empty 206.
             is_past_end: status == 416
-                || status == 206 && text(headers, "content-length") == Some("0"),
+                || status == 206 && header_text(headers, "content-length") == Some("0"),
             date,
-            retry_after_ms: retry_after.or(is_rate_limited.then_some(KEY_INTERVAL_MS)),
+            retry_after_ms: retry_after.or(is_rate_limited.then_some(KEY_WRITE_INTERVAL_MS)),
         }
     }
 
     fn record(self) {
         // `object_store` resumes a broken download outside of the call that began it.
-        let _ = EXCHANGE.try_with(|last| last.set(self));
+        let _ = EXCHANGE.try_with(|last_exchange| last_exchange.set(self));
     }
 }
 
@@ -65,14 +65,14 @@ pub(crate) fn parse_date(text: &str) -> Option<Timestamp> {
     Some(Timestamp(time.timestamp_millis()))
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
 /// The store's error code: in a header on Azure, in an XML page elsewhere.
-fn error_code<'a>(headers: &'a HeaderMap, page: &'a str) -> Option<&'a str> {
-    text(headers, "x-ms-error-code")
-        .or_else(|| Some(page.split_once("<Code>")?.1.split_once("</Code>")?.0.trim()))
+fn error_code<'a>(headers: &'a HeaderMap, error_body: &'a str) -> Option<&'a str> {
+    header_text(headers, "x-ms-error-code")
+        .or_else(|| Some(error_body.split_once("<Code>")?.1.split_once("</Code>")?.0.trim()))
 }
 
 /// The connector for requests to the store.
@@ -138,12 +138,12 @@ impl HttpService for Transport {
             return Ok(response);
         }
         let (head, body) = response.into_parts();
-        let page = Limited::new(body, ERROR_BYTES_MAX)
+        let error_body = Limited::new(body, ERROR_BYTES_MAX)
             .collect()
             .await
             .unwrap_or_default();
-        let page = String::from_utf8_lossy(&page.to_bytes()).into_owned();
-        let code = error_code(&head.headers, &page).unwrap_or_default();
+        let error_body = String::from_utf8_lossy(&error_body.to_bytes()).into_owned();
+        let code = error_code(&head.headers, &error_body).unwrap_or_default();
         let exchange = Exchange::from_response(&method, status, &head.headers, code);
         exchange.record();
         // `object_store` treats every 404 as a missing object, and a strong read treats a missing slot as the end of the log.
@@ -155,6 +155,6 @@ impl HttpService for Transport {
             };
             return Err(HttpError::new_boxed(HttpErrorKind::Unknown, reason.into()));
         }
-        Ok(HttpResponse::from_parts(head, page.into()))
+        Ok(HttpResponse::from_parts(head, error_body.into()))
     }
 }

@@ -28,8 +28,8 @@ fn network_type<'a>(mounts: &'a str, directory: &Path) -> Option<&'a str> {
     });
     // The last of equal mount points wins, which is also what `max_by_key` returns.
     let (_, kind) = enclosing_mounts.max_by_key(|(depth, _)| *depth)?;
-    let family = kind.split('.').next()?;
-    (NETWORK_FS_TYPES.contains(&family) && !LOCAL_FUSE_TYPES.contains(&kind)).then_some(kind)
+    let base_fs_type = kind.split('.').next()?;
+    (NETWORK_FS_TYPES.contains(&base_fs_type) && !LOCAL_FUSE_TYPES.contains(&kind)).then_some(kind)
 }
 
 #[cfg(test)]

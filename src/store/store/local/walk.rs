@@ -19,18 +19,18 @@ pub(super) fn list(
         prefix,
         start_after,
         limit: limit.unwrap_or(usize::MAX),
-        rows: Vec::new(),
+        listing: Vec::new(),
     };
     let depth = key::KEY_PARTS_MAX.saturating_sub(folder.matches('/').count());
     walk.visit(&root.join(folder), folder, depth)?;
-    Ok(walk.rows)
+    Ok(walk.listing)
 }
 
 struct Walk<'a> {
     prefix: &'a str,
     start_after: Option<&'a str>,
     limit: usize,
-    rows: Vec<ListEntry>,
+    listing: Vec<ListEntry>,
 }
 
 impl Walk<'_> {
@@ -41,7 +41,7 @@ impl Walk<'_> {
             return Ok(());
         }
         for key in self.matching_keys(dir, base)? {
-            if self.rows.len() >= self.limit {
+            if self.listing.len() >= self.limit {
                 return Ok(());
             }
             // `dir` corresponds to `base`, so the rest of the key is the entry name.
@@ -51,7 +51,7 @@ impl Walk<'_> {
                 continue;
             }
             match fs::symlink_metadata(&path) {
-                Ok(metadata) => self.rows.push(ListEntry {
+                Ok(metadata) => self.listing.push(ListEntry {
                     key,
                     size_bytes: metadata.len(),
                     last_modified: modified(&metadata),

@@ -11,7 +11,7 @@ use super::super::{Bucket, CreateOutcome, GetOutcome, StoreError, StoreKind};
 use super::{CounterEntropy, TickingClock, create, memory, text};
 use crate::types::Timestamp;
 
-const IMPATIENT: RetryPolicy = RetryPolicy {
+const FAST_RETRY_POLICY: RetryPolicy = RetryPolicy {
     tries_max: 3,
     total_ms_max: 10_000,
     backoff_ms_first: 0,
@@ -19,7 +19,7 @@ const IMPATIENT: RetryPolicy = RetryPolicy {
 };
 
 /// Returns a counting bucket that fails at `rates`, and a retry layer around it.
-fn failing(rates: FaultRates, policy: RetryPolicy) -> (Arc<CountingLayer>, RetryLayer) {
+fn retrying_over_faults(rates: FaultRates, policy: RetryPolicy) -> (Arc<CountingLayer>, RetryLayer) {
     let faulty = Arc::new(FaultLayer::new(memory(), rates, 7));
     let counting = Arc::new(CountingLayer::new(faulty));
     let (clock, entropy) = (
@@ -30,7 +30,7 @@ fn failing(rates: FaultRates, policy: RetryPolicy) -> (Arc<CountingLayer>, Retry
     (counting, retrying)
 }
 
-const LOSING: FaultRates = FaultRates {
+const LOSSY_RATES: FaultRates = FaultRates {
     refuse: 0,
     lose: 1_000,
     lose_answer: 0,
@@ -41,7 +41,7 @@ const LOSING: FaultRates = FaultRates {
 
 #[tokio::test]
 async fn idempotent_operations_are_retried_up_to_the_attempt_limit() {
-    let (counting, retrying) = failing(LOSING, IMPATIENT);
+    let (counting, retrying) = retrying_over_faults(LOSSY_RATES, FAST_RETRY_POLICY);
     assert!(retrying.get("k").await.is_err());
     assert!(retrying.get_range("k", 0..1).await.is_err());
     assert!(retrying.list("", None, None).await.is_err());
@@ -62,12 +62,12 @@ async fn idempotent_operations_are_retried_up_to_the_attempt_limit() {
 
 #[tokio::test]
 async fn retry_budget_drains_in_an_outage_and_successes_refill_it() {
-    let (counting, retrying) = failing(LOSING, IMPATIENT);
+    let (counting, retrying) = retrying_over_faults(LOSSY_RATES, FAST_RETRY_POLICY);
     for _ in 0..1_000 {
         assert!(retrying.get("k").await.is_err());
     }
-    let asked = counting.snapshot().get;
-    assert_eq!(asked, 1_100);
+    let n_gets = counting.snapshot().get;
+    assert_eq!(n_gets, 1_100);
     retrying.credit.earn();
     assert!(!retrying.credit.spend());
     (0..4).for_each(|_| retrying.credit.earn());
@@ -75,20 +75,20 @@ async fn retry_budget_drains_in_an_outage_and_successes_refill_it() {
 }
 
 #[tokio::test]
-async fn create_is_never_retried() {
-    let (counting, retrying) = failing(LOSING, IMPATIENT);
+async fn retry_layer_never_retries_a_conditional_create() {
+    let (counting, retrying) = retrying_over_faults(LOSSY_RATES, FAST_RETRY_POLICY);
     let outcome = create(&retrying, "k", "x").await;
     assert!(matches!(outcome, CreateOutcome::Unknown(_)));
     assert_eq!(counting.snapshot().create, 1);
 }
 
 #[tokio::test]
-async fn refused_request_is_never_retried() {
-    let refusing = FaultRates {
+async fn retry_layer_never_retries_a_request_that_the_store_refused() {
+    let refusal_rates = FaultRates {
         refuse: 1_000,
         ..FaultRates::default()
     };
-    let (counting, retrying) = failing(refusing, IMPATIENT);
+    let (counting, retrying) = retrying_over_faults(refusal_rates, FAST_RETRY_POLICY);
     let error = retrying.get("k").await.expect_err("it is refused");
     assert!(matches!(error, StoreError::Determinate { .. }));
     assert_eq!(counting.snapshot().get, 1);
@@ -97,27 +97,27 @@ async fn refused_request_is_never_retried() {
 #[tokio::test]
 async fn retries_stop_at_the_time_limit_before_the_attempt_limit() {
     // The clock advances 5 ms per read, so the second failure is seen at 10 ms.
-    let hasty = RetryPolicy {
+    let short_policy = RetryPolicy {
         tries_max: 100,
         total_ms_max: 9,
-        ..IMPATIENT
+        ..FAST_RETRY_POLICY
     };
-    let (counting, retrying) = failing(LOSING, hasty);
+    let (counting, retrying) = retrying_over_faults(LOSSY_RATES, short_policy);
     assert!(retrying.get("k").await.is_err());
     assert_eq!(counting.snapshot().get, 2);
 }
 
 #[tokio::test]
-async fn retry_after_lost_answers_succeeds() {
-    let shaky = FaultRates {
+async fn get_succeeds_by_retrying_when_requests_are_lost() {
+    let lossy_rates = FaultRates {
         lose: 400,
         ..FaultRates::default()
     };
     let policy = RetryPolicy {
         tries_max: 30,
-        ..IMPATIENT
+        ..FAST_RETRY_POLICY
     };
-    let (counting, retrying) = failing(shaky, policy);
+    let (counting, retrying) = retrying_over_faults(lossy_rates, policy);
     for _ in 0..20 {
         retrying.get("k").await.expect("some try gets through");
     }
@@ -125,7 +125,7 @@ async fn retry_after_lost_answers_succeeds() {
 }
 
 #[test]
-fn backoff_grows_to_its_bound_and_is_jittered() {
+fn retry_backoff_doubles_up_to_its_maximum_and_is_jittered() {
     let policy = RetryPolicy::default();
     let bounds = [(1, 50), (2, 100), (3, 200), (7, 2_000), (60, 2_000)];
     for (n_failed, bound) in bounds {
@@ -135,29 +135,29 @@ fn backoff_grows_to_its_bound_and_is_jittered() {
 }
 
 #[tokio::test]
-async fn counts_by_operation_and_bytes_add_up() {
+async fn counting_layer_counts_requests_by_operation_and_bytes_transferred() {
     let bucket = CountingLayer::new(memory());
     create(&bucket, "k", "12345").await;
-    let before = bucket.snapshot();
+    let counts_before = bucket.snapshot();
     bucket.get("k").await.expect("it answers");
     bucket.get_range("k", 1..3).await.expect("it answers");
     bucket.get("missing").await.expect("it answers");
-    let spent = bucket.snapshot() - before;
+    let counts = bucket.snapshot() - counts_before;
     let expected = StoreCounts {
         get: 2,
         get_range: 1,
         read_bytes: 7,
         ..StoreCounts::default()
     };
-    assert_eq!(spent, expected);
-    assert_eq!(spent.requests(), 3);
-    assert_eq!(before.written_bytes, 5);
+    assert_eq!(counts, expected);
+    assert_eq!(counts.requests(), 3);
+    assert_eq!(counts_before.written_bytes, 5);
 }
 
 #[tokio::test]
-async fn counts_of_two_requests_are_kept_apart() {
+async fn concurrent_request_counters_each_count_only_their_own_store_reads() {
     let bucket = Arc::new(CountingLayer::new(memory()));
-    let (one, two) = (RequestCounter::default(), RequestCounter::default());
+    let (first_counter, second_counter) = (RequestCounter::default(), RequestCounter::default());
     let reads = |n: usize| {
         let bucket = bucket.clone();
         async move {
@@ -168,15 +168,15 @@ async fn counts_of_two_requests_are_kept_apart() {
             RequestCounter::current().map(|counter| counter.snapshot().get)
         }
     };
-    let inside = tokio::join!(one.scope(reads(2)), two.scope(reads(5)));
-    assert_eq!(inside, (Some(2), Some(5)));
+    let scoped_gets = tokio::join!(first_counter.scope(reads(2)), second_counter.scope(reads(5)));
+    assert_eq!(scoped_gets, (Some(2), Some(5)));
     assert_eq!(reads(1).await, None);
-    assert_eq!((one.snapshot().get, two.snapshot().get), (2, 5));
+    assert_eq!((first_counter.snapshot().get, second_counter.snapshot().get), (2, 5));
     assert_eq!(bucket.snapshot().get, 8);
 }
 
 #[tokio::test]
-async fn metrics_name_operation_and_outcome() {
+async fn store_metrics_are_labelled_by_operation_and_outcome() {
     let registry = Registry::new();
     let metrics = StoreMetrics::register(&registry).expect("a new registry");
     assert!(StoreMetrics::register(&registry).is_err());
@@ -205,15 +205,15 @@ async fn metrics_name_operation_and_outcome() {
         "elacsym_store_bytes_total{operation=\"create\"} 20",
     ] {
         assert!(
-            page.lines().any(|found| found == line),
+            page.lines().any(|rendered_line| rendered_line == line),
             "no `{line}` in\n{page}"
         );
     }
 }
 
 #[tokio::test]
-async fn decorators_keep_the_date_of_a_missing_object() {
-    let dated = || -> Arc<dyn Bucket> {
+async fn decorators_pass_on_the_store_date_when_an_object_is_missing() {
+    let dated_bucket = || -> Arc<dyn Bucket> {
         Arc::new(DatedBucket::new(
             memory(),
             StoreKind::Http,
@@ -222,18 +222,18 @@ async fn decorators_keep_the_date_of_a_missing_object() {
     };
     let clock = || Arc::new(TickingClock::default());
     let metrics = StoreMetrics::register(&Registry::new()).expect("a new registry");
-    let decorated: [Arc<dyn Bucket>; 4] = [
+    let decorators: [Arc<dyn Bucket>; 4] = [
         Arc::new(RetryLayer::new(
-            dated(),
-            IMPATIENT,
+            dated_bucket(),
+            FAST_RETRY_POLICY,
             clock(),
             Arc::new(CounterEntropy::default()),
         )),
-        Arc::new(CountingLayer::new(dated())),
-        Arc::new(TelemetryLayer::new(dated(), metrics, clock())),
-        Arc::new(FaultLayer::new(dated(), FaultRates::default(), 1)),
+        Arc::new(CountingLayer::new(dated_bucket())),
+        Arc::new(TelemetryLayer::new(dated_bucket(), metrics, clock())),
+        Arc::new(FaultLayer::new(dated_bucket(), FaultRates::default(), 1)),
     ];
-    for bucket in decorated {
+    for bucket in decorators {
         for outcome in [bucket.get("k").await, bucket.get_range("k", 0..4).await] {
             let GetOutcome::Missing { store_date } = outcome.expect("it answers") else {
                 panic!("{bucket:?}: expected nothing");

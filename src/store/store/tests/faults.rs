@@ -5,7 +5,7 @@ use super::super::{Bucket, CreateOutcome};
 use super::{body, create, memory, text};
 
 #[tokio::test]
-async fn script_decides_what_happens_to_each_create() {
+async fn each_scripted_create_fault_gives_its_outcome_and_stored_object() {
     let cases = [
         (CreateFault::None, "created", true),
         (CreateFault::Refuse, "refused", false),
@@ -15,39 +15,39 @@ async fn script_decides_what_happens_to_each_create() {
         (CreateFault::Duplicate, "exists", true),
         (CreateFault::FalseExists, "exists", false),
     ];
-    for (fault, expected, is_there) in cases {
+    for (fault, expected, should_exist) in cases {
         let inner = memory();
         let bucket = FaultLayer::scripted(inner.clone(), [(2, fault)]);
         create(&bucket, "first", "1").await;
-        let told = match bucket.create("k", text("x")).await {
+        let outcome_name = match bucket.create("k", text("x")).await {
             Ok(CreateOutcome::Created { .. }) => "created",
             Ok(CreateOutcome::Exists) => "exists",
             Ok(CreateOutcome::Unknown(_)) => "unknown",
             Err(_) => "refused",
         };
-        let found = body(inner.as_ref(), "k").await.is_some();
-        assert_eq!((told, found), (expected, is_there), "{fault:?}");
+        let exists = body(inner.as_ref(), "k").await.is_some();
+        assert_eq!((outcome_name, exists), (expected, should_exist), "{fault:?}");
         assert_eq!(bucket.n_creates(), 2);
     }
 }
 
 #[tokio::test]
-async fn late_create_happens_when_delivered_and_never_when_dropped() {
-    for delivered in [true, false] {
+async fn delayed_create_takes_effect_when_delivered_and_never_when_dropped() {
+    for is_delivered in [true, false] {
         let inner = memory();
         let bucket = FaultLayer::scripted(inner.clone(), [(1, CreateFault::Late)]);
         create(&bucket, "k", "late").await;
         assert_eq!(body(inner.as_ref(), "k").await, None);
-        if !delivered {
+        if !is_delivered {
             bucket.drop_late();
         }
         bucket.deliver_late().await;
-        assert_eq!(body(inner.as_ref(), "k").await.is_some(), delivered);
+        assert_eq!(body(inner.as_ref(), "k").await.is_some(), is_delivered);
     }
 }
 
 #[tokio::test]
-async fn late_create_happens_during_a_later_operation() {
+async fn delayed_create_takes_effect_during_a_later_store_operation() {
     let inner = memory();
     let bucket = FaultLayer::scripted(inner.clone(), [(1, CreateFault::Late)]);
     create(&bucket, "k", "late").await;
@@ -74,19 +74,19 @@ async fn same_seed_injects_the_same_faults() {
 }
 
 #[tokio::test]
-async fn truncated_body_is_shorter() {
+async fn truncation_fault_makes_a_get_return_a_prefix_of_the_object() {
     let rates = FaultRates {
         truncate: 1_000,
         ..FaultRates::default()
     };
     let bucket = FaultLayer::new(memory(), rates, 1);
     create(&bucket, "k", "0123456789").await;
-    let found = body(&bucket, "k").await.expect("it is there");
-    assert!(found.len() < 10 && b"0123456789".starts_with(&found));
+    let truncated_body = body(&bucket, "k").await.expect("it is there");
+    assert!(truncated_body.len() < 10 && b"0123456789".starts_with(&truncated_body));
 }
 
 #[tokio::test]
-async fn pause_holds_one_operation_until_released() {
+async fn injected_pause_blocks_one_store_operation_until_released() {
     let bucket = Arc::new(FaultLayer::new(memory(), FaultRates::default(), 1));
     let pause = bucket.pause(Point::AfterCreate, "slot");
     #[allow(clippy::disallowed_methods)] // joined below

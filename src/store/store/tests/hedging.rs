@@ -58,25 +58,25 @@ async fn read(slow_every: u64, n_reads: u64, bytes: u64) -> (Vec<u64>, u64) {
     #[allow(clippy::disallowed_methods)] // the runtime's clock is paused
     let clock = Arc::new(VirtualClock(tokio::time::Instant::now()));
     let hedging = HedgeLayer::new(Arc::clone(&uneven) as Arc<dyn Bucket>, clock.clone());
-    let mut times = Vec::new();
+    let mut latencies_ms = Vec::new();
     for _ in 0..n_reads {
         let began_ms = clock.monotonic_ms();
         let found = hedging.get_range("k", 0..bytes).await.expect("it answers");
         assert_eq!(found.into_bytes().as_deref(), Some(b"content".as_slice()));
-        times.push(clock.monotonic_ms() - began_ms);
+        latencies_ms.push(clock.monotonic_ms() - began_ms);
     }
-    (times, uneven.n_reads.load(Ordering::Relaxed))
+    (latencies_ms, uneven.n_reads.load(Ordering::Relaxed))
 }
 
 #[tokio::test(start_paused = true)]
 async fn unusually_slow_read_is_hedged() {
     // One in 60 is slow, which is within the hedge budget.
-    let (times, n_requests) = read(60, 1_000, 7).await;
-    let (learning, known) = times.split_at(128);
-    assert!(learning.contains(&1_000));
-    let slowest = known.iter().max().expect("there are some");
+    let (latencies_ms, n_requests) = read(60, 1_000, 7).await;
+    let (warm_up_ms, hedged_ms) = latencies_ms.split_at(128);
+    assert!(warm_up_ms.contains(&1_000));
+    let slowest_ms = hedged_ms.iter().max().expect("there are some");
     assert_eq!(
-        *slowest,
+        *slowest_ms,
         2 * 10 + 10,
         "twice what is usual, and the second try"
     );
@@ -87,15 +87,15 @@ async fn unusually_slow_read_is_hedged() {
 #[tokio::test(start_paused = true)]
 async fn hedging_stays_within_its_budget_on_an_often_slow_store() {
     // One in 25 is slow: too few to raise the 95th percentile, too many for the hedge budget.
-    let (times, n_requests) = read(25, 2_000, 7).await;
-    assert!(times.iter().filter(|time| **time == 1_000).count() > 20);
+    let (latencies_ms, n_requests) = read(25, 2_000, 7).await;
+    assert!(latencies_ms.iter().filter(|time| **time == 1_000).count() > 20);
     let n_more = n_requests - 2_000;
     assert!(n_more <= 2_000 / 50, "{n_more}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_read_is_not_hedged() {
-    let (times, n_requests) = read(60, 600, 2 << 20).await;
+    let (latencies_ms, n_requests) = read(60, 600, 2 << 20).await;
     assert_eq!(n_requests, 600);
-    assert_eq!(times.iter().filter(|time| **time == 1_000).count(), 10);
+    assert_eq!(latencies_ms.iter().filter(|time| **time == 1_000).count(), 10);
 }

@@ -41,7 +41,7 @@ async fn every_decorator_passes_the_conformance_check() {
     let clock = Arc::new(TickingClock::default());
     let entropy = Arc::new(CounterEntropy::default());
     let metrics = StoreMetrics::register(&Registry::new()).expect("a new registry");
-    let decorated: [Arc<dyn Bucket>; 6] = [
+    let decorators: [Arc<dyn Bucket>; 6] = [
         Arc::new(RetryLayer::new(
             memory(),
             RetryPolicy::default(),
@@ -54,7 +54,7 @@ async fn every_decorator_passes_the_conformance_check() {
         Arc::new(TelemetryLayer::new(memory(), metrics, clock)),
         Arc::new(FaultLayer::new(memory(), FaultRates::default(), 1)),
     ];
-    for bucket in decorated {
+    for bucket in decorators {
         assert_conforms(bucket.as_ref()).await;
     }
 }
@@ -93,7 +93,7 @@ impl Layer for BrokenBucket {
     }
 
     async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {
-        let created = Ok(CreateOutcome::Created { store_date: None });
+        let created_outcome = Ok(CreateOutcome::Created { store_date: None });
         match self.defect {
             Defect::CheckThenWrite => {
                 if !self.inner.get(key).await?.is_missing() {
@@ -101,11 +101,11 @@ impl Layer for BrokenBucket {
                 }
                 tokio::task::yield_now().await;
                 self.inner.put(key, bytes).await?;
-                created
+                created_outcome
             }
             Defect::CreateOverwrites => {
                 self.inner.put(key, bytes).await?;
-                created
+                created_outcome
             }
             _ => self.inner.create(key, bytes).await,
         }

@@ -47,22 +47,22 @@ async fn local_temp_file_left_by_a_crash_is_neither_listed_nor_readable() {
     fs::write(root(&dir).join("a/~tmp-0-0"), "half").expect("it writes");
     assert_eq!(keys(&bucket, "").await, ["a/k"]);
     assert_eq!(keys(&bucket, "a/").await, ["a/k"]);
-    let got = bucket.get("a/~tmp-0-0").await;
-    assert!(matches!(got, Err(StoreError::Determinate { .. })));
+    let get_result = bucket.get("a/~tmp-0-0").await;
+    assert!(matches!(get_result, Err(StoreError::Determinate { .. })));
 }
 
 #[tokio::test]
 async fn local_key_outside_of_the_bucket_is_refused_by_every_operation() {
     let (_dir, bucket) = open().await;
     for key in ["../x", "a/../../x", "/etc/x", "a//b", "a/", "", ".", "a\0b"] {
-        let refused = [
+        let refusals = [
             bucket.create(key, text("x")).await.is_err(),
             bucket.put(key, text("x")).await.is_err(),
             bucket.get(key).await.is_err(),
             bucket.get_range(key, 0..1).await.is_err(),
             bucket.delete(key).await.is_err(),
         ];
-        assert_eq!(refused, [true; 5], "key {key:?}");
+        assert_eq!(refusals, [true; 5], "key {key:?}");
     }
     for prefix in ["../", "/", "a//", "a/../b"] {
         assert!(bucket.list(prefix, None, None).await.is_err(), "{prefix:?}");
@@ -70,7 +70,7 @@ async fn local_key_outside_of_the_bucket_is_refused_by_every_operation() {
 }
 
 #[tokio::test]
-async fn local_create_below_a_file_fails_definitely_with_the_reason() {
+async fn local_create_whose_parent_is_a_file_fails_definitely_with_the_reason() {
     let (_dir, bucket) = open().await;
     create(&bucket, "a", "file").await;
     let error = bucket.create("a/k", text("x")).await;
@@ -94,7 +94,7 @@ async fn local_create_with_an_overlong_name_fails_definitely() {
 }
 
 #[tokio::test]
-async fn local_open_on_a_file_fails_with_the_path() {
+async fn opening_a_regular_file_as_a_local_store_fails_and_names_the_path() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("file");
     fs::write(&file, "x").expect("it writes");
@@ -150,16 +150,16 @@ async fn local_create_dropped_half_way_leaves_the_object_whole_or_absent() {
         // Polled once, then dropped.
         let _ = futures::poll!(&mut create);
         drop(create);
-        let found = body(bucket.as_ref(), &key).await;
+        let stored_body = body(bucket.as_ref(), &key).await;
         assert!(
-            found.as_ref().is_none_or(|bytes| bytes.len() == 100_000),
+            stored_body.as_ref().is_none_or(|bytes| bytes.len() == 100_000),
             "half an object"
         );
     }
 }
 
 /// Leaves a three-byte temporary file that is `minutes` old by the file system's clock.
-fn leave(path: &Path, minutes: u64) {
+fn write_aged_file(path: &Path, minutes: u64) {
     fs::create_dir_all(path.parent().expect("below the root")).expect("folders");
     fs::write(path, "abc").expect("written");
     let file = File::options().write(true).open(path).expect("it is there");
@@ -186,28 +186,28 @@ async fn local_sweep_removes_only_unfinished_files_older_than_an_hour() {
     let stale = [root.join("~tmp-a-0"), root.join("ns/a/wal/0/~tmp-b-1")];
     let young = [root.join("ns/a/~tmp-c-2"), root.join("ns/a/wal/0/~tmp-d-3")];
     for path in &stale {
-        leave(path, 61);
+        write_aged_file(path, 61);
     }
     for path in &young {
-        leave(path, 58);
+        write_aged_file(path, 58);
     }
     let other = root.join("~tmp");
-    leave(&other, 600);
+    write_aged_file(&other, 600);
     #[cfg(unix)]
     for (target, name) in [(kept.as_path(), "~tmp-link"), (dir.path(), "up")] {
         std::os::unix::fs::symlink(target, root.join(name)).expect("a link");
     }
-    leave(&dir.path().join("~tmp-outside"), 600);
+    write_aged_file(&dir.path().join("~tmp-outside"), 600);
 
-    let swept = bucket.sweep().await.expect("swept");
+    let sweep_stats = bucket.sweep().await.expect("swept");
     let expected = SweepStats {
         removed: 2,
         bytes: 6,
         young: 2,
         failed: 0,
-        entries: swept.entries,
+        entries: sweep_stats.entries,
     };
-    assert_eq!(swept, expected);
+    assert_eq!(sweep_stats, expected);
     assert!(
         stale.iter().all(|path| !path.exists()),
         "stale ones are gone"
@@ -230,7 +230,7 @@ async fn local_swept_temp_file_cannot_be_linked_into_place() {
     let (dir, bucket) = open().await;
     create(&bucket, "a/k", "one").await;
     let temp = root(&dir).join("a/~tmp-x-0");
-    leave(&temp, 61);
+    write_aged_file(&temp, 61);
     bucket.sweep().await.expect("swept");
     // Simulates a writer resuming after an hour's stall.
     let linked = fs::hard_link(&temp, root(&dir).join("a/late"));
@@ -241,8 +241,8 @@ async fn local_swept_temp_file_cannot_be_linked_into_place() {
 
 #[tokio::test]
 async fn sweep_of_a_memory_store_does_nothing() {
-    let swept = super::super::open::sweep("memory://").await;
-    assert_eq!(swept.expect("nothing to do"), None);
+    let sweep_stats = super::super::open::sweep("memory://").await;
+    assert_eq!(sweep_stats.expect("nothing to do"), None);
 }
 
 #[tokio::test]

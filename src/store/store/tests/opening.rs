@@ -9,7 +9,7 @@ use crate::error::ErrorKind;
 use crate::types::Timestamp;
 
 #[tokio::test]
-async fn open_local_by_path_and_by_url_is_one_bucket() {
+async fn local_path_and_its_file_url_open_the_same_bucket() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("new dir");
     let path = path.to_str().expect("text");
@@ -23,7 +23,7 @@ async fn open_local_by_path_and_by_url_is_one_bucket() {
 }
 
 #[tokio::test]
-async fn open_memory_twice_is_two_buckets() {
+async fn opening_the_memory_url_twice_gives_independent_buckets() {
     let options = StoreOptions::default();
     let one = open("memory://", &options).await.expect("it opens");
     let two = open("memory://", &options).await.expect("it opens");
@@ -32,7 +32,7 @@ async fn open_memory_twice_is_two_buckets() {
 }
 
 #[tokio::test]
-async fn open_bad_url_says_what_is_wrong() {
+async fn invalid_store_url_is_refused_with_the_cause() {
     let cases = [
         ("ftp://host/dir", "`ftp`"),
         ("file://relative/dir", "`file://./dir`"),
@@ -43,17 +43,17 @@ async fn open_bad_url_says_what_is_wrong() {
         ("s3://logs--use1-az4--x-s3", "S3 Express"),
         ("gs://bucket/a b", "prefix"),
     ];
-    for (url, part) in cases {
+    for (url, fragment) in cases {
         let error = open(url, &keyed("http://127.0.0.1:1")).await;
         let error = error.expect_err("a bad url is refused");
         assert_eq!(error.kind(), ErrorKind::InvalidRequest, "{url}");
-        assert!(error.message().contains(part), "{url}: {error}");
+        assert!(error.message().contains(fragment), "{url}: {error}");
         assert!(!error.chain().contains("hidden"), "{url}: {error}");
     }
 }
 
 #[test]
-fn options_in_debug_hide_secrets() {
+fn debug_output_of_store_options_hides_secrets() {
     let options = StoreOptions {
         access_key_id: Some("my-id".to_owned()),
         secret_access_key: Some("my-secret".to_owned()),
@@ -67,7 +67,7 @@ fn options_in_debug_hide_secrets() {
 }
 
 #[test]
-fn http_date_is_parsed_and_nonsense_is_none() {
+fn valid_http_date_is_parsed_and_an_invalid_one_gives_none() {
     let date = parse_date("Sun, 06 Nov 1994 08:49:37 GMT");
     assert_eq!(date, Some(Timestamp(784_111_777_000)));
     assert_eq!(parse_date("yesterday"), None);
@@ -192,12 +192,12 @@ async fn put_over_http_is_repeated_after_a_503() {
 
 #[tokio::test]
 async fn http_get_of_a_missing_object_returns_the_store_date() {
-    let dated =
+    let dated_head =
         "Date: Sun, 06 Nov 1994 08:49:37 GMT\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let plain = "Connection: close\r\nContent-Length: 0\r\n\r\n";
     let slow = "HTTP/1.1 503 Slow Down\r\nDate: Sun, 06 Nov 1994 07:00:00 GMT\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
     let date = Some(Timestamp(784_111_777_000));
-    for (head, expected) in [(dated, date), (plain, None)] {
+    for (head, expected) in [(dated_head, date), (plain, None)] {
         let missing: &str =
             format!("HTTP/1.1 404 Not Found\r\nx-ms-error-code: BlobNotFound\r\n{head}").leak();
         // After a retry, the last response counts.
@@ -212,7 +212,7 @@ async fn http_get_of_a_missing_object_returns_the_store_date() {
 }
 
 /// A bucket without retries whose server returns the same error to five requests.
-async fn failing(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
+async fn failing_s3(status: u16, headers: &str, page: &str) -> Arc<dyn Bucket> {
     let reply = format!(
         "HTTP/1.1 {status} X\r\n{headers}Connection: close\r\nContent-Length: {}\r\n\r\n{page}",
         page.len()
@@ -247,7 +247,7 @@ async fn s3_error_code_distinguishes_missing_permanent_and_transient_failures() 
             Some(false),
         ),
     ] {
-        let bucket = failing(status, "", page).await;
+        let bucket = failing_s3(status, "", page).await;
         for error in [
             bucket.get("k").await.err(),
             bucket.get_range("k", 0..4).await.err(),
@@ -280,7 +280,7 @@ async fn retry_after_is_read_as_seconds_or_as_a_date() {
         (503, "Retry-After: soon\r\n", None),
         (429, "", Some(1_000)),
     ] {
-        let error = failing(status, headers, "")
+        let error = failing_s3(status, headers, "")
             .await
             .delete("k")
             .await
@@ -292,12 +292,12 @@ async fn retry_after_is_read_as_seconds_or_as_a_date() {
 #[tokio::test]
 async fn range_at_the_end_of_an_object_is_empty_on_both_416_and_206() {
     for (status, headers) in [(416, ""), (206, "Content-Range: bytes 10-9/10\r\n")] {
-        let found = failing(status, headers, "")
+        let outcome = failing_s3(status, headers, "")
             .await
             .get_range("k", 10..12)
             .await;
         assert_eq!(
-            found.expect("an answer").into_bytes(),
+            outcome.expect("an answer").into_bytes(),
             Some(text("")),
             "{status}"
         );

@@ -11,7 +11,7 @@ use super::super::open::location;
 use super::super::{Provider, StoreOptions};
 use super::opening::{keyed, serve};
 
-fn with(variables: &[(&str, &str)], options: StoreOptions) -> StoreOptions {
+fn with_variables(variables: &[(&str, &str)], options: StoreOptions) -> StoreOptions {
     StoreOptions {
         environment: variables.iter().copied().collect(),
         ..options
@@ -30,11 +30,11 @@ fn configured_endpoint_overrides_variables_and_secrets_are_redacted() {
     ] {
         let variables = [(variable, "https://user:secret@127.0.0.1:2/?sig=secret")];
         assert_eq!(
-            location(url, &with(&variables, StoreOptions::default())),
+            location(url, &with_variables(&variables, StoreOptions::default())),
             format!("{url} at https://127.0.0.1:2")
         );
         assert_eq!(
-            location(url, &with(&variables, keyed("http://127.0.0.1:1"))),
+            location(url, &with_variables(&variables, keyed("http://127.0.0.1:1"))),
             format!("{url} at http://127.0.0.1:1")
         );
     }
@@ -82,14 +82,14 @@ fn environment_variables_apply_only_to_unset_options() {
         let config = ClientConfig::new(
             provider,
             "b",
-            &with(&[(variable, "x")], keyed("http://127.0.0.1:1")),
+            &with_variables(&[(variable, "x")], keyed("http://127.0.0.1:1")),
         );
         assert_eq!(config.get(option), expected, "{variable}");
     }
 }
 
 #[test]
-fn session_token_stays_with_its_own_key() {
+fn aws_session_token_is_ignored_if_settings_name_a_different_access_key() {
     for (in_settings, in_environment, is_kept) in [
         ("ASIA1", "ASIA1", true),
         ("ASIA1", "", true),
@@ -99,7 +99,7 @@ fn session_token_stays_with_its_own_key() {
             access_key_id: Some(in_settings.to_owned()),
             ..keyed("http://127.0.0.1:1")
         };
-        let options = with(
+        let options = with_variables(
             &[
                 ("AWS_ACCESS_KEY_ID", in_environment),
                 ("AWS_SESSION_TOKEN", "t"),

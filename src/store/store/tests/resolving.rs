@@ -34,7 +34,7 @@ async fn create_once_on_an_existing_key_returns_the_existing_bytes() {
 }
 
 #[tokio::test]
-async fn create_once_refused_at_first_is_unavailable() {
+async fn create_once_fails_as_unavailable_if_its_first_attempt_is_refused() {
     let bucket = FaultLayer::scripted(memory(), [(1, CreateFault::Refuse)]);
     let error = create_once(&bucket, "k", text("ours")).await;
     let error = error.expect_err("it is refused");
@@ -43,7 +43,7 @@ async fn create_once_refused_at_first_is_unavailable() {
 }
 
 #[tokio::test]
-async fn create_once_refused_after_a_lost_attempt_is_outcome_unknown() {
+async fn create_once_reports_outcome_unknown_if_refused_after_a_lost_attempt() {
     let script = [(1, CreateFault::Lose), (2, CreateFault::Refuse)];
     let bucket = FaultLayer::scripted(memory(), script);
     let error = create_once(&bucket, "k", text("ours")).await;
@@ -52,7 +52,7 @@ async fn create_once_refused_after_a_lost_attempt_is_outcome_unknown() {
 }
 
 #[tokio::test]
-async fn create_once_never_answered_gives_up_after_bounded_tries() {
+async fn create_once_gives_up_after_five_attempts_if_the_store_never_responds() {
     let script = (1..=100).map(|n| (n, CreateFault::Lose));
     let bucket = FaultLayer::scripted(memory(), script);
     let error = create_once(&bucket, "k", text("ours")).await;

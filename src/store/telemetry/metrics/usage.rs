@@ -111,11 +111,11 @@ fn totals(registrar: &mut Registrar, usages: &[Usage]) -> Result<()> {
     for (name, _, help, size) in SIZE_GAUGES {
         registrar.gauge(name, help)?.set(sum(size) as i64);
     }
-    let files = gauges(registrar, "elacsym_index_size_bytes", FILES_HELP, &["kind"])?;
-    files
+    let file_size_gauges = gauges(registrar, "elacsym_index_size_bytes", FILES_HELP, &["kind"])?;
+    file_size_gauges
         .with_label_values(&["documents"])
         .set(sum(|usage| usage.document_bytes) as f64);
-    files
+    file_size_gauges
         .with_label_values(&["index"])
         .set(sum(|usage| usage.index_bytes) as f64);
     let lag_ms = usages
@@ -141,7 +141,7 @@ fn register_per_namespace(
                 .set(size(usage) as f64);
         }
     }
-    let files = gauges(
+    let file_size_gauges = gauges(
         registrar,
         "elacsym_namespace_index_size_bytes",
         FILES_HELP,
@@ -170,10 +170,10 @@ fn register_per_namespace(
     )?;
     for (usage, requests) in busiest_namespaces {
         let name = usage.name.as_str();
-        files
+        file_size_gauges
             .with_label_values(&[name, "documents"])
             .set(usage.document_bytes as f64);
-        files
+        file_size_gauges
             .with_label_values(&[name, "index"])
             .set(usage.index_bytes as f64);
         lag.with_label_values(&[name])

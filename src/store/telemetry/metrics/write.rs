@@ -11,8 +11,8 @@ use crate::types::system::Purge;
 #[derive(Debug)]
 pub struct WriteMetrics {
     upserts: IntCounter,
-    expired: IntCounter,
-    purged: IntCounter,
+    expired_rows: IntCounter,
+    purged_rows: IntCounter,
     deletes: IntCounter,
     upsert_seconds: Histogram,
     rows: [IntCounter; 3],
@@ -36,11 +36,11 @@ impl WriteMetrics {
                 .counter("elacsym_upserts_total", "Acknowledged writes with upserts.")?,
             deletes: registrar
                 .counter("elacsym_deletes_total", "Acknowledged writes with deletes.")?,
-            expired: registrar.counter(
+            expired_rows: registrar.counter(
                 "elacsym_ttl_expired_total",
                 "Expired documents deleted permanently.",
             )?,
-            purged: registrar.counter(
+            purged_rows: registrar.counter(
                 "elacsym_purged_rows_total",
                 "Soft-deleted documents deleted permanently.",
             )?,
@@ -69,8 +69,8 @@ impl WriteMetrics {
     /// Counts the documents of a purge.
     pub fn count_purged(&self, purge: Purge, n_rows: u64) {
         match purge {
-            Purge::Expired(_) => self.expired.inc_by(n_rows),
-            Purge::SoftDeleted => self.purged.inc_by(n_rows),
+            Purge::Expired(_) => self.expired_rows.inc_by(n_rows),
+            Purge::SoftDeleted => self.purged_rows.inc_by(n_rows),
         }
     }
 
