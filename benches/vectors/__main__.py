@@ -19,7 +19,7 @@ from pathlib import Path
 from . import datasets, remote
 from .peers import PEERS, Library, Peer
 from .report import LEGEND, build_table, query_table
-from .states import BASE, STATES, Options, Run
+from .states import BASE, HISTORIES, STATES, Options, Run
 from .yardstick import Yardstick
 
 ROTATED_DIMENSIONS = 1536
@@ -44,8 +44,8 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("server", metavar="SERVER", help="the release binary")
     add("folders", metavar="FOLDER", nargs="+", type=Path)
-    states = f"some of {','.join(STATES)}; the load and warm are always measured"
-    add("--states", type=partial(names, STATES), default=list(STATES), help=states)
+    states = f"some of {','.join(STATES)} (the default) and {','.join(HISTORIES)}; the load and warm are always measured"
+    add("--states", type=partial(names, STATES + HISTORIES), default=list(STATES), help=states)
     add("--peers", type=partial(names, PEERS), default=list(PEERS), help=f"some of {','.join(PEERS)}; none: --peers=")
     program = (
         "a contender in process, which speaks the protocol of benches/support/pipe.rs and gets a bucket and a "
@@ -56,7 +56,8 @@ def parse() -> argparse.Namespace:
     add("--rotate", action="store_true", help=f"take half of the rows, rotated into {ROTATED_DIMENSIONS} dimensions")
     add("--queries", type=int, default=1000, help="the most of each kind (%(default)s)")
     add("--rounds", type=int, default=3, help="turns in each state, and starts of a cold server (%(default)s)")
-    add("--delay-ms", type=float, default=50, help="added to each request to the remote store (%(default)s)")
+    # Long enough to open the connections of one wave through the proxy, or their first answers would count as a round trip.
+    add("--delay-ms", type=float, default=300, help="added to each request to the remote store (%(default)s)")
     add("--patience", type=float, default=12, help="idle seconds after which an index is finished (%(default)s)")
     given = parser.parse_intermixed_args()
     if not 0 < given.rounds < given.queries:

@@ -5,6 +5,8 @@ import itertools
 import json
 import statistics
 import sys
+import tempfile
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -12,9 +14,9 @@ from pathlib import Path
 
 import numpy as np
 
-from .datasets import Dataset, K, Queries
-from .loading import batch_of, load_in_bulk, written
-from .processes import Build, Process, cpu_seconds, finish_index, folder_bytes, memory, timed, wait_idle
+from .datasets import Dataset, Integers, K, Queries
+from .loading import BATCH, batch_of, load_in_bulk, written
+from .processes import IDLE_SHARE, Build, Process, cpu_seconds, finish_index, folder_bytes, memory, timed, wait_idle
 from .program import Program
 from .proxy import Reads
 from .remote import Remote, remote_copy
@@ -24,6 +26,9 @@ from .yardstick import Yardstick
 
 # The load and the warm state are always measured: the others need the index, and are compared with warm.
 STATES = ("cold", "cold-filter", "small-cache", "restart", "warm", "filters", "writes", "unflushed")
+# Measured only on request: each loads the set again, and builds its index ten times.
+HISTORIES = ("churn", "growth")
+HISTORY_STEPS = 10
 FIRST_QUERIES = 200
 BURST = 100
 SHARES = (0.5, 0.1, 0.01, 0.001)
@@ -95,6 +100,10 @@ class Run:
             self.warm(server)
             if "filters" in wanted:
                 self.filters(server)
+            if "churn" in wanted:
+                self.history(server, "ten rounds that replace a tenth", self.churn)
+            if "growth" in wanted:
+                self.history(server, "growing tenfold", self.grow)
             # Last, since they change the store.
             if "writes" in wanted:
                 self.writes(server)
@@ -137,12 +146,23 @@ class Run:
         burst = self.bursts(partial(over_http, server))
         return finish_index(server.process, burst, self.options.patience_seconds, server.claimed)
 
+    def wait_for_maintenance(self, server: Server) -> None:
+        """Waits, without a query, until the server has flushed, merged and indexed all that it means to."""
+        while True:
+            wait_idle(server.process, server.claimed)
+            before = server.cpu_seconds()
+            time.sleep(self.options.patience_seconds)
+            if server.cpu_seconds() - before < IDLE_SHARE * self.options.patience_seconds and not server.claimed():
+                return
+
     def load(self) -> None:
         with self.serve() as server:
             load_in_bulk(server.client, self.dataset.base, self.dataset.attributes, self.dataset.metric)
             server.client.ask("POST", f"{ADMIN}/flush")
             loading, loading_peak = server.cpu_seconds(), server.peak_mib()
-            first = self.first_queries(server, "a load", 0)
+            first = self.first_queries(server, "a load, while it is indexed", 0)
+            self.wait_for_maintenance(server)
+            first += self.first_queries(server, "a load, once it is indexed", 1)
             asked, each = self.settle(server)
             # Queries may be what starts the build. All that they cost beyond a warm query is charged to it.
             cpu = max(loading, server.cpu_seconds() - (first + asked) * each)
@@ -159,6 +179,7 @@ class Run:
         kinds = self.dataset.kinds
         samples: dict[str, list[Sample]] = {queries.kind: [] for queries in kinds}
         each, step = FIRST_QUERIES // len(kinds), 10
+        server.client.reconnect()
         before = server.cpu_seconds()
         for start, queries in itertools.product(range(number * each, (number + 1) * each, step), kinds):
             at = start % len(queries)
@@ -242,6 +263,43 @@ class Run:
                     self.record(
                         f"warm, a new {100 * share:g} % filter each query", queries.kind, server.process, sample
                     )
+
+    def history(self, fresh_server: Server, name: str, write_all: Callable[[Server], None]) -> None:
+        """Lets writes alone lead to the set, in a store of its own, and measures it in turns with the fresh load."""
+        with tempfile.TemporaryDirectory(dir=self.folder) as store, self.serve(url=store) as server:
+            write_all(server)
+            self.settle(server)
+            for _ in self.rounds(server):
+                fresh_server.client.reconnect()
+                for queries in self.dataset.kinds:
+                    self.record(WARM, queries.kind, fresh_server.process, over_http(fresh_server, queries))
+                    row = self.record(f"warm, after {name}", queries.kind, server.process, over_http(server, queries))
+                    row.note = f"{server.stats()['tail']['rows']:,} rows unflushed"
+
+    def upsert(self, server: Server, ids: Integers) -> None:
+        """Writes rows of the set, and waits for the work that follows."""
+        server.client.reconnect()
+        for start in range(0, len(ids), BATCH):
+            some = ids[start : start + BATCH]
+            columns = {name: values[some] for name, values in self.dataset.attributes.items()}
+            batch = {"id": some, "vector": self.dataset.base[some], **columns}
+            server.client.exchange("POST", NAMESPACE, written(batch, self.dataset.metric))
+        self.wait_for_maintenance(server)
+
+    def churn(self, server: Server) -> None:
+        """Starts from other vectors, each between two rows of the set, so that old centroids fit the new rows badly."""
+        base = self.dataset.base
+        mixtures = (base[self.random.permutation(len(base))] + base) / np.float32(2)
+        load_in_bulk(server.client, mixtures, self.dataset.attributes, self.dataset.metric)
+        self.wait_for_maintenance(server)
+        for ids in np.array_split(self.random.permutation(len(base)), HISTORY_STEPS):
+            self.upsert(server, ids)
+
+    def grow(self, server: Server) -> None:
+        rows = len(self.dataset.base)
+        ends = np.geomspace(rows // 10, rows, HISTORY_STEPS + 1).round().astype(np.int64)
+        for start, end in itertools.pairwise([0, *ends]):
+            self.upsert(server, np.arange(start, end))
 
     def rewritten_rows(self) -> int:
         # A small set stays mostly flushed.

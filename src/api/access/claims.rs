@@ -59,9 +59,17 @@ impl ClaimRules {
                     "a rule of `jwt.scope_map` has no separator after a claim, so `acme` reaches `acmecorp`"
                 );
             }
-            for (path, suffix) in scope.split('{').filter_map(|fragment| fragment.split_once('}')) {
+            for (path, suffix) in scope
+                .split('{')
+                .filter_map(|fragment| fragment.split_once('}'))
+            {
                 configured_claims.push(path.to_owned());
-                separators.extend(suffix.chars().next().map(|separator| (path.to_owned(), separator)));
+                separators.extend(
+                    suffix
+                        .chars()
+                        .next()
+                        .map(|separator| (path.to_owned(), separator)),
+                );
             }
         }
         Ok(Self {

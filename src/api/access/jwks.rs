@@ -85,7 +85,9 @@ fn parse_algorithm(name: &str) -> Option<Algorithm> {
 }
 
 fn decode_object(base64_text: &str) -> Result<Value> {
-    let bytes = URL_SAFE_NO_PAD.decode(base64_text).map_err(|_| not_a_token())?;
+    let bytes = URL_SAFE_NO_PAD
+        .decode(base64_text)
+        .map_err(|_| not_a_token())?;
     let json = serde_json::from_slice(&bytes).ok();
     json.filter(Value::is_object).ok_or_else(not_a_token)
 }

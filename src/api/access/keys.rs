@@ -86,8 +86,8 @@ impl Authenticator {
         let secret = self.new_secret();
         let rotate = |directory: &Directory, now| {
             let old_key = self.find_stored_key(directory, name)?;
-            let previous_secret =
-                (grace_seconds > 0).then(|| (old_key.digest.clone(), add_seconds(now, grace_seconds)));
+            let previous_secret = (grace_seconds > 0)
+                .then(|| (old_key.digest.clone(), add_seconds(now, grace_seconds)));
             let key = ApiKey {
                 digest: hex(&digest(&secret)),
                 previous: previous_secret,

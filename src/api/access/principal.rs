@@ -188,7 +188,9 @@ impl Principal {
         };
         let mut patterns: Vec<Pattern> = self.grants.iter().filter_map(narrow_to_prefix).collect();
         patterns.sort_by(|a, b| (&a.stem, !a.is_prefix).cmp(&(&b.stem, !b.is_prefix)));
-        patterns.dedup_by(|later_pattern, earlier_pattern| earlier_pattern.matches(&later_pattern.stem));
+        patterns.dedup_by(|later_pattern, earlier_pattern| {
+            earlier_pattern.matches(&later_pattern.stem)
+        });
         patterns
     }
 

@@ -215,10 +215,20 @@ fn fill_template(template: &Value, lookup: &mut ClaimLookup<'_>) -> Result<Value
                     }
                     operand => operand,
                 };
-                let condition = [fill_template(attribute, lookup)?, operator.as_str().into(), operand];
-                Ok(condition.into_iter().chain(options.iter().cloned()).collect())
+                let condition = [
+                    fill_template(attribute, lookup)?,
+                    operator.as_str().into(),
+                    operand,
+                ];
+                Ok(condition
+                    .into_iter()
+                    .chain(options.iter().cloned())
+                    .collect())
             }
-            _ => items.iter().map(|item| fill_template(item, lookup)).collect(),
+            _ => items
+                .iter()
+                .map(|item| fill_template(item, lookup))
+                .collect(),
         },
         Value::String(text) if text.contains('{') => Err(Error::invalid(format!(
             "expected `{{claim}}` only as a whole value after an operator, found `{text}`"

@@ -171,7 +171,11 @@ mod tests {
     fn arrow_arrays_of_any_width_unit_or_encoding_give_the_same_value_and_keep_nulls() {
         let check = |expected_value: RawValue, columns: &[&dyn Array]| {
             for column in columns {
-                assert_eq!(values(*column), Ok(vec![expected_value.clone()]), "{column:?}");
+                assert_eq!(
+                    values(*column),
+                    Ok(vec![expected_value.clone()]),
+                    "{column:?}"
+                );
                 assert_eq!(
                     values(&new_null_array(column.data_type(), 1)),
                     Ok(vec![RawValue::Null]),

@@ -67,8 +67,8 @@ impl Columns {
         for (column_index, column) in batch.columns().iter().enumerate() {
             let column = &restore_unsigned(column, fields.field(column_index));
             if Some(column_index) == ids {
-                let values =
-                    values(column).map_err(|kind| unsupported_type_error(names[column_index], &kind))?;
+                let values = values(column)
+                    .map_err(|kind| unsupported_type_error(names[column_index], &kind))?;
                 for (document, id) in piece.documents.iter_mut().zip(values) {
                     document.id = id;
                 }

@@ -111,11 +111,18 @@ mod tests {
             RawValue::Int(1_704_110_400_000_000_000),
         ] {
             let debug_text = format!("{date_value:?}");
-            assert_eq!(read(ScalarType::Datetime, date_value), text(noon), "{debug_text}");
+            assert_eq!(
+                read(ScalarType::Datetime, date_value),
+                text(noon),
+                "{debug_text}"
+            );
         }
         // A year is not a serial date, and date strings are left unchanged.
         for unchanged_value in [RawValue::Int(2024), text("2024-01-01"), text("soon")] {
-            assert_eq!(read(ScalarType::Datetime, unchanged_value.clone()), unchanged_value);
+            assert_eq!(
+                read(ScalarType::Datetime, unchanged_value.clone()),
+                unchanged_value
+            );
         }
     }
 
@@ -125,7 +132,10 @@ mod tests {
         assert_eq!(read(ScalarType::Int, text(" 7 ")), RawValue::Int(7));
         assert_eq!(read(ScalarType::Int, text("")), RawValue::Null);
         for unchanged_value in [text("007"), text("12 kg"), RawValue::Float(0.5)] {
-            assert_eq!(read(ScalarType::Int, unchanged_value.clone()), unchanged_value);
+            assert_eq!(
+                read(ScalarType::Int, unchanged_value.clone()),
+                unchanged_value
+            );
         }
         assert_eq!(read(ScalarType::String, text("12.5")), text("12.5"));
     }

@@ -91,7 +91,11 @@ struct SchemaTree {
 impl SchemaTree {
     /// Counts the current element.
     fn close_element(&mut self) -> Result<()> {
-        while self.open_groups.pop_if(|(n_missing_children, _)| *n_missing_children == 0).is_some() {}
+        while self
+            .open_groups
+            .pop_if(|(n_missing_children, _)| *n_missing_children == 0)
+            .is_some()
+        {}
         let mut path_bytes = std::mem::take(&mut self.name_bytes);
         if let Some((n_missing_children, parent_bytes)) = self.open_groups.last_mut() {
             *n_missing_children -= 1;

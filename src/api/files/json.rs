@@ -223,10 +223,16 @@ mod tests {
             lines.into_iter().zip(texts).collect::<Vec<_>>()
         };
         assert_eq!(split(&format!("{a}\n{b}")), documents_at_lines([1, 2]));
-        assert_eq!(split(&format!("\r\n{a}\r\n\r\n{b}\r\n")), documents_at_lines([2, 4]));
+        assert_eq!(
+            split(&format!("\r\n{a}\r\n\r\n{b}\r\n")),
+            documents_at_lines([2, 4])
+        );
         assert_eq!(split(&format!("{a}\r{b}\r")), documents_at_lines([1, 1]));
         assert_eq!(split(&format!("[{a},{b}]")), documents_at_lines([1, 1]));
-        assert_eq!(split(&format!("[\n  {a},\n  {b}\n]\n")), documents_at_lines([2, 3]));
+        assert_eq!(
+            split(&format!("[\n  {a},\n  {b}\n]\n")),
+            documents_at_lines([2, 3])
+        );
         let multiline_document = b.replace(',', ",\n");
         assert_eq!(
             split(&format!("{multiline_document}\n{multiline_document}")),

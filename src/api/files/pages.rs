@@ -347,9 +347,11 @@ fn max_length(cursor: &mut Cursor<'_>, count_max: u64) -> Option<u64> {
             let packed_bits = cursor
                 .take((miniblock_values.checked_mul(width)? / 8).min(cursor.0.len() as u64))?;
             for value_index in 0..miniblock_values.min(n_left) {
-                length = length
-                    .wrapping_add(min_delta)
-                    .wrapping_add(unpack(packed_bits, width, value_index)? as u32);
+                length = length.wrapping_add(min_delta).wrapping_add(unpack(
+                    packed_bits,
+                    width,
+                    value_index,
+                )? as u32);
                 longest_bytes = longest_bytes.max(length);
             }
             n_left = n_left.saturating_sub(miniblock_values);

@@ -162,12 +162,18 @@ fn detect_unicode(start: &[u8]) -> Result<EncodingState> {
     ))
 }
 
-fn convert(decoder: &mut Decoder, bytes: &[u8], is_last: bool, utf8_output: &mut Vec<u8>) -> Result<()> {
+fn convert(
+    decoder: &mut Decoder,
+    bytes: &[u8],
+    is_last: bool,
+    utf8_output: &mut Vec<u8>,
+) -> Result<()> {
     let capacity = decoder.max_utf8_buffer_length(bytes.len());
     let capacity = capacity.ok_or_else(|| Error::invalid("the text is too long"))?;
     let start = utf8_output.len();
     utf8_output.resize(start + capacity, 0);
-    let (_, _, n_written, has_errors) = decoder.decode_to_utf8(bytes, &mut utf8_output[start..], is_last);
+    let (_, _, n_written, has_errors) =
+        decoder.decode_to_utf8(bytes, &mut utf8_output[start..], is_last);
     utf8_output.truncate(start + n_written);
     if has_errors {
         Err(Error::invalid(format!(

@@ -130,7 +130,9 @@ impl Vectors {
             }
             let components = row[layout.row_prefix_bytes..].chunks_exact(layout.float_type.bytes());
             let vector = RawValue::Numbers {
-                values: components.map(|bytes| layout.float_type.read(bytes)).collect(),
+                values: components
+                    .map(|bytes| layout.float_type.read(bytes))
+                    .collect(),
                 integers: false,
             };
             piece.documents.push(Document {

@@ -15,7 +15,10 @@ pub(super) struct BatchSizer(BTreeSet<Arc<str>>);
 
 impl BatchSizer {
     pub(super) fn new(schema: &NamespaceSchema, declared_schema: &SchemaSpec) -> Self {
-        let names = schema.attributes.keys().chain(declared_schema.attributes.keys());
+        let names = schema
+            .attributes
+            .keys()
+            .chain(declared_schema.attributes.keys());
         Self(names.map(|name| Arc::from(name.as_str())).collect())
     }
 
@@ -25,7 +28,9 @@ impl BatchSizer {
         for document in documents {
             for (column_index, (name, _)) in document.attributes.iter().enumerate() {
                 // Most rows share their names with the row before.
-                let is_known_column = previous_row.get(column_index).is_some_and(|(previous_name, _)| previous_name == name);
+                let is_known_column = previous_row
+                    .get(column_index)
+                    .is_some_and(|(previous_name, _)| previous_name == name);
                 if !is_known_column
                     && self.0.len() < limits::ATTRIBUTES_MAX
                     && name.len() <= limits::ATTRIBUTE_NAME_BYTES_MAX

@@ -52,7 +52,8 @@ impl SpoolSpace {
                 bytes.saturating_add(SPARE_BYTES),
             )
         });
-        let key_limit = key_name.map(|key| (SpaceHolder::Key(key.to_owned()), self.bytes_max / 4 * 3));
+        let key_limit =
+            key_name.map(|key| (SpaceHolder::Key(key.to_owned()), self.bytes_max / 4 * 3));
         self.file_with_limits(namespace_limit.into_iter().chain(key_limit).collect())
     }
 

@@ -77,6 +77,8 @@ pub fn format_of_path(path: &Path) -> Option<(&'static str, Option<&'static str>
         _ => (name.as_str(), None),
     };
     let (_, extension) = name.rsplit_once('.')?;
-    let &(_, format) = EXTENSIONS.iter().find(|(known_extension, _)| *known_extension == extension)?;
+    let &(_, format) = EXTENSIONS
+        .iter()
+        .find(|(known_extension, _)| *known_extension == extension)?;
     Some((format, compression))
 }

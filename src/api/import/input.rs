@@ -42,7 +42,9 @@ pub(super) async fn read_piece(
             Step::Busy => {}
             Step::Wait(error) => {
                 let now_ms = target.clock().monotonic_ms();
-                if now_ms >= *waiting_since_ms.insert(wait_start_ms.unwrap_or(now_ms)) + MEMORY_WAIT_MS {
+                if now_ms
+                    >= *waiting_since_ms.insert(wait_start_ms.unwrap_or(now_ms)) + MEMORY_WAIT_MS
+                {
                     return Err(error);
                 }
                 sleep_ms(RETRY_MS).await;

@@ -74,7 +74,10 @@ impl MessageReader {
     }
 
     /// Like [`Self::next`], for a complete stream or file.
-    pub(super) fn next_from_file(&mut self, file: &mut SpoolFile) -> Result<ReadOutcome<RecordBatch>> {
+    pub(super) fn next_from_file(
+        &mut self,
+        file: &mut SpoolFile,
+    ) -> Result<ReadOutcome<RecordBatch>> {
         let Some(blocks) = &self.blocks else {
             return self.next(&mut file.handle()?, true);
         };
@@ -95,7 +98,11 @@ impl MessageReader {
     /// Decodes the next message; `is_eof` marks the end of input.
     ///
     /// Errors: `InvalidRequest`, `TooLarge`; `Unavailable` if memory is short, in which case the call can be repeated.
-    pub(super) fn next(&mut self, input: &mut dyn Read, is_eof: bool) -> Result<ReadOutcome<RecordBatch>> {
+    pub(super) fn next(
+        &mut self,
+        input: &mut dyn Read,
+        is_eof: bool,
+    ) -> Result<ReadOutcome<RecordBatch>> {
         loop {
             let length = match self.section {
                 MessageSection::Start | MessageSection::Length => CONTINUATION_MARKER.len(),
@@ -112,7 +119,9 @@ impl MessageReader {
                 return Ok(ReadOutcome::NeedInput);
             }
             self.section = match self.section {
-                MessageSection::Start if self.buffer == CONTINUATION_MARKER => MessageSection::Length,
+                MessageSection::Start if self.buffer == CONTINUATION_MARKER => {
+                    MessageSection::Length
+                }
                 MessageSection::Start | MessageSection::Length => {
                     match ipc::metadata_length(
                         self.buffer.first_chunk().copied().unwrap_or_default(),
@@ -178,7 +187,10 @@ impl MessageReader {
         let batch = self
             .decoder
             .decode(&ipc::message(&metadata)?, &body, decoding_bytes)?;
-        Ok(batch.map_or(ReadOutcome::Busy(bytes + metadata.len() as u64), ReadOutcome::Ready))
+        Ok(batch.map_or(
+            ReadOutcome::Busy(bytes + metadata.len() as u64),
+            ReadOutcome::Ready,
+        ))
     }
 
     fn reserve(&mut self, bytes: u64) -> Result<()> {

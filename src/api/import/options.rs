@@ -80,7 +80,9 @@ impl ImportOptions {
 
     /// Stores a column or field under another name.
     pub fn rename(mut self, column: &str, attribute: &str) -> Self {
-        self.names.renamed.insert(column.to_owned(), Arc::from(attribute));
+        self.names
+            .renamed
+            .insert(column.to_owned(), Arc::from(attribute));
         self
     }
 

@@ -117,7 +117,8 @@ impl Source {
                     splitter: Splitter::default(),
                     texts: None,
                     names: options.names.clone(),
-                    next_row_number: (options.numbers_rows && options.names.id.is_none()).then_some(1),
+                    next_row_number: (options.numbers_rows && options.names.id.is_none())
+                        .then_some(1),
                     is_nested: options.is_nested,
                 },
                 Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
@@ -280,7 +281,8 @@ impl Source {
                 let keeps_object =
                     |name: &str| *is_nested || types.get(name) == Some(&AttributeType::Sparse);
                 let piece = parse_texts(documents, names, *next_row_number, &keeps_object, &meter)?;
-                *next_row_number = next_row_number.map(|row_number| row_number + documents.lines.len() as u64);
+                *next_row_number =
+                    next_row_number.map(|row_number| row_number + documents.lines.len() as u64);
                 let digest = self.is_keyed.then(|| short_digest(&documents.list));
                 let bytes = documents.list.len();
                 *texts = None;

@@ -111,7 +111,11 @@ impl Spool {
         next_piece.unwrap_or_else(|_| Err(not_arrow("its parts contradict each other")))
     }
 
-    fn fill(&mut self, is_small_piece: bool, lease: &mut Lease) -> Result<ReadOutcome<(Piece, usize)>> {
+    fn fill(
+        &mut self,
+        is_small_piece: bool,
+        lease: &mut Lease,
+    ) -> Result<ReadOutcome<(Piece, usize)>> {
         let batch = match &self.remaining_rows {
             Some(remaining_rows) => remaining_rows.clone(),
             None => match self.next_batch()? {
@@ -120,7 +124,9 @@ impl Spool {
                 }
                 ReadOutcome::Ready(batch) => self.remaining_rows.insert(batch).clone(),
                 ReadOutcome::Busy(bytes) => return Ok(ReadOutcome::Busy(bytes)),
-                ReadOutcome::NeedInput if self.piece.documents.is_empty() => return Ok(ReadOutcome::NeedInput),
+                ReadOutcome::NeedInput if self.piece.documents.is_empty() => {
+                    return Ok(ReadOutcome::NeedInput);
+                }
                 ReadOutcome::NeedInput => return self.take_piece(),
             },
         };
@@ -252,7 +258,8 @@ mod tests {
         let stream = stream.into_inner().expect("whole");
         for frame_bytes in [1, 7, stream.len()] {
             // The end marker has 8 bytes, and is optional.
-            for (cut, expected_outcome) in [(0, (200, true)), (8, (200, true)), (50, (100, false))] {
+            for (cut, expected_outcome) in [(0, (200, true)), (8, (200, true)), (50, (100, false))]
+            {
                 let mut spool = spool(false);
                 let mut n_rows = 0;
                 for frame in stream[..stream.len() - cut].chunks(frame_bytes) {
@@ -286,7 +293,9 @@ mod tests {
             (true, 2_048..4_096),
             (false, 4_096..9_000),
         ] {
-            let (piece, bytes) = next(&mut spool, is_small_piece).expect("rows").expect("a piece");
+            let (piece, bytes) = next(&mut spool, is_small_piece)
+                .expect("rows")
+                .expect("a piece");
             assert_eq!(bytes, 8 * piece.documents.len());
             assert!(
                 piece

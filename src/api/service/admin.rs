@@ -112,7 +112,9 @@ impl Operator {
     ) -> Call<'a, TenantView> {
         self.change_tenant(
             self.tenancy()
-                .set_quotas(self.0.name(), name, move |old_quotas| update.apply(old_quotas)),
+                .set_quotas(self.0.name(), name, move |old_quotas| {
+                    update.apply(old_quotas)
+                }),
         )
     }
 

@@ -137,7 +137,11 @@ impl Caller {
         charge_response(|| self.budget(), bytes)
     }
 
-    pub(super) fn receive_with_share(&self, share: Option<CpuShare>, body: Body) -> Call<'_, Payload> {
+    pub(super) fn receive_with_share(
+        &self,
+        share: Option<CpuShare>,
+        body: Body,
+    ) -> Call<'_, Payload> {
         Payload::receive(self.service().parts(), self.budget(), share, body).boxed()
     }
 

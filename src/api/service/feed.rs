@@ -103,7 +103,8 @@ impl Follower {
                 }
             }
             let mut page = self.query().await?;
-            let is_commit = self.position.map(|position| position.seq) != Some(page.coverage.as_of_seq);
+            let is_commit =
+                self.position.map(|position| position.seq) != Some(page.coverage.as_of_seq);
             if is_commit || self.retain_unsent_rows(&mut page) {
                 return Ok(page);
             }
@@ -141,8 +142,8 @@ impl Follower {
             .saturating_add(Progress::POLL_MS);
         let progress = with_timeout(limit_ms, Box::pin(poll)).await?;
         let previous_progress = self.last_progress.replace(progress);
-        let has_expired =
-            progress.has_new_expiry(previous_progress) && self.sent_expired_ids.len() < SENT_EXPIRED_IDS_MAX;
+        let has_expired = progress.has_new_expiry(previous_progress)
+            && self.sent_expired_ids.len() < SENT_EXPIRED_IDS_MAX;
         Ok(has_expired || self.position != Some(progress.position))
     }
 

@@ -87,7 +87,10 @@ impl Service {
     /// Creates a service, which keeps its parts to itself.
     pub fn new(service_parts: ServiceParts) -> Self {
         let spools = SpoolSpace::new(service_parts.settings.max_spool_bytes);
-        Self(Arc::new(ServiceState { parts: service_parts, spools }))
+        Self(Arc::new(ServiceState {
+            parts: service_parts,
+            spools,
+        }))
     }
 
     /// The limits and timeouts of requests.

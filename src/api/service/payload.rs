@@ -102,7 +102,8 @@ impl Payload {
             .min(limits::REQUEST_BODY_BYTES_MAX as u64);
         let mut buffer = read(budget, body.stream, body.length, limit).await?;
         if body.is_gzip {
-            buffer = CpuShare::scope(share.clone(), gunzip(&service_parts.compute, buffer, limit)).await?;
+            buffer = CpuShare::scope(share.clone(), gunzip(&service_parts.compute, buffer, limit))
+                .await?;
         }
         Ok(Self {
             bytes: buffer.bytes.into(),

@@ -170,7 +170,9 @@ impl Tenancy {
     /// The time at which a marked tenant is deleted.
     pub fn deletion_time(&self, tenant: &TenantRecord) -> Option<Timestamp> {
         let due_ms = match tenant.deleting_since {
-            Some(deletion_start) => deletion_start.0.saturating_add_unsigned(DELETION_TAKEOVER_MS),
+            Some(deletion_start) => deletion_start
+                .0
+                .saturating_add_unsigned(DELETION_TAKEOVER_MS),
             None => tenant
                 .status_since
                 .0

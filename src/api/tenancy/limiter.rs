@@ -125,7 +125,11 @@ mod tests {
                     .retry_after_ms
                     .is_none()
             });
-            assert_eq!(admitted_requests.count(), expected_count, "{limit} on {servers}");
+            assert_eq!(
+                admitted_requests.count(),
+                expected_count,
+                "{limit} on {servers}"
+            );
         }
     }
 

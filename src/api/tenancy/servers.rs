@@ -87,7 +87,8 @@ impl Servers {
             return None;
         }
         let mut own_heartbeat = self.own_heartbeat.lock();
-        let (key, ticks) = own_heartbeat.get_or_insert_with(|| (server_key(self.entropy.next_u128()), 0));
+        let (key, ticks) =
+            own_heartbeat.get_or_insert_with(|| (server_key(self.entropy.next_u128()), 0));
         *ticks += 1;
         (*ticks < TICKS_PER_HEARTBEAT || ticks.is_multiple_of(TICKS_PER_HEARTBEAT))
             .then(|| key.clone())

@@ -114,7 +114,12 @@ impl UsageStore {
     async fn fold(&self) -> Result<()> {
         let (bucket, (seq, usage_totals)) = (self.engine.bucket(), self.read_stored().await?);
         let next_totals_key = key(TOTALS, seq + 1);
-        if create_once(&**bucket, &next_totals_key, record::encode(&usage_totals).into()).await?
+        if create_once(
+            &**bucket,
+            &next_totals_key,
+            record::encode(&usage_totals).into(),
+        )
+        .await?
             != Ownership::Ours
         {
             return Ok(());

@@ -61,7 +61,10 @@ impl Parameters {
 
     /// All values of a name.
     pub fn values<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
-        let pairs = self.0.iter().filter(move |(parameter_name, _)| parameter_name == name);
+        let pairs = self
+            .0
+            .iter()
+            .filter(move |(parameter_name, _)| parameter_name == name);
         pairs.map(|(_, value)| value.as_str())
     }
 

@@ -74,6 +74,7 @@ impl RowMask {
     }
 
     /// Whether a row is set; false beyond the length.
+    #[inline]
     pub fn contains(&self, row: usize) -> bool {
         self.bits
             .get(row / 64)

@@ -234,7 +234,8 @@ impl Parser {
         }
         let Some(Json::Array(steps)) = options.get("max_edit_distance") else {
             return self.with_path_index(3, |parser| {
-                let expected_form = "`max_edit_distance`, a list of {\"min_query_chars\", \"distance\"}";
+                let expected_form =
+                    "`max_edit_distance`, a list of {\"min_query_chars\", \"distance\"}";
                 Err(parser.malformed(expected_form, "none"))
             });
         };
@@ -251,7 +252,8 @@ impl Parser {
         let mut edits = Vec::with_capacity(steps.len());
         for step in steps {
             let read_u64 = |name: &str| step.get(name).and_then(Json::as_u64);
-            let Some((chars, distance)) = read_u64("min_query_chars").zip(read_u64("distance")) else {
+            let Some((chars, distance)) = read_u64("min_query_chars").zip(read_u64("distance"))
+            else {
                 return self.with_path_index(3, |parser| {
                     let expected_form = "numbers `min_query_chars` and `distance`";
                     Err(parser.malformed(expected_form, type_name(step)))

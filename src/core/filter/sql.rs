@@ -123,7 +123,11 @@ impl Parser<'_> {
                              `IGLOB`, `REGEX`)";
             return Err(self.lexer.expected(operators));
         };
-        Ok(if is_negated { json!(["Not", test]) } else { test })
+        Ok(if is_negated {
+            json!(["Not", test])
+        } else {
+            test
+        })
     }
 
     fn comparison(&mut self) -> Result<Option<&'static str>> {

@@ -154,8 +154,8 @@ fn has_phrase(occurrences: &mut [Occurrence], slop: usize) -> bool {
     for token in tokens {
         let extend_match = |next: &Occurrence| {
             let due_position = |last: &Occurrence| last.position + (next.token.0 - last.token.0);
-            let first_candidate =
-                partial_matches.partition_point(|(last, _)| due_position(last) + slop < next.position);
+            let first_candidate = partial_matches
+                .partition_point(|(last, _)| due_position(last) + slop < next.position);
             let within_slop = partial_matches[first_candidate..]
                 .iter()
                 .take_while(|(last, _)| due_position(last) <= next.position + slop);

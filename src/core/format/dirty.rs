@@ -51,7 +51,12 @@ pub fn decode(key: &str, bytes: &[u8]) -> Result<DirtyHint> {
     let n_namespaces = hint.namespaces.len();
     if !(1..=max_namespaces).contains(&n_namespaces) {
         let expectation = format_args!("1 to {max_namespaces}");
-        return Err(corrupt(key, "number of namespaces", expectation, n_namespaces));
+        return Err(corrupt(
+            key,
+            "number of namespaces",
+            expectation,
+            n_namespaces,
+        ));
     }
     if !is_ascending(&hint) {
         let expectation = "ascending ids, each once";

@@ -184,7 +184,12 @@ fn decode_full_header(key: &str, bytes: &[u8]) -> Result<Header> {
     }
     frame::check_known(key, level, flags)?;
     if reserved_word != 0 {
-        return Err(unknown_format(key, "reserved bytes 52 to 55", 0, reserved_word));
+        return Err(unknown_format(
+            key,
+            "reserved bytes 52 to 55",
+            0,
+            reserved_word,
+        ));
     }
     let link = match level {
         Link::LEVEL.. => {

@@ -206,7 +206,8 @@ impl Block<'_> {
         let mut unpacked_codes = None;
         if count as usize * SPARSE_READ_DIVISOR >= BLOCK_VALUES {
             let codes = unpacked_codes.insert([0; BLOCK_VALUES]);
-            pack::unpack(packed_codes, zone.width, codes).ok_or_else(|| self.truncated_error(packed_codes))?;
+            pack::unpack(packed_codes, zone.width, codes)
+                .ok_or_else(|| self.truncated_error(packed_codes))?;
         }
         let code_at = |row: usize| match &unpacked_codes {
             Some(codes) => codes.get(row).copied(),

@@ -72,7 +72,9 @@ impl KeyRange {
     }
 
     fn is_past(&self, key: &[u8]) -> bool {
-        self.end_key.as_deref().is_some_and(|end_key| key >= end_key)
+        self.end_key
+            .as_deref()
+            .is_some_and(|end_key| key >= end_key)
     }
 }
 

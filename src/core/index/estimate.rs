@@ -1,6 +1,6 @@
 //! Filter selectivity and IO estimates, from directories alone. Estimates may affect cost, never results.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::attribute::AttributeIndex;
 use super::column::Column;
@@ -8,7 +8,7 @@ use super::dictionary::{Dictionary, KeyRange};
 use super::rule::{self, Rule, Test};
 use super::select::{IndexCoverage, Lookup};
 use crate::filter::{self, BoundFilter, Comparison, Target, Verdict};
-use crate::types::{AttributeStats, ScalarType, Stats, order_bits};
+use crate::types::{AttrId, AttributeStats, ScalarType, Stats, order_bits};
 
 /// Default selectivity of a leaf without statistics.
 const DEFAULT_SELECTIVITY: f64 = 0.3;
@@ -123,7 +123,12 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
     let share = match (filter::prune(filter, stats), filter) {
         (Verdict::Always, _) => 1.0,
         (Verdict::Never, _) => 0.0,
-        (_, BoundFilter::And(children)) => children.iter().map(child_selectivity).product(),
+        (_, BoundFilter::And(children)) => {
+            let shares = children
+                .iter()
+                .map(|child| (child, child_selectivity(child)));
+            conjunction_share(shares, stats).max(1.0 / n_rows as f64)
+        }
         (_, BoundFilter::Or(children)) => {
             1.0 - children
                 .iter()
@@ -177,6 +182,40 @@ pub fn selectivity(filter: &BoundFilter, stats: &Stats, n_rows: u64, lookup: Loo
         _ => DEFAULT_SELECTIVITY,
     };
     Estimate::new(share, 0).share
+}
+
+/// Combines the selectivities of a conjunction's children. They count as independent, except for the bounds of one numeric attribute.
+fn conjunction_share<'a>(
+    shares: impl Iterator<Item = (&'a BoundFilter, f64)>,
+    stats: &Stats,
+) -> f64 {
+    // For each attribute, the shares below its upper bound and above its lower bound.
+    let mut ranges: BTreeMap<AttrId, [f64; 2]> = BTreeMap::new();
+    let mut independent_share = 1.0;
+    for (child, share) in shares {
+        match child {
+            BoundFilter::Compare {
+                target: Target::Attribute(attr),
+                comparison,
+                ..
+            } if *comparison != Comparison::Eq
+                && stats
+                    .attribute(*attr)
+                    .and_then(AttributeStats::numbers)
+                    .is_some() =>
+            {
+                let is_lower_bound = matches!(comparison, Comparison::Gt | Comparison::Gte);
+                let [below, above] = ranges.entry(*attr).or_insert([1.0; 2]);
+                let side = if is_lower_bound { above } else { below };
+                *side = side.min(share);
+            }
+            _ => independent_share *= share,
+        }
+    }
+    let range_shares = ranges
+        .values()
+        .map(|[below, above]| (below + above - 1.0).max(0.0));
+    independent_share * range_shares.product::<f64>()
 }
 
 fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {

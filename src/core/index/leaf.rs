@@ -247,7 +247,8 @@ impl Leaf {
                 let bit = candidates.trailing_zeros();
                 candidates &= candidates - 1;
                 let number = chunk.get(bit as usize);
-                let is_member = number.is_some_and(|number| member_numbers.binary_search(number).is_ok());
+                let is_member =
+                    number.is_some_and(|number| member_numbers.binary_search(number).is_ok());
                 *matches |= u64::from(is_member) << bit;
             }
         }

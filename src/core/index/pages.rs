@@ -150,7 +150,10 @@ mod tests {
         let mut pages = Pages::new();
         let wide_range = FILE_BLOCK_BYTES - 3..2 * FILE_BLOCK_BYTES + 2;
         assert!(!pages.request([wide_range.clone(), 5..5]));
-        assert_eq!(pages.end_round().as_slice(), std::slice::from_ref(&wide_range));
+        assert_eq!(
+            pages.end_round().as_slice(),
+            std::slice::from_ref(&wide_range)
+        );
         assert!(pages.get(wide_range.clone()).is_err());
         pages.feed(Pages::whole(&file).blocks);
         assert!(pages.request([wide_range.clone()]));

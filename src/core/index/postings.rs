@@ -228,7 +228,8 @@ mod tests {
             n_rows,
         };
         add(form, bytes, count as u32, &mut rows)?;
-        let set_rows = (0..n_rows as u32).filter(|row| words[*row as usize / 64] >> (row % 64) & 1 == 1);
+        let set_rows =
+            (0..n_rows as u32).filter(|row| words[*row as usize / 64] >> (row % 64) & 1 == 1);
         Ok(set_rows.collect())
     }
 

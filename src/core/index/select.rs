@@ -120,7 +120,8 @@ fn split_into(
 /// Relaxes the phrases of a filter to their tokens, which every match must contain; `None` if it has no such phrase.
 fn without_positions(filter: &BoundFilter) -> Option<BoundFilter> {
     let relax_all = |children: &[BoundFilter]| {
-        let relaxed_filters: Vec<Option<BoundFilter>> = children.iter().map(without_positions).collect();
+        let relaxed_filters: Vec<Option<BoundFilter>> =
+            children.iter().map(without_positions).collect();
         let has_phrase = relaxed_filters.iter().any(Option::is_some);
         let pairs = relaxed_filters.into_iter().zip(children);
         has_phrase.then(|| {

@@ -178,8 +178,9 @@ pub struct RangeFilter {
 impl RangeFilter {
     /// Combines ranges, each with the column of its attribute; `None` without any.
     pub fn new(mut ranges: Vec<(NumberRange, Arc<SortedColumn>)>) -> Option<Self> {
-        ranges
-            .sort_by_cached_key(|(range, column)| std::cmp::Reverse(total_len(column.rows_in(range))));
+        ranges.sort_by_cached_key(|(range, column)| {
+            std::cmp::Reverse(total_len(column.rows_in(range)))
+        });
         Some(Self {
             narrowest_range: ranges.pop()?,
             wider_ranges: ranges,

@@ -152,8 +152,7 @@ impl State {
 
     /// Whether the state references every object of a checkpoint, so that none of them has become garbage.
     pub fn covers(&self, checkpoint: &Checkpoint) -> bool {
-        let own_paths: BTreeSet<&str> =
-            self.objects().map(|object| object.path.as_str()).collect();
+        let own_paths: BTreeSet<&str> = self.objects().map(|object| object.path.as_str()).collect();
         checkpoint
             .objects()
             .all(|object| own_paths.contains(object.path.as_str()))

@@ -113,7 +113,8 @@ impl IdIndex {
     /// Memory usage in bytes.
     pub(super) fn memory_bytes(&self) -> u64 {
         let rows = weight::table_bytes::<u64, u64>(self.rows.capacity());
-        rows + weight::table_bytes::<DocId, WalSeq>(self.tombstones.capacity()) + self.tombstone_id_bytes
+        rows + weight::table_bytes::<DocId, WalSeq>(self.tombstones.capacity())
+            + self.tombstone_id_bytes
     }
 }
 

@@ -95,7 +95,8 @@ pub fn check_unindexed_scan(
         let single_attr = BTreeSet::from([**attr]);
         let mut segments = state.segments.iter();
         segments.any(|segment| {
-            segment.lacks_index(&single_attr) || (texts.contains(*attr) && lacks_text(segment, attr))
+            segment.lacks_index(&single_attr)
+                || (texts.contains(*attr) && lacks_text(segment, attr))
         })
     };
     let names = counted_attrs.union(texts).filter(lacks_index);

@@ -116,9 +116,12 @@ fn pick_for(
     tiers.insert(0, new_tier);
     let mut rows_below = 0_u64;
     for (position, tier) in tiers.iter().enumerate() {
-        let is_within_ratio = tier.live_rows <= rows_below.saturating_mul(TIER_RATIO) && position > 0;
+        let is_within_ratio =
+            tier.live_rows <= rows_below.saturating_mul(TIER_RATIO) && position > 0;
         rows_below += tier.live_rows;
-        if (is_within_ratio || tier.is_worn()) && (sizes.min_rows..=sizes.max_rows).contains(&rows_below) {
+        if (is_within_ratio || tier.is_worn())
+            && (sizes.min_rows..=sizes.max_rows).contains(&rows_below)
+        {
             n_merged = position + 1;
         }
     }

@@ -75,7 +75,11 @@ fn decode(keys: &[PageKey], position: &[u8]) -> Option<Vec<Value>> {
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
         // A descending value is inverted bit by bit.
-        let bytes: &[u8] = if key.descending { &inverted_key } else { position };
+        let bytes: &[u8] = if key.descending {
+            &inverted_key
+        } else {
+            position
+        };
         let mut unread_bytes = bytes.get(offset..)?;
         let value = key::decode(key.kind, &mut unread_bytes)?;
         offset = position.len() - unread_bytes.len();

@@ -44,7 +44,9 @@ pub fn cast(rows: &RecordBatch, casts: &[Cast], schema: &NamespaceSchema) -> Res
         let missing_column =
             || Error::internal(format!("no column for the cast of `{}`", cast.name));
         let kind = schema.by_id(cast.to).ok_or_else(missing_column)?.kind;
-        let column_index = aligned_rows.schema_ref().index_of(&layout::column_name(cast.to));
+        let column_index = aligned_rows
+            .schema_ref()
+            .index_of(&layout::column_name(cast.to));
         let column = column_index
             .ok()
             .and_then(|column_index| columns.get_mut(column_index));

@@ -71,7 +71,8 @@ impl Lineage {
             let base_attribute = branch.first().and_then(|base| base.get(name));
             let is_still_ours = ours.get(name).is_some_and(|our_attribute| {
                 our_attribute.id == *id
-                    || base_attribute.is_some_and(|base| is_conversion(base.kind, our_attribute.kind))
+                    || base_attribute
+                        .is_some_and(|base| is_conversion(base.kind, our_attribute.kind))
             });
             if !is_still_ours {
                 lineage.dropped_by_source.insert(name.clone());

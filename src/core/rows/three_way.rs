@@ -167,7 +167,8 @@ fn check_lists(
                 .get(name)
                 .is_some_and(|attribute| attribute.kind != AttributeType::ArrayUnknown)
         };
-        let changes_list = merged_schema.nesting.source_list(name) != ours.nesting.source_list(name);
+        let changes_list =
+            merged_schema.nesting.source_list(name) != ours.nesting.source_list(name);
         let subject = || format!("attribute `{name}`");
         if has_values(ours) && changes_list {
             return Err(mismatch(
@@ -351,7 +352,8 @@ impl Revert {
                 .as_ref()
                 .map(|document| is_hidden(document, self.now))
         };
-        self.is_replaced |= is_hidden_now(&self.reverted_version) == Some(true) && is_hidden_now(&version) == Some(false);
+        self.is_replaced |= is_hidden_now(&self.reverted_version) == Some(true)
+            && is_hidden_now(&version) == Some(false);
         self.actual_version = version;
     }
 
@@ -372,7 +374,8 @@ impl Revert {
                 };
                 reverted_version.retain(|name, _| !is_changed(name));
                 let changed_fields = after.iter().filter(|(name, _)| is_changed(name));
-                reverted_version.extend(changed_fields.map(|(name, value)| (name.clone(), value.clone())));
+                reverted_version
+                    .extend(changed_fields.map(|(name, value)| (name.clone(), value.clone())));
             }
             _ => self.reverted_version.clone_from(&version),
         }

@@ -192,7 +192,8 @@ impl Analyzer {
                         text,
                         position,
                         position_length,
-                        range: filter.original_range(span.start + range.start..span.start + range.end),
+                        range: filter
+                            .original_range(span.start + range.start..span.start + range.end),
                     })
                 };
                 if token.input_index % 2 == 0 {

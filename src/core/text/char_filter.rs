@@ -167,8 +167,14 @@ impl CharFilter {
         if index % 2 == 1 {
             return self.unspaced_runs[run].clone();
         }
-        let start = run.checked_sub(1).map_or(0, |before| self.unspaced_runs[before].end);
-        start..self.unspaced_runs.get(run).map_or(self.text.len(), |run| run.start)
+        let start = run
+            .checked_sub(1)
+            .map_or(0, |before| self.unspaced_runs[before].end);
+        start
+            ..self
+                .unspaced_runs
+                .get(run)
+                .map_or(self.text.len(), |run| run.start)
     }
 
     /// The filtered text.

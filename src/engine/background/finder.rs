@@ -329,7 +329,10 @@ impl Finder {
             return;
         }
         let tails = self.engine.open_tails();
-        for (id, name) in self.schedule.due_namespaces(self.now(), &tails, self.spread_ms) {
+        for (id, name) in self
+            .schedule
+            .due_namespaces(self.now(), &tails, self.spread_ms)
+        {
             self.schedule.mark_in_flight(id, self.rounds);
             let outcomes = Arc::clone(&self.outcomes);
             let on_finish = move |outcome| outcomes.lock().push((id, outcome));

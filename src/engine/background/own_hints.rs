@@ -40,7 +40,8 @@ impl OwnHints {
     /// Whether a namespace has been noted.
     pub(super) fn contains(&self, id: NamespaceId) -> bool {
         let mut published_hints = self.published_hints.values();
-        self.pending_notes.contains_key(&id) || published_hints.any(|(_, notes)| notes.contains_key(&id))
+        self.pending_notes.contains_key(&id)
+            || published_hints.any(|(_, notes)| notes.contains_key(&id))
     }
 
     /// Whether any note is unpublished.
@@ -115,7 +116,9 @@ impl OwnHints {
 
     /// Records that a hint was sent and may have been stored, so that its number is not reused.
     pub(super) fn record_sent(&mut self, draft: &HintDraft) {
-        self.next_hint_number = self.next_hint_number.max(draft.hint_number.saturating_add(1));
+        self.next_hint_number = self
+            .next_hint_number
+            .max(draft.hint_number.saturating_add(1));
     }
 
     /// Records that a hint was stored, and removes its namespaces from older hints.
@@ -126,7 +129,8 @@ impl OwnHints {
                 notes.remove(id);
             }
         }
-        self.published_hints.insert(draft.hint_number, (key, draft.notes));
+        self.published_hints
+            .insert(draft.hint_number, (key, draft.notes));
     }
 
     /// Returns the keys of a bounded number of obsolete hints. Empty while notes are pending: an old hint may be their only

@@ -61,7 +61,9 @@ impl Sweep {
             self.cursor = SweepCursor::After(None);
         }
         if let (true, SweepCursor::After(start_after)) = (self.names.is_empty(), &self.cursor) {
-            let page = engine.list("", start_after.as_ref(), NAMES_PER_PAGE).await?;
+            let page = engine
+                .list("", start_after.as_ref(), NAMES_PER_PAGE)
+                .await?;
             self.names = page.names.into();
             self.cursor = match page.next_after {
                 Some(last_name) => SweepCursor::After(Some(last_name)),

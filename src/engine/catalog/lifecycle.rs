@@ -170,7 +170,10 @@ async fn drop_log(namespace: &Arc<Namespace>) -> Result<State> {
 }
 
 /// Drops an unnamed log if it is unchanged since `expected_state`. Returns whether it did.
-pub(super) async fn drop_unnamed(namespace: &Arc<Namespace>, expected_state: &State) -> Result<bool> {
+pub(super) async fn drop_unnamed(
+    namespace: &Arc<Namespace>,
+    expected_state: &State,
+) -> Result<bool> {
     let drop_commit = maintain::commit_with(namespace, |state, batch| {
         let is_state_unchanged = state.seq == expected_state.seq && state.life == Lifecycle::Live;
         Ok(is_state_unchanged.then_some(Entry::Drop { batch }))

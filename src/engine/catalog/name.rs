@@ -242,13 +242,18 @@ pub(crate) async fn list(
             .await?;
         for object in &listing {
             let (name, key) = path::parse_name_key(&object.key)?;
-            if current_name.as_ref().is_none_or(|(last_name, _)| *last_name != name) {
+            if current_name
+                .as_ref()
+                .is_none_or(|(last_name, _)| *last_name != name)
+            {
                 if page.push_if_live(current_name.take(), limit) {
                     return Ok(page);
                 }
                 current_name = Some((name, 0));
             }
-            if let (NameKey::Record(record_number), Some((_, newest_record))) = (key, current_name.as_mut()) {
+            if let (NameKey::Record(record_number), Some((_, newest_record))) =
+                (key, current_name.as_mut())
+            {
                 *newest_record = record_number;
             }
         }

@@ -106,7 +106,9 @@ impl Catalog {
                 Err(next_record) => {
                     admit_creation(name, next_record, true).await?;
                     let creation = self.create(name, next_record).boxed().await;
-                    self.shared.writable.record_outcome(&creation, CREATION_RECORDS_BYTES);
+                    self.shared
+                        .writable
+                        .record_outcome(&creation, CREATION_RECORDS_BYTES);
                     if let Some(creation) = creation? {
                         return Ok(self.register(creation));
                     }
@@ -226,7 +228,9 @@ impl Catalog {
         work: Option<&dyn Speculation<T>>,
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
         let lookup = self.resolve(name, work).boxed().await;
-        self.shared.unreadable_namespaces.record_outcome(name, &lookup);
+        self.shared
+            .unreadable_namespaces
+            .record_outcome(name, &lookup);
         lookup
     }
 
@@ -361,7 +365,10 @@ impl<T> NamespaceLookup<T> {
     fn opened(namespace: Arc<Namespace>, view: Arc<View>, early_result: Option<T>) -> Self {
         Self {
             namespace,
-            opened: Some(FreshView { view, early: early_result }),
+            opened: Some(FreshView {
+                view,
+                early: early_result,
+            }),
         }
     }
 }

@@ -111,7 +111,9 @@ impl Namespace {
         check_points([&since_point])?;
         check_range("`limit`", 1..=VERSIONS_MAX, limit)?;
         let Literal(id) = id.into();
-        engine.versions(&name, &id, since_point.as_ref(), limit).await
+        engine
+            .versions(&name, &id, since_point.as_ref(), limit)
+            .await
     }
 
     async fn merge(

@@ -244,8 +244,9 @@ impl Engine {
         }
         let mut wait_ms = 0;
         loop {
-            let jitter_ms =
-                (shared.entropy.next_u128() % u128::from(interval_ms / INTERVAL_JITTER_DIVISOR + 1)) as u64;
+            let jitter_ms = (shared.entropy.next_u128()
+                % u128::from(interval_ms / INTERVAL_JITTER_DIVISOR + 1))
+                as u64;
             if within_ms(
                 jitter_ms.saturating_add(wait_ms),
                 shared.shutdown.triggered(),
@@ -365,5 +366,8 @@ fn scheduled_name(now: Timestamp, interval_ms: u64) -> String {
     )
     .to_rfc3339();
     let seconds = start.split('.').next().unwrap_or_default();
-    format!("{SCHEDULED_NAME_PREFIX}{}Z", seconds.replace(['-', ':'], ""))
+    format!(
+        "{SCHEDULED_NAME_PREFIX}{}Z",
+        seconds.replace(['-', ':'], "")
+    )
 }

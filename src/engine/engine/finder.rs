@@ -97,7 +97,9 @@ impl Engine {
     /// Closes fully flushed namespaces unused for `idle_ms` and returns their count. Reopening costs a few requests:
     /// nothing local is durable.
     pub fn close_idle(&self, idle_ms: u64) -> u64 {
-        self.shared.past_views.expire(self.shared.clock.monotonic_ms());
+        self.shared
+            .past_views
+            .expire(self.shared.clock.monotonic_ms());
         self.shared.memory_indexes.release_unused();
         self.catalog.close_idle(idle_ms)
     }
@@ -153,10 +155,12 @@ impl Engine {
             return Ok(Attempt::Done(AttendOutcome::Busy));
         }
         self.shared.metrics.finder.flushes_total.inc();
-        Ok(Attempt::Done(match flushed_seq_if_dirty(&namespace.view()) {
-            None => AttendOutcome::Flushed,
-            Some(_) => AttendOutcome::FlushedInPart,
-        }))
+        Ok(Attempt::Done(
+            match flushed_seq_if_dirty(&namespace.view()) {
+                None => AttendOutcome::Flushed,
+                Some(_) => AttendOutcome::FlushedInPart,
+            },
+        ))
     }
 
     /// Checks for unflushed rows with a strong read, and cleans up the log if there are none. Also schedules index builds
@@ -177,10 +181,12 @@ impl Engine {
         if self.shared.options.maintenance_ms > 0 {
             expiry::maintain_or_warn(&namespace).await;
         }
-        Ok(flushed_seq_if_dirty(&view).map(|flushed_seq| UnflushedTail {
-            namespace: namespace.id(),
-            flushed: flushed_seq,
-            written_at: view.state.written_at,
-        }))
+        Ok(
+            flushed_seq_if_dirty(&view).map(|flushed_seq| UnflushedTail {
+                namespace: namespace.id(),
+                flushed: flushed_seq,
+                written_at: view.state.written_at,
+            }),
+        )
     }
 }

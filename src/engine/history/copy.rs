@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::source::{Capture, TransferRestarts, Source, Transfer};
+use super::source::{Capture, Source, Transfer, TransferRestarts};
 use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::format::{frame, path};
@@ -31,7 +31,11 @@ impl CopyReport {
     pub(crate) fn for_new_namespace(state: &State, copied_bytes: u64) -> Self {
         Self {
             seq: state.seq,
-            rows: state.segments.iter().map(|segment| segment.live_rows()).sum(),
+            rows: state
+                .segments
+                .iter()
+                .map(|segment| segment.live_rows())
+                .sum(),
             copied_bytes,
         }
     }
@@ -149,7 +153,8 @@ async fn copy_files(
     mut capture: Capture,
     destination: Destination<'_>,
 ) -> Result<(Checkpoint, u64)> {
-    let (mut transfer, mut restarts, mut file_numbers) = (Transfer::default(), TransferRestarts::default(), 0..);
+    let (mut transfer, mut restarts, mut file_numbers) =
+        (Transfer::default(), TransferRestarts::default(), 0..);
     loop {
         if shared.options.format_level < frame::NEWEST_LEVEL {
             shared.options.check_copy(capture.format_level().await?)?;
@@ -165,7 +170,12 @@ async fn copy_files(
             }
         };
         let checkpoint = transfer.plan(&capture.checkpoint, |file| {
-            path::copied_file(id, claim, file_numbers.next().unwrap_or_default(), &file.path)
+            path::copied_file(
+                id,
+                claim,
+                file_numbers.next().unwrap_or_default(),
+                &file.path,
+            )
         });
         match transfer.run(shared, &capture, &*shared.bucket, false).await {
             Ok(()) => return Ok((checkpoint, transfer.copied_bytes())),

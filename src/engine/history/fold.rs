@@ -86,7 +86,10 @@ fn selects(selections: &[Arc<Selection>], seq: WalSeq, key: Option<&Arc<str>>) -
 }
 
 /// Adds to `later_selections` the selections of those undos that no later one takes back.
-fn selections_in_effect(undos: &[PastUndo], mut later_selections: Vec<Arc<Selection>>) -> Vec<Arc<Selection>> {
+fn selections_in_effect(
+    undos: &[PastUndo],
+    mut later_selections: Vec<Arc<Selection>>,
+) -> Vec<Arc<Selection>> {
     for undo in undos.iter().rev() {
         if !selects(&later_selections, undo.seq, undo.key.as_ref()) {
             later_selections.push(Arc::clone(&undo.selection));

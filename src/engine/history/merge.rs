@@ -11,7 +11,10 @@ use std::sync::Arc;
 use self::bases::{Bases, MergeHead};
 use self::changes::Changes;
 use self::plan::{Change, Plan, Planner};
-use super::{COMMIT_BYTES_MAX, Commits, COMMIT_ATTEMPTS_MAX, check_running, commit_cost_bytes, reserve_memory};
+use super::{
+    COMMIT_ATTEMPTS_MAX, COMMIT_BYTES_MAX, Commits, check_running, commit_cost_bytes,
+    reserve_memory,
+};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -109,7 +112,8 @@ async fn check(
     for _ in 0..COMMIT_ATTEMPTS_MAX {
         let bases = Bases::from_state(source, branch, &newest_view.state)?;
         let dry_run_result = async {
-            let mut pass = MergePass::new(source, branch, request, bases.clone(), &newest_view).await?;
+            let mut pass =
+                MergePass::new(source, branch, request, bases.clone(), &newest_view).await?;
             let matches_newest_view = |view: &mut Arc<View>| {
                 newest_view.first_unflushed_seq().is_none()
                     && view.state.segments == newest_view.state.segments

@@ -25,11 +25,14 @@ impl Conversion {
         if convert::skips_a_number(old_schema, new_schema) {
             return Vec::new();
         }
-        let conversions = convert::retyped(old_schema, new_schema).map(|(name, old_attribute, new_attribute)| Self {
-            name: name.into(),
-            old_attribute: old_attribute.clone(),
-            new_id: new_attribute.id,
-        });
+        let conversions =
+            convert::retyped(old_schema, new_schema).map(|(name, old_attribute, new_attribute)| {
+                Self {
+                    name: name.into(),
+                    old_attribute: old_attribute.clone(),
+                    new_id: new_attribute.id,
+                }
+            });
         conversions.collect()
     }
 }
@@ -49,10 +52,17 @@ impl PastReader {
     /// Creates a reader for `schema` and the conversions that led to it, oldest first.
     pub(super) fn new(schema: &Arc<NamespaceSchema>, conversions: &[Conversion]) -> Self {
         let (mut stored_schema, mut aliases) = (NamespaceSchema::clone(schema), Vec::new());
-        for Conversion { name, old_attribute, new_id } in conversions.iter().rev() {
+        for Conversion {
+            name,
+            old_attribute,
+            new_id,
+        } in conversions.iter().rev()
+        {
             if stored_schema.by_id(*new_id).is_some() {
                 let alias = format!("${}", old_attribute.id.0);
-                stored_schema.attributes.insert(alias.clone(), old_attribute.clone());
+                stored_schema
+                    .attributes
+                    .insert(alias.clone(), old_attribute.clone());
                 aliases.push((alias, Arc::clone(name)));
             }
         }

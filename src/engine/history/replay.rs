@@ -87,7 +87,10 @@ impl Replay {
             slots: SlotReader::after(namespace.wal.clone(), header),
             start: header,
             seq: start.seq,
-            last_write: start.unflushed_seqs().pop().unwrap_or(start.state.flushed_seq),
+            last_write: start
+                .unflushed_seqs()
+                .pop()
+                .unwrap_or(start.state.flushed_seq),
             schema: Arc::clone(&start.schema),
             conversions: Vec::new(),
         })
@@ -219,10 +222,12 @@ impl Step {
             Self::Load(segments) => {
                 for segment in segments {
                     let stored_versions = reader.find_in_segment(namespace, segment, ids).await?;
-                    edits.extend(stored_versions.into_iter().map(|(id_index, fields)| WrittenVersion {
-                        id_index,
-                        key: None,
-                        fields: Some(fields),
+                    edits.extend(stored_versions.into_iter().map(|(id_index, fields)| {
+                        WrittenVersion {
+                            id_index,
+                            key: None,
+                            fields: Some(fields),
+                        }
                     }));
                 }
             }
@@ -232,7 +237,12 @@ impl Step {
     }
 
     /// Whether one of its versions, written at `time`, is the purge of `old_fields`: nobody's delete of a hidden document.
-    pub(super) fn purges(&self, edit: &WrittenVersion, old_fields: Option<&Fields>, time: Timestamp) -> bool {
+    pub(super) fn purges(
+        &self,
+        edit: &WrittenVersion,
+        old_fields: Option<&Fields>,
+        time: Timestamp,
+    ) -> bool {
         // A sole author without a key stands for requests. Purges of earlier releases may share an entry with keys.
         let is_unsigned = |write: &Write| write.undo.is_none() && write.authors.len() != 1;
         matches!(self, Self::Write(write) if is_unsigned(write))
@@ -250,7 +260,11 @@ impl Step {
     }
 
     /// Whether one of its versions only stores `old_fields` under a new type.
-    pub(super) fn is_type_conversion(&self, edit: &WrittenVersion, old_fields: Option<&Fields>) -> bool {
+    pub(super) fn is_type_conversion(
+        &self,
+        edit: &WrittenVersion,
+        old_fields: Option<&Fields>,
+    ) -> bool {
         matches!(self, Self::Write(write) if write.converts_types)
             && edit.fields.as_ref() == old_fields
     }

@@ -10,7 +10,10 @@ use super::reader::PastReader;
 use super::receipts::void_receipts;
 use super::replay::{self, Replay, Step, is_too_early};
 use super::survey::UndoScope;
-use super::{COMMIT_BYTES_MAX, Commits, COMMIT_ATTEMPTS_MAX, check_running, commit_cost_bytes, reserve_memory};
+use super::{
+    COMMIT_ATTEMPTS_MAX, COMMIT_BYTES_MAX, Commits, check_running, commit_cost_bytes,
+    reserve_memory,
+};
 use crate::error::{Error, Result};
 use crate::maintain;
 use crate::namespace::{Namespace, View};
@@ -84,7 +87,8 @@ pub(crate) async fn undo(namespace: &Arc<Namespace>, request: &Undo) -> Result<U
     };
     let _memory = reserve_memory(namespace).await?;
     let mut failure = maintain::contended_error(namespace);
-    let start_points = replay::start_points(namespace, request.since.as_ref(), &newest_view).await?;
+    let start_points =
+        replay::start_points(namespace, request.since.as_ref(), &newest_view).await?;
     for (n_lost, start) in start_points.into_iter().enumerate() {
         let mut report = UndoReport {
             until: until_seq,

@@ -107,7 +107,11 @@ async fn read_with_conversions(
     let mut history = Versions {
         id: id.clone(),
         since: start.seq,
-        before: reader.find_in_view(namespace, start, ids).await?.pop().flatten(),
+        before: reader
+            .find_in_view(namespace, start, ids)
+            .await?
+            .pop()
+            .flatten(),
         versions: VecDeque::new(),
         nesting: newest_view.schema.nesting.clone(),
     };

@@ -49,7 +49,8 @@ pub(crate) async fn acquire_claim(
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
         let has_no_work = is_work_done(log);
-        let (flushed_seq, expired_seqs) = (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
+        let (flushed_seq, expired_seqs) =
+            (log.state.flushed_seq, claims_to_abort(namespace, kind, log));
         if has_no_work {
             return Ok(ClaimOutcome::Nothing(flushed_seq));
         }

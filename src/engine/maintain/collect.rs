@@ -232,7 +232,10 @@ async fn list_unreferenced(
                     }
                     Reachability::Pending(claim) => {
                         let new_uploads = (object.last_modified, 0);
-                        let uploads = candidates.uploads_by_claim.entry(claim).or_insert(new_uploads);
+                        let uploads = candidates
+                            .uploads_by_claim
+                            .entry(claim)
+                            .or_insert(new_uploads);
                         uploads.0 = uploads.0.max(object.last_modified);
                         uploads.1 += 1;
                     }
@@ -342,7 +345,10 @@ async fn ensure_manifest(namespace: &Namespace, state: &State) -> Result<()> {
 }
 
 /// Returns the existing manifests that `renew_manifests` would keep.
-async fn manifests_to_keep(namespace: &Namespace, state: &State) -> Result<Vec<(WalSeq, Timestamp)>> {
+async fn manifests_to_keep(
+    namespace: &Namespace,
+    state: &State,
+) -> Result<Vec<(WalSeq, Timestamp)>> {
     let mut manifests = list_manifests(namespace).await?;
     let now = namespace.shared.store_time_or_own().await?;
     let history_ms = namespace.shared.options.history_ms;

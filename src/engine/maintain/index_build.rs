@@ -161,7 +161,11 @@ async fn build_indexes(namespace: &Arc<Namespace>) -> Result<()> {
 
 /// Retry delay when another node holds the claim, in milliseconds.
 pub(super) fn busy_retry_ms(namespace: &Namespace) -> u64 {
-    namespace.shared.options.claim_patience_ms.max(CLAIM_POLL_MS)
+    namespace
+        .shared
+        .options
+        .claim_patience_ms
+        .max(CLAIM_POLL_MS)
 }
 
 /// Returns the next untried segment, suspects first.

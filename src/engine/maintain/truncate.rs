@@ -164,7 +164,9 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
     let prefix = path::floor_prefix(namespace.id());
     let listing = bucket.list(&prefix, None, None).await?;
     let parse_marker = |object: ListEntry| match path::parse_floor(namespace.id(), &object.key) {
-        Ok((marked_floor, since)) => Some((marked_floor, now.0.saturating_sub(since.0), object.key)),
+        Ok((marked_floor, since)) => {
+            Some((marked_floor, now.0.saturating_sub(since.0), object.key))
+        }
         Err(error) => skip_unrecognized(namespace, &error),
     };
     let markers: Vec<(u64, i64, String)> = listing.into_iter().filter_map(parse_marker).collect();
@@ -176,11 +178,15 @@ async fn floor_past_grace(namespace: &Namespace, floor: u64) -> Result<u64> {
         let key = path::floor(namespace.id(), floor, now);
         bucket.create(&key, Bytes::new()).await?;
     }
-    let is_past_grace =
-        |(marked_floor, age_ms, _): &&(u64, i64, String)| *marked_floor <= floor && *age_ms >= grace_ms;
+    let is_past_grace = |(marked_floor, age_ms, _): &&(u64, i64, String)| {
+        *marked_floor <= floor && *age_ms >= grace_ms
+    };
     let safe_floor = markers.iter().rev().find(is_past_grace);
     let safe_floor = safe_floor.map_or(0, |(marked_floor, ..)| *marked_floor);
-    for (_, _, key) in markers.iter().filter(|(marked_floor, ..)| *marked_floor < safe_floor) {
+    for (_, _, key) in markers
+        .iter()
+        .filter(|(marked_floor, ..)| *marked_floor < safe_floor)
+    {
         bucket.delete(key).await?;
     }
     Ok(safe_floor)

@@ -50,7 +50,10 @@ pub async fn load_newest(
     id: NamespaceId,
     options: LoadOptions,
 ) -> Result<LoadOutcome<Option<(State, Origin)>>> {
-    let LoadOutcome { states, damaged: damaged_manifests } = list_newest(bucket, id, 1, options.below).await?;
+    let LoadOutcome {
+        states,
+        damaged: damaged_manifests,
+    } = list_newest(bucket, id, 1, options.below).await?;
     let mut newest_state = states.into_iter().next();
     let mut origin = Origin::Manifest;
     if !damaged_manifests.is_empty()

@@ -41,6 +41,16 @@ struct DeleteCache {
     resolved_seqs: BTreeMap<SegmentId, WalSeq>,
     pending_deletes: BTreeMap<SegmentId, Vec<PendingDelete>>,
     committed_bitmaps: BTreeMap<SegmentId, (u32, Arc<RoaringBitmap>)>,
+    newest_masks: BTreeMap<SegmentId, NewestMask>,
+}
+
+/// The visible rows of a segment in the newest view so far. The next view only clears the rows deleted since.
+#[derive(Debug)]
+struct NewestMask {
+    /// The generation of the committed deletions that it reflects, and how many of the pending ones.
+    generation: u32,
+    n_pending: usize,
+    rows: Arc<RowMask>,
 }
 
 /// A segment with new deletions that a flush must commit.
@@ -73,8 +83,14 @@ impl Namespace {
         skipped_segments: &BTreeSet<SegmentId>,
     ) -> Result<Arc<[Arc<RowMask>]>> {
         // Computed for this query only: the cache must cover every segment.
-        let mut private_cache = self.deletes.0.lock().await.with_flushed_seq(view.state.flushed_seq);
-        self.resolve(&mut private_cache, view, skipped_segments).await?;
+        let mut private_cache = self
+            .deletes
+            .0
+            .lock()
+            .await
+            .with_flushed_seq(view.state.flushed_seq);
+        self.resolve(&mut private_cache, view, skipped_segments)
+            .await?;
         private_cache.masks(view, skipped_segments)
     }
 
@@ -106,7 +122,7 @@ impl Namespace {
         view: &View,
         up_to_seq: WalSeq,
     ) -> Result<Vec<SegmentDeletes>> {
-        let find_changed = |cache: &DeleteCache| {
+        let find_changed = |cache: &mut DeleteCache| {
             let changed_segments = view.state.segments.iter().filter_map(|segment| {
                 let pending_deletes = cache.pending_deletes.get(&segment.id)?;
                 if !pending_deletes.iter().any(|(_, seq)| *seq <= up_to_seq) {
@@ -129,7 +145,7 @@ impl Namespace {
     async fn with_deletes<T>(
         &self,
         view: &View,
-        inspect: impl FnOnce(&DeleteCache) -> Result<T>,
+        inspect: impl FnOnce(&mut DeleteCache) -> Result<T>,
     ) -> Result<T> {
         let mut guard = self.deletes.0.lock().await;
         if guard.flushed_seq > view.state.flushed_seq {
@@ -138,7 +154,7 @@ impl Namespace {
             drop(guard);
             self.resolve(&mut private_cache, view, &BTreeSet::new())
                 .await?;
-            return inspect(&private_cache);
+            return inspect(&mut private_cache);
         }
         // Take the cache, so that a failure or cancellation leaves no partial result in it.
         let mut cache = std::mem::take(&mut *guard);
@@ -146,7 +162,7 @@ impl Namespace {
             cache = cache.with_flushed_seq(view.state.flushed_seq);
         }
         self.resolve(&mut cache, view, &BTreeSet::new()).await?;
-        let result = inspect(&cache);
+        let result = inspect(&mut cache);
         *guard = cache;
         result
     }
@@ -240,6 +256,7 @@ impl DeleteCache {
             resolved_seqs: BTreeMap::new(),
             pending_deletes: BTreeMap::new(),
             committed_bitmaps: self.committed_bitmaps.clone(),
+            newest_masks: BTreeMap::new(),
         }
     }
 
@@ -248,6 +265,7 @@ impl DeleteCache {
         self.committed_bitmaps.retain(|id, _| is_live(id));
         self.pending_deletes.retain(|id, _| is_live(id));
         self.resolved_seqs.retain(|id, _| is_live(id));
+        self.newest_masks.retain(|id, _| is_live(id));
     }
 
     /// Looks up ids in segments and records their rows as deleted.
@@ -277,20 +295,53 @@ impl DeleteCache {
         Ok(())
     }
 
-    /// Returns the visible rows of each segment. Masks of `skipped_segments` segments are empty.
-    fn masks(&self, view: &View, skipped_segments: &BTreeSet<SegmentId>) -> Result<Arc<[Arc<RowMask>]>> {
+    /// Returns the visible rows of each segment. Masks of `skipped_segments` are empty.
+    fn masks(
+        &mut self,
+        view: &View,
+        skipped_segments: &BTreeSet<SegmentId>,
+    ) -> Result<Arc<[Arc<RowMask>]>> {
         let masks = view.state.segments.iter().map(|segment| {
-            let rows = row_count(segment)?;
-            if skipped_segments.contains(&segment.id) {
-                return Ok(Arc::new(RowMask::none(rows)));
-            }
-            let mut mask = RowMask::all(rows);
-            for row in self.deleted_rows(segment, view.seq) {
-                mask.set(row as usize, false);
-            }
-            Ok(Arc::new(mask))
+            let n_rows = row_count(segment)?;
+            Ok(if skipped_segments.contains(&segment.id) {
+                Arc::new(RowMask::none(n_rows))
+            } else {
+                self.mask(segment, n_rows, view.seq)
+            })
         });
         masks.collect::<Result<Vec<_>>>().map(Into::into)
+    }
+
+    /// The rows of a segment that a view at `seq` sees.
+    fn mask(&mut self, segment: &Segment, n_rows: usize, seq: WalSeq) -> Arc<RowMask> {
+        let is_newest_view = self.resolved_seqs.get(&segment.id) <= Some(&seq);
+        let generation = segment.deletions.generation;
+        let pending_deletes = self.pending_deletes.get(&segment.id);
+        let pending_deletes = pending_deletes.map_or(&[][..], Vec::as_slice);
+        if let Some(mask) = self.newest_masks.get_mut(&segment.id)
+            && is_newest_view
+            && mask.generation == generation
+        {
+            for (row, _) in &pending_deletes[mask.n_pending..] {
+                Arc::make_mut(&mut mask.rows).set(*row as usize, false);
+            }
+            mask.n_pending = pending_deletes.len();
+            return Arc::clone(&mask.rows);
+        }
+        let mut rows = RowMask::all(n_rows);
+        for row in self.deleted_rows(segment, seq) {
+            rows.set(row as usize, false);
+        }
+        let rows = Arc::new(rows);
+        if is_newest_view {
+            let mask = NewestMask {
+                generation,
+                n_pending: pending_deletes.len(),
+                rows: Arc::clone(&rows),
+            };
+            self.newest_masks.insert(segment.id, mask);
+        }
+        rows
     }
 
     /// The rows of a segment that a view at `seq` does not see.

@@ -68,7 +68,9 @@ impl Namespace {
         let compute = &self.shared.compute;
         for segments in due_segments.chunks(SEGMENT_CONCURRENCY) {
             let loads = segments.iter().map(|&(segment_number, cutoff)| async move {
-                let schedule = self.schedule(&view.segments[segment_number], cutoff).await?;
+                let schedule = self
+                    .schedule(&view.segments[segment_number], cutoff)
+                    .await?;
                 Ok::<_, Error>((segment_number, cutoff, schedule))
             });
             let schedules = future::try_join_all(loads).await?;

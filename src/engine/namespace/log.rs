@@ -203,7 +203,10 @@ impl Namespace {
 
     /// Records the replication lag and starts a span for the adopted slots.
     fn observe_replay(&self, adopted_slots: &[(Slot, ApplyOutcome)]) -> Option<Span> {
-        let (first_header, last_header) = (&adopted_slots.first()?.0.header, &adopted_slots.last()?.0.header);
+        let (first_header, last_header) = (
+            &adopted_slots.first()?.0.header,
+            &adopted_slots.last()?.0.header,
+        );
         let lag_ms = self
             .shared
             .clock
@@ -245,7 +248,9 @@ impl Namespace {
             .and_then(|key| path::parse_slot(self.id(), key).ok());
         if let Some(slot) = slot {
             let outcome: Result<()> = Err(error.duplicate());
-            self.shared.unreadable_namespaces.record_outcome(&self.name, &outcome);
+            self.shared
+                .unreadable_namespaces
+                .record_outcome(&self.name, &outcome);
             let mut unreadable_slot = self.unreadable_slot.lock();
             *unreadable_slot = (*unreadable_slot).max(Some(slot));
         }
@@ -267,7 +272,9 @@ impl Namespace {
             }
             _ => {
                 if unreadable_slot.take().is_some() {
-                    self.shared.unreadable_namespaces.record_outcome(&self.name, &Ok(()));
+                    self.shared
+                        .unreadable_namespaces
+                        .record_outcome(&self.name, &Ok(()));
                 }
                 Ok(())
             }

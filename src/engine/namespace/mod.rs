@@ -52,7 +52,7 @@ pub use self::options::{
     WriteLimits,
 };
 pub(crate) use self::past::{not_retained, snapshot_in};
-pub(crate) use self::prefetch::Prefetch;
+pub(crate) use self::prefetch::{PROBED_SELECTIVITY_DIVISOR, Prefetch, predicted_selectivity};
 pub use self::queue::IdempotencyKey;
 pub(crate) use self::queue::{WriteReply, WriteRequest};
 pub(crate) use self::results::Repetition;

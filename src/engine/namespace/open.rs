@@ -15,8 +15,8 @@ use crate::manifest::{self, LoadOptions, Origin};
 use crate::types::{SlotName, WalSeq};
 use crate::wal::{AdvanceOutcome, Wal};
 
-/// Slots read at once.
-const SLOTS_IN_FLIGHT: usize = 16;
+/// Slots read at once: the merges after a load leave dozens, and each further wave delays the first query.
+const SLOTS_IN_FLIGHT: usize = 128;
 /// Attempts to open a log that is concurrently truncated or does not match the base state.
 const OPEN_ATTEMPTS_MAX: u32 = 8;
 /// Sentinel for replaying to the end of the log.
@@ -109,7 +109,10 @@ pub(crate) async fn open_log_at(
         None => State::initial(Rotation::default()),
     };
     Ok(match open_from(wal, base, seq).await? {
-        OpenOutcome::Opened(log) if log.state.seq == seq => Some(HistoricalLog { log, is_replayed_from_start }),
+        OpenOutcome::Opened(log) if log.state.seq == seq => Some(HistoricalLog {
+            log,
+            is_replayed_from_start,
+        }),
         OpenOutcome::Opened(_) | OpenOutcome::Mismatch(_) => None,
     })
 }

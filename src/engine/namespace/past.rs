@@ -229,7 +229,10 @@ impl Namespace {
         if seq == WalSeq(0) {
             return Err(not_created_error(&self.name, &newest_view.state));
         }
-        if as_of.namespace.is_some_and(|cursor_namespace| cursor_namespace != self.id()) {
+        if as_of
+            .namespace
+            .is_some_and(|cursor_namespace| cursor_namespace != self.id())
+        {
             return Err(not_retained(&self.name, seq, newest_view.seq));
         }
         if newest_view.seq == seq {
@@ -251,14 +254,21 @@ impl Namespace {
                     && !self.shared.memory_indexes.has_suspect(&view.state)
             })
         };
-        if let Some(view) = self.shared.past_views.get(self.id(), seq, now).filter(is_held) {
+        if let Some(view) = self
+            .shared
+            .past_views
+            .get(self.id(), seq, now)
+            .filter(is_held)
+        {
             return Ok(view);
         }
         if let Some(snapshot) = snapshot.copied() {
             return self.snapshot_view(snapshot, newest_view).await;
         }
         match open_log_at(&self.shared, &self.wal, seq).await? {
-            Some(past) if !past.is_replayed_from_start || self.current_view().await?.state.floor == 0 => {
+            Some(past)
+                if !past.is_replayed_from_start || self.current_view().await?.state.floor == 0 =>
+            {
                 Ok(self.past_view(&past.log, &newest_view))
             }
             _ => Err(self

@@ -1,15 +1,22 @@
 //! Chooses what a query fetches from a remote store while its namespace is being opened. Pure.
 
+use crate::filter::{self, BoundFilter};
+use crate::index::{self, IndexCoverage};
 use crate::lsm::Segment;
 use crate::query::request::{QueryRequest, RankBy, Subquery};
 use crate::types::{AttrId, NamespaceSchema};
+
+/// A vector index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
+pub(crate) const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
 
 /// The indexes that a request will read first.
 #[derive(Debug, Default)]
 pub(crate) struct Prefetch {
     /// The attributes of its approximate vector searches.
     pub(crate) vector_attributes: Vec<AttrId>,
-    /// Whether it filters, sorts, aggregates or searches text.
+    /// The filters of those searches.
+    vector_filters: Vec<BoundFilter>,
+    /// Whether it reads attribute indexes for anything else: to sort, aggregate or search text.
     reads_attributes: bool,
 }
 
@@ -25,19 +32,34 @@ impl Prefetch {
             prefetch
                 .vector_attributes
                 .extend(attribute.map(|attribute| attribute.id));
-            prefetch.reads_attributes |= attribute.is_none()
-                || subquery.filter().is_some()
-                || matches!(subquery, Subquery::Search(_));
+            if attribute.is_none() || matches!(subquery, Subquery::Search(_)) {
+                prefetch.reads_attributes = true;
+            } else if let Some(filter) = subquery.filter() {
+                // The query itself reports an invalid filter.
+                prefetch.vector_filters.extend(filter::bind(filter, schema));
+            }
         }
         prefetch
     }
 
-    /// Whether the bytes before a segment's footer are of use: its attribute indexes and its own clusters.
+    /// Whether the bytes before a segment's footer are of use: its attribute indexes and its own clusters. A broad filter needs
+    /// no clusters, and reads just its own attributes beside the leaves.
     pub(crate) fn needs_lead(&self, segment: &Segment) -> bool {
         let mut attributes = self.vector_attributes.iter();
+        let is_narrow = |filter| {
+            predicted_selectivity(segment, filter) * (PROBED_SELECTIVITY_DIVISOR as f64) < 1.0
+        };
         self.reads_attributes
+            || self.vector_filters.iter().any(is_narrow)
             || attributes.any(|attribute| segment.rows_without_index(*attribute) > 0)
     }
+}
+
+/// The share of a segment's rows that match a filter, judging by its statistics alone.
+pub(crate) fn predicted_selectivity(segment: &Segment, filter: &BoundFilter) -> f64 {
+    index::selectivity(filter, &segment.stats, segment.rows, &|_| {
+        IndexCoverage::Not
+    })
 }
 
 fn approximate_attribute(subquery: &Subquery) -> Option<&str> {

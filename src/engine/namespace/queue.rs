@@ -79,7 +79,8 @@ impl Namespace {
         while let Some((next_request, _)) = queue.requests.front() {
             bytes += next_request.batch.bytes;
             // Filters are evaluated against the state before the group, so a write by filter must come first.
-            let needs_own_group = bytes > limits::GROUP_BYTES_MAX || next_request.batch.is_by_filter();
+            let needs_own_group =
+                bytes > limits::GROUP_BYTES_MAX || next_request.batch.is_by_filter();
             if !requests.is_empty() && needs_own_group {
                 break;
             }

@@ -60,7 +60,12 @@ impl Parts {
             StoreKind::Http => Arc::new(HedgeLayer::new(instrumented_bucket, Arc::clone(&clock))),
             StoreKind::Local | StoreKind::Memory => instrumented_bucket,
         };
-        let retrying_bucket = RetryLayer::new(hedged_bucket, policy, Arc::clone(&clock), Arc::clone(&entropy));
+        let retrying_bucket = RetryLayer::new(
+            hedged_bucket,
+            policy,
+            Arc::clone(&clock),
+            Arc::clone(&entropy),
+        );
         Ok(Self {
             bucket: Arc::new(CountingLayer::new(Arc::new(retrying_bucket))),
             location,

@@ -166,7 +166,9 @@ where
     loop {
         let error = match attempt().await {
             Ok(outcome) => return Ok(outcome),
-            Err(error) if error.lacks_put_if_absent() => return Err(unfit_error(node_parts, &error)),
+            Err(error) if error.lacks_put_if_absent() => {
+                return Err(unfit_error(node_parts, &error));
+            }
             Err(error) => error,
         };
         attempts_left -= 1;
@@ -177,7 +179,10 @@ where
                 .back_off(&mut attempts, error.retry_after_ms())
                 .await
         {
-            let message = format!("store {} does not accept writes: {error}", node_parts.location);
+            let message = format!(
+                "store {} does not accept writes: {error}",
+                node_parts.location
+            );
             return Err(if error.is_transient() {
                 Error::unavailable(message)
             } else {

@@ -70,7 +70,9 @@ pub(super) async fn merge_nearest_with_ids(
             );
         }
     }
-    if let Some(farthest) = kth_distance(query.wanted(), &tail, &candidates) {
+    let tail_distances = tail.iter().map(|(dist, _)| *dist);
+    let distances = tail_distances.chain(candidates.iter().map(|(dist, ..)| *dist));
+    if let Some(farthest) = kth_distance(query.wanted(), distances.collect()) {
         candidates.retain(|(dist, ..)| dist.total_cmp(&farthest).is_le());
     }
     // If every candidate is in the result, fetch the attributes with the ids.
@@ -133,17 +135,18 @@ async fn fetch_ids(
     Ok((ids.collect::<Result<_>>()?, fetched_rows))
 }
 
-/// The distance of the `k`-th nearest row; `None` if there are fewer rows.
-fn kth_distance(
-    k: usize,
-    tail: &[(f64, (DocId, RowAddress))],
-    candidates: &[(f64, usize, u32)],
-) -> Option<f64> {
+/// The distance of the `k`-th nearest row of the segments; infinite if there are fewer rows.
+pub(super) fn kth_in_segments(k: usize, segments: &[SegmentTop]) -> f64 {
+    let rows = segments.iter().flat_map(|segment| match segment {
+        SegmentTop::Nearest { top_rows, .. } => &top_rows[..],
+        SegmentTop::Ordered(_) => &[],
+    });
+    kth_distance(k, rows.map(|(dist, _)| *dist).collect()).unwrap_or(f64::INFINITY)
+}
+
+/// The `k`-th smallest distance; `None` if there are fewer.
+fn kth_distance(k: usize, mut distances: Vec<f64>) -> Option<f64> {
     let kth_index = k.checked_sub(1)?;
-    let tail = tail.iter().map(|(dist, _)| *dist);
-    let mut distances: Vec<f64> = tail
-        .chain(candidates.iter().map(|(dist, ..)| *dist))
-        .collect();
     (kth_index < distances.len()).then(|| {
         *distances
             .select_nth_unstable_by(kth_index, f64::total_cmp)

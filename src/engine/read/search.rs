@@ -1,4 +1,4 @@
-//! Runs a bound query: scans the tail and the segments concurrently, merges their top rows, and fetches the winners' attributes.
+//! Runs a bound query: scans the tail and the segments, merges their top rows, and fetches the winners' attributes.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::fetch::{self, Winners};
-use super::merge::{merge_nearest_with_ids, merge_ordered};
+use super::merge::{kth_in_segments, merge_nearest_with_ids, merge_ordered};
 use super::output::SubqueryOutput;
 use super::scan::prune::prune_segments;
 use super::scan::top::SegmentTop;
@@ -29,11 +29,18 @@ pub(super) async fn run(
 ) -> Result<SubqueryOutput<Vec<Row>>> {
     let source = &with_texts(source, query).await?;
     let (parts, mut stats) = prune_segments(source, query.filter.as_ref());
-    let (tail, segments) = future::try_join(
-        pin!(tail::scan(source, query)),
-        pin!(scan_segments(source, parts, query)),
-    )
-    .await?;
+    let segments = pin!(scan_segments(source, parts, query));
+    let (tail, segments) = if tail::uses_codes(source, query) {
+        // The segments hold most of the nearest rows, whose distances let the codes rule out nearly all of the tail.
+        let segments = segments.await?;
+        let max_distance = kth_in_segments(query.wanted(), &segments);
+        (
+            pin!(tail::scan(source, query, max_distance)).await?,
+            segments,
+        )
+    } else {
+        future::try_join(pin!(tail::scan(source, query, f64::INFINITY)), segments).await?
+    };
     stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
     let (ranked_rows, next) = match (tail, segments) {
         (tail::TailTop::Nearest(tail), segments) => {

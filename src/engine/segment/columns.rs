@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch};
+use futures::future::try_join_all;
 use futures::stream::{self, BoxStream, StreamExt};
 
 use super::reader::{OpenSegment, SegmentReader};
@@ -82,6 +83,19 @@ impl BatchRows {
         }
     }
 
+    /// Splits a list before each of the ascending `boundaries`, into parts that are not empty. A run stays whole.
+    fn split_list_at(mut self, boundaries: impl Iterator<Item = u32>) -> Vec<Self> {
+        let mut lists = Vec::new();
+        for boundary in boundaries {
+            let Self::List(list, part) = &self else { break };
+            let rows = list.get(part.clone()).unwrap_or_default();
+            let count = rows.partition_point(|row| *row < boundary);
+            lists.extend((count > 0).then(|| self.split(count)));
+        }
+        lists.extend((!self.is_empty()).then_some(self));
+        lists
+    }
+
     fn to_vec(&self) -> Vec<u32> {
         match self {
             Self::Run(run) => run.clone().collect(),
@@ -145,14 +159,20 @@ impl SegmentReader {
                     let columns = (&*attrs, with_id);
                     let bytes = row_bytes.saturating_mul(rows.len() as u64);
                     let _work = reader.reserve_window(bytes, &purpose).await?;
-                    reader
-                        .read_window(&files, columns, rows, &purpose, map_batch)
-                        .await
+                    // A decoder fetches one row group after the other.
+                    let mut reads = Vec::new();
+                    for rows in rows.split_list_at(files.footer.row_group_ends()) {
+                        let map_batch = Arc::clone(&map_batch);
+                        reads.push(reader.read_window(&files, columns, rows, &purpose, map_batch));
+                    }
+                    try_join_all(reads).await
                 }
             })
             .buffered(WINDOW_CONCURRENCY)
             .flat_map(|window| match window {
-                Ok(results) => stream::iter(results.into_iter().map(Ok).collect::<Vec<_>>()),
+                Ok(results) => {
+                    stream::iter(results.into_iter().flatten().map(Ok).collect::<Vec<_>>())
+                }
                 Err(error) => stream::iter(vec![Err(error)]),
             });
         Ok(results.boxed())
@@ -294,6 +314,20 @@ mod tests {
             [2_048, 2_048, 904]
         );
         assert_eq!(found.concat(), (0..5_000).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn list_of_rows_is_split_by_row_group_and_a_run_is_not() {
+        let split = |rows: BatchRows| {
+            let lists = rows.split_list_at([10, 20, 30, 40].into_iter());
+            Vec::from_iter(lists.iter().map(BatchRows::to_vec))
+        };
+        let rows: Arc<[u32]> = [0, 9, 10, 35, 41].into();
+        assert_eq!(
+            split(BatchRows::all(&rows)),
+            [&[0, 9][..], &[10], &[35], &[41]]
+        );
+        assert_eq!(split(BatchRows::Run(9..11)), [[9, 10]]);
     }
 
     #[test]

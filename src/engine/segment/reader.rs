@@ -1,6 +1,6 @@
 //! The segment reader: lazy footer loading and row lookup by id.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -22,6 +22,8 @@ use crate::types::DocId;
 const ID_BLOCKS_PER_FETCH: usize = 256;
 /// Id fetches in flight.
 const ID_FETCH_CONCURRENCY: usize = 2;
+/// The cost of looking up an id, in bytes of a scan.
+const ID_LOOKUP_BYTES: u64 = 1 << 10;
 /// Maximum id blocks to prefetch speculatively.
 const PREFETCH_ID_BLOCKS_MAX: usize = 32;
 
@@ -53,6 +55,8 @@ pub(super) struct OpenSegment {
     pub(super) footer: Arc<Footer>,
     pub(super) parquet: Arc<CachedFile>,
     pub(super) index: Arc<CachedFile>,
+    /// The offsets of the id blocks whose order has been validated, which costs a hundred times a lookup.
+    validated_id_blocks: parking_lot::Mutex<BTreeSet<u64>>,
 }
 
 impl SegmentReader {
@@ -122,7 +126,7 @@ impl SegmentReader {
         let files = self.open_cached().await?;
         let footer = Arc::clone(&files.footer);
         let (ids_in_bounds, reads) = self
-            .run(move || {
+            .run_sized(ids_in_bounds.len() as u64 * ID_LOOKUP_BYTES, move || {
                 let reads = footer.id_reads(&ids_in_bounds);
                 (Arc::new(ids_in_bounds), reads)
             })
@@ -157,16 +161,29 @@ impl SegmentReader {
         let cache = &self.0.cache;
         let blocks = cache.read(&files.index, &ranges, Admission::Keep).await?;
         let footer = Arc::clone(&files.footer);
-        let search = move || {
+        let offsets = || ranges.iter().map(|range| range.start);
+        let is_validated = offsets().all(|at| files.validated_id_blocks.lock().contains(&at));
+        let job_bytes = if is_validated {
+            ids.len() as u64 * ID_LOOKUP_BYTES
+        } else {
+            u64::MAX
+        };
+        let search = move || -> Result<Vec<(usize, u32)>> {
             let mut matches = Vec::new();
             for (read, bytes) in reads.iter().zip(&blocks) {
-                let block = footer.id_block(bytes)?;
+                let block = if is_validated {
+                    IdBlock::open(footer.key(), footer.id_kind(), bytes)?
+                } else {
+                    footer.id_block(bytes)?
+                };
                 let candidates = read.ids.iter().filter_map(|at| Some((*at, ids.get(*at)?)));
                 matches.extend(candidates.filter_map(|(at, id)| Some((at, block.find(id)?))));
             }
             Ok(matches)
         };
-        self.run(search).await?
+        let matches = self.run_sized(job_bytes, search).await??;
+        files.validated_id_blocks.lock().extend(offsets());
+        Ok(matches)
     }
 
     /// Returns the ids of the sorted `rows`; `None` if they must be read from the documents.
@@ -196,7 +213,8 @@ impl SegmentReader {
 
     /// Prefetches the ids of the sorted candidate `rows` from a remote store. Errors are left to the later read. Cancel safe.
     pub async fn prefetch_ids(&self, rows: &[u32]) {
-        if self.0.bucket.kind() != StoreKind::Http || self.resident_ids().is_some() {
+        let is_remote = self.0.bucket.kind() == StoreKind::Http;
+        if !is_remote || rows.is_empty() || self.resident_ids().is_some() {
             return;
         }
         let Ok(files) = self.open_cached().await else {
@@ -527,6 +545,7 @@ impl SegmentReader {
             footer: Arc::new(footer),
             parquet: Arc::new(parquet),
             index: Arc::new(index),
+            validated_id_blocks: parking_lot::Mutex::default(),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Vector codes and ids of hot segments, held in contiguous memory and addressed by offset.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -15,8 +15,9 @@ use super::warm::PART_BYTES;
 use crate::error::{Error, Result};
 use crate::format::segment::VectorClusters;
 use crate::rows;
+use crate::runtime::allocator::use_huge_pages;
 use crate::store::cache::Admission;
-use crate::types::{AttrId, DocId};
+use crate::types::{AttrId, Bound, DocId};
 use crate::vector::kernel::prefetch;
 
 /// A segment's ids may take at most 1/N of the memory for codes.
@@ -73,6 +74,12 @@ impl ResidentCodes {
         })
     }
 
+    /// The row codes of all clusters; `None` if they must be fetched.
+    pub fn row_codes(&self) -> Option<&[u8]> {
+        let [_, rows] = self.whole_sections.as_ref()?;
+        Some(&rows.bytes)
+    }
+
     /// Records that a search fetched `n_bytes` of codes. Returns `true` once, when the total reaches the size of all codes and
     /// they should be loaded.
     pub fn note_fetched(&self, n_bytes: u64, clusters: &VectorClusters) -> bool {
@@ -81,19 +88,31 @@ impl ResidentCodes {
     }
 }
 
-/// The ids of all rows of a segment, cached under the path of its index file.
-#[derive(Debug)]
-pub struct ResidentIds(ArrayRef);
+/// The ids of all rows of a segment.
+#[derive(Debug, Clone)]
+pub enum ResidentIds {
+    /// Numbers without a gap, which the segment's statistics imply.
+    Consecutive(RangeInclusive<u64>),
+    /// The column, cached under the path of the index file.
+    Column(Arc<ArrayRef>),
+}
 
 impl ResidentIds {
     /// The id of a row; `None` beyond the last.
     pub fn get(&self, row: u32) -> Option<DocId> {
-        ((row as usize) < self.0.len()).then(|| rows::id_at(&self.0, row as usize))
+        match self {
+            Self::Consecutive(ids) => ids.clone().nth(row as usize).map(DocId::Uint),
+            Self::Column(ids) => {
+                ((row as usize) < ids.len()).then(|| rows::id_at(ids, row as usize))
+            }
+        }
     }
 
     /// Prefetches the numeric ids of rows about to be returned.
     pub fn prefetch(&self, rows: &[u32]) {
-        if let Some(ids) = self.0.as_primitive_opt::<UInt64Type>() {
+        if let Self::Column(ids) = self
+            && let Some(ids) = ids.as_primitive_opt::<UInt64Type>()
+        {
             let ids = rows
                 .iter()
                 .filter_map(|row| ids.values().get(*row as usize));
@@ -103,10 +122,23 @@ impl ResidentIds {
 }
 
 impl SegmentReader {
-    /// The ids of all rows, if resident.
-    pub fn resident_ids(&self) -> Option<Arc<ResidentIds>> {
-        self.cache()
-            .codes((self.shortcuts(), 0), || Arc::clone(self.path()))
+    /// The ids of all rows, if they need no read.
+    pub fn resident_ids(&self) -> Option<ResidentIds> {
+        if let Some(ids) = self.consecutive_ids() {
+            return Some(ResidentIds::Consecutive(ids));
+        }
+        let key = || Arc::clone(self.path());
+        let column = self.cache().codes((self.shortcuts(), 0), key);
+        column.map(ResidentIds::Column)
+    }
+
+    /// The ids, if they are numbers without a gap. Rows are sorted by id, and no id occurs twice.
+    pub fn consecutive_ids(&self) -> Option<RangeInclusive<u64>> {
+        let (stats, n_rows) = (&self.segment().stats, self.segment().rows);
+        let (Bound::Uint(min), Bound::Uint(max)) = (&stats.id_min, &stats.id_max) else {
+            return None;
+        };
+        (max.checked_sub(*min)? == n_rows.checked_sub(1)?).then_some(*min..=*max)
     }
 
     /// Loads the ids of all rows, unless they exceed their share of the memory for codes.
@@ -130,7 +162,7 @@ impl SegmentReader {
         let ids = concat(&id_arrays);
         let ids =
             ids.map_err(|error| Error::internal("cannot join id columns").with_source(error))?;
-        cache.keep_codes(key, Arc::new(ResidentIds(ids)), n_bytes);
+        cache.keep_codes(key, Arc::<ArrayRef>::new(ids), n_bytes);
         Ok(())
     }
 
@@ -190,10 +222,14 @@ impl SegmentReader {
                 .iter()
                 .for_each(|part| bytes.extend_from_slice(part));
         }
-        Ok(Section {
-            start: range.start,
-            bytes,
-        })
+        let advise = move || {
+            use_huge_pages(&bytes);
+            Section {
+                start: range.start,
+                bytes,
+            }
+        };
+        self.run(advise).await
     }
 
     fn codes_key(&self, attr: AttrId) -> Arc<str> {

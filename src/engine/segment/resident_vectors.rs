@@ -11,12 +11,14 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::rows::vectors::decode;
 use crate::runtime::allocator::use_huge_pages;
+use crate::store::StoreKind;
 use crate::store::cache::{Purpose, ScanShare};
 use crate::types::{AttrId, VectorElement};
 use crate::vector::kernel::prefetch;
 
-/// Reading a vector by itself costs about as much as loading this many.
-const LOADED_ROWS_PER_READ: u64 = 64;
+/// Reading a vector by itself costs about as much as loading this many, from a remote store and from a local one.
+const LOADED_ROWS_PER_REMOTE_READ: u64 = 64;
+const LOADED_ROWS_PER_LOCAL_READ: u64 = 16;
 /// Minimum vectors read by themselves before a load, so that a few searches never start one.
 const READS_BEFORE_LOAD_MIN: u64 = 2_048;
 
@@ -81,7 +83,11 @@ impl SegmentReader {
 
     /// Records that a search read `n_rows` vectors one by one. Returns their load once all of them would have cost no more.
     pub fn record_vector_reads(&self, n_rows: usize) -> Option<DueLoad> {
-        let threshold = READS_BEFORE_LOAD_MIN.max(self.segment().rows / LOADED_ROWS_PER_READ);
+        let rows_per_read = match self.bucket().kind() {
+            StoreKind::Http => LOADED_ROWS_PER_REMOTE_READ,
+            StoreKind::Local | StoreKind::Memory => LOADED_ROWS_PER_LOCAL_READ,
+        };
+        let threshold = READS_BEFORE_LOAD_MIN.max(self.segment().rows / rows_per_read);
         self.vector_trigger().add(n_rows as u64, threshold)
     }
 

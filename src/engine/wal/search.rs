@@ -103,7 +103,8 @@ impl SlotReader {
     }
 
     async fn fetch(&mut self, first_slot: SlotName, until_seq: WalSeq) -> Result<()> {
-        let n_fitting = (READ_AHEAD_BYTES / self.last_header.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
+        let n_fitting =
+            (READ_AHEAD_BYTES / self.last_header.body_bytes.max(1)).clamp(1, READ_AHEAD_SLOTS);
         let count = n_fitting.min(until_seq.0.saturating_sub(self.last_header.seq.0)) as u32;
         let reads = (first_slot.idx..first_slot.idx + count)
             .map(|idx| self.wal.read_slot(SlotName { idx, ..first_slot }));

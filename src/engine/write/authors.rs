@@ -24,7 +24,9 @@ pub(crate) struct Selection {
 impl Selection {
     /// Whether it includes the write of `key` at `seq`.
     pub(crate) fn contains(&self, seq: WalSeq, key: Option<&Arc<str>>) -> bool {
-        self.after_seq < seq && seq <= self.until_seq && (self.key.is_none() || self.key.as_ref() == key)
+        self.after_seq < seq
+            && seq <= self.until_seq
+            && (self.key.is_none() || self.key.as_ref() == key)
     }
 
     /// The mark in an undo's entry: an author of nothing, which changes no row's author for readers that do not know it.
@@ -72,7 +74,11 @@ impl Authors {
     /// Adds a request and its API key, if any.
     pub(super) fn add(&mut self, key: Option<&Arc<str>>) {
         let key = key.map_or_else(|| Arc::from(""), Arc::clone);
-        if self.authors.last().is_none_or(|last_author| last_author.key != key) {
+        if self
+            .authors
+            .last()
+            .is_none_or(|last_author| last_author.key != key)
+        {
             self.authors.push(Author {
                 key,
                 rows: 0,
@@ -102,7 +108,7 @@ impl Authors {
     pub(super) fn is_of_latest_key(&self, version: NewestVersion) -> bool {
         let author = match version {
             NewestVersion::Row { batch, .. } => self.by_batch.get(batch),
-            NewestVersion::Deleted { by } => self.by_request.get(by),
+            NewestVersion::Deleted { deleter_position } => self.by_request.get(deleter_position),
         };
         let author = author.and_then(|author| self.authors.get(*author));
         author.map(|author| &author.key) == self.authors.last().map(|latest| &latest.key)

@@ -46,7 +46,8 @@ pub(super) async fn commit_group(
             .filter_matches
             .as_ref()
             .map_or(0, |filter_matches| size_of_val(&filter_matches.deletes[..]));
-        let is_small = request_bytes.saturating_add(inputs.bytes + matched_bytes) < COMPUTE_POOL_BYTES_MIN;
+        let is_small =
+            request_bytes.saturating_add(inputs.bytes + matched_bytes) < COMPUTE_POOL_BYTES_MIN;
         let requests = Arc::clone(requests);
         let work =
             move |log: &Log| group::evaluate(&log.state, &log.tail, inputs, &requests, batch);

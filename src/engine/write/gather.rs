@@ -127,7 +127,12 @@ pub(super) async fn gather(
     ids_to_patch.retain(|id| !inputs.documents.contains_key(id));
     let mut ids_to_test = ids_not_in_tail(log, requests, condition_ids)?;
     ids_to_test.retain(|id| !ids_to_patch.contains(id) && !inputs.documents.contains_key(id));
-    let all_attrs: Vec<AttrId> = view.schema.attributes.values().map(|attribute| attribute.id).collect();
+    let all_attrs: Vec<AttrId> = view
+        .schema
+        .attributes
+        .values()
+        .map(|attribute| attribute.id)
+        .collect();
     let condition_attrs = condition_attributes(&view, requests);
     for (ids, attrs) in [(ids_to_patch, &all_attrs), (ids_to_test, &condition_attrs)] {
         let ids: Vec<DocId> = ids.into_iter().collect();
@@ -145,7 +150,8 @@ async fn add_matched(
     batch: &WriteBatch,
 ) -> Result<()> {
     // A request that fails to bind is rejected during evaluation.
-    let Ok(bound_write) = bind::bind(&log.state.schema, batch, inputs.now, inputs.format_level) else {
+    let Ok(bound_write) = bind::bind(&log.state.schema, batch, inputs.now, inputs.format_level)
+    else {
         return Ok(());
     };
     if let Err(refusal_error) = check_unindexed_scan(view, &bound_write) {
@@ -271,7 +277,12 @@ async fn read_within_budget(
     mut budget: u64,
 ) -> Result<(usize, DocumentsById)> {
     let patch_bytes = rows::logical_bytes(patch);
-    let attrs: Vec<AttrId> = view.schema.attributes.values().map(|attribute| attribute.id).collect();
+    let attrs: Vec<AttrId> = view
+        .schema
+        .attributes
+        .values()
+        .map(|attribute| attribute.id)
+        .collect();
     let mut n_fit = 0;
     let mut fitting_documents = DocumentsById::default();
     for ids in ids.chunks(read::ids_at_once(view)) {
@@ -334,7 +345,12 @@ fn check_unindexed_scan(view: &View, bound_write: &BoundWrite) -> Result<()> {
     for filter in bound_write.delete_filter.iter().chain(patch_filters) {
         filter.columns(&mut columns);
     }
-    indexing::permit(&view.state, &bound_write.schema, &columns.attrs, &columns.texts)
+    indexing::permit(
+        &view.state,
+        &bound_write.schema,
+        &columns.attrs,
+        &columns.texts,
+    )
 }
 
 /// The ids selected by `select_ids` that are not in the tail.

@@ -195,7 +195,8 @@ impl<'a> Draft<'a> {
         };
         let mut bound_write = bind::bind(schema, &net_write.batch, now, format_level)?;
         bound_write.schema_changed = bound_write.schema != *self.schema;
-        let Some(applied_outcome) = self.apply_bound(position, &net_write.batch, bound_write)? else {
+        let Some(applied_outcome) = self.apply_bound(position, &net_write.batch, bound_write)?
+        else {
             return Ok(Disposition::Deferred);
         };
         Ok(Disposition::Applies(WriteOutcome {
@@ -217,7 +218,10 @@ impl<'a> Draft<'a> {
             return Ok(None);
         };
         let (key_hash, body) = (Id16(key.key), Id16(key.body));
-        let group_receipt = self.receipts.iter().find(|(_, receipt)| receipt.key == key_hash);
+        let group_receipt = self
+            .receipts
+            .iter()
+            .find(|(_, receipt)| receipt.key == key_hash);
         if let Some((position, receipt)) = group_receipt {
             check_body(receipt, body)?;
             return Ok(Some(Disposition::RepeatsInGroup(*position)));
@@ -423,7 +427,11 @@ impl<'a> Draft<'a> {
         let is_new_schema = self.schema != self.state.schema;
         let entry = Entry::Write(WriteEntry {
             batch,
-            keyed: self.receipts.into_iter().map(|(_, receipt)| receipt).collect(),
+            keyed: self
+                .receipts
+                .into_iter()
+                .map(|(_, receipt)| receipt)
+                .collect(),
             schema: is_new_schema.then_some(self.schema),
             authors: self.authors.into_entry_authors(None),
         });
@@ -452,7 +460,9 @@ impl<'a> Draft<'a> {
             }
         }
         let mut kept_batches = Vec::new();
-        for (batch_index, (batch, mut batch_rows)) in self.batches.iter().zip(rows_by_batch).enumerate() {
+        for (batch_index, (batch, mut batch_rows)) in
+            self.batches.iter().zip(rows_by_batch).enumerate()
+        {
             self.authors.count_rows(batch_index, batch_rows.len());
             batch_rows.sort_unstable();
             if batch_rows.len() == batch.num_rows() && !batch_rows.is_empty() {
@@ -545,7 +555,10 @@ pub(super) fn outcomes(dispositions: Vec<Disposition>, seq: WalSeq) -> Outcomes 
         .collect()
 }
 
-fn applied_outcome(applied_outcomes: &[Option<WriteOutcome>], position: usize) -> Result<WriteOutcome> {
+fn applied_outcome(
+    applied_outcomes: &[Option<WriteOutcome>],
+    position: usize,
+) -> Result<WriteOutcome> {
     applied_outcomes
         .get(position)
         .cloned()

@@ -91,9 +91,8 @@ pub(crate) fn fold(
                     let old_presence = match folder.changes.get(&id) {
                         Some((presence, _)) => *presence,
                         None if is_upsert => Presence::Missing,
-                        None => {
-                            find_stored(&id)?.map_or(Presence::Missing, |row| presence(&row, cutoffs))
-                        }
+                        None => find_stored(&id)?
+                            .map_or(Presence::Missing, |row| presence(&row, cutoffs)),
                     };
                     folder.apply(id, operation, old_presence)
                 }
@@ -165,10 +164,17 @@ impl OperationFolder<'_> {
         };
         match (self.changes.get_mut(&id), change) {
             (
-                Some((presence, Change::Upsert(earlier_attributes) | Change::Patch(earlier_attributes))),
+                Some((
+                    presence,
+                    Change::Upsert(earlier_attributes) | Change::Patch(earlier_attributes),
+                )),
                 Change::Patch(later_attributes),
             ) => {
-                earlier_attributes.retain(|(name, _)| later_attributes.iter().all(|(later_name, _)| later_name != name));
+                earlier_attributes.retain(|(name, _)| {
+                    later_attributes
+                        .iter()
+                        .all(|(later_name, _)| later_name != name)
+                });
                 earlier_attributes.extend(later_attributes);
                 *presence = new_presence;
             }

@@ -19,7 +19,8 @@ pub(super) async fn due_ids(
 ) -> Result<(Vec<DocId>, bool)> {
     let mut ids = Vec::new();
     for chunk in view.tail.chunks.iter() {
-        let due_rows = rows::due(chunk.rows(), cutoff).filter(|row| chunk.is_visible(*row, view.seq));
+        let due_rows =
+            rows::due(chunk.rows(), cutoff).filter(|row| chunk.is_visible(*row, view.seq));
         ids.extend(due_rows.map(|row| rows::id_at(rows::id_column(chunk.rows()), row)));
     }
     for (segment, reader) in view.state.segments.iter().zip(view.segments.iter()) {

@@ -82,8 +82,14 @@ impl<'a> Stage<'a> {
         outcome.rows_patched = request.is_patching().then_some(0);
         outcome.rows_deleted = request.is_deleting().then_some(0);
         self.apply_filters(filter_matches)?;
-        let patches = bound_write.patches.ids.iter().zip(0..).zip(&request.patches);
-        let patches = patches.map(|((id, row), new_document)| (id.clone(), row, Some(new_document)));
+        let patches = bound_write
+            .patches
+            .ids
+            .iter()
+            .zip(0..)
+            .zip(&request.patches);
+        let patches =
+            patches.map(|((id, row), new_document)| (id.clone(), row, Some(new_document)));
         let condition = bound_write.patch_condition.as_ref();
         let patched_rows = self.apply_patches(patches, &bound_write.patches, condition)?;
         let upserted_rows = self.applying_upserts()?;

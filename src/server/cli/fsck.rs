@@ -32,7 +32,8 @@ pub(super) fn fsck(
         let report = if options.repair || options.sum {
             check_with_engine(settings, node_parts, name.as_ref(), options).await?
         } else {
-            let (bucket, clock, entropy) = (node_parts.bucket, node_parts.clock, node_parts.entropy);
+            let (bucket, clock, entropy) =
+                (node_parts.bucket, node_parts.clock, node_parts.entropy);
             fsck::check(bucket, clock, entropy, name.as_ref(), &mut print_finding).await?
         };
         print_summary(&report);

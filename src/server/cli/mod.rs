@@ -167,8 +167,12 @@ impl SettingsArgs {
 
 /// Runs the CLI. Exit codes: 0 success, 1 failure, 2 invalid usage or settings.
 pub fn run() -> ExitCode {
+    crate::runtime::open_files::raise_limit();
     let command_line = std::env::args_os().collect();
-    let cli = Cli::parse_from(arguments::with_positional_namespace(&Cli::command(), command_line));
+    let cli = Cli::parse_from(arguments::with_positional_namespace(
+        &Cli::command(),
+        command_line,
+    ));
     let outcome = match &cli.command {
         Command::Serve(args) => args
             .settings

@@ -30,8 +30,9 @@ fn built_options<A: Args>() -> Vec<Arg> {
 
 /// Whether a list has an option of this name and meaning.
 fn has_option(list: &[Arg], option: &Arg) -> bool {
-    list.iter()
-        .any(|candidate| candidate.get_id() == option.get_id() && candidate.get_help() == option.get_help())
+    list.iter().any(|candidate| {
+        candidate.get_id() == option.get_id() && candidate.get_help() == option.get_help()
+    })
 }
 
 fn row(argument: &Arg) -> String {
@@ -90,7 +91,10 @@ fn section(command: &Command, path: &str, shared_options: &[SharedOptions]) -> S
     }
     let (mut own_arguments, mut links) = (arguments(command), Vec::new());
     for SharedOptions { heading, options } in shared_options {
-        if options.iter().all(|option| has_option(&own_arguments, option)) {
+        if options
+            .iter()
+            .all(|option| has_option(&own_arguments, option))
+        {
             own_arguments.retain(|argument| !has_option(options, argument));
             let name = heading.to_lowercase();
             links.push(format!("[{name}](#{})", name.replace(' ', "-")));

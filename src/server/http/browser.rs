@@ -54,8 +54,8 @@ pub(super) fn check(state: &AppState, request: &Request, permission: Permission)
     let site = header_text(headers, FETCH_SITE);
     let Some(origin) = header_text(headers, header::ORIGIN) else {
         // Links and images send no origin. A link may lead to the console.
-        let is_link =
-            permission == Permission::Public && header_text(headers, "sec-fetch-mode") == Some("navigate");
+        let is_link = permission == Permission::Public
+            && header_text(headers, "sec-fetch-mode") == Some("navigate");
         if matches!(site, Some("cross-site" | "same-site")) && !is_link {
             return Err(refusal(
                 "a page of another origin sent this request without `Origin`: use `fetch` from an origin in `server.allowed_origins`"
@@ -109,7 +109,8 @@ fn is_allowed_host(settings: &ServerSettings, host: &str) -> bool {
 
 fn is_allowed_origin(settings: &ServerSettings, origin: &str) -> bool {
     let mut allowed_origins = settings.allowed_origins.iter();
-    allowed_origins.any(|allowed_origin| allowed_origin == "*" || allowed_origin.eq_ignore_ascii_case(origin))
+    allowed_origins
+        .any(|allowed_origin| allowed_origin == "*" || allowed_origin.eq_ignore_ascii_case(origin))
 }
 
 /// The credential among the subprotocols of a WebSocket handshake, on which a page cannot set `Authorization`.

@@ -50,7 +50,8 @@ pub(super) async fn observe(
         BULK => u64::MAX,
         _ => state.settings().request_timeout_ms,
     };
-    let handler = AssertUnwindSafe(request_info.span.scope(next_handler.run(request))).catch_unwind();
+    let handler =
+        AssertUnwindSafe(request_info.span.scope(next_handler.run(request))).catch_unwind();
     let response = match within_ms(limit_ms, handler).await {
         Some(Ok(response)) => response,
         Some(Err(panic)) => Problem::from(panicked(&*panic)).into_response(),
@@ -213,7 +214,9 @@ fn route_label(matched_path: Option<&MatchedPath>) -> &'static str {
     let Some(matched_path) = matched_path else {
         return NO_ROUTE;
     };
-    let served_paths = routes_of(matched_path.as_str()).iter().map(|route| route.path);
+    let served_paths = routes_of(matched_path.as_str())
+        .iter()
+        .map(|route| route.path);
     served_paths
         .chain(unserved::RESERVED_PATHS)
         .find(|path| *path == matched_path.as_str())

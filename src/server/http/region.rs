@@ -47,7 +47,10 @@ mod tests {
             ("/health", "/health"),
             ("/", "/"),
         ] {
-            let request = Request::builder().uri(request_path).body(()).expect("a request");
+            let request = Request::builder()
+                .uri(request_path)
+                .body(())
+                .expect("a request");
             assert_eq!(without_region(request).uri().to_string(), expected_path);
         }
     }

@@ -303,13 +303,19 @@ mod tests {
             let _ = started_requests.acquire().await.expect("a handler");
             stop.trigger();
             let mut remaining_bytes = Vec::new();
-            idle_connection.read_to_end(&mut remaining_bytes).await.expect("an end");
+            idle_connection
+                .read_to_end(&mut remaining_bytes)
+                .await
+                .expect("an end");
             assert!(remaining_bytes.is_empty());
             let late_connection = TcpStream::connect(address).await;
             assert!(late_connection.is_err(), "accepted after the stop");
             gate.add_permits(1);
             let mut answer = String::new();
-            busy_connection.read_to_string(&mut answer).await.expect("an answer");
+            busy_connection
+                .read_to_string(&mut answer)
+                .await
+                .expect("an answer");
             assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
             assert!(answer.ends_with("\r\n\r\ndone"), "{answer}");
         };

@@ -179,7 +179,8 @@ where
             None if idle_ms >= SOCKET_IDLE_MS => {
                 return (close_code::NORMAL, "idle for five minutes");
             }
-            None => match within_ms(IDLE_MS, socket.send(Message::Ping(PING_PAYLOAD.into()))).await {
+            None => match within_ms(IDLE_MS, socket.send(Message::Ping(PING_PAYLOAD.into()))).await
+            {
                 Some(Ok(())) => continue,
                 _ => return (close_code::POLICY, "a ping was not read"),
             },
@@ -198,8 +199,12 @@ where
             service.settings().request_timeout_ms,
         );
         let reply = async {
-            let messages =
-                handler(caller.renew().await?, start_time, caller.payload(bytes).await?).await?;
+            let messages = handler(
+                caller.renew().await?,
+                start_time,
+                caller.payload(bytes).await?,
+            )
+            .await?;
             Ok((caller.charge_response(messages.bytes)?, messages.ranges))
         };
         let timeout_error = || {

@@ -200,7 +200,11 @@ async fn apply(
             )
             .await,
     )?;
-    match outcome.unwrap_or_else(|| missing_namespace_outcome(1)).failures.pop() {
+    match outcome
+        .unwrap_or_else(|| missing_namespace_outcome(1))
+        .failures
+        .pop()
+    {
         Some((_, failure)) => Err(failure_to_error(failure, kind, &id).into()),
         None => Ok(Json(json!({"found": true, field: true}))),
     }

@@ -206,8 +206,13 @@ mod tests {
                 tracing::warn!("ours");
             }
         });
-        let count_lines_with = |message| lines.lines().filter(|line| line.contains(message)).count();
-        assert_eq!((count_lines_with("no space left"), count_lines_with("ours")), (7, 100), "{lines}");
+        let count_lines_with =
+            |message| lines.lines().filter(|line| line.contains(message)).count();
+        assert_eq!(
+            (count_lines_with("no space left"), count_lines_with("ours")),
+            (7, 100),
+            "{lines}"
+        );
     }
 
     #[test]

@@ -187,10 +187,17 @@ mod tests {
         for (count, wait_ms) in [(6, 1_001), (10, 1)] {
             end(count);
             sleep_ms(wait_ms).await;
-            assert_eq!(take(&mut *staged_recorder.0.lock()), take(&mut *direct_recorder.0.lock()));
+            assert_eq!(
+                take(&mut *staged_recorder.0.lock()),
+                take(&mut *direct_recorder.0.lock())
+            );
         }
         end(41);
         provider.shutdown().expect("shut down");
-        assert_eq!(*staged_recorder.0.lock(), direct_recorder.0.lock()[..40], "bounded");
+        assert_eq!(
+            *staged_recorder.0.lock(),
+            direct_recorder.0.lock()[..40],
+            "bounded"
+        );
     }
 }

@@ -93,7 +93,11 @@ fn check_remote(remote: &RemoteSettings, problems: &mut Vec<String>) {
             .split_once('=')
             .is_some_and(|(region, url)| !region.is_empty() && !url.is_empty())
     };
-    for entry in remote.regions.iter().filter(|entry| !is_region_entry(entry)) {
+    for entry in remote
+        .regions
+        .iter()
+        .filter(|entry| !is_region_entry(entry))
+    {
         problems.push(format!(
             "`remote.regions`: expected `region=URL`, found `{entry}`"
         ));
@@ -181,7 +185,8 @@ fn check_digests(auth: &AuthSettings, problems: &mut Vec<String>) {
     for (idx, digest) in auth.key_digests.iter().enumerate() {
         let earlier_digests = auth.key_digests.iter().take(idx);
         let mut earlier_digests = earlier_digests.filter(|earlier| {
-            earlier.sha256 == digest.sha256 || (earlier.name.is_some() && earlier.name == digest.name)
+            earlier.sha256 == digest.sha256
+                || (earlier.name.is_some() && earlier.name == digest.name)
         });
         if earlier_digests.next().is_some() {
             problems.push(format!(

@@ -195,7 +195,11 @@ impl ComputePool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
-        self.background_pool.as_deref().unwrap_or(self).run(work).await
+        self.background_pool
+            .as_deref()
+            .unwrap_or(self)
+            .run(work)
+            .await
     }
 
     /// Runs `work` over about `bytes` bytes: inline if the input is small and the tenant is not demoted, otherwise as `run`.
@@ -426,7 +430,8 @@ mod tests {
         assert!(futures::poll!(blocker.as_mut()).is_pending());
         {
             let n_runs = Arc::clone(&n_runs);
-            let mut cancelled_job = Box::pin(pool.run(move || n_runs.fetch_add(1, Ordering::SeqCst)));
+            let mut cancelled_job =
+                Box::pin(pool.run(move || n_runs.fetch_add(1, Ordering::SeqCst)));
             assert!(futures::poll!(cancelled_job.as_mut()).is_pending());
         }
         release.send(()).expect("the blocker listens");

@@ -58,7 +58,10 @@ impl EventLoops {
                 }
             });
             let connection_token = Arc::default();
-            Ok(EventLoop { runtime, connection_token })
+            Ok(EventLoop {
+                runtime,
+                connection_token,
+            })
         };
         Ok(Self((0..n_loops).map(start_loop).collect::<Result<_>>()?))
     }
@@ -76,7 +79,8 @@ impl EventLoops {
             runtime: least_loaded_loop.map_or_else(Handle::current, |event_loop| {
                 event_loop.runtime.handle().clone()
             }),
-            _connection_token: least_loaded_loop.map(|event_loop| Arc::clone(&event_loop.connection_token)),
+            _connection_token: least_loaded_loop
+                .map(|event_loop| Arc::clone(&event_loop.connection_token)),
         }
     }
 }
@@ -98,8 +102,13 @@ mod tests {
     fn new_connection_goes_to_the_event_loop_with_the_fewest_open_connections() {
         let loops = EventLoops::start(3).expect("threads start");
         let counts = || {
-            let count_connections = |event_loop: &EventLoop| Arc::strong_count(&event_loop.connection_token) - 1;
-            loops.0.iter().map(count_connections).collect::<Vec<usize>>()
+            let count_connections =
+                |event_loop: &EventLoop| Arc::strong_count(&event_loop.connection_token) - 1;
+            loops
+                .0
+                .iter()
+                .map(count_connections)
+                .collect::<Vec<usize>>()
         };
         let mut connections: Vec<Assignment> = (0..7).map(|_| loops.assign()).collect();
         assert_eq!(counts(), [3, 2, 2]);

@@ -229,7 +229,10 @@ mod armed {
             Some(firing_arrival) => (firing_arrival, true),
             None => (firing_arrival, false),
         };
-        let firing_arrival = firing_arrival.parse().ok().filter(|firing_arrival| *firing_arrival > 0);
+        let firing_arrival = firing_arrival
+            .parse()
+            .ok()
+            .filter(|firing_arrival| *firing_arrival > 0);
         Ok(Spec {
             point,
             action,
@@ -268,8 +271,8 @@ mod armed {
 
     /// Hits a failpoint that fires only after `forces` has failed its check.
     pub fn reach_forced(point: FailPoint) -> Arrival {
-        let forced_point =
-            armed(point).filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.spec.firing_arrival);
+        let forced_point = armed(point)
+            .filter(|armed| armed.arrivals.load(Ordering::SeqCst) >= armed.spec.firing_arrival);
         Arrival(forced_point.map(|armed| (point, armed.spec.action)))
     }
 

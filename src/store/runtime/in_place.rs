@@ -93,7 +93,9 @@ impl Wake for Relay {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let (success_order, failure_order) = (Ordering::SeqCst, Ordering::SeqCst);
-        let previous_state = self.state.compare_exchange(RUNNING, WOKEN, success_order, failure_order);
+        let previous_state =
+            self.state
+                .compare_exchange(RUNNING, WOKEN, success_order, failure_order);
         if previous_state == Err(IDLE) {
             self.task.wake();
         }

@@ -64,7 +64,8 @@ impl Meter {
 
     /// Refunds freed bytes.
     pub fn refund(&self, bytes: u64) {
-        self.charged_bytes.set(self.charged_bytes.get().saturating_sub(bytes));
+        self.charged_bytes
+            .set(self.charged_bytes.get().saturating_sub(bytes));
     }
 
     /// Bytes currently charged.

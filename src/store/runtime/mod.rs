@@ -14,6 +14,7 @@ pub mod fairness;
 pub mod in_place;
 pub mod memory;
 pub mod meter;
+pub mod open_files;
 pub mod permit;
 mod scheduler;
 pub mod semaphore;

@@ -135,7 +135,11 @@ struct QueueEntry<'a> {
 
 impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
-        self.semaphore.0.state.lock().leave_queue(self.key, self.ticket);
+        self.semaphore
+            .0
+            .state
+            .lock()
+            .leave_queue(self.key, self.ticket);
     }
 }
 
@@ -181,7 +185,10 @@ impl State {
     /// Rejects the newest waiter of the longest queue, if that makes the queues more even. Source: longest queue drop,
     /// McKenney, Stochastic Fairness Queueing (1990).
     fn shed_longest_queue(&mut self, key: u64) -> bool {
-        let queue_len = self.keys.get(&key).map_or(0, |key_state| key_state.waiting.len());
+        let queue_len = self
+            .keys
+            .get(&key)
+            .map_or(0, |key_state| key_state.waiting.len());
         let longest_queue = self
             .keys
             .values_mut()
@@ -226,13 +233,21 @@ impl State {
     }
 
     /// Takes a free permit for the next waiter in fair order.
-    fn pop_next_waiter(&mut self, limits: &SemaphoreLimits) -> Option<(u64, oneshot::Sender<FairPermit>)> {
+    fn pop_next_waiter(
+        &mut self,
+        limits: &SemaphoreLimits,
+    ) -> Option<(u64, oneshot::Sender<FairPermit>)> {
         if self.n_free == 0 || self.n_waiting == 0 {
             return None;
         }
         let first_waiters = self.keys.iter_mut().filter_map(|(key, key_state)| {
             let (ticket, _) = key_state.waiting.front()?;
-            (key_state.n_held < limits.per_key).then_some((key_state.n_held, *ticket, *key, key_state))
+            (key_state.n_held < limits.per_key).then_some((
+                key_state.n_held,
+                *ticket,
+                *key,
+                key_state,
+            ))
         });
         let (_, _, key, key_state) =
             first_waiters.min_by_key(|(n_held, ticket, ..)| (*n_held, *ticket))?;
@@ -297,7 +312,9 @@ mod tests {
         let mut other_key_waiters = [waiting(&semaphore, 2), waiting(&semaphore, 3)];
         // Keys 1 and 2 hold one permit each, key 3 none.
         drop(permits.remove(0));
-        let key_3_permit = (&mut other_key_waiters[1]).now_or_never().expect("its turn");
+        let key_3_permit = (&mut other_key_waiters[1])
+            .now_or_never()
+            .expect("its turn");
         // Key 1 holds none, so it goes before key 2.
         drop(permits.remove(0));
         assert!((&mut other_key_waiters[0]).now_or_never().is_none());
@@ -337,7 +354,9 @@ mod tests {
         let rejection = semaphore.take(1).now_or_never().expect("no place");
         assert_eq!(rejection.err(), Some(Rejection::AllBusy));
         let other_key_waiter = waiting(&semaphore, 2);
-        let newest_waiter = (&mut busy_key_waiters[2]).now_or_never().expect("it was sent away");
+        let newest_waiter = (&mut busy_key_waiters[2])
+            .now_or_never()
+            .expect("it was sent away");
         assert_eq!(newest_waiter.err(), Some(Rejection::AllBusy));
         assert_eq!(semaphore.waiting(), 3);
         drop(held_permit);

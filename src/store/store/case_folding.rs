@@ -70,7 +70,8 @@ impl Bucket for CaseInsensitiveBucket {
             .inner
             .list(&(self.stored_key(folder) + name_prefix), start_after, limit)
             .await?;
-        entries.iter_mut()
+        entries
+            .iter_mut()
             .for_each(|row| row.key.replace_range(..folder.len(), folder));
         Ok(entries)
     }

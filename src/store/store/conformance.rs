@@ -251,7 +251,10 @@ impl Scratch<'_> {
                 .unwrap_or(key)
         };
         let entries = self.expect_response(entries)?;
-        Ok(entries.into_iter().map(|entry| strip_prefix(entry.key)).collect())
+        Ok(entries
+            .into_iter()
+            .map(|entry| strip_prefix(entry.key))
+            .collect())
     }
 }
 

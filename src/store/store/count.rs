@@ -237,6 +237,15 @@ impl Layer for CountingLayer {
         Ok(self.count_received(outcome))
     }
 
+    /// Counts no wave, since nothing waits.
+    fn on_try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        let pieces = self.inner.try_get_ranges(key, ranges)?;
+        let n_bytes: usize = pieces.iter().map(Bytes::len).sum();
+        self.add(|counters| &counters.get_range, pieces.len() as u64);
+        self.add(|counters| &counters.read_bytes, n_bytes as u64);
+        Some(pieces)
+    }
+
     async fn on_list(
         &self,
         prefix: &str,

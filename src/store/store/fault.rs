@@ -209,10 +209,9 @@ impl FaultLayer {
     async fn pause_at(&self, point: Point, key: &str) {
         let pause = {
             let mut state = self.state.lock();
-            let pause_index = state
-                .pauses
-                .iter()
-                .position(|(pause_point, key_part, _)| *pause_point == point && key.contains(key_part.as_str()));
+            let pause_index = state.pauses.iter().position(|(pause_point, key_part, _)| {
+                *pause_point == point && key.contains(key_part.as_str())
+            });
             pause_index.map(|position| state.pauses.remove(position).2)
         };
         if let Some(pause) = pause {
@@ -273,7 +272,11 @@ impl FaultLayer {
     }
 
     fn fail_after(&self, operation: &'static str, key: &str) -> Result<(), StoreError> {
-        let is_lost = self.state.lock().random.chance_per_thousand(self.rates.lose_answer);
+        let is_lost = self
+            .state
+            .lock()
+            .random
+            .chance_per_thousand(self.rates.lose_answer);
         if is_lost {
             Err(lost_response(operation, key))
         } else {

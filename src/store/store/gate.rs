@@ -1,5 +1,6 @@
 //! Deferred conformance checks, for a store that rejected writes at startup.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -48,6 +49,10 @@ impl Gate {
 impl Layer for Gate {
     fn wrapped(&self) -> &dyn Bucket {
         &*self.inner
+    }
+
+    fn on_try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        self.inner.try_get_ranges(key, ranges)
     }
 
     async fn on_create(&self, key: &str, bytes: Bytes) -> Result<CreateOutcome, StoreError> {

@@ -101,7 +101,9 @@ impl HedgeLayer {
         let outcome = match early_outcome {
             Some(outcome) => outcome,
             None if self.window.lock().try_spend() => match select(first_read, read()).await {
-                Either::Left((Err(_), other_read)) | Either::Right((Err(_), other_read)) => other_read.await,
+                Either::Left((Err(_), other_read)) | Either::Right((Err(_), other_read)) => {
+                    other_read.await
+                }
                 Either::Left((outcome, _)) | Either::Right((outcome, _)) => outcome,
             },
             None => first_read.await,

@@ -197,6 +197,22 @@ impl Layer for TelemetryLayer {
         .await
     }
 
+    /// Records no latency and no span, since nothing waits.
+    fn on_try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        let pieces = self.inner.try_get_ranges(key, ranges)?;
+        let n_bytes: usize = pieces.iter().map(Bytes::len).sum();
+        let StoreMetrics {
+            requests, bytes, ..
+        } = &self.metrics;
+        requests
+            .with_label_values(&["get_range", "ok"])
+            .inc_by(pieces.len() as u64);
+        bytes
+            .with_label_values(&["get_range"])
+            .inc_by(n_bytes as u64);
+        Some(pieces)
+    }
+
     async fn on_list(
         &self,
         prefix: &str,

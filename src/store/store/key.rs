@@ -69,7 +69,8 @@ fn component_problem(component: &str) -> Option<&'static str> {
         return Some("names that start with `~tmp-` are reserved");
     }
     let is_illegal = |byte: u8| byte.is_ascii_control() || byte == b'\\';
-    component.bytes()
+    component
+        .bytes()
         .any(is_illegal)
         .then_some("it has a control character or a backslash")
 }

@@ -36,6 +36,11 @@ pub trait Layer: Send + Sync + fmt::Debug {
         self.wrapped().get_range(key, range).await
     }
 
+    /// Handles [`Bucket::try_get_ranges`]. Declines by default, so that no read escapes a layer that intercepts `on_get_range`.
+    fn on_try_get_ranges(&self, _key: &str, _ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        None
+    }
+
     /// Handles [`Bucket::list`].
     async fn on_list(
         &self,
@@ -73,6 +78,10 @@ impl<T: Layer> Bucket for T {
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         self.on_get_range(key, range).await
+    }
+
+    fn try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        self.on_try_get_ranges(key, ranges)
     }
 
     async fn list(

@@ -6,7 +6,8 @@
 //! synced its parent. Empty directories are removed if they will not be reused. A directory whose sync fails after a
 //! link is in doubt: reads in it fail until a sync succeeds, so that no create is confirmed by an entry that a power
 //! loss could still undo. `sweep` removes temporary files left by a crash after an hour. All operations except tiny
-//! reads run as one task on the blocking pool, so dropping the future does not interrupt them.
+//! reads, and small ones that the page cache serves, run as one task on the blocking pool, so dropping the future does not
+//! interrupt them.
 
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
@@ -29,6 +30,7 @@ use crate::runtime::failpoint::{self, Arrival};
 use crate::types::{Timestamp, limits};
 
 mod mounts;
+mod page_cache;
 mod sweep;
 mod walk;
 
@@ -41,6 +43,8 @@ const DURABLE_DIRS_MAX: usize = 65_536;
 /// Largest range read inline, bytes: that takes a few microseconds, against hundreds on another thread. Every strong
 /// read fetches a slot header.
 const INLINE_READ_BYTES: u64 = 128;
+/// Largest single range that is copied from the page cache on the calling task, bytes.
+const PAGE_CACHE_READ_BYTES: u64 = 128 << 10;
 /// Maximum attempts to find an unused temporary name.
 const TEMP_TRIES_MAX: u32 = 1_000;
 
@@ -168,16 +172,34 @@ impl Bucket for LocalBucket {
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         key::check("get_range", key)?;
-        let name = key.to_owned();
+        let n_bytes = range.end.saturating_sub(range.start);
         // Allocate here: freed memory returns to the allocating thread, and each of hundreds of blocking threads would
         // retain some.
-        let n_bytes = range.end.saturating_sub(range.start);
-        let bytes = Vec::with_capacity(n_bytes.min(limits::CACHE_GET_BYTES_MAX) as usize);
+        let buffer = || Vec::with_capacity(n_bytes.min(limits::CACHE_GET_BYTES_MAX) as usize);
         if n_bytes <= INLINE_READ_BYTES && self.disk.unsynced_dirs.lock().is_empty() {
-            return self.disk.read("get_range", key, range, bytes);
+            return self.disk.read("get_range", key, range, buffer());
         }
+        if n_bytes <= PAGE_CACHE_READ_BYTES {
+            // Lets other tasks run, and the other reads of this wave start.
+            tokio::task::yield_now().await;
+            let pieces = self.try_get_ranges(key, std::slice::from_ref(&range));
+            if let Some(bytes) = pieces.into_iter().flatten().next() {
+                return Ok(GetOutcome::Found(ObjectData {
+                    bytes,
+                    store_date: None,
+                }));
+            }
+        }
+        let (name, bytes) = (key.to_owned(), buffer());
         let read = move |disk: &Disk| disk.read("get_range", &name, range, bytes);
         self.run("get_range", key, read).await
+    }
+
+    fn try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        if key::check("get_range", key).is_err() || !self.disk.unsynced_dirs.lock().is_empty() {
+            return None;
+        }
+        page_cache::try_read(&self.disk.root.join(key), ranges)
     }
 
     async fn list(

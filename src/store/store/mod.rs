@@ -161,6 +161,11 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     async fn get(&self, key: &str) -> Result<GetOutcome, StoreError>;
     /// Reads a byte range, truncated at the end of the object; empty if it starts at or past the end.
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError>;
+    /// Reads ranges of an object if that takes no waiting, as from the page cache. `None` otherwise, and on any failure or short
+    /// range: the caller then uses `get_range`.
+    fn try_get_ranges(&self, _key: &str, _ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        None
+    }
     /// Lists up to `limit` keys that start with `prefix` (a plain string prefix) and sort after `start_after`, in byte order.
     async fn list(
         &self,

@@ -112,7 +112,10 @@ impl RetryLayer {
         jitter_ms.saturating_add(retry_after_ms.unwrap_or(0))
     }
 
-    async fn run_with_retries<T, F>(&self, attempt: impl Fn() -> F + Send + Sync) -> Result<T, StoreError>
+    async fn run_with_retries<T, F>(
+        &self,
+        attempt: impl Fn() -> F + Send + Sync,
+    ) -> Result<T, StoreError>
     where
         T: Send,
         F: Future<Output = Result<T, StoreError>> + Send,
@@ -148,7 +151,8 @@ impl Layer for RetryLayer {
     }
 
     async fn on_put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
-        self.run_with_retries(|| self.inner.put(key, bytes.clone())).await
+        self.run_with_retries(|| self.inner.put(key, bytes.clone()))
+            .await
     }
 
     async fn on_get(&self, key: &str) -> Result<GetOutcome, StoreError> {
@@ -158,6 +162,10 @@ impl Layer for RetryLayer {
     async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {
         self.run_with_retries(|| self.inner.get_range(key, range.clone()))
             .await
+    }
+
+    fn on_try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        self.inner.try_get_ranges(key, ranges)
     }
 
     async fn on_list(

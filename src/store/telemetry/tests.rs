@@ -130,7 +130,10 @@ fn default_metrics_have_no_namespace_label() {
     {
         // Values may contain braces and commas, so locate names by the following `="`.
         for text_before_value in line.rsplit("=\"").skip(1) {
-            let name = text_before_value.rsplit(['{', ',']).next().unwrap_or(text_before_value);
+            let name = text_before_value
+                .rsplit(['{', ','])
+                .next()
+                .unwrap_or(text_before_value);
             assert!(allowed_labels.contains(&name), "label `{name}` in `{line}`");
         }
     }

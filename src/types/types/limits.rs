@@ -218,7 +218,7 @@ pub const CACHE_GAP_BYTES_MAX: u64 = 128 << 10;
 /// Largest block request, in bytes: parallel requests are faster than a single larger one.
 pub const CACHE_GET_BYTES_MAX: u64 = 8 << 20;
 /// Maximum number of in-flight block requests per node: bounds connections. A cold query over ten segments issues up to 200.
-pub const CACHE_GETS_MAX: usize = 256;
+pub const CACHE_GETS_MAX: usize = 512;
 /// Maximum size of one read through the cache, and of the blocks it touches: bounds the caller's memory.
 pub const CACHE_READ_BYTES_MAX: u64 = 256 << 20;
 /// Cap on the default cache size: serves queries over a million vectors in well under 600 MiB.

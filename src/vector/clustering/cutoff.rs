@@ -5,7 +5,7 @@ use crate::TopK;
 /// Distances per SIMD operation.
 pub(crate) const LANES: usize = 4;
 /// Largest `k` for a sorted array. An insertion rewrites all of it without a branch, which beats the mispredictions of a heap.
-const SORTED_MAX: usize = 160;
+const SORTED_MAX: usize = 256;
 
 /// The k-th smallest distance so far.
 #[derive(Debug)]

@@ -83,6 +83,7 @@ impl Slots {
     }
 
     /// Looks up a row's slot; `None` if the row has no vector.
+    #[inline]
     pub fn place(&self, row: u32) -> Option<RowSlot> {
         let slot = self.0.get(row as usize).copied();
         let slot = slot.filter(|slot| *slot != Self::NO_SLOT)?;
@@ -196,6 +197,28 @@ impl Clusters {
         self.extents
             .partition_point(|extent| extent.first_slot <= slot)
             - 1
+    }
+
+    /// The squared distance of a placed query from the centroid of each row.
+    pub(super) fn centroid_distances(&self, placed: &[f32], row_slots: &[RowSlot]) -> Vec<f32> {
+        let row_clusters = row_slots
+            .iter()
+            .map(|row_slot| self.cluster_of(row_slot.slot));
+        let row_clusters: Vec<usize> = row_clusters.collect();
+        let mut has_rows = vec![false; self.len()];
+        row_clusters
+            .iter()
+            .for_each(|cluster| has_rows[*cluster] = true);
+        // Once for each cluster, and in the order of storage, which the processor prefetches.
+        let distance = |cluster: usize| match has_rows[cluster] {
+            true => kernel::distance_squared(placed, self.centroid(cluster)),
+            false => 0.0,
+        };
+        let distances: Vec<f32> = (0..self.len()).map(distance).collect();
+        row_clusters
+            .iter()
+            .map(|cluster| distances[*cluster])
+            .collect()
     }
 
     /// Sorts `row_slots` by slot and calls `each` once per cluster, with its number and rows.

@@ -304,6 +304,38 @@ impl Search {
         scan.finish();
     }
 
+    /// Scores rows in any order by their row codes alone; `codes` covers the whole index. As with [`Self::score_rows`], the caller
+    /// must score every match of the index.
+    pub fn score_scattered_rows(&mut self, index: u32, row_slots: &[RowSlot], codes: &[u8]) {
+        /// Rows whose codes are prefetched ahead of the one being scored.
+        const AHEAD_ROWS: usize = 8;
+        let progress = &mut self.indexes[index as usize];
+        progress.is_probing_done = true;
+        self.work.codes += row_slots.len() as u64;
+        let SearchTarget {
+            clusters, query, ..
+        } = &progress.target;
+        let centroid_distances = clusters.centroid_distances(query.placed(), row_slots);
+        let (row_bytes, shortlist) = (clusters.row_bytes(), &mut self.results.shortlist);
+        let code = |row_slot: &RowSlot| {
+            let start = row_slot.slot as usize * row_bytes;
+            codes.get(start..start + row_bytes)
+        };
+        for (position, row_slot) in row_slots.iter().enumerate() {
+            if let Some(upcoming_code) = row_slots.get(position + AHEAD_ROWS).and_then(code) {
+                kernel::prefetch(upcoming_code);
+                // A code need not start at a cache line.
+                kernel::prefetch(&upcoming_code[row_bytes - 1..]);
+            }
+            if let Some(code) = code(row_slot) {
+                let estimate = query.estimate(code, centroid_distances[position]);
+                if estimate.least(query.deviations()) <= shortlist.threshold() {
+                    shortlist.push(estimate, query.deviations(), (index, row_slot.row));
+                }
+            }
+        }
+    }
+
     /// Scores the given rows of one cluster by their row codes alone; `codes` covers the whole cluster. The caller must score
     /// every match of the index this way, as none of its clusters is selected afterwards.
     pub fn score_rows(&mut self, index: u32, cluster: usize, row_slots: &[RowSlot], codes: &[u8]) {

@@ -20,7 +20,7 @@ const NEIGHBOUR_EXPONENT: f32 = 0.4;
 const MAX_ROUND_LEAVES: usize = 512;
 /// The leaves that a typical search probes, over its patience, and their growth with the number of neighbours.
 const TYPICAL_PROBES_PER_PATIENCE: f32 = 7.0;
-const TYPICAL_PROBES_EXPONENT: f32 = 0.6;
+const TYPICAL_PROBES_EXPONENT: f32 = 0.5;
 
 /// The number of best rows that the rule looks at in a search for `k`.
 pub(super) const fn witnesses(k: usize) -> usize {
@@ -34,15 +34,22 @@ pub(super) fn next_round_end(n_probed: usize) -> usize {
 
 /// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
 pub(super) fn late_share(ranks: impl Iterator<Item = u32>, n_probed: usize) -> f32 {
-    let tally = |(n_late, n_rows), rank: u32| {
-        (
-            n_late + u32::from(4 * rank as usize >= n_probed),
-            n_rows + 1,
-        )
-    };
-    match ranks.fold((0_u32, 0_u32), tally) {
-        (_, 0) => 1.0,
-        (n_late, n_rows) => n_late as f32 / n_rows as f32,
+    let tally = |(n_late, n_rows), rank| (n_late + u32::from(is_late(rank, n_probed)), n_rows + 1);
+    let (n_late, n_rows) = ranks.fold((0, 0), tally);
+    share(n_late, n_rows)
+}
+
+/// Whether a row that was first seen in the leaf of this rank is late.
+#[inline]
+pub(super) fn is_late(rank: u32, n_probed: usize) -> bool {
+    4 * rank as usize >= n_probed
+}
+
+/// The share of `n_late` in `n_rows`; 1 without rows.
+pub(super) fn share(n_late: u32, n_rows: u32) -> f32 {
+    match n_rows {
+        0 => 1.0,
+        _ => n_late as f32 / n_rows as f32,
     }
 }
 

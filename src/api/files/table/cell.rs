@@ -43,7 +43,9 @@ pub(super) fn number(text: &str, style: Style) -> Option<RawValue> {
         None => (digits, None),
     };
     let (integer_part, exponent) = match (fraction, integer_part.find(['e', 'E'])) {
-        (None, Some(split_offset)) => (&integer_part[..split_offset], &integer_part[split_offset..]),
+        (None, Some(split_offset)) => {
+            (&integer_part[..split_offset], &integer_part[split_offset..])
+        }
         _ => (integer_part, ""),
     };
     let space = SPACES
@@ -213,7 +215,10 @@ fn normalize_time(time: &str) -> Option<String> {
         Some(_) => return None,
         None => hour,
     };
-    let has_minutes = after_hour.get(..2)?.bytes().all(|byte| byte.is_ascii_digit());
+    let has_minutes = after_hour
+        .get(..2)?
+        .bytes()
+        .all(|byte| byte.is_ascii_digit());
     (hour < 24 && has_minutes).then(|| format!("{hour:02}:{after_hour}"))
 }
 
@@ -221,7 +226,11 @@ fn normalize_time(time: &str) -> Option<String> {
 pub(super) fn text(cell: &str) -> &str {
     match cell.strip_prefix('\'') {
         // A lone quote is an empty string, whereas an empty cell is null.
-        Some(unescaped_text) if unescaped_text.is_empty() || begins_like_formula(unescaped_text) => unescaped_text,
+        Some(unescaped_text)
+            if unescaped_text.is_empty() || begins_like_formula(unescaped_text) =>
+        {
+            unescaped_text
+        }
         _ => cell,
     }
 }

@@ -198,7 +198,8 @@ impl Table {
             separator,
             columns,
             style,
-            has_space_after_separator: names.peek().is_some() && names.all(|name| name.starts_with(b" ")),
+            has_space_after_separator: names.peek().is_some()
+                && names.all(|name| name.starts_with(b" ")),
         })
     }
 

@@ -23,7 +23,10 @@ pub(super) fn separator(text: &[u8]) -> u8 {
         rows.truncate(SAMPLE_ROWS.min(rows.len().saturating_sub(1)).max(1));
         let (width, n_rows) = usual_width(&rows);
         // Ties go to the earlier separator.
-        let preference = SEPARATORS.iter().rev().position(|candidate| candidate == separator);
+        let preference = SEPARATORS
+            .iter()
+            .rev()
+            .position(|candidate| candidate == separator);
         (width > 1, n_rows, width, preference)
     });
     best_separator.unwrap_or(b',')
@@ -58,7 +61,11 @@ pub(super) fn header(rows: &[Row]) -> Option<usize> {
         let cells = row.record.iter();
         cells.filter(|cell| !cell.trim_ascii().is_empty()).count()
     };
-    let mut filled_cells: Vec<usize> = rows.iter().map(count_filled_cells).filter(|n| *n > 0).collect();
+    let mut filled_cells: Vec<usize> = rows
+        .iter()
+        .map(count_filled_cells)
+        .filter(|n| *n > 0)
+        .collect();
     filled_cells.truncate(SAMPLE_ROWS);
     filled_cells.sort_unstable();
     let median_filled_cells = *filled_cells.get(filled_cells.len() / 2)?;

@@ -111,7 +111,8 @@ fn csv_dialects_and_locales_give_the_same_documents() {
 fn column_type_is_inferred_from_all_its_cells() {
     let column = |cells: &[&str]| {
         let lines = cells.iter().enumerate();
-        let lines = lines.map(|(row_index, cell)| format!("{row_index},\"{}\"\n", cell.replace('"', "\"\"")));
+        let lines = lines
+            .map(|(row_index, cell)| format!("{row_index},\"{}\"\n", cell.replace('"', "\"\"")));
         let text = format!("id,c\n{}", lines.collect::<String>());
         let (_, table, _) = read(&text, TableOptions::default()).expect("a table");
         let schema = table.schema();
@@ -198,7 +199,11 @@ fn invalid_rows_are_reported_by_line_and_valid_rows_are_kept() {
         .zip(["expected an integer, found `x`", "no id", "quote values"])
         .map(|(failure, message_fragment)| (failure.line, failure.error.contains(message_fragment)))
         .collect();
-    assert_eq!(reported_lines, [(5, true), (6, true), (7, true)], "{failures:?}");
+    assert_eq!(
+        reported_lines,
+        [(5, true), (6, true), (7, true)],
+        "{failures:?}"
+    );
 }
 
 #[test]

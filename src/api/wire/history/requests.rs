@@ -456,7 +456,8 @@ pub fn encode_versions(history: &Versions) -> Result<Vec<u8>> {
             let mut attributes_changed: Vec<&str> = names
                 .filter(|name| {
                     is_shown(name)
-                        && old_fields.and_then(|old_fields| old_fields.get(*name)) != new_fields.and_then(|new_fields| new_fields.get(*name))
+                        && old_fields.and_then(|old_fields| old_fields.get(*name))
+                            != new_fields.and_then(|new_fields| new_fields.get(*name))
                 })
                 .collect();
             attributes_changed.sort_unstable();

@@ -101,7 +101,10 @@ fn vector_hint(attribute: &str, value: &Value) -> String {
     {
         None => "[0.1, 0.2]".to_owned(),
         Some(components) => {
-            let quoted_components = components.iter().take(QUOTED_ITEMS_MAX).map(Value::to_string);
+            let quoted_components = components
+                .iter()
+                .take(QUOTED_ITEMS_MAX)
+                .map(Value::to_string);
             let quoted_components: Vec<String> = quoted_components.collect();
             let ellipsis = if components.len() > QUOTED_ITEMS_MAX {
                 ", ..."

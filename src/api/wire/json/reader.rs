@@ -281,7 +281,10 @@ pub(crate) fn unknown_variant_message(variant: &str, variants: &[&str]) -> Strin
         [one, two] => format!("{one} or {two}"),
         _ => format!("one of {}", quoted_variants.join(", ")),
     };
-    format!("unknown variant `{}`, expected {expected_variants}", clip(variant))
+    format!(
+        "unknown variant `{}`, expected {expected_variants}",
+        clip(variant)
+    )
 }
 
 /// 400 at a path.
@@ -512,7 +515,10 @@ impl KeySet {
 }
 
 /// 422 from within a visitor: a type mismatch.
-pub(crate) fn type_mismatch_error<E: serde::de::Error>(unexpected_value: serde::de::Unexpected<'_>, expected_type: &str) -> E {
+pub(crate) fn type_mismatch_error<E: serde::de::Error>(
+    unexpected_value: serde::de::Unexpected<'_>,
+    expected_type: &str,
+) -> E {
     E::invalid_type(unexpected_value, &expected_type)
 }
 

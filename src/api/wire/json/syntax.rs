@@ -88,7 +88,10 @@ fn quote_unexpected(body: &[u8], error: &serde_json::Error) -> String {
     let remaining_bytes = error_offsets
         .and_then(|(_, offset)| body.get(offset..))
         .unwrap_or_default();
-    let line = remaining_bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    let line = remaining_bytes
+        .split(|byte| *byte == b'\n')
+        .next()
+        .unwrap_or_default();
     match String::from_utf8_lossy(line).trim() {
         "" => String::new(),
         text => format!(", found `{}`", text.chars().take(20).collect::<String>()),

@@ -37,7 +37,10 @@ pub fn parse_compaction(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
     let merge_change = MergeSettingsChange {
         enabled: update.enabled.0,
         purge_soft_deleted: update.purge_soft_deleted.0,
-        max_segments: update.max_segments.0.map(|new_setting| new_setting.map(|count| count.0)),
+        max_segments: update
+            .max_segments
+            .0
+            .map(|new_setting| new_setting.map(|count| count.0)),
         dead_rows: update
             .min_deleted_records
             .0
@@ -214,7 +217,8 @@ mod tests {
 
     #[test]
     fn compaction_update_distinguishes_set_null_and_omitted_fields() {
-        let parsed_change = parse(r#"{"enabled": false, "max_segments": 4, "min_deleted_ratio": 0.07}"#);
+        let parsed_change =
+            parse(r#"{"enabled": false, "max_segments": 4, "min_deleted_ratio": 0.07}"#);
         let expected_change = MergeSettingsChange {
             enabled: Some(Some(false)),
             max_segments: Some(Some(4)),

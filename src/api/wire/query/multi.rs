@@ -114,10 +114,11 @@ pub(crate) fn parse_multi(
         if non_null(query, "cursor").is_some() {
             return Err(cursor_error().within(&path));
         }
-        let subquery = SingleQuery::read_known("", query).and_then(|(single_query, unknown_fields)| {
-            reject_unknown(unknown_fields, query)?;
-            single_query.to_subquery(consistency, allow_degraded, Paging::Off)
-        });
+        let subquery =
+            SingleQuery::read_known("", query).and_then(|(single_query, unknown_fields)| {
+                reject_unknown(unknown_fields, query)?;
+                single_query.to_subquery(consistency, allow_degraded, Paging::Off)
+            });
         subqueries.push(subquery.map_err(|error| error.within(&path))?);
     }
     let fuse = parse_fuse(&multi_query, &subqueries)?;
@@ -204,7 +205,10 @@ fn parse_score_fusion(
     };
     let alpha_value = required(alpha, FUSION, "alpha")?;
     if !(0.0..=1.0).contains(&alpha_value) {
-        return Err(invalid(path, format!("expected 0 to 1, found {alpha_value}")));
+        return Err(invalid(
+            path,
+            format!("expected 0 to 1, found {alpha_value}"),
+        ));
     }
     let is_scored = |subquery: &Subquery| match subquery.base() {
         Subquery::Rows(query) => match query.rank_by {

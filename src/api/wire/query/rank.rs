@@ -40,9 +40,11 @@ fn parse_rank(value: &Value) -> Result<RankBy> {
     match items.as_slice() {
         [] => Err(invalid(RANK_BY, "empty list: expected at least one key")),
         [Value::Array(_), ..] => parse_keys(items),
-        [Value::String(attribute), Value::String(operator), operands @ ..]
-            if is_attribute_ranking(operator, operands) || !is_score(items) =>
-        {
+        [
+            Value::String(attribute),
+            Value::String(operator),
+            operands @ ..,
+        ] if is_attribute_ranking(operator, operands) || !is_score(items) => {
             parse_attribute_ranking(attribute, operator, operands)
         }
         items if is_score(items) => parse_score(RANK_BY, value).map(RankBy::Score),
@@ -153,7 +155,8 @@ pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
         _ => {}
     }
     let parse_component = |component: &Value| {
-        component.as_f64()
+        component
+            .as_f64()
             .ok_or_else(|| wrong_type(path, component, "a number"))
     };
     Ok(RawValue::Numbers {

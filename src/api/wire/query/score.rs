@@ -89,16 +89,16 @@ impl Parser<'_> {
             other => return Err(wrong_type(self.path, other, "a rank expression")),
         };
         match items {
-            [Value::String(attribute), Value::String(operator), operands @ ..]
-                if operator == BM25_OPERATOR =>
-            {
-                self.text(attribute, operands)
-            }
-            [Value::String(attribute), Value::String(operator), operands @ ..]
-                if operator == SPARSE_OPERATOR =>
-            {
-                self.sparse(attribute, operands)
-            }
+            [
+                Value::String(attribute),
+                Value::String(operator),
+                operands @ ..,
+            ] if operator == BM25_OPERATOR => self.text(attribute, operands),
+            [
+                Value::String(attribute),
+                Value::String(operator),
+                operands @ ..,
+            ] if operator == SPARSE_OPERATOR => self.sparse(attribute, operands),
             [Value::String(_), Value::String(op), ..] if filter::is_operator(op) => {
                 Ok(ScoreExpr::Filter(filter::parse_at(self.path, value)?))
             }
@@ -174,8 +174,12 @@ impl Parser<'_> {
             }),
             [other] => Err(wrong_type(self.path, other, "a map of numbers")),
             _ => {
-                let expected_syntax = format!("[attribute, \"{SPARSE_OPERATOR}\", {{dimension: weight}}]");
-                let message = format!("invalid length {}, expected {expected_syntax}", operands.len() + 2);
+                let expected_syntax =
+                    format!("[attribute, \"{SPARSE_OPERATOR}\", {{dimension: weight}}]");
+                let message = format!(
+                    "invalid length {}, expected {expected_syntax}",
+                    operands.len() + 2
+                );
                 Err(malformed(self.path, message))
             }
         }
@@ -188,7 +192,10 @@ impl Parser<'_> {
             [_, other] => return Err(wrong_type(self.path, other, "a map of options")),
             _ => {
                 let expected_syntax = format!("[attribute, \"{BM25_OPERATOR}\", text]");
-                let message = format!("invalid length {}, expected {expected_syntax}", operands.len() + 2);
+                let message = format!(
+                    "invalid length {}, expected {expected_syntax}",
+                    operands.len() + 2
+                );
                 return Err(malformed(self.path, message));
             }
         };

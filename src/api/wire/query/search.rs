@@ -153,7 +153,10 @@ impl FromJson<'_> for Facets {
                 }
             };
             let attribute = required(options.attribute, path, "attribute")?.to_owned();
-            if facets.iter().any(|earlier_facet| earlier_facet.attribute == attribute) {
+            if facets
+                .iter()
+                .any(|earlier_facet| earlier_facet.attribute == attribute)
+            {
                 return Err(invalid(
                     path,
                     format!(

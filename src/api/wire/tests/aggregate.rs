@@ -149,7 +149,8 @@ fn aggregation_responses_encode_to_the_expected_json() {
         ..QueryResponse::default()
     };
     let text = |result| {
-        let bytes = encode_query(&response_with(result), ResponseFormat::default(), 0).expect("encodes");
+        let bytes =
+            encode_query(&response_with(result), ResponseFormat::default(), 0).expect("encodes");
         String::from_utf8(bytes).expect("UTF-8")
     };
     let totals: Vec<(Arc<str>, Total)> = vec![

@@ -231,7 +231,8 @@ fn schema_and_metadata_responses_differ_in_null_options_and_distance_metric() {
     assert_eq!(view["schema"]["id"], json!({"type": "uint"}));
     let vector = json!({"type": "[2]f32", "ann": {"distance_metric": "cosine_distance"}});
     assert_eq!(view["schema"]["vector"], vector);
-    let searchable_attribute = json!({"type": "string", "filterable": false, "regex": true, "glob": true});
+    let searchable_attribute =
+        json!({"type": "string", "filterable": false, "regex": true, "glob": true});
     assert_eq!(view["schema"]["u"], searchable_attribute);
     let other_attributes = json!({
         "b": {"type": "bytes", "filterable": false},

@@ -78,7 +78,10 @@ fn writes() -> Vec<String> {
         .collect();
     vec![
         format!(r#"{{"upsert_rows":[{}]}}"#, repeat_joined(&row, 50)),
-        format!(r#"{{"upsert_rows":[{}]}}"#, repeat_joined(r#"{"id":1}"#, 5_000)),
+        format!(
+            r#"{{"upsert_rows":[{}]}}"#,
+            repeat_joined(r#"{"id":1}"#, 5_000)
+        ),
         format!(
             r#"{{"upsert_rows":[{}]}}"#,
             repeat_joined(r#"{"id":1,"a":1}"#, 5_000)
@@ -120,7 +123,10 @@ fn parsed_write_uses_no_more_memory_than_was_charged() {
         let batch = parse_write(body.as_bytes(), &meter).expect("valid");
         let (used_bytes, charged_bytes) = (of_batch(&batch), meter.charged());
         let start = &body[..60];
-        assert!(used_bytes as u64 <= charged_bytes, "{start}: {used_bytes} of {charged_bytes}");
+        assert!(
+            used_bytes as u64 <= charged_bytes,
+            "{start}: {used_bytes} of {charged_bytes}"
+        );
         assert!(
             charged_bytes <= 3 * used_bytes as u64,
             "{start}: {used_bytes} of {charged_bytes} is far too much"
@@ -134,7 +140,12 @@ fn parsed_write_uses_no_more_memory_than_was_charged() {
 
 #[test]
 fn parsed_json_tree_is_charged_at_least_three_times_its_size() {
-    let list = |item: &str| format!(r#"{{"filters":["a","In",[{}]]}}"#, repeat_joined(item, 20_000));
+    let list = |item: &str| {
+        format!(
+            r#"{{"filters":["a","In",[{}]]}}"#,
+            repeat_joined(item, 20_000)
+        )
+    };
     let names: Vec<String> = (0..20_000).map(|n| format!(r#""{n}":1"#)).collect();
     for body in [
         list("1"),
@@ -148,7 +159,10 @@ fn parsed_json_tree_is_charged_at_least_three_times_its_size() {
         let tree = Value::Object(parse_object(body.as_bytes(), &meter).expect("valid"));
         let (used_bytes, charged_bytes) = (of_tree(&tree), meter.charged());
         let start = &body[..40];
-        assert!(3 * used_bytes as u64 <= charged_bytes, "{start}: {used_bytes} of {charged_bytes}");
+        assert!(
+            3 * used_bytes as u64 <= charged_bytes,
+            "{start}: {used_bytes} of {charged_bytes}"
+        );
         println!(
             "{:5.1} times its bytes: {start}",
             charged_bytes as f64 / body.len() as f64
@@ -189,7 +203,10 @@ fn body_whose_parsed_form_exceeds_the_memory_limit_is_refused_as_too_large() {
         .collect();
     let long_string_body = format!(r#"{{"deletes":["\n{}"]}}"#, "x".repeat(1 << 20));
     let writes: Vec<String> = [
-        format!(r#"{{"upsert_rows":[{}]}}"#, repeat_joined(r#"{"id":1}"#, 100_000)),
+        format!(
+            r#"{{"upsert_rows":[{}]}}"#,
+            repeat_joined(r#"{"id":1}"#, 100_000)
+        ),
         format!(
             r#"{{"upsert_rows":[{{"id":1,"a":[{}]}}]}}"#,
             repeat_joined("[[]]", 100_000)
@@ -201,14 +218,20 @@ fn body_whose_parsed_form_exceeds_the_memory_limit_is_refused_as_too_large() {
         ),
         format!(r#"{{"deletes":[{}]}}"#, repeat_joined("1", 100_000)),
         format!(r#"{{"schema":[{}]}}"#, repeat_joined(r#"{"":1}"#, 100_000)),
-        format!(r#"{{"upsert_condition":[{}]}}"#, repeat_joined("1", 100_000)),
+        format!(
+            r#"{{"upsert_condition":[{}]}}"#,
+            repeat_joined("1", 100_000)
+        ),
         long_string_body,
     ]
     .to_vec();
     assert_too_large(|body, meter| parse_write(body, meter).map(drop), &writes);
     let trees = [
         format!(r#"{{"filters":[{}]}}"#, repeat_joined(r#"{"":1}"#, 100_000)),
-        format!(r#"{{"rank_by":["v","ANN",[{}]]}}"#, repeat_joined("1", 100_000)),
+        format!(
+            r#"{{"rank_by":["v","ANN",[{}]]}}"#,
+            repeat_joined("1", 100_000)
+        ),
     ];
     assert_too_large(|body, meter| parse_query(body, meter).map(drop), &trees);
     assert_too_large(

@@ -46,12 +46,20 @@ fn json_floats_are_correctly_rounded_alone_and_in_lists() {
         else {
             panic!("{text}: {:?}", values[1])
         };
-        assert_eq!(list[0].to_bits(), expected_float.to_bits(), "{text} in a list");
+        assert_eq!(
+            list[0].to_bits(),
+            expected_float.to_bits(),
+            "{text} in a list"
+        );
         assert!(!integers, "{text}");
         let RawValue::Array(mixed_list) = &values[2] else {
             panic!("{text}: {:?}", values[2])
         };
-        assert_eq!(mixed_list[0], RawValue::Float(expected_float), "{text} beside null");
+        assert_eq!(
+            mixed_list[0],
+            RawValue::Float(expected_float),
+            "{text} beside null"
+        );
     }
 }
 

@@ -462,7 +462,8 @@ fn written_integers_beyond_f64_precision_stay_exact() {
         .iter()
         .map(|(_, value)| value)
         .collect();
-    let exact_integers = RawValue::Array(vec![RawValue::Int(1), RawValue::Int(9_007_199_254_740_993)]);
+    let exact_integers =
+        RawValue::Array(vec![RawValue::Int(1), RawValue::Int(9_007_199_254_740_993)]);
     assert_eq!(values[0], &exact_integers);
     assert_eq!(values[1], &RawValue::Array(Vec::new()));
     let adjacent_integer = RawValue::Array(vec![RawValue::Int(9_007_199_254_740_992)]);

@@ -43,7 +43,9 @@ fn query_with_cursor_or_as_of_parses_to_its_page_and_point() {
         assert_eq!(error.code(), Code::CursorInvalid);
     }
     for unpaged_fields in ["", r#","cursor":false"#, r#","cursor":null,"as_of":null"#] {
-        let body = parse(&format!(r#"{{"rank_by":["id","asc"],"limit":3{unpaged_fields}}}"#));
+        let body = parse(&format!(
+            r#"{{"rank_by":["id","asc"],"limit":3{unpaged_fields}}}"#
+        ));
         let body = body.expect("no page");
         assert_eq!(body.request.asks[0].paging(), &Paging::Off);
         assert_eq!(
@@ -72,7 +74,8 @@ fn malformed_cursor_or_as_of_is_refused_with_status_and_message() {
         seq: WalSeq(70),
         place: [1].into(),
     };
-    let body_with = |extra_fields: &str| format!(r#"{{"rank_by":["id","asc"],"limit":3,{extra_fields}}}"#);
+    let body_with =
+        |extra_fields: &str| format!(r#"{{"rank_by":["id","asc"],"limit":3,{extra_fields}}}"#);
     let conflicting_body = format!(
         r#""cursor":"{}","as_of":{{"seq":1}}"#,
         text_for(first_page_body, &cursor)

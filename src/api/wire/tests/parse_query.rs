@@ -216,7 +216,10 @@ fn query_plan_accepts_only_known_plan_names() {
     };
     assert_eq!(plan("null").ok(), Some(None));
     for known_plan in Plan::ALL {
-        assert_eq!(plan(&format!("{:?}", known_plan.name())).ok(), Some(Some(known_plan)));
+        assert_eq!(
+            plan(&format!("{:?}", known_plan.name())).ok(),
+            Some(Some(known_plan))
+        );
     }
     for invalid_value in ["\"guess\"", "1", "[]"] {
         let error = plan(invalid_value).expect_err(invalid_value);
@@ -254,7 +257,8 @@ fn query_allow_degraded_is_a_boolean_and_defaults_to_false() {
         assert_eq!(flag(field).ok(), Some(allows_degraded), "{field}");
     }
     for invalid_value in ["1", r#""true""#, "[]", "{}"] {
-        let error = flag(&format!(r#","allow_degraded":{invalid_value}"#)).expect_err(invalid_value);
+        let error =
+            flag(&format!(r#","allow_degraded":{invalid_value}"#)).expect_err(invalid_value);
         assert_eq!(error.kind(), ErrorKind::Malformed, "{invalid_value}");
         assert!(error.message().contains("allow_degraded"), "{error}");
     }

@@ -225,19 +225,31 @@ fn malformed_rank_computed_attribute_or_limit_per_is_refused() {
         ),
         (body_computing("[]"), 422, "expected a map"),
         (body_computing(r#"{"x":1}"#), 422, "`compute_attributes.x`"),
-        (body_computing(r#"{"x":["a","asc"]}"#), 400, "`asc` orders rows"),
+        (
+            body_computing(r#"{"x":["a","asc"]}"#),
+            400,
+            "`asc` orders rows",
+        ),
         (
             body_computing(r#"{"x":["a","ANN",[1]]}"#),
             400,
             "`ANN` orders rows",
         ),
-        (body_computing(r#"{"x":["a","VectorDist",[]]}"#), 400, "empty"),
+        (
+            body_computing(r#"{"x":["a","VectorDist",[]]}"#),
+            400,
+            "empty",
+        ),
         (
             body_computing(r#"{"x":["Highlight","a",{"fragment_limit":1025}]}"#),
             400,
             "expected 1 to 1024",
         ),
-        (body_computing(r#"{"x":["a","VectorDist"]}"#), 422, "unknown form"),
+        (
+            body_computing(r#"{"x":["a","VectorDist"]}"#),
+            422,
+            "unknown form",
+        ),
         (
             body_computing(&format!("{{{}}}", computed_entries.join(","))),
             400,
@@ -317,7 +329,11 @@ fn multi_query_and_rank_fusion_are_parsed() {
             fuse(1.0, [2.0, 0.5], 5, 0),
         ),
     ] {
-        assert_eq!(parse_with(extra_fields), (2, expected_fusion), "{extra_fields}");
+        assert_eq!(
+            parse_with(extra_fields),
+            (2, expected_fusion),
+            "{extra_fields}"
+        );
     }
 }
 
@@ -341,11 +357,17 @@ fn malformed_multi_query_is_refused_with_status_and_message() {
             "queries[1]: the query is empty",
         ),
         (
-            body_with_queries(r#"[{"rank_by":["id","asc"],"limit":1,"consistency":{"level":"strong"}}]"#),
+            body_with_queries(
+                r#"[{"rank_by":["id","asc"],"limit":1,"consistency":{"level":"strong"}}]"#,
+            ),
             400,
             "`consistency` belongs next to",
         ),
-        (body_with_queries(r#"[{"queries":[]}]"#), 400, "`queries` belongs next to"),
+        (
+            body_with_queries(r#"[{"queries":[]}]"#),
+            400,
+            "`queries` belongs next to",
+        ),
         (
             body_with(r#","rank_by":["id","asc"]"#),
             400,
@@ -353,7 +375,11 @@ fn malformed_multi_query_is_refused_with_status_and_message() {
         ),
         (body_with(r#","limit":1"#), 400, "need `rerank_by`"),
         (body_with(r#","offset":1"#), 400, "need `rerank_by`"),
-        (body_with(r#","rerank_by":["RRF"],"limit":0"#), 400, "found 0"),
+        (
+            body_with(r#","rerank_by":["RRF"],"limit":0"#),
+            400,
+            "found 0",
+        ),
         (
             body_with(r#","rerank_by":["RRF"],"limit":{"total":1,"per":{}}"#),
             400,
@@ -366,7 +392,11 @@ fn malformed_multi_query_is_refused_with_status_and_message() {
         ),
         (body_with(r#","rerank_by":["RRF",1]"#), 422, "unknown form"),
         (body_with(r#","rerank_by":"RRF""#), 422, "`rerank_by`"),
-        (body_with(r#","rerank_by":{"model":"m"}"#), 400, "by a model"),
+        (
+            body_with(r#","rerank_by":{"model":"m"}"#),
+            400,
+            "by a model",
+        ),
         (
             body_with(r#","rerank_by":["RRF",{"weights":[1]}]"#),
             400,

@@ -47,7 +47,9 @@ pub(crate) fn parse_list(
 
 /// Removes a field from attributes and returns its value.
 pub(crate) fn take_attribute(attributes: &mut RawAttributes, name: &str) -> Option<RawValue> {
-    let index = attributes.iter().position(|(attribute_name, _)| **attribute_name == *name)?;
+    let index = attributes
+        .iter()
+        .position(|(attribute_name, _)| **attribute_name == *name)?;
     Some(attributes.remove(index).1)
 }
 

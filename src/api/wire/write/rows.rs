@@ -9,7 +9,9 @@ use serde_json::value::RawValue as RawJson;
 use crate::error::{Error, Result};
 use crate::types::document::{Document, RawValue};
 use crate::wire::json::escapes;
-use crate::wire::json::reader::{HEAP_BYTES, Name, Scope, Step, list_bytes, shape_error, type_mismatch_error};
+use crate::wire::json::reader::{
+    HEAP_BYTES, Name, Scope, Step, list_bytes, shape_error, type_mismatch_error,
+};
 use crate::wire::json::value::{AnyRaw, Names};
 
 /// Memory overhead of an interned name.

@@ -143,7 +143,8 @@ impl<'a> Lexer<'a> {
                 };
                 let len = prefix_len(remaining_text, is_token_char);
                 let parsed_number = remaining_text[..len].parse();
-                let parsed_number = parsed_number.map_err(|_| self.malformed("expected a number"))?;
+                let parsed_number =
+                    parsed_number.map_err(|_| self.malformed("expected a number"))?;
                 Ok((Token::Number(parsed_number), len))
             }
             letter if letter.is_alphabetic() || letter == '_' => {

@@ -119,7 +119,10 @@ mod tests {
             check(&file, sums, &bytes).expect("it is whole");
             let mut longer_file = bytes.clone();
             longer_file.push(0);
-            for (damaged_file, part) in [(&bytes[..4_999_999], "found 4999999"), (&longer_file, "more")] {
+            for (damaged_file, part) in [
+                (&bytes[..4_999_999], "found 4999999"),
+                (&longer_file, "more"),
+            ] {
                 let error = check(&file, sums, damaged_file).expect_err("another length");
                 assert!(error.message().contains(part), "{error}");
             }

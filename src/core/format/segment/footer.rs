@@ -426,6 +426,15 @@ impl Footer {
         IdBlock::decode(&self.key, self.ids.kind, u64::from(self.rows), bytes)
     }
 
+    /// The row that follows each row group of the Parquet file.
+    pub fn row_group_ends(&self) -> impl Iterator<Item = u32> {
+        let groups = self.parquet.metadata().row_groups().iter();
+        groups.scan(0_u32, |end, group| {
+            *end = end.saturating_add(u32::try_from(group.num_rows()).unwrap_or(u32::MAX));
+            Some(*end)
+        })
+    }
+
     /// Approximate memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         // Decoded Parquet metadata is several times its encoded size.

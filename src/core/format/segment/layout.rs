@@ -174,11 +174,13 @@ fn value_size(segment: &Segment, attribute: &AttributeSchema) -> Size {
         AttributeType::Vector { dims, element } => {
             Size::Fixed(n_present * f64::from(dims) * element.bytes() as f64)
         }
-        AttributeType::Scalar(ScalarType::Int | ScalarType::Uint | ScalarType::Datetime) => packed_size(
-            stats
-                .and_then(|stats| stats.numbers())
-                .map_or(f64::from(u32::MAX), |(min, max)| max - min),
-        ),
+        AttributeType::Scalar(ScalarType::Int | ScalarType::Uint | ScalarType::Datetime) => {
+            packed_size(
+                stats
+                    .and_then(|stats| stats.numbers())
+                    .map_or(f64::from(u32::MAX), |(min, max)| max - min),
+            )
+        }
         AttributeType::Scalar(ScalarType::Float) => Size::Fixed(n_present * 6.0),
         AttributeType::Scalar(ScalarType::Uuid) => Size::Fixed(n_present * 16.0),
         AttributeType::Scalar(ScalarType::Bool) => packed_size(2.0),

@@ -254,7 +254,10 @@ mod tests {
     fn compaction_plan_splits_rows_evenly_between_outputs() {
         let even_ids: Vec<u64> = (0..100).map(|id| 2 * id).collect();
         let odd_ids: Vec<u64> = (0..100).map(|id| 2 * id + 1).collect();
-        let sources = [source("a", &[&even_ids], &[]), source("b", &[&odd_ids], &[])];
+        let sources = [
+            source("a", &[&even_ids], &[]),
+            source("b", &[&odd_ids], &[]),
+        ];
         for parts in [1, 2, 3, 7, 200] {
             let plan = plan_merge(&sources, parts).expect("a plan");
             assert_eq!(plan.len() as u64, parts);

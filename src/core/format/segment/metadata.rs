@@ -95,7 +95,8 @@ pub(super) fn decode(key: &str, file_bytes: u64, tail: Bytes) -> Result<ArrowRea
 fn with_file_schema(
     metadata: Arc<ParquetMetaData>,
 ) -> std::result::Result<ArrowReaderMetadata, ParquetError> {
-    let file_metadata = ArrowReaderMetadata::try_new(Arc::clone(&metadata), ArrowReaderOptions::new())?;
+    let file_metadata =
+        ArrowReaderMetadata::try_new(Arc::clone(&metadata), ArrowReaderOptions::new())?;
     if Dialect::of_file(file_metadata.schema()) == Dialect::Arrow {
         return Ok(file_metadata);
     }

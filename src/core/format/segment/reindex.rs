@@ -76,7 +76,8 @@ pub fn reindex(
     let expected_size = (segment.rows, segment.logical_bytes);
     let actual_size = (index_file.rows, index_file.logical_bytes);
     if actual_size != expected_size {
-        let (expected_size, actual_size) = (format!("{expected_size:?}"), format!("{actual_size:?}"));
+        let (expected_size, actual_size) =
+            (format!("{expected_size:?}"), format!("{actual_size:?}"));
         return Err(corrupt(
             key,
             "row count and logical bytes",

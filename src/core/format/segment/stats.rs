@@ -45,7 +45,8 @@ pub(super) fn compute(chunks: &[RecordBatch], schema: &NamespaceSchema) -> Optio
 fn drop_excess_values(attributes: &mut [AttributeStats]) {
     let mut n_values = 0;
     for attribute in attributes {
-        let fits_limit = |values: &mut Vec<Bound>| n_values + values.len() <= limits::SEGMENT_VALUES_MAX;
+        let fits_limit =
+            |values: &mut Vec<Bound>| n_values + values.len() <= limits::SEGMENT_VALUES_MAX;
         attribute.values.take_if(|values| !fits_limit(values));
         n_values += attribute.values.as_ref().map_or(0, Vec::len);
     }

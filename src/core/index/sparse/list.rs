@@ -447,7 +447,9 @@ impl Entries {
         let mut next_row = previous_row.map_or(0, |previous_row| u64::from(previous_row) + 1);
         for (entry_index, row) in self.rows.iter_mut().take(count).enumerate() {
             let bit = entry_index * width;
-            let word = padded_gaps.get(bit / 8..).and_then(|rest| rest.first_chunk());
+            let word = padded_gaps
+                .get(bit / 8..)
+                .and_then(|rest| rest.first_chunk());
             let word = u64::from_le_bytes(*word.unwrap_or(&[0; 8]));
             next_row += word >> (bit % 8) & mask;
             *row = next_row as u32;

@@ -220,7 +220,8 @@ impl Cursor<'_> {
     pub(super) fn seek(&mut self, window: &Window) -> Result<WindowStats> {
         let rows = &window.rows;
         let passed_blocks = self.blocks.iter().skip(self.next_block);
-        let passed_blocks = passed_blocks.take_while(|loaded| loaded.block.bounds.last_row < rows.start);
+        let passed_blocks =
+            passed_blocks.take_while(|loaded| loaded.block.bounds.last_row < rows.start);
         self.next_block += passed_blocks.count();
         let mut stats = WindowStats::default();
         let mut block_position = self.next_block;

@@ -252,14 +252,20 @@ impl List {
         let n_headers = (count as usize).div_ceil(BLOCK_ROWS);
         let headers_len = n_headers * HEADER_BYTES;
         let raw_headers = bytes.get(..headers_len);
-        let raw_headers =
-            raw_headers.ok_or_else(|| corrupt(ERROR_SUBJECT, format_args!("{headers_len} bytes"), bytes.len()))?;
+        let raw_headers = raw_headers.ok_or_else(|| {
+            corrupt(
+                ERROR_SUBJECT,
+                format_args!("{headers_len} bytes"),
+                bytes.len(),
+            )
+        })?;
         let raw_headers = raw_headers.as_chunks::<HEADER_BYTES>().0;
         let headers: Vec<BlockHeader> = raw_headers
             .iter()
             .map(|header| BlockHeader::read(*header))
             .collect();
-        let are_ascending = headers.is_sorted_by(|a, b| a.last_row < b.last_row && a.start <= b.start);
+        let are_ascending =
+            headers.is_sorted_by(|a, b| a.last_row < b.last_row && a.start <= b.start);
         let last_row = headers.last().map_or(0, |header| header.last_row);
         if !are_ascending || last_row >= n_rows {
             return Err(corrupt("last rows of blocks", n_rows, last_row));

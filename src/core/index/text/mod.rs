@@ -123,7 +123,9 @@ impl TextIndex {
             .filter_map(|token| self.dictionary.block_for_key(token.as_bytes()));
         let prefix_blocks = prefix.map(|prefix| KeyRange::prefix(prefix.as_bytes()));
         let prefix_blocks = prefix_blocks.map(|keys| self.dictionary.blocks(&keys));
-        let mut blocks: Vec<usize> = token_blocks.chain(prefix_blocks.into_iter().flatten()).collect();
+        let mut blocks: Vec<usize> = token_blocks
+            .chain(prefix_blocks.into_iter().flatten())
+            .collect();
         blocks.sort_unstable();
         blocks.dedup();
         let ranges = blocks.into_iter().map(|block| self.dictionary.range(block));
@@ -198,7 +200,8 @@ impl TextIndex {
         let loaded_block = blocks
             .iter()
             .find(|(loaded_range, _)| *loaded_range == range);
-        let (_, bytes) = loaded_block.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
+        let (_, bytes) =
+            loaded_block.ok_or_else(|| corrupt("block of tokens", "its bytes", "none"))?;
         self.dictionary.walk_in(block, keys, bytes, |key, entry| {
             if entry.count == 0 || entry.count > self.n_rows {
                 return Err(corrupt("rows of a token", self.n_rows, entry.count));

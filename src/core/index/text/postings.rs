@@ -111,7 +111,8 @@ impl Postings {
                 let loaded_list = lists
                     .get(position)
                     .filter(|(loaded_range, _)| *loaded_range == range);
-                let (_, bytes) = loaded_list.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;
+                let (_, bytes) =
+                    loaded_list.ok_or_else(|| corrupt("list of a token", "bytes", "none"))?;
                 List::open_stored(bytes.clone(), count, n_rows)
             }
         };
@@ -125,7 +126,8 @@ impl Postings {
             Some(locations) => {
                 let mut rows = RowMask::none(n_rows as usize);
                 for (count, location) in locations {
-                    open_list(count, location)?.each_posting(|row, _| rows.set(row as usize, true))?;
+                    open_list(count, location)?
+                        .each_posting(|row, _| rows.set(row as usize, true))?;
                 }
                 Some(rows)
             }

@@ -91,13 +91,13 @@ impl Scorer {
     #[inline]
     pub(super) fn term_score(&self, weight: f64, count: u32, length: u32) -> f64 {
         let (count_index, length_index) = (count.wrapping_sub(1) as usize, length as usize);
-        let cached_factor = if count_index < PRECOMPUTED_COUNTS && length_index < PRECOMPUTED_LENGTHS
-        {
-            self.tf_factors
-                .get(count_index * PRECOMPUTED_LENGTHS + length_index)
-        } else {
-            None
-        };
+        let cached_factor =
+            if count_index < PRECOMPUTED_COUNTS && length_index < PRECOMPUTED_LENGTHS {
+                self.tf_factors
+                    .get(count_index * PRECOMPUTED_LENGTHS + length_index)
+            } else {
+                None
+            };
         let score =
             weight * cached_factor.map_or_else(|| self.tf_factor(count, length), |factor| *factor);
         let (rounded, min_score) = (score + self.rounding_base - self.rounding_base, self.unit());

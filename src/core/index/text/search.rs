@@ -201,7 +201,10 @@ impl Search<'_> {
         let term_score =
             |weight, row, count| scorer.term_score(weight, count, postings.length(row));
         if let Some(prefix_matches) = &self.prefix_matches {
-            let words = prefix_matches.words().iter().skip(window.start as usize / 64);
+            let words = prefix_matches
+                .words()
+                .iter()
+                .skip(window.start as usize / 64);
             for (word_index, word) in words.take(WINDOW_WORDS).enumerate() {
                 each_bit(*word, |bit| sums.add(word_index * 64 + bit, PREFIX_SCORE));
             }

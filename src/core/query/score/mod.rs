@@ -194,7 +194,8 @@ impl Node {
             }
             Self::Sparse(attr, query) => products(batch, *attr, query),
             Self::Text(column) => {
-                let values = map_numbers(batch, *column, |value| value as f64, |value| value.max(0.0));
+                let values =
+                    map_numbers(batch, *column, |value| value as f64, |value| value.max(0.0));
                 let found = RowMask::from_fn(n_rows, |row| values[row] > 0.0);
                 Column { values, found }
             }

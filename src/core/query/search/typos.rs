@@ -140,9 +140,9 @@ impl Word {
             edits,
         };
         candidates.extend(
-            similar
-                .into_iter()
-                .map(|token| to_candidate(token.clone(), strsim::osa_distance(&term.token, &token))),
+            similar.into_iter().map(|token| {
+                to_candidate(token.clone(), strsim::osa_distance(&term.token, &token))
+            }),
         );
         // `fishi` is on its way to `fishing`, which is stored as `fish`.
         if let Some(prefix) = term.prefix.as_ref().filter(|_| term.analysis.stemming) {

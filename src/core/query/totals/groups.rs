@@ -46,7 +46,8 @@ impl Groups {
 
     pub(super) fn get_mut(&mut self, key: &[u8]) -> Option<&mut [Accumulator]> {
         let offset = *self.hashed_offsets.get(key)?;
-        self.accumulators.get_mut(offset..offset + self.n_aggregates)
+        self.accumulators
+            .get_mut(offset..offset + self.n_aggregates)
     }
 
     pub(super) fn last_key(&self) -> Option<&[u8]> {
@@ -57,8 +58,11 @@ impl Groups {
     pub(super) fn insert(&mut self, key: Arc<[u8]>, initial: impl Iterator<Item = Accumulator>) {
         let offset = match self.free_offsets.pop() {
             Some(offset) => {
-                let reused_accumulators =
-                    self.accumulators.iter_mut().skip(offset).take(self.n_aggregates);
+                let reused_accumulators = self
+                    .accumulators
+                    .iter_mut()
+                    .skip(offset)
+                    .take(self.n_aggregates);
                 reused_accumulators
                     .zip(initial)
                     .for_each(|(accumulator, new)| *accumulator = new);
@@ -87,7 +91,11 @@ impl Groups {
     /// The groups by ascending key.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<[u8]>, &[Accumulator])> {
         self.sorted_offsets.iter().filter_map(|(key, offset)| {
-            Some((key, self.accumulators.get(*offset..*offset + self.n_aggregates)?))
+            Some((
+                key,
+                self.accumulators
+                    .get(*offset..*offset + self.n_aggregates)?,
+            ))
         })
     }
 }

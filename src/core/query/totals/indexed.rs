@@ -359,13 +359,19 @@ impl CodedGroups {
     }
 
     /// The aggregates of `groups`, in order.
-    fn totals(&self, groups: &[usize], resolved_keys: &[Option<ResolvedOrdinals>]) -> Result<Totals> {
+    fn totals(
+        &self,
+        groups: &[usize],
+        resolved_keys: &[Option<ResolvedOrdinals>],
+    ) -> Result<Totals> {
         let mut totals = Totals::new(Arc::clone(&self.plan));
         let width = self.folds.len();
         let mut bytes = Vec::new();
         for group in groups {
             bytes.clear();
-            for ((code, key), lookup) in self.codes(*group).iter().zip(&self.keys).zip(resolved_keys) {
+            for ((code, key), lookup) in
+                self.codes(*group).iter().zip(&self.keys).zip(resolved_keys)
+            {
                 key::encode_value(&decode_value(*code, key, lookup.as_ref()), &mut bytes);
             }
             let accumulators = self.accumulators.get(group * width..(group + 1) * width);

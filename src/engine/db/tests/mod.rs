@@ -171,7 +171,8 @@ async fn dropping_the_database_handle_frees_the_engine_and_loses_nothing() -> Re
 }
 
 #[tokio::test]
-async fn patches_and_deletes_change_only_documents_matching_their_filter_or_condition() -> Result<()> {
+async fn patches_and_deletes_change_only_documents_matching_their_filter_or_condition() -> Result<()>
+{
     let books = books(&open("memory://").await?).await?;
     let conditional = Write::new()
         .patch([1, 2].map(|id| Document::new(id).with("year", 2000)))

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 pub(crate) use self::quota::BackupQuota;
 use super::source::{
-    Capture, ContentId, TransferRestarts, Source, Transfer, content_id, for_each_file, lost_file_error,
-    read_file,
+    Capture, ContentId, Source, Transfer, TransferRestarts, content_id, for_each_file,
+    lost_file_error, read_file,
 };
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::backup::{Backup, BackupKeys, BackupManifest};
@@ -236,7 +236,10 @@ impl Repository {
         quota: Option<&BackupQuota>,
         manifests: &mut Vec<Id16>,
     ) -> Result<BackupReport> {
-        let (source, mut restarts) = (Source::Own(Arc::clone(namespace)), TransferRestarts::default());
+        let (source, mut restarts) = (
+            Source::Own(Arc::clone(namespace)),
+            TransferRestarts::default(),
+        );
         let (mut transfer, mut base) = if is_full {
             (Transfer::default(), None)
         } else {

@@ -66,7 +66,11 @@ impl Bases {
 
     /// Checks that there is room for another head. Errors: `InvalidRequest`.
     pub(super) fn check_head_limit(&self, branch: &Namespace) -> Result<()> {
-        match self.heads.first().filter(|_| self.heads.len() >= UNFINISHED_MERGES_MAX) {
+        match self
+            .heads
+            .first()
+            .filter(|_| self.heads.len() >= UNFINISHED_MERGES_MAX)
+        {
             None => Ok(()),
             Some((oldest, _)) => Err(Error::invalid(format!(
                 "branch `{}` has the maximum of {UNFINISHED_MERGES_MAX} unfinished merges: delete its snapshot `{oldest}` first",

@@ -84,11 +84,16 @@ impl Changes {
     }
 }
 
-fn without_reused_names(old_schema: &NamespaceSchema, new_schema: &NamespaceSchema) -> NamespaceSchema {
+fn without_reused_names(
+    old_schema: &NamespaceSchema,
+    new_schema: &NamespaceSchema,
+) -> NamespaceSchema {
     let mut schema = old_schema.clone();
     schema.attributes.retain(|name, old_attribute| {
-        new_schema.get(name)
-            .is_none_or(|new_attribute| new_attribute.id == old_attribute.id || is_conversion(old_attribute.kind, new_attribute.kind))
+        new_schema.get(name).is_none_or(|new_attribute| {
+            new_attribute.id == old_attribute.id
+                || is_conversion(old_attribute.kind, new_attribute.kind)
+        })
     });
     schema
 }

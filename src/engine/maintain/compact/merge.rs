@@ -70,12 +70,21 @@ pub(super) async fn run_claimed_compaction(
         ensure_active(namespace, claim)?;
         let sealed_segment = build_output(namespace, &inputs, &output_plan, view).await?;
         let output_number = outputs.len() as u32;
-        let mut segment =
-            upload_segment(namespace, claim, output_number, sealed_segment, FailPoint::K2).await?;
+        let mut segment = upload_segment(
+            namespace,
+            claim,
+            output_number,
+            sealed_segment,
+            FailPoint::K2,
+        )
+        .await?;
         segment.vector_indexes = moved_rows.store(&output_plan).await?;
         moved_bytes += read_bytes_per_output + segment.parquet.bytes + segment.index.bytes;
         throttle(namespace, began_ms, moved_bytes).await?;
-        outputs.push(OutputSegment { segment, output_plan });
+        outputs.push(OutputSegment {
+            segment,
+            output_plan,
+        });
     }
     let removed_rows: u64 = inputs.iter().map(|input| input.deleted_rows.len()).sum();
     let metrics = &namespace.shared.metrics.compaction;

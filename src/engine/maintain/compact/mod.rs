@@ -109,7 +109,11 @@ pub(super) fn consider_compaction_later(namespace: &Arc<Namespace>, view: &View)
         Some(CompactionScope::Small) => {}
         Some(CompactionScope::Due | CompactionScope::All) => {
             let now = namespace.shared.clock.monotonic_ms();
-            let wait_ms = namespace.shared.options.claim_patience_ms.max(CLAIM_POLL_MS);
+            let wait_ms = namespace
+                .shared
+                .options
+                .claim_patience_ms
+                .max(CLAIM_POLL_MS);
             if namespace.compactor.job.backoff.remaining_ms(now) < wait_ms {
                 namespace
                     .compactor
@@ -148,7 +152,11 @@ async fn compaction_step(namespace: &Arc<Namespace>) -> bool {
         // Segments still due are claimed or unreadable, so check again later.
         Ok(CompactionOutcome::Nothing | CompactionOutcome::Busy) => {
             let now = namespace.shared.clock.monotonic_ms();
-            let retry_ms = namespace.shared.options.claim_patience_ms.max(CLAIM_POLL_MS);
+            let retry_ms = namespace
+                .shared
+                .options
+                .claim_patience_ms
+                .max(CLAIM_POLL_MS);
             namespace
                 .compactor
                 .job

@@ -172,6 +172,17 @@ impl Layer for LedgerLayer {
             .inspect(|outcome| self.add_read(key, outcome))
     }
 
+    fn on_try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        let pieces = self.wrapped().try_get_ranges(key, ranges)?;
+        let usage = Usage {
+            store_reads: pieces.len() as u64,
+            store_bytes_read: pieces.iter().map(|piece| piece.len() as u64).sum(),
+            ..Usage::default()
+        };
+        self.ledger.add(key, usage);
+        Some(pieces)
+    }
+
     async fn on_list(
         &self,
         prefix: &str,

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::NodeState;
@@ -231,6 +232,11 @@ impl Layer for MemoryIndexLayer {
             Some(outcome) => Ok(outcome),
             None => self.wrapped_bucket.get(key).await,
         }
+    }
+
+    fn on_try_get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        // An index in memory is not in the wrapped bucket, so it is read by `on_get_range`.
+        self.wrapped().try_get_ranges(key, ranges)
     }
 
     async fn on_get_range(&self, key: &str, range: Range<u64>) -> Result<GetOutcome, StoreError> {

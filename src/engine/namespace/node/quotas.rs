@@ -54,7 +54,9 @@ impl NodeQuotas {
         let mut quotas = self.for_name(name);
         for attribute in schema.attributes.values() {
             if let AttributeType::Vector { dims, .. } = attribute.kind {
-                quotas.max_dimension = quotas.max_dimension.map(|max_dims| max_dims.max(dims.into()));
+                quotas.max_dimension = quotas
+                    .max_dimension
+                    .map(|max_dims| max_dims.max(dims.into()));
             }
         }
         quotas.check_dimensions(&checkpoint.schema)?;

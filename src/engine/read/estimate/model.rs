@@ -299,12 +299,7 @@ impl<'a> SegmentModel<'a> {
             } => {
                 work = self.nearest(*attribute, *exact, k, matching, total_matching);
                 columns.id = !columns.attrs.is_empty();
-                let ids = self.scattered(
-                    Region::Ids,
-                    if columns.id { 0.0 } else { winners },
-                    ID_BLOCK_BYTES,
-                );
-                self.trace.read(Stage::Candidates, Unit::Pieces, ids);
+                self.ids(if columns.id { 0.0 } else { winners });
             }
             // The winners are neighbours, so they share a page.
             BoundRank::Order(order)
@@ -333,8 +328,7 @@ impl<'a> SegmentModel<'a> {
         order.columns(&mut columns);
         columns.id = true;
         if order.is_by_text_alone() {
-            let ids = self.scattered(Region::Ids, k, ID_BLOCK_BYTES);
-            return self.trace.read(Stage::Candidates, Unit::Pieces, ids);
+            return self.ids(k);
         }
         let is_indexed = |attr: &AttrId| self.trace.layout.bytes(Region::Index(*attr)) > 0;
         let candidates = match (&order.by, order.by_sparse()) {
@@ -467,6 +461,14 @@ impl<'a> SegmentModel<'a> {
             self.trace.read(Stage::Candidates, Unit::Blocks, checksums);
         }
         work
+    }
+
+    /// Reads the ids of `n_rows` scattered rows from the index file.
+    fn ids(&mut self, n_rows: f64) {
+        let are_implied = self.trace.reader.consecutive_ids().is_some();
+        let n_reads = if are_implied { 0.0 } else { n_rows };
+        let reads = self.scattered(Region::Ids, n_reads, ID_BLOCK_BYTES);
+        self.trace.read(Stage::Candidates, Unit::Pieces, reads);
     }
 
     /// Reads the pages of `n_rows` scattered rows.

@@ -12,7 +12,7 @@ use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 const LEAF_ROWS: f64 = 64.0;
 const ENTRIES_PER_ROW: f64 = 2.5;
 /// The growth of the probes with the number of neighbours, likewise.
-const PROBES_EXPONENT: f64 = 0.6;
+const PROBES_EXPONENT: f64 = 0.5;
 /// Probed leaves that share a request, as they lie close together.
 const LEAVES_PER_REQUEST: f64 = 2.0;
 /// Leaves that are looked up in the cache.

@@ -14,6 +14,7 @@ use crate::lsm::{Chunk, TailView};
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::read::source::{RowAddress, Source};
+use crate::read::vector::inputs::INLINE_SCAN_BYTES;
 use crate::rows::{self, VectorColumn};
 use crate::types::{AttrId, DistanceMetric, DocId, limits};
 use crate::vector::ivf::SearchWork;
@@ -31,25 +32,44 @@ const CODED_TAIL_COMPONENTS_MIN: usize = 128 << 10;
 const ENCODING_SEARCH: u64 = 4;
 /// Rows that are searched by codes in the time of one exact distance.
 const CODED_ROWS_PER_EXACT_ROW: usize = 16;
+/// Maximum results of a search on the calling task: each costs several exact distances and an id.
+const INLINE_RESULTS_MAX: usize = 128;
 
-/// Scans the tail of a source. Errors: `Corrupted` if rows do not fit their schema.
-pub(in crate::read) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> Result<TailTop> {
+/// Whether a query searches the tail by codes, and so gains from a `max_distance`.
+pub(in crate::read) fn uses_codes(source: &Source, query: &BoundQuery) -> bool {
+    coded_attribute(&source.tail, query).is_some()
+}
+
+/// Scans the tail of a source. A search by vector leaves out the rows beyond `max_distance`.
+///
+/// Errors: `Corrupted` if rows do not fit their schema.
+pub(in crate::read) async fn scan(
+    source: &Source,
+    query: &Arc<BoundQuery>,
+    max_distance: f64,
+) -> Result<TailTop> {
     let coded_attribute = coded_attribute(&source.tail, query);
+    let uses_codes = coded_attribute.is_some();
+    if is_short(&source.tail, query, uses_codes) {
+        let (owned_source, query) = (source.clone(), Arc::clone(query));
+        let chunks = 0..source.tail.chunks.len();
+        let job = move || scan_chunks(&owned_source, &query, chunks, uses_codes, max_distance);
+        return source.compute.run_sized(0, job).await?;
+    }
     // Codes do not make a filter cheaper.
     let cheap_attribute = coded_attribute.filter(|_| query.is_cheap_per_row());
-    let parts = split_by_cost(&source.tail, source.compute.n_threads(), |chunk| {
+    let chunk_ranges = split_by_cost(&source.tail, source.compute.n_threads(), |chunk| {
         if cheap_attribute.is_some_and(|attribute| chunk.codes::<FlatCodes>(attribute).is_some()) {
             chunk.len() / CODED_ROWS_PER_EXACT_ROW
         } else {
             chunk.len()
         }
     });
-    let uses_codes = coded_attribute.is_some();
-    let mut jobs: Vec<_> = parts
+    let mut jobs: Vec<_> = chunk_ranges
         .into_iter()
-        .map(|part| {
+        .map(|chunks| {
             let (source, query) = (source.clone(), Arc::clone(query));
-            move || scan_part(&source, &query, part, uses_codes)
+            move || scan_chunks(&source, &query, chunks, uses_codes, max_distance)
         })
         .collect();
     if jobs.len() == 1
@@ -70,6 +90,32 @@ pub(in crate::read) async fn scan(source: &Source, query: &Arc<BoundQuery>) -> R
     partials.try_fold(first_partial, |merged, partial| {
         partial.map(|partial| merged.merge(partial))
     })
+}
+
+/// Whether a search by vector reads so few codes and vectors that it runs on the calling task. Making codes never does.
+fn is_short(tail: &TailView, query: &BoundQuery, uses_codes: bool) -> bool {
+    let BoundRank::Vector { attribute, .. } = &query.rank else {
+        return false;
+    };
+    let scanned_bytes = |chunk: &Arc<Chunk>| {
+        let Some(vectors) = rows::vectors(chunk.rows(), *attribute) else {
+            return 0;
+        };
+        let vector_bytes = (vectors.len() * vectors.dims() * size_of::<f32>()) as u64;
+        if !uses_codes || !is_worth_codes(&vectors) {
+            return vector_bytes;
+        }
+        let has_codes = chunk.codes::<FlatCodes>(*attribute).is_some();
+        if has_codes {
+            vector_bytes / CODED_ROWS_PER_EXACT_ROW as u64
+        } else {
+            u64::MAX
+        }
+    };
+    let chunk_bytes = tail.chunks.iter().map(scanned_bytes);
+    query.is_cheap_per_row()
+        && query.wanted() <= INLINE_RESULTS_MAX
+        && chunk_bytes.fold(0, u64::saturating_add) <= INLINE_SCAN_BYTES
 }
 
 /// The attribute that a query searches by codes; `None` if the query is not `ANN` or the tail is small.
@@ -133,11 +179,12 @@ impl TailTop {
     }
 }
 
-fn scan_part(
+fn scan_chunks(
     source: &Source,
     query: &BoundQuery,
-    part: std::ops::Range<usize>,
+    positions: std::ops::Range<usize>,
     uses_codes: bool,
+    max_distance: f64,
 ) -> Result<TailTop> {
     let chunks = &source.tail.chunks;
     match &query.rank {
@@ -148,7 +195,8 @@ fn scan_part(
             ..
         } => {
             let mut scan = VectorScan::new(source, *attribute, *metric, vector, query.wanted());
-            for chunk in part {
+            scan.max_distance = max_distance;
+            for chunk in positions {
                 let candidate = &chunks[chunk];
                 let mask = matching_in_chunk(candidate, source, query.filter.as_ref())?;
                 scan.chunk(chunk, &mask, uses_codes)?;
@@ -156,13 +204,13 @@ fn scan_part(
             Ok(TailTop::Nearest(scan.finish()))
         }
         BoundRank::Order(order) if order.is_by_text_alone() => Ok(TailTop::Ordered {
-            top_rows: by_text::top_in_tail(source, query, part, order)?,
+            top_rows: by_text::top_in_tail(source, query, positions, order)?,
             k: query.wanted(),
             order: Arc::clone(order),
         }),
         BoundRank::Order(order) => {
             let mut top = OrderTop::new(Arc::clone(order), query.wanted());
-            for chunk in part {
+            for chunk in positions {
                 let candidate = &chunks[chunk];
                 let mask = matching_in_chunk(candidate, source, query.filter.as_ref())?;
                 let mut batch = rows::align(candidate.rows(), &source.schema)?;
@@ -197,6 +245,8 @@ struct VectorScan<'a> {
     /// Prepared at the first chunk with codes; `None` within if codes cannot serve this query.
     flat_query: Option<Option<FlatQuery>>,
     top_rows: TopK<(DocId, RowAddress), f64>,
+    /// The distance within which the segments have enough rows.
+    max_distance: f64,
     /// By chunk, the rows that only their error bound let pass. They wait for the final threshold, which rules out most.
     deferred_candidates: Vec<(usize, VectorColumn<'a>, Vec<FlatCandidate>)>,
     n_encoded_rows: usize,
@@ -220,12 +270,17 @@ impl<'a> VectorScan<'a> {
             query: PreparedQuery::new(metric, vector),
             flat_query: None,
             top_rows: TopK::new(k),
+            max_distance: f64::INFINITY,
             deferred_candidates: Vec::new(),
             n_encoded_rows: 0,
             work: SearchWork::default(),
             distances: Vec::new(),
             scratch: Vec::new(),
         }
+    }
+
+    fn threshold(&self) -> f64 {
+        self.top_rows.threshold().min(self.max_distance)
     }
 
     fn chunk_at(&self, position: usize) -> &'a Chunk {
@@ -301,11 +356,11 @@ impl<'a> VectorScan<'a> {
         codes: &FlatCodes,
     ) {
         self.work.codes += mask.count() as u64;
-        let (mut deferred_candidates, mut threshold) = (Vec::new(), self.top_rows.threshold());
+        let (mut deferred_candidates, mut threshold) = (Vec::new(), self.threshold());
         flat_query.scan(codes, mask.words(), threshold, |candidate| {
             if candidate.estimate <= threshold {
                 self.rerank(position, vectors, candidate.row);
-                threshold = self.top_rows.threshold();
+                threshold = self.threshold();
             } else {
                 deferred_candidates.push(candidate);
             }
@@ -354,7 +409,7 @@ impl<'a> VectorScan<'a> {
     #[inline]
     fn offer(&mut self, position: usize, row: usize, distance: f64) {
         // A tie on distance may still win on id.
-        if distance <= self.top_rows.threshold() {
+        if distance <= self.threshold() {
             let id = rows::id_at(rows::id_column(self.chunk_at(position).rows()), row);
             let address = RowAddress::Tail {
                 chunk: position,
@@ -367,7 +422,7 @@ impl<'a> VectorScan<'a> {
     /// Reranks the deferred rows that may still be among the nearest, and returns the nearest.
     fn finish(mut self) -> TopK<(DocId, RowAddress), f64> {
         for (position, vectors, mut candidates) in std::mem::take(&mut self.deferred_candidates) {
-            let threshold = self.top_rows.threshold();
+            let threshold = self.threshold();
             candidates.retain(|candidate| candidate.lower_bound <= threshold);
             for (at, candidate) in candidates.iter().enumerate() {
                 if let Some(next) = candidates.get(at + 1) {

@@ -21,9 +21,11 @@ use crate::vector::{PreparedQuery, TopK};
 const RERANKED_IN_PLACE_BYTES: usize = 4 << 20;
 /// Vectors that are prefetched ahead of the one being compared.
 const AHEAD_ROWS: usize = 4;
+/// Candidates for each wanted row whose ids are fetched with the vectors. An id costs a block, sixty times as much as a vector.
+const LIKELY_PER_RESULT: usize = 3;
 
 /// A row that codes have selected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CandidateRow {
     /// The number of its segment.
     pub(super) segment: usize,
@@ -51,7 +53,7 @@ async fn compare_all(part: &Part, nearest: NearestQuery<'_>) -> Result<TopK<u32,
     if n_rows <= ROWS_LOOKED_UP_MAX && is_sparse(n_rows, mask.len()) {
         // A segment's row count fits in a u32.
         let rows: Vec<u32> = mask.iter().map(|row| row as u32).collect();
-        return compare_rows(part, &query, nearest, &rows).await;
+        return compare_rows(part, &query, nearest, &rows, &rows).await;
     }
     let mut top_rows = TopK::new(k);
     let rows = Arc::clone(mask);
@@ -111,13 +113,18 @@ fn nearest_of(
     }
 }
 
-/// Re-ranks distinct candidates, all in `parts`, by their full vectors.
+/// Re-ranks distinct candidates, all in `parts` and likeliest first, by their full vectors.
 pub(super) async fn rerank(
     parts: &[Part],
     mut candidates: Vec<CandidateRow>,
     nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
-    candidates.sort_unstable();
+    let n_likely = candidates.len().min(LIKELY_PER_RESULT * nearest.k);
+    let likely_candidates = &candidates[..n_likely].to_vec();
+    // One comparison of integers is sorted without branches.
+    candidates.sort_unstable_by_key(|candidate| {
+        (candidate.segment as u64) << 32 | u64::from(candidate.row)
+    });
     let all_rows: Vec<u32> = candidates.iter().map(|candidate| candidate.row).collect();
     let (mut in_memory, mut to_fetch, mut later_rows) = (Vec::new(), Vec::new(), &all_rows[..]);
     for same_segment in candidates.chunk_by(|a, b| a.segment == b.segment) {
@@ -158,7 +165,12 @@ pub(super) async fn rerank(
         })
         .collect();
     let fetches = to_fetch.into_iter().map(|(part, rows)| async move {
-        let top_rows = compare_rows(part, query, nearest, rows).await;
+        let in_segment = likely_candidates
+            .iter()
+            .filter(|candidate| candidate.segment == part.segment_number);
+        let mut likely_rows: Vec<u32> = in_segment.map(|candidate| candidate.row).collect();
+        likely_rows.sort_unstable();
+        let top_rows = compare_rows(part, query, nearest, rows, &likely_rows).await;
         let top_rows = top_rows.map_err(|error| with_segment_context(error, part.reader.segment()));
         top_rows.map(|top_rows| segment_top(part, top_rows.into_sorted()))
     });
@@ -191,16 +203,18 @@ fn compare_resident(
     distances
 }
 
-/// Returns the nearest of `rows`, which are ascending, by their full vectors.
+/// Returns the nearest of `rows`, which are ascending, by their full vectors. The ids of `likely_rows` are fetched meanwhile.
 async fn compare_rows(
     part: &Part,
     query: &PreparedQuery,
     nearest: NearestQuery<'_>,
     rows: &[u32],
+    likely_rows: &[u32],
 ) -> Result<TopK<u32, f64>> {
     let (reader, attribute) = (&part.reader, nearest.attribute);
     let vectors = reader.row_vectors(attribute, rows);
-    let (vectors, ()) = future::join(vectors, reader.prefetch_ids(rows)).await;
+    let ids = reader.prefetch_ids(if nearest.is_bare { likely_rows } else { &[] });
+    let (vectors, ()) = future::join(vectors, ids).await;
     let vectors = match part.or_fall_back(vectors)? {
         Some(vectors) => vectors,
         None => reader.row_vectors_by_blocks(attribute, rows).await?,

@@ -4,7 +4,7 @@ use crate::query::bind::{BoundQuery, BoundRank};
 use crate::types::{AttrId, DistanceMetric};
 
 /// Maximum bytes of codes scanned on the calling task: a few hundred microseconds, little more than two thread switches.
-pub(super) const INLINE_SCAN_BYTES: u64 = 2 << 20;
+pub(in crate::read) const INLINE_SCAN_BYTES: u64 = 2 << 20;
 /// Maximum rows of a segment that are read individually.
 pub(super) const ROWS_LOOKED_UP_MAX: usize = 2_048;
 
@@ -17,6 +17,8 @@ pub(in crate::read) struct NearestQuery<'a> {
     pub(in crate::read) k: usize,
     /// Whether to compare every matching vector.
     pub(in crate::read) exact: bool,
+    /// Whether only ids are returned. With attributes, they are read from the documents too.
+    pub(super) is_bare: bool,
 }
 
 impl<'a> NearestQuery<'a> {
@@ -34,6 +36,7 @@ impl<'a> NearestQuery<'a> {
                 vector,
                 k: query.wanted(),
                 exact: *exact,
+                is_bare: query.is_bare(),
             }),
             BoundRank::Order(_) => None,
         }

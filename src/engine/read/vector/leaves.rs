@@ -11,7 +11,7 @@ use super::inputs::{INLINE_SCAN_BYTES, NearestQuery};
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::{DeferredRanges, Part, find_part};
+use crate::read::source::{DeferredRanges, Part, Source, find_part};
 use crate::read::warmup::WarmupJob;
 use crate::segment::{Addresses, Leaves, OpenVectorIndex, ResidentLeaves};
 use crate::store::cache::Admission;
@@ -20,9 +20,12 @@ use crate::vector::leaves::Search;
 
 /// A round trip to the store also fetches the leaves that the search may need next: this many times those of a typical search, or
 /// those scanned so far. Most searches then need no second one.
-pub(in crate::read) const READ_AHEAD_FACTOR: usize = 3;
+pub(in crate::read) const READ_AHEAD_FACTOR: usize = 2;
 /// Maximum bytes of leaves that are read ahead at a time.
 pub(in crate::read) const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
+
+/// Nearly every search probes a typical one's leaves divided by this.
+const CERTAIN_PROBES_DIVISOR: usize = 8;
 
 /// A search in progress.
 struct LeafScan {
@@ -41,14 +44,16 @@ struct LeafScan {
 
 /// The rows of a segment that match.
 struct MemberFilter {
-    rows: Arc<RowMask>,
+    /// `None` if all are live and match, which saves a cache miss for each test.
+    rows: Option<Arc<RowMask>>,
     deferred_ranges: Option<Arc<DeferredRanges>>,
 }
 
 impl MemberFilter {
     fn new(part: &Part) -> Self {
+        let mask = &part.live_mask;
         Self {
-            rows: Arc::clone(&part.live_mask),
+            rows: (mask.count() < mask.len()).then(|| Arc::clone(mask)),
             deferred_ranges: part.deferred_ranges.clone(),
         }
     }
@@ -56,7 +61,9 @@ impl MemberFilter {
     #[inline]
     fn matches(&self, row: u32) -> bool {
         let ranges = self.deferred_ranges.as_ref();
-        self.rows.contains(row as usize) && ranges.is_none_or(|ranges| ranges.filter.matches(row))
+        let rows = self.rows.as_ref();
+        rows.is_none_or(|rows| rows.contains(row as usize))
+            && ranges.is_none_or(|ranges| ranges.filter.matches(row))
     }
 }
 
@@ -129,6 +136,42 @@ pub(super) async fn search(
         }
     }
     span.scope(pin!(rerank(parts, candidates, nearest))).await
+}
+
+/// Fetches the leaves that a search will probe into the cache, while its filter is still being evaluated. Does nothing if the
+/// nearest ones are at hand, or if all would not stay in memory. Errors are left to the search. Cancel safe.
+pub(super) async fn prefetch(
+    source: &Source,
+    index: &OpenVectorIndex,
+    neighbours: f64,
+    nearest: NearestQuery<'_>,
+) {
+    let Some(leaves) = &index.leaves else { return };
+    let directory = leaves.directory();
+    let n_probes = directory.typical_probes(neighbours, source.miss_rate);
+    let (vector, k) = (nearest.vector, nearest.k);
+    let mut search = Search::new(Arc::clone(directory), vector, k, source.miss_rate);
+    let certain_leaves = search.upcoming(n_probes.div_ceil(CERTAIN_PROBES_DIVISOR));
+    let mut certain_leaves = certain_leaves.into_iter();
+    if source.scan_bytes >= READ_AHEAD_BYTES_MAX
+        && certain_leaves.any(|leaf| leaves.needs_round_trip(leaf))
+    {
+        let upcoming_leaves = search.upcoming(READ_AHEAD_FACTOR * n_probes);
+        let remote_leaves = to_read_ahead(leaves, upcoming_leaves.into_iter());
+        drop(leaves.read(remote_leaves, Admission::Keep).await);
+    }
+}
+
+/// The first of `upcoming_leaves` that need a round trip, within the limit of a read-ahead.
+fn to_read_ahead(leaves: &Leaves, upcoming_leaves: impl Iterator<Item = u32>) -> Vec<u32> {
+    let mut total_bytes = 0;
+    let fits = |leaf: &u32| {
+        let range = leaves.directory().range(*leaf);
+        total_bytes += range.end - range.start;
+        total_bytes <= READ_AHEAD_BYTES_MAX
+    };
+    let remote_leaves = upcoming_leaves.filter(|leaf| leaves.needs_round_trip(*leaf));
+    remote_leaves.take_while(fits).collect()
 }
 
 /// Runs a scan to its end: on the calling task while it is short, then on the compute pool.
@@ -208,17 +251,11 @@ impl LeafScan {
             .any(|leaf| self.leaves.needs_round_trip(*leaf))
         {
             let n_probes = typical_probes.max(self.search.work().clusters as usize);
-            let mut ahead_bytes = 0;
-            for leaf in self.search.upcoming(READ_AHEAD_FACTOR * n_probes) {
-                if !self.pending_leaves.contains_key(&leaf) && self.leaves.needs_round_trip(leaf) {
-                    let range = self.leaves.directory().range(leaf);
-                    ahead_bytes += range.end - range.start;
-                    if ahead_bytes > READ_AHEAD_BYTES_MAX {
-                        break;
-                    }
-                    leaves.push(leaf);
-                }
-            }
+            let upcoming_leaves = self.search.upcoming(READ_AHEAD_FACTOR * n_probes);
+            let unread_leaves = upcoming_leaves
+                .into_iter()
+                .filter(|leaf| !self.pending_leaves.contains_key(leaf));
+            leaves.extend(to_read_ahead(&self.leaves, unread_leaves));
             leaves.sort_unstable();
             leaves.dedup();
         }

@@ -5,11 +5,10 @@
 
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use crate::format::segment::VectorClusters;
+use crate::namespace::PROBED_SELECTIVITY_DIVISOR;
 use crate::segment::VectorIndexReader;
 use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
 
-/// An index is probed if at least one of its rows in this many matches. With fewer, a search scans most of its leaves.
-const PROBED_SELECTIVITY_DIVISOR: u64 = 40;
 /// Codes are worth scoring if the matches are at least this many times the wanted rows.
 const CODED_MATCHES_PER_RESULT: usize = 4;
 

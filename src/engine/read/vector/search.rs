@@ -1,8 +1,9 @@
 //! Runs a vector plan: filters the segments, probes the indexes, and searches the remaining rows segment by segment.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::future::{try_join, try_join_all};
+use futures::future::{join_all, try_join, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::filter::filter_part;
@@ -10,8 +11,8 @@ use super::inputs::NearestQuery;
 use super::plan::{VectorPlan, usable_indexes};
 use super::{leaves, segments};
 use crate::error::Result;
-use crate::filter::Verdict;
-use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::filter::{BoundFilter, Verdict};
+use crate::namespace::{SEGMENT_CONCURRENCY, predicted_selectivity, with_segment_context};
 use crate::query::bind::BoundQuery;
 use crate::read::scan::filter::matching_part;
 use crate::read::scan::top::SegmentTop;
@@ -32,11 +33,23 @@ pub(in crate::read) async fn scan(
     }
     let readers = usable_indexes(&source.vector_indexes, nearest);
     let may_defer = !readers.is_empty();
-    let (parts, mut indexes) = try_join(
-        apply_filter(parts, query, may_defer),
-        open_indexes(source, readers),
-    )
-    .await?;
+    let is_filtered = AtomicBool::new(false);
+    let filter_parts = async {
+        let parts = apply_filter(parts, query, may_defer).await;
+        is_filtered.store(true, Ordering::Relaxed);
+        parts
+    };
+    let open_and_prefetch = async {
+        let indexes = open_indexes(source, readers).await?;
+        if let Some(filter) = &query.filter
+            && !is_filtered.load(Ordering::Relaxed)
+            && indexes.iter().any(|index| index.reader.is_remote())
+        {
+            Box::pin(prefetch_leaves(source, &indexes, filter, nearest)).await;
+        }
+        Ok(indexes)
+    };
+    let (parts, mut indexes) = try_join(filter_parts, open_and_prefetch).await?;
     loop {
         let error = match run_plan(&parts, &indexes, nearest).await {
             Ok(tops) => return Ok(tops),
@@ -49,6 +62,26 @@ pub(in crate::read) async fn scan(
         indexes.remove(position);
         source.unreadable.record_vector_index(error);
     }
+}
+
+/// Fetches the leaves that the search would probe if the filter matched as many rows as the statistics suggest.
+async fn prefetch_leaves(
+    source: &Source,
+    indexes: &[OpenVectorIndex],
+    filter: &BoundFilter,
+    nearest: NearestQuery<'_>,
+) {
+    let readers: Vec<&VectorIndexReader> = indexes.iter().map(|index| &index.reader).collect();
+    let plan = VectorPlan::predicted(&readers, nearest.k, |position| {
+        let selectivity = predicted_selectivity(source.segments[position].segment(), filter);
+        (selectivity * source.live_masks[position].count() as f64) as usize
+    });
+    let mut fetches = Vec::new();
+    for probe in &plan.probes {
+        let index = &indexes[probe.index];
+        fetches.push(leaves::prefetch(source, index, probe.neighbours, nearest));
+    }
+    join_all(fetches).await;
 }
 
 /// Narrows each segment to its matching rows, preserving order. Only a vector index can test deferred ranges cheaply.

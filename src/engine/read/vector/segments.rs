@@ -7,7 +7,7 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::{CandidateRow, compare_part, rerank};
-use super::inputs::{INLINE_SCAN_BYTES, NearestQuery};
+use super::inputs::{INLINE_SCAN_BYTES, NearestQuery, ROWS_LOOKED_UP_MAX};
 use super::plan::{Strategy, codes_spare_reads};
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
@@ -229,8 +229,22 @@ async fn score_rows(
     let (reader, clusters) = (&segment.part.reader, &segment.clusters);
     let slots = reader.slots(attribute, clusters).await?;
     // A segment's row count fits in a u32.
-    let rows = segment.part.live_mask.iter().map(|row| row as u32);
-    let mut row_slots: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
+    let rows: Vec<u32> = segment
+        .part
+        .live_mask
+        .iter()
+        .map(|row| row as u32)
+        .collect();
+    // In a loop of their own, the cache misses overlap.
+    let mut row_slots: Vec<RowSlot> = rows.iter().filter_map(|row| slots.place(*row)).collect();
+    if let Some(codes) = segment.codes.row_codes() {
+        search.score_scattered_rows(index, &row_slots, codes);
+        if row_slots.len() > ROWS_LOOKED_UP_MAX {
+            // Reading resident codes never yields, and there may be many segments.
+            tokio::task::yield_now().await;
+        }
+        return Ok((row_slots.len() * clusters.clusters.row_bytes()) as u64);
+    }
     let mut members = Vec::new();
     clusters
         .clusters
@@ -246,18 +260,13 @@ async fn score_rows(
         let (batch, later) = members.split_at(batch_length(sizes));
         (members, sizes) = (later, &sizes[batch.len()..]);
         let cluster_numbers: Vec<usize> = batch.iter().map(|(cluster, _)| *cluster).collect();
-        let fetched = match segment.codes.is_whole() {
-            true => Vec::new(),
-            false => reader.row_codes(clusters, &cluster_numbers).await?,
-        };
-        for (position, (cluster, count)) in batch.iter().enumerate() {
+        let cluster_codes = reader.row_codes(clusters, &cluster_numbers).await?;
+        for ((cluster, count), codes) in batch.iter().zip(cluster_codes) {
             let row_slots;
             (row_slots, later_slots) = later_slots.split_at(*count);
-            let resident = segment.codes.of(clusters, *cluster).map(|codes| codes.rows);
-            let codes = resident.or(fetched.get(position).map(|codes| &codes[..]));
-            search.score_rows(index, *cluster, row_slots, codes.unwrap_or_default());
+            search.score_rows(index, *cluster, row_slots, &codes);
         }
-        // Reading resident codes never yields, and there may be a hundred thousand rows.
+        // Reading cached codes never yields, and there may be a hundred thousand rows.
         tokio::task::yield_now().await;
     }
     Ok(read_bytes)

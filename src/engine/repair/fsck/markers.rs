@@ -61,7 +61,8 @@ impl Markers {
 impl Checker<'_> {
     /// Reads the markers of one namespace or all, before anything else is read.
     pub(super) async fn load_markers(&mut self, only_namespace: Option<NamespaceId>) -> Result<()> {
-        let prefix = only_namespace.map_or_else(|| path::QUARANTINE.to_owned(), path::quarantine_prefix);
+        let prefix =
+            only_namespace.map_or_else(|| path::QUARANTINE.to_owned(), path::quarantine_prefix);
         let mut start_after: Option<String> = None;
         loop {
             let listing = self
@@ -105,7 +106,9 @@ impl Checker<'_> {
             // Removed since it was listed.
             None => {}
             Some(Ok(marker)) => {
-                self.markers.markers_by_object.insert(marker.object, key.to_owned());
+                self.markers
+                    .markers_by_object
+                    .insert(marker.object, key.to_owned());
             }
             Some(Err(error)) => {
                 let (object, error) = (key.to_owned(), error.chain());

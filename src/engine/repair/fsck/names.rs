@@ -89,11 +89,15 @@ impl Checker<'_> {
             Some(Ok(NameRecord::Created { namespace } | NameRecord::Restored { namespace }))
                 if record_number % 2 == 1 =>
             {
-                name_scan.dropped_incarnations.retain(|(id, _)| *id != namespace);
+                name_scan
+                    .dropped_incarnations
+                    .retain(|(id, _)| *id != namespace);
                 name_scan.live_incarnation = Some((namespace, key.to_owned()));
             }
             Some(Ok(NameRecord::Dropped { namespace })) if record_number % 2 == 0 => {
-                name_scan.dropped_incarnations.push((namespace, key.to_owned()));
+                name_scan
+                    .dropped_incarnations
+                    .push((namespace, key.to_owned()));
             }
             Some(Ok(_)) => {
                 let error = "expected odd records to create and even ones to drop".to_owned();

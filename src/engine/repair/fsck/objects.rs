@@ -127,7 +127,7 @@ impl Checker<'_> {
         match &deletions.bitmap {
             BitmapLocation::Empty => {}
             BitmapLocation::Inline(text) => {
-                let referrer = &bitmap.referrer;
+                let referrer = &bitmap.named_by;
                 let decode_result = deletions::from_text(referrer, text).and_then(|bytes| {
                     deletions::decode(referrer, &bytes, bitmap.rows, deletions.rows)
                 });
@@ -140,7 +140,7 @@ impl Checker<'_> {
                     Verdict::Intact => check_stored_bitmap(&*self.bucket, object, bitmap).await?,
                     verdict => verdict,
                 };
-                self.report_verdict(scan, object, &bitmap.referrer, verdict, missing_files);
+                self.report_verdict(scan, object, &bitmap.named_by, verdict, missing_files);
             }
         }
         Ok(())

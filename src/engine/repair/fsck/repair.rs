@@ -131,7 +131,10 @@ impl Repairer<'_> {
     fn report_unrepaired(&mut self, object: &str, reason: &str) {
         if self.unrepaired_objects.insert(object.to_owned()) {
             let (object, reason) = (object.to_owned(), reason.to_owned());
-            (self.on_repair)(&Repair::Left { object, why: reason });
+            (self.on_repair)(&Repair::Left {
+                object,
+                why: reason,
+            });
         }
     }
 

@@ -26,7 +26,7 @@ async fn intact_deletion_bitmap_that_mismatches_its_segment_is_reported_corrupt(
                 bitmap: BitmapLocation::Stored(object_ref("dv".to_owned(), &object)),
             },
             rows,
-            referrer: "manifest".to_owned(),
+            named_by: "manifest".to_owned(),
         };
         let mut checker = Checker {
             bucket: Arc::clone(&bucket),

@@ -21,7 +21,7 @@ use crate::format::vector_index::{LeafDirectory, decode_row_map};
 use crate::lsm::{IndexedRows, RowNumbers, State, VectorIndex};
 use crate::runtime::ComputePool;
 use crate::store::cache::{BlockCache, Shortcuts};
-use crate::store::{Bucket, read_verified};
+use crate::store::{Bucket, StoreKind, read_verified};
 use crate::types::{AttrId, AttributeType, DistanceMetric, ObjectRef};
 
 pub use self::addresses::{Addresses, MemberRows};
@@ -176,6 +176,11 @@ impl VectorIndexReader {
     /// Whether it can answer a search with a query vector of `dims` components.
     pub fn serves(&self, attribute: AttrId, metric: DistanceMetric, dims: usize) -> bool {
         (self.0.index.attribute, self.0.metric, self.0.dims) == (attribute, metric, dims)
+    }
+
+    /// Whether a search may have to fetch leaves over the network.
+    pub fn is_remote(&self) -> bool {
+        self.0.storage.bucket.kind() == StoreKind::Http && self.resident_leaves().is_none()
     }
 
     /// Whether an error reports one of its files as corrupt or missing.

@@ -54,7 +54,9 @@ impl BoundCondition {
         let is_match = |filter: &BoundFilter| filter::eval(filter, current_document).contains(0);
         match self {
             Self::Fixed(filter) => Ok(is_match(filter)),
-            Self::Referring(template) => Ok(is_match(&filter_for(&**template, new_document, schema)?)),
+            Self::Referring(template) => {
+                Ok(is_match(&filter_for(&**template, new_document, schema)?))
+            }
         }
     }
 }

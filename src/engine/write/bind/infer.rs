@@ -143,13 +143,19 @@ fn infer_type(name: &str, value: &RawValue, is_declared: bool) -> Result<Attribu
                 RawValue::Array(_) => format!("array of {found_type}"),
                 _ => found_type.to_owned(),
             };
-            let expected_types = "a string, number, bool or list of one of them, or a declared type";
+            let expected_types =
+                "a string, number, bool or list of one of them, or a declared type";
             Mismatch::new(expected_types, found_type)
         })
 }
 
 /// Adds the row to an error.
-pub(super) fn with_row_context(label: &str, row: usize, document: &Document, error: &Error) -> Error {
+pub(super) fn with_row_context(
+    label: &str,
+    row: usize,
+    document: &Document,
+    error: &Error,
+) -> Error {
     Error::new(
         error.kind(),
         error.code(),

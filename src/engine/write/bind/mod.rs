@@ -228,7 +228,12 @@ fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -
         let mut names = patch.attributes.iter().map(|(name, _)| name.as_ref());
         if let Some(name) = names.find(|name| vectors.contains(name)) {
             let text = format!("attribute `{name}`: a vector cannot be patched");
-            return Err(infer::with_row_context(label, row, patch, &Error::invalid(text)));
+            return Err(infer::with_row_context(
+                label,
+                row,
+                patch,
+                &Error::invalid(text),
+            ));
         }
     }
     Ok(())
@@ -246,7 +251,11 @@ fn bind_patches(
         ..schema.clone()
     };
     let (ids, rows, patched_attributes) = rows::build_patches(&patch_schema, label, patches, ids)?;
-    Ok(BoundPatches { ids, rows, given: patched_attributes })
+    Ok(BoundPatches {
+        ids,
+        rows,
+        given: patched_attributes,
+    })
 }
 
 /// All ids of a request.

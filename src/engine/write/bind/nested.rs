@@ -143,14 +143,16 @@ impl Flattener<'_> {
         let texts = items
             .iter()
             .map(|item| RawValue::String(item.to_string().into()));
-        self.flat_attributes.push((name, RawValue::Array(texts.collect())));
-        self.flat_attributes.extend(leaves.into_iter().map(|(path, values)| {
-            if values.is_empty() {
-                (path, RawValue::Null)
-            } else {
-                (path, RawValue::Array(values))
-            }
-        }));
+        self.flat_attributes
+            .push((name, RawValue::Array(texts.collect())));
+        self.flat_attributes
+            .extend(leaves.into_iter().map(|(path, values)| {
+                if values.is_empty() {
+                    (path, RawValue::Null)
+                } else {
+                    (path, RawValue::Array(values))
+                }
+            }));
         Ok(())
     }
 

@@ -139,8 +139,13 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
             "vector attribute `{name}` cannot be dropped: write the documents to a namespace without it"
         )));
     }
-    new_schema.attributes.retain(|other_name, _| !is_dropped(other_name));
-    new_schema.nesting.0.retain(|other_name, _| !is_dropped(other_name));
+    new_schema
+        .attributes
+        .retain(|other_name, _| !is_dropped(other_name));
+    new_schema
+        .nesting
+        .0
+        .retain(|other_name, _| !is_dropped(other_name));
     Ok(())
 }
 

@@ -128,7 +128,11 @@ impl RunBuffer {
     }
 
     /// Adds a batch that fits, and pauses compaction; `false` if there is no memory for a new run.
-    pub(crate) async fn push(&mut self, namespace: &Arc<Namespace>, pending_batch: PendingBatch) -> bool {
+    pub(crate) async fn push(
+        &mut self,
+        namespace: &Arc<Namespace>,
+        pending_batch: PendingBatch,
+    ) -> bool {
         let mut run = match self.run.take() {
             Some(run) => run,
             None => {

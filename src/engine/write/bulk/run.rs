@@ -26,7 +26,8 @@ pub(crate) struct Batch {
 impl Batch {
     pub(crate) fn new(bound_write: BoundWrite, key: Option<IdempotencyKey>) -> Self {
         Self {
-            memory_bytes: (rows::memory_bytes(&bound_write.rows) + size_of_val(&bound_write.ids[..])) as u64,
+            memory_bytes: (rows::memory_bytes(&bound_write.rows)
+                + size_of_val(&bound_write.ids[..])) as u64,
             logical_bytes: bound_write.bytes,
             rows: bound_write.rows,
             ids: bound_write.ids,

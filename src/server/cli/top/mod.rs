@@ -43,7 +43,8 @@ pub(super) fn top(args: &TopArgs) -> Result<()> {
     let url = args.server.url().trim_end_matches("/metrics").to_owned();
     let clock = SystemClock::new();
     startup::runtime()?.block_on(async {
-        let (mut last_scrape, mut last_scrape_us) = (fetch(&client, &url).await?, clock.monotonic_us());
+        let (mut last_scrape, mut last_scrape_us) =
+            (fetch(&client, &url).await?, clock.monotonic_us());
         for _ in 0..args.count.unwrap_or(u64::MAX) {
             sleep_ms(args.interval * 1_000).await;
             let mut lines = vec![

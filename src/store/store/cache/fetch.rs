@@ -3,8 +3,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::coalesce::{RequestLimits, coalesce};
 use super::{CachedFile, Inner};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::{FailPoint, FairPermit, failpoint};
@@ -55,6 +57,30 @@ pub(super) async fn blocks(
         return Err(corrupted(file, block));
     }
     Ok(verified_blocks)
+}
+
+/// Fetches ascending ranges, each by itself if the store need not wait for them, and otherwise coalesced. Returns unverified slices.
+///
+/// Errors and cancel safety: as [`blocks`].
+pub(super) async fn scattered_ranges(
+    inner: &Inner,
+    file: &CachedFile,
+    wanted_ranges: &[Range<u64>],
+    limits: RequestLimits,
+) -> Result<Vec<Bytes>> {
+    if !wanted_ranges.is_empty()
+        && let Some(pieces) = inner.bucket.try_get_ranges(&file.path, wanted_ranges)
+    {
+        let n_bytes: usize = pieces.iter().map(Bytes::len).sum();
+        inner.metrics.fetched_bytes_total.inc_by(n_bytes as u64);
+        // A search may make many such reads in a row.
+        tokio::task::yield_now().await;
+        return Ok(pieces);
+    }
+    let requests = coalesce(wanted_ranges, limits).into_iter();
+    let requests = requests.map(|request| ranges(inner, file, &wanted_ranges[request]));
+    let responses = try_join_all(requests).await?;
+    Ok(responses.into_iter().flatten().collect())
 }
 
 /// Fetches ascending ranges in one request. Returns unverified slices of one allocation.

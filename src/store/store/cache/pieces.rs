@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use futures::future::{join_all, try_join, try_join_all};
+use futures::future::{join_all, try_join};
 
-use super::coalesce::{RequestLimits, coalesce};
+use super::coalesce::RequestLimits;
 use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
 use crate::error::{Error, Fact, Result};
 use crate::store::count;
@@ -45,11 +45,9 @@ impl BlockCache {
             gap_bytes,
             ..RequestLimits::CACHE
         };
-        let requests = coalesce(&missing_ranges, limits)
-            .into_iter()
-            .map(|request| fetch::ranges(&self.0, file, &missing_ranges[request]));
-        let responses = try_join_all(requests).await?;
-        for (index, mut piece) in misses.into_iter().zip(responses.into_iter().flatten()) {
+        let fetched_pieces =
+            fetch::scattered_ranges(&self.0, file, &missing_ranges, limits).await?;
+        for (index, mut piece) in misses.into_iter().zip(fetched_pieces) {
             if crc32c::crc32c(&piece) != summed[index].checksum {
                 piece = self.refetch(file, &summed[index]).await?;
             }
@@ -148,17 +146,11 @@ impl BlockCache {
                 .iter()
                 .map(|index| ranges[*index].clone())
                 .collect();
-            let requests = coalesce(&missing_ranges, RequestLimits::CACHE);
-            let requests = requests
-                .into_iter()
-                .map(|request| fetch::ranges(&self.0, file, &missing_ranges[request]));
-            let (sums, fetched) =
-                try_join(sums(missing_indexes.clone()), try_join_all(requests)).await?;
+            let requests =
+                fetch::scattered_ranges(&self.0, file, &missing_ranges, RequestLimits::CACHE);
+            let (sums, fetched_pieces) = try_join(sums(missing_indexes.clone()), requests).await?;
             let mut sums = sums.into_iter();
-            for (index, mut piece) in missing_indexes
-                .into_iter()
-                .zip(fetched.into_iter().flatten())
-            {
+            for (index, mut piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 if sums.next() != Some(crc32c::crc32c(&piece)) {
                     let range = std::slice::from_ref(&ranges[index]);
                     let fetched_pieces = self.read(file, range, Admission::Bypass).await?;

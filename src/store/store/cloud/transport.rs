@@ -28,12 +28,11 @@ impl Exchange {
     /// Describes a reply; `code` is the store's error code.
     fn from_response(method: &Method, status: u16, headers: &HeaderMap, code: &str) -> Self {
         let date = header_text(headers, header::DATE.as_str()).and_then(parse_date);
-        let retry_after = header_text(headers, header::RETRY_AFTER.as_str()).and_then(|value| match value
-            .trim()
-            .parse::<u64>()
-        {
-            Ok(seconds) => Some(seconds.saturating_mul(1_000)),
-            Err(_) => u64::try_from(parse_date(value)?.0 - date?.0).ok(),
+        let retry_after = header_text(headers, header::RETRY_AFTER.as_str()).and_then(|value| {
+            match value.trim().parse::<u64>() {
+                Ok(seconds) => Some(seconds.saturating_mul(1_000)),
+                Err(_) => u64::try_from(parse_date(value)?.0 - date?.0).ok(),
+            }
         });
         let is_rate_limited = status == 429 && method != Method::GET;
         Self {
@@ -71,8 +70,16 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// The store's error code: in a header on Azure, in an XML page elsewhere.
 fn error_code<'a>(headers: &'a HeaderMap, error_body: &'a str) -> Option<&'a str> {
-    header_text(headers, "x-ms-error-code")
-        .or_else(|| Some(error_body.split_once("<Code>")?.1.split_once("</Code>")?.0.trim()))
+    header_text(headers, "x-ms-error-code").or_else(|| {
+        Some(
+            error_body
+                .split_once("<Code>")?
+                .1
+                .split_once("</Code>")?
+                .0
+                .trim(),
+        )
+    })
 }
 
 /// The connector for requests to the store.

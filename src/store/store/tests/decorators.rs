@@ -19,7 +19,10 @@ const FAST_RETRY_POLICY: RetryPolicy = RetryPolicy {
 };
 
 /// Returns a counting bucket that fails at `rates`, and a retry layer around it.
-fn retrying_over_faults(rates: FaultRates, policy: RetryPolicy) -> (Arc<CountingLayer>, RetryLayer) {
+fn retrying_over_faults(
+    rates: FaultRates,
+    policy: RetryPolicy,
+) -> (Arc<CountingLayer>, RetryLayer) {
     let faulty = Arc::new(FaultLayer::new(memory(), rates, 7));
     let counting = Arc::new(CountingLayer::new(faulty));
     let (clock, entropy) = (
@@ -168,10 +171,16 @@ async fn concurrent_request_counters_each_count_only_their_own_store_reads() {
             RequestCounter::current().map(|counter| counter.snapshot().get)
         }
     };
-    let scoped_gets = tokio::join!(first_counter.scope(reads(2)), second_counter.scope(reads(5)));
+    let scoped_gets = tokio::join!(
+        first_counter.scope(reads(2)),
+        second_counter.scope(reads(5))
+    );
     assert_eq!(scoped_gets, (Some(2), Some(5)));
     assert_eq!(reads(1).await, None);
-    assert_eq!((first_counter.snapshot().get, second_counter.snapshot().get), (2, 5));
+    assert_eq!(
+        (first_counter.snapshot().get, second_counter.snapshot().get),
+        (2, 5)
+    );
     assert_eq!(bucket.snapshot().get, 8);
 }
 

@@ -26,7 +26,11 @@ async fn each_scripted_create_fault_gives_its_outcome_and_stored_object() {
             Err(_) => "refused",
         };
         let exists = body(inner.as_ref(), "k").await.is_some();
-        assert_eq!((outcome_name, exists), (expected, should_exist), "{fault:?}");
+        assert_eq!(
+            (outcome_name, exists),
+            (expected, should_exist),
+            "{fault:?}"
+        );
         assert_eq!(bucket.n_creates(), 2);
     }
 }

@@ -97,5 +97,8 @@ async fn hedging_stays_within_its_budget_on_an_often_slow_store() {
 async fn large_read_is_not_hedged() {
     let (latencies_ms, n_requests) = read(60, 600, 2 << 20).await;
     assert_eq!(n_requests, 600);
-    assert_eq!(latencies_ms.iter().filter(|time| **time == 1_000).count(), 10);
+    assert_eq!(
+        latencies_ms.iter().filter(|time| **time == 1_000).count(),
+        10
+    );
 }

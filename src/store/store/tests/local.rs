@@ -152,7 +152,9 @@ async fn local_create_dropped_half_way_leaves_the_object_whole_or_absent() {
         drop(create);
         let stored_body = body(bucket.as_ref(), &key).await;
         assert!(
-            stored_body.as_ref().is_none_or(|bytes| bytes.len() == 100_000),
+            stored_body
+                .as_ref()
+                .is_none_or(|bytes| bytes.len() == 100_000),
             "half an object"
         );
     }

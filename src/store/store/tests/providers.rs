@@ -34,7 +34,10 @@ fn configured_endpoint_overrides_variables_and_secrets_are_redacted() {
             format!("{url} at https://127.0.0.1:2")
         );
         assert_eq!(
-            location(url, &with_variables(&variables, keyed("http://127.0.0.1:1"))),
+            location(
+                url,
+                &with_variables(&variables, keyed("http://127.0.0.1:1"))
+            ),
             format!("{url} at http://127.0.0.1:1")
         );
     }

@@ -106,7 +106,7 @@ impl Search {
         }
         let neighbours = k as f32 * self.n_tested as f32 / self.n_matched as f32;
         let patience = self.patience * stop::neighbour_factor(neighbours);
-        let late_share = || stop::late_share(self.shortlist.witness_ranks(), probed);
+        let late_share = || self.shortlist.late_share(probed);
         // The first test only saves counting.
         patience <= probed as f32 && patience <= stop::max_patience(probed, late_share())
     }

@@ -9,8 +9,9 @@ use crate::clustering::cutoff::{Cutoff, SortKey};
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::leaves::stop;
 
-/// Hits that a search for ten rows rarely exceeds.
-const INITIAL_CAPACITY: usize = 896;
+/// Hits that a search for ten rows rarely exceeds, and those of one for a hundred or more.
+const SMALL_CAPACITY: usize = 896;
+const LARGE_CAPACITY: usize = 3_584;
 /// Maximum number of candidates: this many for each row requested, and [`EXTRA_CANDIDATES`]. Without a limit, all
 /// near-duplicates would be reranked.
 const CANDIDATES_PER_ROW: usize = 8;
@@ -57,11 +58,16 @@ pub(super) struct Shortlist {
 impl Shortlist {
     pub(super) fn new(k: usize, miss_rate: f64) -> Self {
         let growth = (DEFAULT_MISS_RATE / miss_rate).clamp(1.0, MAX_EXTRA_GROWTH);
+        let capacity = if k < 32 {
+            SMALL_CAPACITY
+        } else {
+            LARGE_CAPACITY
+        };
         Self {
             nearest: Cutoff::new(k),
             witnesses: Cutoff::new(stop::witnesses(k)),
-            hits: Vec::with_capacity(INITIAL_CAPACITY),
-            positions: HashMap::with_capacity_and_hasher(INITIAL_CAPACITY, FixedState::default()),
+            hits: Vec::with_capacity(capacity),
+            positions: HashMap::with_capacity_and_hasher(capacity, FixedState::default()),
             max_candidates: CANDIDATES_PER_ROW * k + (growth * EXTRA_CANDIDATES) as usize,
             overflow_distance: f32::INFINITY,
         }
@@ -83,13 +89,17 @@ impl Shortlist {
         self.witnesses.value().min(f32::MAX)
     }
 
-    /// The ranks of the witnesses.
-    pub(super) fn witness_ranks(&self) -> impl Iterator<Item = u32> {
+    /// The share of the witnesses that are late after `n_probed` leaves.
+    pub(super) fn late_share(&self, n_probed: usize) -> f32 {
         let limit = self.witness_distance();
-        self.hits
-            .iter()
-            .filter(move |hit| hit.distance <= limit)
-            .map(|hit| hit.rank)
+        let (mut n_late, mut n_witnesses) = (0, 0);
+        // Without a branch, which would be mispredicted for every witness.
+        for hit in &self.hits {
+            let is_witness = hit.distance <= limit;
+            n_witnesses += u32::from(is_witness);
+            n_late += u32::from(is_witness & stop::is_late(hit.rank, n_probed));
+        }
+        stop::share(n_late, n_witnesses)
     }
 
     /// Whether a hit would be a candidate or a witness.
@@ -148,7 +158,8 @@ impl Shortlist {
         let threshold = self.threshold();
         self.hits.retain(|hit| hit.is_within(threshold));
         self.truncate();
-        self.hits.sort_unstable_by_key(Hit::order);
-        self.hits.iter().map(|hit| hit.row).collect()
+        let mut keys: Vec<SortKey> = self.hits.iter().map(Hit::order).collect();
+        keys.sort_unstable();
+        keys.into_iter().map(SortKey::number).collect()
     }
 }
