@@ -11,6 +11,7 @@ use elacsym::store::cache::{CacheFolder, Disk};
 use elacsym::store::count::CountingLayer;
 use elacsym::store::object::ObjectBucket;
 use elacsym::telemetry::Metrics;
+use elacsym::types::NamespaceName;
 use serde_json::json;
 
 use super::text::ask;
@@ -31,6 +32,15 @@ fn server_with(
     wave_ms: u64,
     disk: Option<Arc<dyn Disk>>,
 ) -> Router {
+    app_over(engine_with(bucket, seed, wave_ms, disk), &[])
+}
+
+fn engine_with(
+    bucket: &Arc<dyn Bucket>,
+    seed: u64,
+    wave_ms: u64,
+    disk: Option<Arc<dyn Disk>>,
+) -> Engine {
     let slow = slow::SlowBucket {
         inner: Arc::clone(bucket),
         read_ms: wave_ms,
@@ -48,7 +58,7 @@ fn server_with(
         compute: Arc::new(ComputePool::inline()),
         metrics: Arc::new(Metrics::new().expect("metric names are unique")),
     };
-    app_over(Engine::new(world, options), &[])
+    Engine::new(world, options)
 }
 
 fn vector(id: u64) -> Vec<f64> {
@@ -56,11 +66,11 @@ fn vector(id: u64) -> Vec<f64> {
     (0..128).map(value).collect()
 }
 
-/// Rows with a vector, a text and a number, in a segment.
+/// Rows with a vector, a text and a number, in a segment. Their ids have gaps, so that they must be read.
 async fn fill(app: &Router) {
     for batch in 0..12 {
         let ids = batch * 200..(batch + 1) * 200;
-        let row = |id: u64| json!({"id": id, "vector": vector(id), "text": format!("word{} common", id % 50), "n": id % 10});
+        let row = |id: u64| json!({"id": 2 * id, "vector": vector(id), "text": format!("word{} common", id % 50), "n": id % 10});
         let body = json!({
             "upsert_rows": ids.map(row).collect::<Vec<_>>(),
             "distance_metric": "euclidean_squared",
@@ -109,6 +119,37 @@ async fn cold_query_takes_four_round_trips_and_a_warm_query_one() {
             assert!(asked <= gets, "{what}, {kind}: {cost}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cold_query_takes_no_more_round_trips_if_the_manifest_covers_forty_unflushed_writes() {
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let engine = engine_with(&bucket, 1, 0, None);
+    let writer = app_over(engine.clone(), &[]);
+    let write = async |id: u64| {
+        let rows = json!([{"id": id, "vector": vector(id)}]);
+        let body = json!({"upsert_rows": rows, "distance_metric": "euclidean_squared"});
+        ask(&writer, "POST", "/v2/namespaces/t", body).await;
+    };
+    let cold_cost = async |seed: u64| {
+        let body = json!({"rank_by": ["vector", "ANN", vector(0)], "limit": 10});
+        let app = server(&bucket, seed);
+        let answer = ask(&app, "POST", "/v2/namespaces/t/query", body).await;
+        let count = |name: &str| answer["performance"][name].as_u64().expect("a number");
+        (count("round_trips"), count("store_gets"))
+    };
+    write(0).await;
+    ask(&writer, "POST", "/v1/namespaces/t/flush", json!({})).await;
+    let (flushed_round_trips, _) = cold_cost(2).await;
+    for id in 1..=40 {
+        write(id).await;
+    }
+    // As a merge does. Slots that no manifest covers can only be found one after the other.
+    let name = NamespaceName::parse("t").expect("a legal name");
+    engine.write_manifest(&name).await.expect("a manifest");
+    let (round_trips, n_gets) = cold_cost(3).await;
+    assert!(n_gets > 40, "the writes were flushed: {n_gets}");
+    assert!(round_trips <= flushed_round_trips, "{round_trips}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -238,10 +238,11 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
     for (element, rows) in [("f32", 3_000), ("f16", 5_000), ("i8", 9_000)] {
         let bucket = memory();
         let engine = engine_on(Arc::new(CountingLayer::new(Arc::clone(&bucket))), 1);
-        // Rows without a vector come first, so that rows and vectors are numbered differently.
+        // Rows without a vector come first, so that rows and vectors are numbered differently. The ids have a gap, or
+        // they would need no loading.
         tools::write(
             &engine,
-            upsert_json(&(0..70).map(|id| json!({"id": id})).collect(), None),
+            upsert_json(&(0..69).map(|id| json!({"id": id})).collect(), None),
         )
         .await;
         let halved = |id, version| vector(id, version).into_iter().map(|x| x / 2);

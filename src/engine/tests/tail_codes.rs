@@ -114,3 +114,26 @@ async fn only_a_large_often_searched_tail_gets_vector_codes_and_writes_keep_them
     }
     assert_eq!(n_codes(0, true).await, 0, "an exact search");
 }
+
+#[tokio::test]
+async fn coded_tail_beside_a_segment_returns_the_exact_ranking_with_and_without_an_offset() {
+    let (engine, metric) = (engine_on(memory(), 1), DistanceMetric::EuclideanSquared);
+    // Too few rows for clusters, so that only the tail is searched by codes.
+    write(&engine, "[128]f32", metric, ROWS..ROWS + 600).await;
+    tools::flush(&engine).await;
+    write(&engine, "[128]f32", metric, 0..ROWS / 2).await;
+    write(&engine, "[128]f32", metric, ROWS / 2..ROWS).await;
+    // The queries equal rows of the tail, then rows of the segment.
+    for seed in ROWS - 4..ROWS + 4 {
+        for offset in [0, 4] {
+            let query = |exact: bool| Query {
+                offset,
+                ..nearest(seed, exact, None)
+            };
+            let by_codes = ranking(&ask(&engine, query(false)).await);
+            let exact = ranking(&ask(&engine, query(true)).await);
+            assert_eq!(by_codes, exact, "query {seed}, offset {offset}");
+        }
+    }
+    assert_eq!(work(&engine, nearest(0, false, None)).await.codes, ROWS);
+}

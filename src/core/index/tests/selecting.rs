@@ -1,6 +1,7 @@
 //! Filter evaluation.
 
 use super::*;
+use crate::types::AttributeStats;
 
 #[test]
 fn index_selection_matches_row_scan_for_every_leaf_filter() {
@@ -294,4 +295,31 @@ fn range_filters_on_sorted_columns_match_row_scan() {
         }
     }
     assert!(n_checked > 500, "{n_checked}");
+}
+
+#[test]
+fn selectivity_of_a_range_with_two_bounds_is_its_width_and_at_least_one_row() {
+    let stats = Stats {
+        attributes: vec![AttributeStats {
+            attr: ATTR,
+            nulls: 0,
+            min: Some(Bound::Int(0)),
+            max: Some(Bound::Int(1_000)),
+            values: None,
+            schedule: None,
+        }],
+        ..nothing_known()
+    };
+    let bound = |comparison: Comparison, number: i64| BoundFilter::Compare {
+        target: Target::Attribute(ATTR),
+        comparison,
+        operand: Value::Int(number),
+    };
+    for (low, high, expected_share) in [(400, 500, 0.1), (100, 900, 0.8), (500, 500, 0.000_1)] {
+        let bounds = vec![bound(Comparison::Gte, low), bound(Comparison::Lte, high)];
+        let range = BoundFilter::And(bounds);
+        let share = selectivity(&range, &stats, 10_000, &|_| IndexCoverage::Not);
+        let is_close = (share - expected_share).abs() < 1e-9;
+        assert!(is_close, "{low} to {high}: {share}");
+    }
 }

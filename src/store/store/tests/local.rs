@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::conformance;
+use super::super::count::CountingLayer;
 use super::super::local::{LocalBucket, SweepStats};
 use super::super::{Bucket, CreateOutcome, StoreError};
 use super::{CounterEntropy, body, create, text};
@@ -280,4 +281,20 @@ async fn local_conformance_check_leaves_no_folders() {
     assert_eq!(verdict, Ok(()));
     let left = fs::read_dir(root(&dir).join("conformance")).expect("it is there");
     assert_eq!(left.count(), 0);
+}
+
+#[tokio::test]
+async fn ranges_read_without_waiting_are_counted_and_declined_ones_are_not() {
+    let (_dir, bucket) = open().await;
+    create(&bucket, "a/k", "0123456789").await;
+    let ranges = [0..2, 5..9];
+    // Not every system has a read that refuses to wait.
+    let is_supported = bucket.try_get_ranges("a/k", &ranges).is_some();
+    let counting = CountingLayer::new(Arc::new(bucket));
+    assert_eq!(counting.try_get_ranges("a/k", &[0..2, 5..11]), None);
+    let pieces = counting.try_get_ranges("a/k", &ranges);
+    assert_eq!(pieces, is_supported.then(|| vec![text("01"), text("5678")]));
+    let counts = counting.snapshot();
+    let expected_counts = if is_supported { (2, 6) } else { (0, 0) };
+    assert_eq!((counts.get_range, counts.read_bytes), expected_counts);
 }
