@@ -80,9 +80,9 @@ impl FlatCodes {
         let (mut encoder, mut code) = (ScanEncoder::new(&centre), Vec::new());
         let mut blocks = vec![0; scan_bytes(n_rows, padded_dims)];
         let block_bytes = scan_bytes(BLOCK_ROWS, padded_dims);
-        for (number, block) in blocks.chunks_exact_mut(block_bytes).enumerate() {
+        for (block_index, block) in blocks.chunks_exact_mut(block_bytes).enumerate() {
             clear_block(block);
-            let first_row = number * BLOCK_ROWS;
+            let first_row = block_index * BLOCK_ROWS;
             for row in first_row..n_rows.min(first_row + BLOCK_ROWS) {
                 if !place_row(row, &mut placed) {
                     continue;
@@ -179,7 +179,7 @@ impl FlatQuery {
         let block_bytes = scan_bytes(BLOCK_ROWS, codes.centroid.len());
         let mut estimates = [0.0; BLOCK_ROWS];
         let blocks = codes.blocks.chunks_exact(block_bytes).zip(mask);
-        for (number, (block, matches)) in blocks.enumerate() {
+        for (block_index, (block, matches)) in blocks.enumerate() {
             if *matches == 0 {
                 continue;
             }
@@ -189,7 +189,7 @@ impl FlatQuery {
                 let estimate = f64::from(estimates[position]) + f64::from(centre_distance);
                 let margin = f64::from(margin_scale * scan_error(block, position));
                 threshold = visit(FlatCandidate {
-                    row: number * BLOCK_ROWS + position,
+                    row: block_index * BLOCK_ROWS + position,
                     estimate: units.distance(estimate),
                     lower_bound: units.distance(estimate - margin - units.tolerance(estimate)),
                 });
@@ -271,7 +271,7 @@ mod tests {
     /// The share of rows that a threshold just at their distance loses, and the share that the nearest row's distance lets pass.
     fn lost_and_passed(metric: DistanceMetric, rows: &[f32], queries: &[f32]) -> (f64, f64) {
         let codes = encode(metric, rows).expect("codes");
-        let (mask, mut n_lost, mut n_passed) = ([u64::MAX; ROWS.div_ceil(64)], 0_u32, 0_u32);
+        let (mask, mut lost_share, mut n_passed) = ([u64::MAX; ROWS.div_ceil(64)], 0_u32, 0_u32);
         for vector in queries.as_chunks::<DIMS>().0 {
             let mut distances = vec![0.0; ROWS];
             PreparedQuery::new(metric, vector).distances(rows, &mut distances);
@@ -279,7 +279,7 @@ mod tests {
             let mut n_visited = 0;
             query.scan(&codes, &mask, f64::INFINITY, |candidate| {
                 n_visited += 1;
-                n_lost += u32::from(candidate.lower_bound > f64::from(distances[candidate.row]));
+                lost_share += u32::from(candidate.lower_bound > f64::from(distances[candidate.row]));
                 f64::INFINITY
             });
             assert_eq!(n_visited, ROWS);
@@ -290,12 +290,12 @@ mod tests {
             });
         }
         let share = |count: u32| f64::from(count) / (ROWS * QUERIES) as f64;
-        (share(n_lost), share(n_passed))
+        (share(lost_share), share(n_passed))
     }
 
     fn vectors(seed: u64, count: usize, scale: f32, offset: f32) -> Vec<f32> {
-        let numbers = Numbers(seed).take(count * DIMS);
-        numbers.iter().map(|x| scale * x + offset).collect()
+        let components = Numbers(seed).take(count * DIMS);
+        components.iter().map(|x| scale * x + offset).collect()
     }
 
     #[test]
@@ -305,13 +305,13 @@ mod tests {
         rows[DIMS..3 * DIMS].fill(0.0);
         let queries = vectors(2, QUERIES, 1.0, 0.2);
         for metric in [Cosine, EuclideanSquared, DotProduct] {
-            let (lost, passed) = lost_and_passed(metric, &rows, &queries);
-            assert!(lost < 0.003 && passed < 0.5, "{metric:?}: {lost} {passed}");
+            let (lost_share, passed_share) = lost_and_passed(metric, &rows, &queries);
+            assert!(lost_share < 0.003 && passed_share < 0.5, "{metric:?}: {lost_share} {passed_share}");
         }
     }
 
     #[test]
-    fn lower_bounds_hold_at_any_scale_and_offset() {
+    fn flat_code_lower_bounds_hold_at_any_vector_scale_and_offset() {
         let cases = [
             (1e9, 0.0, 1e-6),
             (1e-22, 0.0, 1.0),
@@ -322,8 +322,8 @@ mod tests {
             let rows = vectors(3, ROWS, row_scale, offset);
             let queries = vectors(4, QUERIES, query_scale, offset);
             for metric in [Cosine, EuclideanSquared, DotProduct] {
-                let (lost, _) = lost_and_passed(metric, &rows, &queries);
-                assert!(lost < 0.003, "{metric:?} {row_scale} {offset}: {lost}");
+                let (lost_share, _) = lost_and_passed(metric, &rows, &queries);
+                assert!(lost_share < 0.003, "{metric:?} {row_scale} {offset}: {lost_share}");
             }
         }
     }

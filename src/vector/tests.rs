@@ -9,7 +9,7 @@ fn queries(metric: DistanceMetric, query: &[f32]) -> impl Iterator<Item = Prepar
 }
 
 #[test]
-fn distance_of_known_vectors_is_as_defined() {
+fn distances_of_known_vectors_match_each_metrics_definition() {
     let cases: [(DistanceMetric, [f32; 2], [f32; 2], f32); 9] = [
         (Cosine, [1.0, 0.0], [3.0, 0.0], 0.0),
         (Cosine, [1.0, 0.0], [0.0, 2.0], 1.0),
@@ -33,11 +33,11 @@ fn distance_of_known_vectors_is_as_defined() {
 }
 
 #[test]
-fn distances_of_many_rows_match_definition() {
+fn batched_distances_match_the_reference_formula() {
     for metric in DistanceMetric::ALL {
         for dims in dims_tested() {
-            let mut numbers = Numbers(dims as u64);
-            let (query, rows) = (numbers.take(dims), numbers.take(7 * dims));
+            let mut rng = Numbers(dims as u64);
+            let (query, rows) = (rng.take(dims), rng.take(7 * dims));
             // Terms are below 4 in magnitude, as is each rounded cosine sum after division.
             let terms = if metric == Cosine {
                 4.0
@@ -46,13 +46,13 @@ fn distances_of_many_rows_match_definition() {
             };
             let bound = terms * (dims / 16 + 8) as f32 * 2_f32.powi(-24);
             for prepared in queries(metric, &query) {
-                let mut out = [f32::NAN; 7];
-                prepared.distances(&rows, &mut out);
-                for (row, found) in rows.chunks_exact(dims).zip(out) {
+                let mut distances = [f32::NAN; 7];
+                prepared.distances(&rows, &mut distances);
+                for (row, distance) in rows.chunks_exact(dims).zip(distances) {
                     let expected = reference_distance(metric, &query, row) as f32;
                     assert!(
-                        (found - expected).abs() <= bound,
-                        "{metric:?} {dims}: {found} {expected}"
+                        (distance - expected).abs() <= bound,
+                        "{metric:?} {dims}: {distance} {expected}"
                     );
                 }
             }
@@ -62,30 +62,30 @@ fn distances_of_many_rows_match_definition() {
 
 /// Results must not change when data moves between chunks, files or addresses.
 #[test]
-fn distances_however_batched_or_aligned_are_bitwise_equal() {
+fn distances_are_bitwise_equal_for_any_batch_size_or_alignment() {
     const ROWS: usize = 300;
     for metric in DistanceMetric::ALL {
         for dims in [1, 5, 8, 16, 21, 100, 128, 129] {
-            let mut numbers = Numbers(dims as u64);
-            let query = numbers.take(dims);
-            let mut rows = numbers.take(ROWS * dims);
+            let mut rng = Numbers(dims as u64);
+            let query = rng.take(dims);
+            let mut rows = rng.take(ROWS * dims);
             rows[dims..2 * dims].fill(0.0);
             for prepared in queries(metric, &query) {
-                let mut whole = vec![f32::NAN; ROWS];
-                prepared.distances(&rows, &mut whole);
+                let mut unbatched_distances = vec![f32::NAN; ROWS];
+                prepared.distances(&rows, &mut unbatched_distances);
                 for batch in [1, 2, 3, 4, 7, 256] {
-                    let mut moved = vec![0.0; batch % 5];
-                    moved.extend_from_slice(&rows);
-                    let moved = &moved[batch % 5..];
-                    let mut parts = vec![f32::NAN; ROWS];
-                    for (rows, out) in moved.chunks(batch * dims).zip(parts.chunks_mut(batch)) {
+                    let mut shifted_rows = vec![0.0; batch % 5];
+                    shifted_rows.extend_from_slice(&rows);
+                    let shifted_rows = &shifted_rows[batch % 5..];
+                    let mut batched_distances = vec![f32::NAN; ROWS];
+                    for (rows, out) in shifted_rows.chunks(batch * dims).zip(batched_distances.chunks_mut(batch)) {
                         prepared.distances(rows, out);
                     }
                     let bits =
                         |out: &[f32]| -> Vec<u32> { out.iter().map(|d| d.to_bits()).collect() };
                     assert_eq!(
-                        bits(&parts),
-                        bits(&whole),
+                        bits(&batched_distances),
+                        bits(&unbatched_distances),
                         "{metric:?} dims={dims} batch={batch}"
                     );
                 }
@@ -95,7 +95,7 @@ fn distances_however_batched_or_aligned_are_bitwise_equal() {
 }
 
 #[test]
-fn cosine_of_equal_vectors_of_any_length_is_zero() {
+fn cosine_distance_between_equal_vectors_of_any_length_is_zero() {
     for dims in dims_tested() {
         for scale in [1e30, 1e9, 1.0, 1e-9, 1e-30, 1e-40] {
             let vector: Vec<f32> = Numbers(1).take(dims).iter().map(|x| x * scale).collect();
@@ -112,8 +112,8 @@ fn cosine_of_equal_vectors_of_any_length_is_zero() {
 
 #[test]
 fn cosine_of_scaled_vectors_does_not_depend_on_scale() {
-    let mut numbers = Numbers(2);
-    let (query, row) = (numbers.take(1536), numbers.take(1536));
+    let mut rng = Numbers(2);
+    let (query, row) = (rng.take(1536), rng.take(1536));
     let expected = reference_distance(Cosine, &query, &row) as f32;
     for query_scale in [1e30_f32, 1.0, 1e-30] {
         for row_scale in [1e30_f32, 1e18, 1e-18, 1e-30] {
@@ -156,9 +156,9 @@ fn finite_distance_equals_f32_distance_unless_that_overflows() {
         (Cosine, [1e-45, 0.0], [-1e-45, 0.0], 2.0),
     ] {
         for prepared in queries(metric, &query) {
-            let found = prepared.finite_distance(&row);
-            let error = (found - expected).abs() / expected.abs();
-            assert!(error < 1e-6, "{metric:?} {query:?} {row:?}: {found}");
+            let distance = prepared.finite_distance(&row);
+            let error = (distance - expected).abs() / expected.abs();
+            assert!(error < 1e-6, "{metric:?} {query:?} {row:?}: {distance}");
         }
     }
     let (query, row) = (Numbers(1).take(100), Numbers(2).take(100));
@@ -179,6 +179,6 @@ fn dot_product_of_orthogonal_vectors_is_positive_zero() {
 
 #[test]
 #[should_panic(expected = "rows must hold 1 rows of 3 components")]
-fn distances_of_rows_of_another_shape_panic() {
+fn distances_panic_on_rows_of_mismatched_shape() {
     PreparedQuery::new(Cosine, &[0.0; 3]).distance(&[0.0; 4]);
 }

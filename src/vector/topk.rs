@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn topk_of_zero_keeps_nothing() {
+    fn topk_with_k_of_zero_keeps_no_candidates() {
         let mut topk = TopK::new(0);
         assert!(!topk.push(f32::NEG_INFINITY, 1_u64));
         assert_eq!(topk.threshold(), f32::NEG_INFINITY);
@@ -200,7 +200,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn topk_of_any_pairs_equals_sorted_prefix(
+        fn topk_of_any_candidates_equals_the_first_k_after_sorting(
             // Few distinct distances, so that ties decide often.
             distances in proptest::collection::vec(
                 prop_oneof![(-4_i8..4).prop_map(f32::from), Just(-0.0), Just(f32::INFINITY)],
@@ -217,9 +217,9 @@ mod tests {
             prop_assert_eq!(&topk_of(k, &pairs).into_sorted(), &expected);
 
             let (left, right) = pairs.split_at(cut.min(pairs.len()));
-            let mut merged = topk_of(k, left);
-            merged.merge(topk_of(k, right));
-            prop_assert_eq!(&merged.into_sorted(), &expected);
+            let mut merged_topk = topk_of(k, left);
+            merged_topk.merge(topk_of(k, right));
+            prop_assert_eq!(&merged_topk.into_sorted(), &expected);
         }
     }
 }

@@ -80,7 +80,7 @@ impl BoundSubquery {
     /// The attributes whose indexes the subquery uses if segments have them: filter, sort and group keys. Sums, scores and
     /// per-group limits read every matching row regardless.
     fn indexed_attributes(&self) -> Columns {
-        let (filter, mut needed) = match self {
+        let (filter, mut needed_attrs) = match self {
             Self::Rows(query) => {
                 let mut columns = Columns::default();
                 if let BoundRank::Order(order) = &query.rank
@@ -102,9 +102,9 @@ impl BoundSubquery {
             Self::Recall(measurement) => (measurement.filter(), Columns::default()),
         };
         if let Some(filter) = filter {
-            filter.columns(&mut needed);
+            filter.columns(&mut needed_attrs);
         }
-        needed
+        needed_attrs
     }
 
     /// The filter that selects rows; a recall measurement has its own searches.
@@ -165,10 +165,10 @@ pub(super) fn bind_all<'a>(
     request: &'a QueryRequest,
     schema: &NamespaceSchema,
 ) -> Result<Vec<PreparedSubquery<'a>>> {
-    let check_range = |what: &str, min: usize, max: usize, count: usize| match count {
+    let check_range = |subject: &str, min: usize, max: usize, count: usize| match count {
         count if (min..=max).contains(&count) => Ok(()),
         _ => Err(Error::invalid(format!(
-            "{what}: expected {min} to {max}, found {count}"
+            "{subject}: expected {min} to {max}, found {count}"
         ))),
     };
     check_range("`queries`", 1, limits::SUBQUERIES_MAX, request.asks.len())?;
@@ -219,10 +219,10 @@ mod tests {
     use crate::types::{AttributeType, NamespaceSchema, ScalarType};
 
     /// A query that computes sums with the given clause counts, each including the sum itself.
-    fn computing(clauses: &[usize]) -> Query {
+    fn query_with_clauses(clauses: &[usize]) -> Query {
         let sum = |clauses: &usize| {
-            let one = ScoreExpr::Attribute("u".to_owned());
-            Compute::Score(ScoreExpr::Sum(vec![one; clauses - 1]))
+            let clause = ScoreExpr::Attribute("u".to_owned());
+            Compute::Score(ScoreExpr::Sum(vec![clause; clauses - 1]))
         };
         let sums = clauses.iter().map(sum);
         Query {
@@ -245,11 +245,11 @@ mod tests {
         let mut schema = NamespaceSchema::default();
         let kind = AttributeType::Scalar(ScalarType::Uint);
         schema.add("u", kind, true).expect("legal");
-        let most = QueryRequest::from(computing(&[256; 4]));
-        assert_eq!(bind_all(&most, &schema).expect("binds").len(), 1);
-        let too_many = QueryRequest::from(computing(&[205; 5]));
-        let found = bind_all(&too_many, &schema);
-        let error = found.err().expect("refused");
+        let largest_request = QueryRequest::from(query_with_clauses(&[256; 4]));
+        assert_eq!(bind_all(&largest_request, &schema).expect("binds").len(), 1);
+        let too_many = QueryRequest::from(query_with_clauses(&[205; 5]));
+        let bind_result = bind_all(&too_many, &schema);
+        let error = bind_result.err().expect("refused");
         let expected = "clauses of scores in one request: expected 0 to 1024, found 1025";
         assert!(error.message().contains(expected), "{error}");
     }

@@ -34,9 +34,9 @@ pub(super) async fn run(
     prepared: Vec<PreparedSubquery<'_>>,
 ) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
     let outputs: Vec<ReportedOutput> = match <[PreparedSubquery<'_>; 1]>::try_from(prepared) {
-        Ok([only]) => vec![run_prepared(namespace, source, (0, &request.asks[0]), only).await?],
-        Err(several) => {
-            let subqueries = request.asks.iter().enumerate().zip(several);
+        Ok([only_subquery]) => vec![run_prepared(namespace, source, (0, &request.asks[0]), only_subquery).await?],
+        Err(all_subqueries) => {
+            let subqueries = request.asks.iter().enumerate().zip(all_subqueries);
             let outputs: Vec<_> = subqueries
                 .map(|(subquery, prepared)| run_prepared(namespace, source, subquery, prepared))
                 .collect();
@@ -51,27 +51,27 @@ pub(super) async fn run(
         .iter()
         .any(|subquery| matches!(subquery, Subquery::Search(_)));
     let (mut results, mut reports) = (Vec::with_capacity(outputs.len()), Vec::new());
-    let (mut stats, mut next) = (ScanStats::default(), None);
+    let (mut stats, mut next_page) = (ScanStats::default(), None);
     for output in outputs {
         results.push(output.result.0);
         reports.extend(has_reports.then_some(output.result.1));
         stats.add(output.stats);
         // At most one cursor: only single-query requests are paginated.
-        next = next.or(output.next);
+        next_page = next_page.or(output.next);
     }
     if let Some(fuse) = request.fuse.clone() {
         let lists = results.into_iter().map(SubqueryResult::into_rows).collect();
         let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
         results = vec![SubqueryResult::Rows(rows.await?)];
-        let merge_reports = |first_report: SearchReport, other: SearchReport| SearchReport {
-            interpretation: first_report.interpretation.or(other.interpretation),
-            facets: first_report.facets.or(other.facets),
+        let merge_reports = |first_report: SearchReport, later_report: SearchReport| SearchReport {
+            interpretation: first_report.interpretation.or(later_report.interpretation),
+            facets: first_report.facets.or(later_report.facets),
         };
         reports = Vec::from_iter(reports.into_iter().reduce(merge_reports));
     }
     Ok(SubqueryOutput {
         result: (results, reports),
-        next,
+        next: next_page,
         stats,
     })
 }

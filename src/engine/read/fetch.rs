@@ -87,17 +87,17 @@ pub(super) async fn with_ids(
 ) -> Result<FetchedRows> {
     let mut ids = HashMap::new();
     if attrs.is_empty() {
-        for (number, rows) in &mut rows_by_segment {
+        for (segment_number, rows) in &mut rows_by_segment {
             rows.sort_unstable();
             rows.dedup();
-            let Some(reader) = source.segments.get(*number) else {
+            let Some(reader) = source.segments.get(*segment_number) else {
                 continue;
             };
             let indexed_ids = source
                 .unreadable
                 .or_fall_back(reader.segment(), reader.ids_of(rows).await)?;
             if let Some(indexed_ids) = indexed_ids.flatten() {
-                ids.extend(rows.drain(..).map(|row| (*number, row)).zip(indexed_ids));
+                ids.extend(rows.drain(..).map(|row| (*segment_number, row)).zip(indexed_ids));
             }
         }
         rows_by_segment.retain(|_, rows| !rows.is_empty());
@@ -116,15 +116,15 @@ pub(super) async fn from_segments(
     attrs: &[AttrId],
     with_id: bool,
 ) -> Result<FetchedRows> {
-    let reads = rows_by_segment.into_iter().map(|(number, mut rows)| {
+    let reads = rows_by_segment.into_iter().map(|(segment_number, mut rows)| {
         rows.sort_unstable();
         rows.dedup();
-        let reader = source.segments.get(number).cloned();
+        let reader = source.segments.get(segment_number).cloned();
         async move {
             let reader =
-                reader.ok_or_else(|| Error::internal(format!("segment {number} is not there")))?;
+                reader.ok_or_else(|| Error::internal(format!("segment {segment_number} is not there")))?;
             let batches = read_rows(&reader, rows, attrs, with_id).await?;
-            Ok::<_, Error>((number, batches))
+            Ok::<_, Error>((segment_number, batches))
         }
     });
     let segment_batches: Vec<(usize, Vec<SegmentBatch>)> = stream::iter(reads)
@@ -132,12 +132,12 @@ pub(super) async fn from_segments(
         .try_collect()
         .await?;
     let mut fetched_rows = FetchedRows::default();
-    for (number, batches) in segment_batches {
+    for (segment_number, batches) in segment_batches {
         for SegmentBatch { rows, batch } in batches {
             for batch_row in 0..rows.len() {
                 if let Some(row) = rows.number(batch_row) {
                     let position = (fetched_rows.batches.len(), batch_row);
-                    fetched_rows.rows.insert((number, row), position);
+                    fetched_rows.rows.insert((segment_number, row), position);
                 }
             }
             fetched_rows.batches.push(batch);
@@ -203,8 +203,8 @@ async fn reserve_memory(
     source: &Source,
     rows: &BTreeMap<usize, Vec<u32>>,
 ) -> Result<Option<Permit>> {
-    let bytes = rows.iter().map(|(number, rows)| {
-        let segment = source.segments.get(*number).map(SegmentReader::segment);
+    let bytes = rows.iter().map(|(segment_number, rows)| {
+        let segment = source.segments.get(*segment_number).map(SegmentReader::segment);
         let bytes = segment.map_or(0, |segment| segment.logical_bytes / segment.rows.max(1));
         bytes.saturating_mul(rows.len() as u64)
     });
@@ -281,12 +281,12 @@ fn build_rows(
                 included_attributes(query, source.tail.chunks[chunk].rows(), row)
             }
             RowAddress::Segment { segment, row } => {
-                let (number, row) = fetched_rows.batch_position(segment, row)?;
+                let (batch_index, row) = fetched_rows.batch_position(segment, row)?;
                 positions
-                    .entry((false, number))
+                    .entry((false, batch_index))
                     .or_default()
                     .push((winner_index, row as u32));
-                included_attributes(query, &fetched_rows.batches[number], row)
+                included_attributes(query, &fetched_rows.batches[batch_index], row)
             }
         };
         rows.push(Row {
@@ -326,9 +326,9 @@ fn build_rows(
             let values = match (compute, &source.texts) {
                 (BoundCompute::Highlight { .. }, Some(texts)) => texts.highlight(compute, &batch),
                 _ => {
-                    let numbers = compute.eval(&batch).into_iter();
-                    numbers
-                        .map(|number| number.map(ComputedValue::Dist))
+                    let scores = compute.eval(&batch).into_iter();
+                    scores
+                        .map(|score| score.map(ComputedValue::Dist))
                         .collect()
                 }
             };

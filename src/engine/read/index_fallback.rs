@@ -84,11 +84,11 @@ mod tests {
     use crate::error::Fact;
     use crate::types::{Bound, FooterRef, ObjectRef, Stats, WalSeq};
 
-    fn damaged(object: &str) -> Result<u8> {
+    fn corrupt_read(object: &str) -> Result<u8> {
         Err(Error::corrupted("damaged").with_fact(Fact::Object(object.into())))
     }
 
-    fn of(claim: u64, rows: u64) -> Segment {
+    fn test_segment(claim: u64, rows: u64) -> Segment {
         let object = |path| ObjectRef {
             path,
             bytes: 1,
@@ -124,36 +124,36 @@ mod tests {
     #[test]
     fn corrupt_index_falls_back_to_scan_up_to_row_limit() {
         let unreadable = UnreadableIndexes::default();
-        let (large, small) = (of(1, limits::UNINDEXED_ROWS_MAX), of(2, 1));
+        let (large_segment, small_segment) = (test_segment(1, limits::UNINDEXED_ROWS_MAX), test_segment(2, 1));
         assert_eq!(
-            unreadable.or_fall_back(&large, Ok(7)).expect("read"),
+            unreadable.or_fall_back(&large_segment, Ok(7)).expect("read"),
             Some(7)
         );
         for _ in 0..2 {
-            let done = unreadable.or_fall_back(&large, damaged(&large.index.path));
-            assert_eq!(done.expect("as many as may be"), None);
+            let outcome = unreadable.or_fall_back(&large_segment, corrupt_read(&large_segment.index.path));
+            assert_eq!(outcome.expect("as many as may be"), None);
         }
-        let error = unreadable.or_fall_back(&small, damaged(&small.index.path));
+        let error = unreadable.or_fall_back(&small_segment, corrupt_read(&small_segment.index.path));
         assert_eq!(error.expect_err("one too many").message(), "damaged");
         assert_eq!(unreadable.take_errors().len(), 1);
         assert_eq!(unreadable.take_errors().len(), 0);
-        let gone = crate::segment::missing(&small.index.path);
-        let done = unreadable.or_fall_back::<u8>(&small, Err(gone));
-        assert_eq!(done.expect("another read"), None);
+        let missing_error = crate::segment::missing(&small_segment.index.path);
+        let outcome = unreadable.or_fall_back::<u8>(&small_segment, Err(missing_error));
+        assert_eq!(outcome.expect("another read"), None);
     }
 
     #[test]
     fn errors_other_than_index_corruption_do_not_fall_back_to_scan() {
         let unreadable = UnreadableIndexes::default();
-        let one = of(1, 1);
-        let others = [
-            damaged("p"),
-            damaged("other"),
-            Err(Error::unavailable("busy").with_fact(Fact::Object(one.index.path.clone()))),
+        let segment = test_segment(1, 1);
+        let other_errors = [
+            corrupt_read("p"),
+            corrupt_read("other"),
+            Err(Error::unavailable("busy").with_fact(Fact::Object(segment.index.path.clone()))),
             Err(Error::corrupted("unnamed")),
         ];
-        for other in others {
-            unreadable.or_fall_back(&one, other).expect_err("an error");
+        for other_error in other_errors {
+            unreadable.or_fall_back(&segment, other_error).expect_err("an error");
         }
         assert_eq!(unreadable.take_errors().len(), 0);
     }

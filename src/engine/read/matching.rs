@@ -74,11 +74,11 @@ pub(crate) async fn matching_ids(
 }
 
 async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
-    let (scanned, filter) = (source.clone(), filter.clone());
+    let (scanned_source, filter) = (source.clone(), filter.clone());
     let work = move || {
         let mut ids = Vec::new();
-        for chunk in scanned.tail.chunks.iter() {
-            let mask = matching_in_chunk(chunk, &scanned, Some(&filter))?;
+        for chunk in scanned_source.tail.chunks.iter() {
+            let mask = matching_in_chunk(chunk, &scanned_source, Some(&filter))?;
             let column = rows::id_column(chunk.rows());
             ids.extend(mask.iter().map(|row| rows::id_at(column, row)));
         }
@@ -125,16 +125,16 @@ mod tests {
     #[test]
     fn smallest_ids_are_kept_up_to_the_limit_and_truncation_is_reported() {
         for (n_ids, has_more) in [(2, false), (3, true), (EXCESS_IDS_MAX as u64 + 3, true)] {
-            let mut found = SmallestIds {
+            let mut smallest_ids = SmallestIds {
                 ids: Vec::new(),
                 max_ids: 2,
                 has_more: false,
             };
             // Truncated during collection if there are too many, and again at the end.
-            found.extend((0..n_ids).rev().map(DocId::Uint));
-            found.sort_and_truncate();
-            assert_eq!(found.ids, [0, 1].map(DocId::Uint), "{n_ids}");
-            assert_eq!(found.has_more, has_more, "{n_ids}");
+            smallest_ids.extend((0..n_ids).rev().map(DocId::Uint));
+            smallest_ids.sort_and_truncate();
+            assert_eq!(smallest_ids.ids, [0, 1].map(DocId::Uint), "{n_ids}");
+            assert_eq!(smallest_ids.has_more, has_more, "{n_ids}");
         }
     }
 }

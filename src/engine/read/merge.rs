@@ -37,10 +37,10 @@ pub(super) fn merge_ordered(
     let has_next_page = query.paged && rows.len() == query.wanted();
     let last_row = rows.iter().rev().nth(1).filter(|_| has_next_page);
     let next_key = last_row.map(|last_row| last_row.key.bytes().into());
-    let winners = rows.into_iter().map(|ordered| Winner {
-        address: ordered.address,
-        id: ordered.id,
-        dist: score(&ordered.key),
+    let winners = rows.into_iter().map(|ordered_row| Winner {
+        address: ordered_row.address,
+        id: ordered_row.id,
+        dist: score(&ordered_row.key),
     });
     (winners.collect(), next_key)
 }
@@ -83,7 +83,7 @@ pub(super) async fn merge_nearest_with_ids(
         Vec::new()
     };
     let ids_in_memory = attrs.is_empty().then(|| resident_ids(source, &candidates));
-    let (ids, fetched) = match ids_in_memory.flatten() {
+    let (ids, fetched_rows) = match ids_in_memory.flatten() {
         Some(ids) => (ids, FetchedRows::default()),
         None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
     };
@@ -100,7 +100,7 @@ pub(super) async fn merge_nearest_with_ids(
         dist: Some(Dist::Distance(dist)),
     });
     Ok(if is_all_returned {
-        Winners::Fetched(winners.collect(), fetched)
+        Winners::Fetched(winners.collect(), fetched_rows)
     } else {
         Winners::Ranked(winners.collect())
     })

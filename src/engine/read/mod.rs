@@ -104,13 +104,13 @@ impl QueryRunner<'_> {
         }
         let mut restarts = 0;
         // Segments that a degraded query skips. Each iteration restarts or skips one more.
-        let mut skipped = BTreeSet::new();
+        let mut skipped_segments = BTreeSet::new();
         loop {
             let result = match early.take() {
                 Some(early) => early,
                 None => {
                     let cutoffs = namespace.cutoffs(&view);
-                    run_view(request, report, namespace, &view, cutoffs, &skipped).await
+                    run_view(request, report, namespace, &view, cutoffs, &skipped_segments).await
                 }
             };
             let error = match result {
@@ -147,7 +147,7 @@ impl QueryRunner<'_> {
                 return Err(damage);
             }
             match segment_in(&damage, &view) {
-                Some(segment) if skipped.insert(segment) => namespace.shared.report_damage(&damage),
+                Some(segment) if skipped_segments.insert(segment) => namespace.shared.report_damage(&damage),
                 _ => return Err(damage),
             }
         }
@@ -183,12 +183,12 @@ impl QueryRunner<'_> {
     ) -> Result<FreshView<SpeculativeResult>> {
         let guess = namespace.view();
         let is_guess = |view: &Arc<View>| view.seq == guess.seq;
-        let early = self.speculate(namespace, &guess);
-        let (view, early) =
-            while_proving(namespace.view_at(self.request.consistency), is_guess, early).await?;
+        let speculative_run = self.speculate(namespace, &guess);
+        let (view, speculative_run) =
+            while_proving(namespace.view_at(self.request.consistency), is_guess, speculative_run).await?;
         Ok(FreshView {
             view,
-            early: early.flatten(),
+            early: speculative_run.flatten(),
         })
     }
 }

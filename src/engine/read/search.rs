@@ -42,7 +42,7 @@ pub(super) async fn run(
         future::try_join(pin!(tail::scan(source, query, f64::INFINITY)), segments).await?
     };
     stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
-    let (ranked_rows, next) = match (tail, segments) {
+    let (ranked_rows, next_page) = match (tail, segments) {
         (tail::TailTop::Nearest(tail), segments) => {
             let ranked_rows = merge_nearest_with_ids(source, query, tail, segments).await?;
             (ranked_rows, None)
@@ -53,13 +53,13 @@ pub(super) async fn run(
             },
             segments,
         ) => {
-            let (winners, next) = merge_ordered(query, &order, top_rows, segments);
-            (Winners::Ranked(winners), next)
+            let (winners, next_page) = merge_ordered(query, &order, top_rows, segments);
+            (Winners::Ranked(winners), next_page)
         }
     };
     Ok(SubqueryOutput {
         result: fetch::rows(source, query, ranked_rows).await?,
-        next,
+        next: next_page,
         stats,
     })
 }

@@ -51,8 +51,8 @@ impl Seed {
         self.next() % end
     }
 
-    fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
-        &of[self.below(of.len() as u64) as usize]
+    fn pick<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
+        &choices[self.below(choices.len() as u64) as usize]
     }
 }
 
@@ -122,19 +122,19 @@ fn value(seed: &mut Seed, kind: AttributeType) -> Value {
         AttributeType::Bytes => Value::Bytes([seed.below(3) as u8].into()),
         AttributeType::Sparse => Value::Sparse([("a".into(), seed.below(3) as f32)].into()),
         AttributeType::Vector { dims, .. } => {
-            let numbers = (0..dims).map(|_| seed.below(3) as f32 - 1.0);
-            Value::Vector(numbers.collect())
+            let components = (0..dims).map(|_| seed.below(3) as f32 - 1.0);
+            Value::Vector(components.collect())
         }
     }
 }
 
 fn document(seed: &mut Seed, schema: &NamespaceSchema) -> Document {
     let mut attributes: Vec<_> = schema.attributes.values().collect();
-    attributes.sort_by_key(|one| one.id);
+    attributes.sort_by_key(|attribute| attribute.id);
     let mut document = Document::new();
-    for one in attributes {
+    for attribute in attributes {
         if seed.below(4) > 0 {
-            document.push((one.id, value(seed, one.kind)));
+            document.push((attribute.id, value(seed, attribute.kind)));
         }
     }
     document
@@ -146,13 +146,13 @@ fn batch(
 ) -> arrow_array::RecordBatch {
     let mut builder = RowsBuilder::new(schema, documents.len());
     for (id, document) in documents {
-        let known: Document = document
+        let known_attributes: Document = document
             .iter()
             .filter(|(attr, _)| schema.name_of(*attr).is_some())
             .cloned()
             .collect();
         builder
-            .push_row(DocId::Uint(*id), &known)
+            .push_row(DocId::Uint(*id), &known_attributes)
             .expect("values of their types");
     }
     builder.finish().expect("a legal batch").1
@@ -190,8 +190,8 @@ impl World {
         for id in 0..N_IDS {
             for (age, place) in places.iter_mut().enumerate() {
                 // Mostly one version, in ranges that overlap, so that stats tell segments apart.
-                let home = id * 4 / N_IDS == age as u64;
-                if seed.below(10) < if home { 8 } else { 1 } {
+                let is_home_segment = id * 4 / N_IDS == age as u64;
+                if seed.below(10) < if is_home_segment { 8 } else { 1 } {
                     let document = document(seed, &schema_at(age));
                     place.insert(id, document.clone());
                     documents.insert(id, document);
@@ -213,8 +213,8 @@ impl World {
             let old = schema_at(age);
             segments.push(store(&*bucket, age as u32, &[batch(&old, place)], &old).await);
             let ids: Vec<&u64> = place.keys().collect();
-            let alive = |row: usize| newest_place.get(ids[row]) == Some(&age);
-            live_masks.push(Arc::new(RowMask::from_fn(ids.len(), alive)));
+            let is_live = |row: usize| newest_place.get(ids[row]) == Some(&age);
+            live_masks.push(Arc::new(RowMask::from_fn(ids.len(), is_live)));
         }
         let counting = Arc::new(CountingLayer::new(Arc::clone(&bucket)));
         let together = Source {
@@ -311,13 +311,13 @@ impl World {
         }
     }
 
-    fn filtered(&self, filter: &Filter) -> filter::BoundFilter {
+    fn bind_filter(&self, filter: &Filter) -> filter::BoundFilter {
         filter::bind(filter, &self.schema).expect("a filter that fits")
     }
 }
 
 fn filter_of(seed: &mut Seed, depth: u32) -> Filter {
-    let many = |seed: &mut Seed| {
+    let subfilters = |seed: &mut Seed| {
         let n = seed.below(3);
         (0..n).map(|_| filter_of(seed, depth - 1)).collect()
     };
@@ -359,8 +359,8 @@ fn filter_of(seed: &mut Seed, depth: u32) -> Filter {
                 negated: seed.below(3) == 0,
             }
         }
-        3 => Filter::And(many(seed)),
-        4 => Filter::Or(many(seed)),
+        3 => Filter::And(subfilters(seed)),
+        4 => Filter::Or(subfilters(seed)),
         _ => Filter::Not(Box::new(filter_of(seed, depth - 1))),
     }
 }
@@ -395,11 +395,11 @@ fn query_of(seed: &mut Seed, world: &World) -> BoundQuery {
         *vector = (0..DIMS).map(|_| seed.below(3) as f32 - 1.0).collect();
     }
     if seed.below(4) > 0 {
-        query.filter = Some(world.filtered(&filter_of(seed, 2)));
+        query.filter = Some(world.bind_filter(&filter_of(seed, 2)));
     }
     if seed.below(3) > 0 {
         let attributes = world.schema.attributes.iter();
-        let include = attributes.map(|(name, one)| (Arc::from(name.as_str()), one.id));
+        let include = attributes.map(|(name, attribute)| (Arc::from(name.as_str()), attribute.id));
         query.include = include.collect();
     }
     if seed.below(3) == 0 {
@@ -426,7 +426,7 @@ fn by_keys(keys: Vec<BoundKey>) -> BoundRank {
 }
 
 fn score_of(seed: &mut Seed, depth: u32) -> ScoreExpr {
-    let many = |seed: &mut Seed| {
+    let operands = |seed: &mut Seed| {
         let n = 1 + seed.below(2);
         (0..n).map(|_| score_of(seed, depth - 1)).collect()
     };
@@ -449,9 +449,9 @@ fn score_of(seed: &mut Seed, depth: u32) -> ScoreExpr {
             }),
             curve: curve(seed),
         },
-        3 => ScoreExpr::Sum(many(seed)),
+        3 => ScoreExpr::Sum(operands(seed)),
         4 => ScoreExpr::Max {
-            clauses: many(seed),
+            clauses: operands(seed),
             floor: (seed.below(2) == 0).then_some(0.25),
         },
         _ => ScoreExpr::Product {
@@ -477,11 +477,11 @@ async fn ask(source: &Source, query: &BoundQuery) -> Result<SubqueryOutput> {
 }
 
 /// A filter on an attribute with an index.
-fn ints_from(least: i64) -> Filter {
+fn ints_from(min_value: i64) -> Filter {
     Filter::Compare {
         attribute: "int".to_owned(),
         op: CompareOp::Gte,
-        value: RawValue::Int(least),
+        value: RawValue::Int(min_value),
     }
 }
 
@@ -492,7 +492,7 @@ fn plans() -> impl Iterator<Item = Option<Plan>> {
 
 #[tokio::test]
 async fn random_queries_return_the_same_rows_from_tail_and_segments_under_every_plan() {
-    let (mut pruned, mut answers) = (0, 0);
+    let (mut n_pruned, mut answers) = (0, 0);
     for world_seed in 0..4 {
         let mut seed = Seed(world_seed);
         let world = World::new(&mut seed).await;
@@ -501,27 +501,27 @@ async fn random_queries_return_the_same_rows_from_tail_and_segments_under_every_
         for round in 0..80 {
             let query = query_of(&mut seed, &world);
             let expected = ask(&world.together, &query).await.expect("an answer");
-            let found = ask(&spread, &query).await.expect("an answer");
+            let output = ask(&spread, &query).await.expect("an answer");
             for plan in plans() {
                 let source = spread.clone().with_plan(plan);
-                let found = ask(&source, &query).await.expect("an answer");
+                let output = ask(&source, &query).await.expect("an answer");
                 assert!(
-                    found.rows == expected.rows,
+                    output.rows == expected.rows,
                     "world {world_seed} round {round} {plan:?}: {query:?}\nfound {:?}\nexpected {:?}",
-                    found.rows,
+                    output.rows,
                     expected.rows
                 );
             }
             assert_eq!(
-                found.stats.segments_searched + found.stats.segments_pruned,
+                output.stats.segments_searched + output.stats.segments_pruned,
                 N_SEGMENTS as u64
             );
-            pruned += found.stats.segments_pruned;
-            answers += u64::from(!found.rows.is_empty());
+            n_pruned += output.stats.segments_pruned;
+            answers += u64::from(!output.rows.is_empty());
         }
     }
     // The queries are not all trivial.
-    assert!(pruned > 50 && answers > 200, "{pruned} {answers}");
+    assert!(n_pruned > 50 && answers > 200, "{n_pruned} {answers}");
 }
 
 #[tokio::test]
@@ -538,25 +538,25 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
     let world = World::new(&mut Seed(11)).await;
     let spread = world.spread();
     let ids: Vec<DocId> = (0..N_IDS + 5).map(DocId::Uint).collect();
-    let attrs: Vec<AttrId> = world.schema.attributes.values().map(|one| one.id).collect();
-    let found = fetch::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
-    let found = found.expect("documents");
-    let alive: usize = spread
+    let attrs: Vec<AttrId> = world.schema.attributes.values().map(|attribute| attribute.id).collect();
+    let documents = fetch::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
+    let documents = documents.expect("documents");
+    let n_live: usize = spread
         .live_masks
         .iter()
         .map(|live_mask| live_mask.count())
         .sum();
-    assert!(alive > 1_000);
-    assert_eq!(found.len(), alive);
-    for number in 0..N_IDS {
-        let Some(document) = found.get(&DocId::Uint(number)) else {
+    assert!(n_live > 1_000);
+    assert_eq!(documents.len(), n_live);
+    for id_number in 0..N_IDS {
+        let Some(document) = documents.get(&DocId::Uint(id_number)) else {
             continue;
         };
-        let expected = &world.documents[&number];
+        let expected = &world.documents[&id_number];
         for attr in &attrs {
-            let wanted = expected.iter().find(|(known, _)| known == attr);
-            let wanted = wanted.map_or(Value::Null, |(_, value)| value.clone());
-            assert_eq!(rows::value_at(document, *attr, 0), wanted, "id {number}");
+            let expected_entry = expected.iter().find(|(expected_attr, _)| expected_attr == attr);
+            let expected_entry = expected_entry.map_or(Value::Null, |(_, value)| value.clone());
+            assert_eq!(rows::value_at(document, *attr, 0), expected_entry, "id {id_number}");
         }
     }
 }
@@ -564,7 +564,7 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
 #[tokio::test]
 async fn scanned_rows_counts_only_live_rows() {
     let world = World::new(&mut Seed(12)).await;
-    let found = ask(&world.spread(), &world.nearest(1)).await;
-    let stats = found.expect("an answer").stats;
+    let output = ask(&world.spread(), &world.nearest(1)).await;
+    let stats = output.expect("an answer").stats;
     assert_eq!(stats.scanned_rows, world.documents.len() as u64);
 }

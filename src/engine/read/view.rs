@@ -19,14 +19,14 @@ use crate::query::request::QueryRequest;
 use crate::telemetry::Span;
 use crate::types::system::Cutoffs;
 
-/// Runs a request on one view, without the `skipped` segments, unless the result cache has its result.
+/// Runs a request on one view, without the `skipped_segments` segments, unless the result cache has its result.
 pub(super) async fn run_view(
     request: &QueryRequest,
     report: ReportDue,
     namespace: &Arc<Namespace>,
     view: &Arc<View>,
     cutoffs: Cutoffs,
-    skipped: &BTreeSet<SegmentId>,
+    skipped_segments: &BTreeSet<SegmentId>,
 ) -> Result<QueryResponse> {
     let shared = &namespace.shared;
     if view.state.life != Lifecycle::Live {
@@ -35,7 +35,7 @@ pub(super) async fn run_view(
     let key = shared
         .results
         .key(namespace.id(), request)
-        .filter(|_| skipped.is_empty());
+        .filter(|_| skipped_segments.is_empty());
     if let Some(response) = key
         .as_ref()
         .and_then(|key| shared.results.get(key, request, view, cutoffs))
@@ -53,13 +53,13 @@ pub(super) async fn run_view(
         check_unindexed_scan(&subqueries, view)?;
     }
     drop(planning);
-    let visibility = if skipped.is_empty() {
+    let visibility = if skipped_segments.is_empty() {
         namespace.visibility(view, cutoffs).await?
     } else {
-        let live_masks = Box::pin(namespace.live_rows_without(view, skipped)).await?;
+        let live_masks = Box::pin(namespace.live_rows_without(view, skipped_segments)).await?;
         Box::pin(namespace.hide(view, live_masks, cutoffs)).await?
     };
-    let degraded = degraded(view, skipped);
+    let degraded = degraded(view, skipped_segments);
     let n_skipped = degraded
         .as_ref()
         .map_or(0, |lost| lost.segments.len() as u64);

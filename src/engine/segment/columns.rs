@@ -43,7 +43,7 @@ impl BatchRows {
     pub fn len(&self) -> usize {
         match self {
             Self::Run(run) => run.len(),
-            Self::List(_, part) => part.len(),
+            Self::List(_, list_range) => list_range.len(),
         }
     }
 
@@ -59,7 +59,7 @@ impl BatchRows {
                 let row_number = run.start.checked_add(u32::try_from(index).ok()?)?;
                 (row_number < run.end).then_some(row_number)
             }
-            Self::List(list, part) => list.get(part.clone())?.get(index).copied(),
+            Self::List(list, list_range) => list.get(list_range.clone())?.get(index).copied(),
         }
     }
 
@@ -74,10 +74,10 @@ impl BatchRows {
                 run.start = split_at;
                 Self::Run(front_range)
             }
-            Self::List(list, part) => {
-                let split_at = part.start + count;
-                let front_range = part.start..split_at;
-                part.start = split_at;
+            Self::List(list, list_range) => {
+                let split_at = list_range.start + count;
+                let front_range = list_range.start..split_at;
+                list_range.start = split_at;
                 Self::List(Arc::clone(list), front_range)
             }
         }
@@ -87,8 +87,8 @@ impl BatchRows {
     fn split_list_at(mut self, boundaries: impl Iterator<Item = u32>) -> Vec<Self> {
         let mut lists = Vec::new();
         for boundary in boundaries {
-            let Self::List(list, part) = &self else { break };
-            let rows = list.get(part.clone()).unwrap_or_default();
+            let Self::List(list, list_range) = &self else { break };
+            let rows = list.get(list_range.clone()).unwrap_or_default();
             let count = rows.partition_point(|row| *row < boundary);
             lists.extend((count > 0).then(|| self.split(count)));
         }
@@ -99,7 +99,7 @@ impl BatchRows {
     fn to_vec(&self) -> Vec<u32> {
         match self {
             Self::Run(run) => run.clone().collect(),
-            Self::List(list, part) => list.get(part.clone()).unwrap_or_default().to_vec(),
+            Self::List(list, list_range) => list.get(list_range.clone()).unwrap_or_default().to_vec(),
         }
     }
 }
@@ -272,8 +272,8 @@ fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
                 let end = (run.start / PAGE_ROWS + pages).saturating_mul(PAGE_ROWS);
                 end.min(run.end) - run.start
             }
-            BatchRows::List(list, part) => {
-                count_rows_in_pages(list.get(part.clone()).unwrap_or(&[]), pages)
+            BatchRows::List(list, list_range) => {
+                count_rows_in_pages(list.get(list_range.clone()).unwrap_or(&[]), pages)
             }
         };
         windows.push(rows.split(count as usize));
@@ -283,16 +283,16 @@ fn windows(mut rows: BatchRows, row_bytes: u64) -> Vec<BatchRows> {
 
 /// Counts the rows in the first `pages` pages they touch; at least one.
 fn count_rows_in_pages(rows: &[u32], pages: u32) -> u32 {
-    let (mut touched, mut last) = (0, None);
+    let (mut n_touched, mut last_page) = (0, None);
     let mut count = 0;
     for row in rows {
         let page = row / PAGE_ROWS;
-        if last != Some(page) {
-            if touched == pages {
+        if last_page != Some(page) {
+            if n_touched == pages {
                 break;
             }
-            touched += 1;
-            last = Some(page);
+            n_touched += 1;
+            last_page = Some(page);
         }
         count += 1;
     }
@@ -305,19 +305,19 @@ mod tests {
 
     #[test]
     fn windows_of_all_rows_are_whole_pages_that_cover_each_row_once() {
-        let found: Vec<Vec<u32>> = windows(BatchRows::Run(0..5_000), 4_096)
+        let window_rows: Vec<Vec<u32>> = windows(BatchRows::Run(0..5_000), 4_096)
             .iter()
             .map(BatchRows::to_vec)
             .collect();
         assert_eq!(
-            found.iter().map(Vec::len).collect::<Vec<_>>(),
+            window_rows.iter().map(Vec::len).collect::<Vec<_>>(),
             [2_048, 2_048, 904]
         );
-        assert_eq!(found.concat(), (0..5_000).collect::<Vec<_>>());
+        assert_eq!(window_rows.concat(), (0..5_000).collect::<Vec<_>>());
     }
 
     #[test]
-    fn list_of_rows_is_split_by_row_group_and_a_run_is_not() {
+    fn row_list_is_split_by_row_group_and_a_contiguous_range_is_not() {
         let split = |rows: BatchRows| {
             let lists = rows.split_list_at([10, 20, 30, 40].into_iter());
             Vec::from_iter(lists.iter().map(BatchRows::to_vec))
@@ -332,13 +332,13 @@ mod tests {
 
     #[test]
     fn windows_of_scattered_rows_count_the_pages_they_touch() {
-        let rows: Arc<[u32]> = (0..10).map(|at| at * 700).collect();
-        let found: Vec<Vec<u32>> = windows(BatchRows::List(Arc::clone(&rows), 0..10), 4_096)
+        let rows: Arc<[u32]> = (0..10).map(|index| index * 700).collect();
+        let window_rows: Vec<Vec<u32>> = windows(BatchRows::List(Arc::clone(&rows), 0..10), 4_096)
             .iter()
             .map(BatchRows::to_vec)
             .collect();
-        assert_eq!(found[0], [0, 700, 1_400]);
-        assert_eq!(found.concat(), rows.to_vec());
+        assert_eq!(window_rows[0], [0, 700, 1_400]);
+        assert_eq!(window_rows.concat(), rows.to_vec());
         // Values larger than a window: one page at a time.
         assert_eq!(windows(BatchRows::List(rows, 0..10), 1 << 30).len(), 7);
     }

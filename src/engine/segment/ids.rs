@@ -51,14 +51,14 @@ pub fn is_id_leaf(leaf: &BoundFilter) -> bool {
     }
 }
 
-fn collect(filter: &BoundFilter, into: &mut Vec<BoundFilter>) {
+fn collect(filter: &BoundFilter, leaves: &mut Vec<BoundFilter>) {
     match filter {
         BoundFilter::And(children) | BoundFilter::Or(children) => {
-            children.iter().for_each(|child| collect(child, into));
+            children.iter().for_each(|child| collect(child, leaves));
         }
-        BoundFilter::Not(child) => collect(child, into),
-        leaf if is_id_leaf(leaf) && into.len() <= LEAVES_MAX && !into.contains(leaf) => {
-            into.push(leaf.clone());
+        BoundFilter::Not(child) => collect(child, leaves),
+        leaf if is_id_leaf(leaf) && leaves.len() <= LEAVES_MAX && !leaves.contains(leaf) => {
+            leaves.push(leaf.clone());
         }
         _ => {}
     }
@@ -89,10 +89,10 @@ fn id_test(leaf: &BoundFilter) -> Option<IdTest> {
             target: Target::Id,
             members,
         } => Some(IdTest::Among(match members {
-            Members::Uints(sorted) => sorted.iter().copied().map(DocId::Uint).collect(),
-            Members::Uuids(sorted) => sorted.iter().copied().map(DocId::Uuid).collect(),
-            Members::Strings(sorted) => {
-                let ids = sorted.iter();
+            Members::Uints(sorted_ids) => sorted_ids.iter().copied().map(DocId::Uint).collect(),
+            Members::Uuids(sorted_ids) => sorted_ids.iter().copied().map(DocId::Uuid).collect(),
+            Members::Strings(sorted_ids) => {
+                let ids = sorted_ids.iter();
                 ids.map(|text| DocId::String(text.as_ref().into()))
                     .collect()
             }
@@ -172,7 +172,7 @@ impl SegmentReader {
         let bytes = self.index_bytes(range, &Purpose::Rows).await?;
         let block = footer.id_block(&bytes)?;
         let end = match block.last_before(id, or_equal) {
-            Some(last) => last as usize + 1,
+            Some(last_row) => last_row as usize + 1,
             // The block begins with the id itself.
             None => block.find(id).map_or(0, |row| row as usize),
         };

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_load_is_due_at_the_threshold_which_doubles_while_nothing_fits() {
+    fn load_trigger_fires_once_at_its_threshold_and_doubles_it_if_nothing_fits() {
         let trigger = Arc::<LoadTrigger>::default();
         for (threshold, is_resident) in [(10, false), (20, false), (40, true), (10, true)] {
             assert!(trigger.add(threshold - 1, 10).is_none());

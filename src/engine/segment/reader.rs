@@ -118,7 +118,7 @@ impl SegmentReader {
             .iter()
             .enumerate()
             .filter(|(_, id)| bounds.as_ref().is_none_or(|bounds| bounds.contains(id)))
-            .map(|(at, id)| (at, id.clone()))
+            .map(|(id_index, id)| (id_index, id.clone()))
             .unzip();
         if ids_in_bounds.is_empty() {
             return Ok(rows);
@@ -141,8 +141,8 @@ impl SegmentReader {
             .map(|group| self.find_in_blocks(&files, Arc::clone(&ids_in_bounds), group))
             .buffered(ID_FETCH_CONCURRENCY);
         while let Some(group) = lookups.try_next().await? {
-            for (at, row) in group {
-                if let Some(entry) = positions.get(at).and_then(|at| rows.get_mut(*at)) {
+            for (id_index, row) in group {
+                if let Some(entry) = positions.get(id_index).and_then(|id_index| rows.get_mut(*id_index)) {
                     *entry = Some(row);
                 }
             }
@@ -162,7 +162,7 @@ impl SegmentReader {
         let blocks = cache.read(&files.index, &ranges, Admission::Keep).await?;
         let footer = Arc::clone(&files.footer);
         let offsets = || ranges.iter().map(|range| range.start);
-        let is_validated = offsets().all(|at| files.validated_id_blocks.lock().contains(&at));
+        let is_validated = offsets().all(|offset| files.validated_id_blocks.lock().contains(&offset));
         let job_bytes = if is_validated {
             ids.len() as u64 * ID_LOOKUP_BYTES
         } else {
@@ -176,8 +176,8 @@ impl SegmentReader {
                 } else {
                     footer.id_block(bytes)?
                 };
-                let candidates = read.ids.iter().filter_map(|at| Some((*at, ids.get(*at)?)));
-                matches.extend(candidates.filter_map(|(at, id)| Some((at, block.find(id)?))));
+                let candidates = read.ids.iter().filter_map(|id_index| Some((*id_index, ids.get(*id_index)?)));
+                matches.extend(candidates.filter_map(|(id_index, id)| Some((id_index, block.find(id)?))));
             }
             Ok(matches)
         };

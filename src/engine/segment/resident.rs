@@ -53,7 +53,7 @@ struct Section {
 
 impl Section {
     fn slice(&self, range: &Range<u64>) -> &[u8] {
-        let offset = |at: u64| at.saturating_sub(self.start) as usize;
+        let offset = |file_offset: u64| file_offset.saturating_sub(self.start) as usize;
         let slice = self.bytes.get(offset(range.start)..offset(range.end));
         slice.unwrap_or_default()
     }
@@ -151,14 +151,14 @@ impl SegmentReader {
         }
         let mut id_columns = self.id_columns().await?;
         let (mut id_arrays, mut n_bytes) = (Vec::<ArrayRef>::new(), 0);
-        while let Some(part) = id_columns.try_next().await? {
-            n_bytes += part.get_array_memory_size() as u64;
+        while let Some(id_array) = id_columns.try_next().await? {
+            n_bytes += id_array.get_array_memory_size() as u64;
             if n_bytes > cache.codes_room_bytes() / IDS_MEMORY_DIVISOR {
                 return Ok(());
             }
-            id_arrays.push(part);
+            id_arrays.push(id_array);
         }
-        let id_arrays: Vec<&dyn Array> = id_arrays.iter().map(|part| &**part).collect();
+        let id_arrays: Vec<&dyn Array> = id_arrays.iter().map(|id_array| &**id_array).collect();
         let ids = concat(&id_arrays);
         let ids =
             ids.map_err(|error| Error::internal("cannot join id columns").with_source(error))?;
@@ -215,12 +215,12 @@ impl SegmentReader {
     async fn read_section(&self, files: &OpenSegment, range: Range<u64>) -> Result<Section> {
         let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
         for start in range.clone().step_by(PART_BYTES as usize) {
-            let part = start..range.end.min(start + PART_BYTES);
-            let part = std::slice::from_ref(&part);
-            let range_bytes = self.index_ranges(files, part, Admission::Bypass).await?;
+            let read_range = start..range.end.min(start + PART_BYTES);
+            let ranges = std::slice::from_ref(&read_range);
+            let range_bytes = self.index_ranges(files, ranges, Admission::Bypass).await?;
             range_bytes
                 .iter()
-                .for_each(|part| bytes.extend_from_slice(part));
+                .for_each(|chunk| bytes.extend_from_slice(chunk));
         }
         let advise = move || {
             use_huge_pages(&bytes);

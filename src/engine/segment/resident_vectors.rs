@@ -66,7 +66,7 @@ impl ResidentVectors {
         for (row, target) in piece.rows().zip(targets) {
             let vector = piece
                 .at(row)
-                .and_then(|at| piece.bytes().chunks_exact(self.row_bytes).nth(at));
+                .and_then(|position| piece.bytes().chunks_exact(self.row_bytes).nth(position));
             if let Some(vector) = vector {
                 target.copy_from_slice(vector);
             }
@@ -122,9 +122,9 @@ impl SegmentReader {
             row_bytes,
             bytes: vec![0; n_rows * row_bytes],
         };
-        let (all_rows, uncached) = (RowMask::all(n_rows), Purpose::Scan(ScanShare::new(0)));
+        let (all_rows, uncached_scan) = (RowMask::all(n_rows), Purpose::Scan(ScanShare::new(0)));
         let mut windows = self
-            .vectors(attr, dims, &all_rows, &uncached, |pieces| {
+            .vectors(attr, dims, &all_rows, &uncached_scan, |pieces| {
                 Ok(pieces.to_vec())
             })
             .await?;

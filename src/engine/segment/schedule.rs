@@ -45,7 +45,7 @@ impl SegmentReader {
         let read_times = move |segment_batch: SegmentBatch| {
             let times = rows::times(&segment_batch.batch, attr);
             Ok(times
-                .filter_map(|(at, time)| Some((time, segment_batch.rows.number(at)?)))
+                .filter_map(|(index, time)| Some((time, segment_batch.rows.number(index)?)))
                 .collect())
         };
         let load = async {

@@ -28,10 +28,10 @@ pub struct FilterResult {
 }
 
 impl FilterResult {
-    fn new(rows: RowMask, rest: Option<BoundFilter>) -> Self {
+    fn new(rows: RowMask, residual_filter: Option<BoundFilter>) -> Self {
         Self {
             rows,
-            rest,
+            rest: residual_filter,
             among: Mutex::default(),
         }
     }
@@ -140,18 +140,18 @@ impl SegmentReader {
                         .any(|(known_leaf, _)| known_leaf == leaf)
                 },
             };
-            let (by_index, rest) = index::split(&filter, sources);
-            let selection = by_index.map(|filter| {
+            let (indexed_filter, residual_filter) = index::split(&filter, sources);
+            let selection = indexed_filter.map(|filter| {
                 Selection::new(&filter, n_rows, &segment.stats, &lookup, &leaf_results)
             });
-            (selection, rest)
+            (selection, residual_filter)
         };
-        let (selection, rest) = self.compute().run_sized(n_bytes, begin).await?;
+        let (selection, residual_filter) = self.compute().run_sized(n_bytes, begin).await?;
         let rows = match selection {
             None => RowMask::all(n_rows),
             Some(selection) => self.run_rounds(selection, purpose).await?,
         };
-        Ok(FilterResult::new(rows, rest))
+        Ok(FilterResult::new(rows, residual_filter))
     }
 
     /// Runs index work to completion, round by round.

@@ -33,8 +33,8 @@ impl SegmentReader {
         let fits = n_bytes <= self.cache().codes_room_bytes() / MEMORY_DIVISOR;
         for range in ranges {
             if fits && self.sorted_column(range.attr).is_none() {
-                let uncached = Purpose::Scan(ScanShare::new(0));
-                let values = self.run_rounds(ColumnRead::new(range), &uncached).await?;
+                let uncached_scan = Purpose::Scan(ScanShare::new(0));
+                let values = self.run_rounds(ColumnRead::new(range), &uncached_scan).await?;
                 let column = self
                     .run(move || Arc::new(SortedColumn::new(values)))
                     .await?;

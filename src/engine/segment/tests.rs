@@ -110,8 +110,8 @@ impl Setup {
                 values.push((TEXT, Value::String(text.into())));
             }
             if row % 7 != 0 {
-                let numbers = (0..DIMS).map(|at| (row * 31 + at as u64) as f32);
-                values.push((VECTOR, Value::Vector(numbers.collect())));
+                let components = (0..DIMS).map(|dim| (row * 31 + dim as u64) as f32);
+                values.push((VECTOR, Value::Vector(components.collect())));
             }
             builder
                 .push_row(DocId::Uint(row * 2), &values)
@@ -147,10 +147,10 @@ impl Setup {
     }
 
     /// Flips one bit of a stored file.
-    async fn damage(&self, path: &str, at: u64) {
-        let stored = self.faulty.get(path).await.expect("it is there");
-        let mut bytes = stored.into_bytes().expect("it is there").to_vec();
-        bytes[at as usize] ^= 1;
+    async fn damage(&self, path: &str, offset: u64) {
+        let get_outcome = self.faulty.get(path).await.expect("it is there");
+        let mut bytes = get_outcome.into_bytes().expect("it is there").to_vec();
+        bytes[offset as usize] ^= 1;
         let put = self.faulty.put(path, Bytes::from(bytes)).await;
         put.expect("it is stored");
     }
@@ -171,21 +171,21 @@ impl Setup {
     async fn vectors(
         &self,
         reader: &SegmentReader,
-        wanted: &RowMask,
+        mask: &RowMask,
     ) -> crate::error::Result<Vec<(u32, Vec<f32>)>> {
         let each = |pieces: &[super::VectorPiece]| {
-            let mut found = Vec::new();
+            let mut row_vectors = Vec::new();
             for piece in pieces {
                 let vectors = piece.vectors();
                 for row in piece.rows() {
-                    if let Some(at) = piece.at(row) {
-                        found.push((row, vectors[at * DIMS..(at + 1) * DIMS].to_vec()));
+                    if let Some(position) = piece.at(row) {
+                        row_vectors.push((row, vectors[position * DIMS..(position + 1) * DIMS].to_vec()));
                     }
                 }
             }
-            Ok(found)
+            Ok(row_vectors)
         };
-        let windows = reader.vectors(VECTOR, DIMS, wanted, &Purpose::Rows, each);
+        let windows = reader.vectors(VECTOR, DIMS, mask, &Purpose::Rows, each);
         let windows = windows.await?;
         let windows: Vec<Vec<(u32, Vec<f32>)>> = windows.try_collect().await?;
         Ok(windows.concat())
@@ -211,17 +211,17 @@ async fn evicted_footer_is_read_again() {
     let setup = Setup::new().await;
     let schema = setup.schema.clone();
     let rows = std::slice::from_ref(&setup.rows);
-    let other = store(&*setup.faulty, 1, rows, &schema).await;
+    let other_segment = store(&*setup.faulty, 1, rows, &schema).await;
     let footer = setup.reader().footer().await.expect("it is there");
-    let one = footer.memory_bytes() as u64;
-    for (room, expected) in [(2 * one + 1_000, 2), (2 * one - 1, 6)] {
+    let footer_bytes = footer.memory_bytes() as u64;
+    for (room, expected) in [(2 * footer_bytes + 1_000, 2), (2 * footer_bytes - 1, 6)] {
         let limits = CacheLimits {
             decoded_bytes: room,
             ..CacheLimits::of_total(64 << 20)
         };
         let cache = cache_of(Arc::clone(&setup.counting) as Arc<dyn Bucket>, limits);
-        let readers = [&setup.segment, &other].map(|segment| setup.reader_of(&cache, segment));
-        let before = setup.gets();
+        let readers = [&setup.segment, &other_segment].map(|segment| setup.reader_of(&cache, segment));
+        let gets_before = setup.gets();
         for _ in 0..3 {
             for reader in &readers {
                 let footer = reader.footer().await.expect("it is there");
@@ -229,14 +229,14 @@ async fn evicted_footer_is_read_again() {
                 reader.footer().await.expect("the newest stays");
             }
         }
-        assert_eq!(setup.gets() - before, expected, "room for {room} bytes");
+        assert_eq!(setup.gets() - gets_before, expected, "room for {room} bytes");
     }
 }
 
 #[tokio::test]
 async fn oversized_scan_is_refetched_and_does_not_evict_id_blocks() {
     let setup = Setup::new().await;
-    let all = RowMask::all(N_ROWS as usize);
+    let all_rows = RowMask::all(N_ROWS as usize);
     let ids: Vec<DocId> = (0..N_ROWS).map(|row| DocId::Uint(row * 2)).collect();
     // 5 MiB of vectors; a scan may cache half of 12 MiB, or half of 3 MiB.
     for (total_bytes, expected) in [(16 << 20, 0), (4 << 20, 2 << 20)] {
@@ -244,11 +244,11 @@ async fn oversized_scan_is_refetched_and_does_not_evict_id_blocks() {
         let cache = cache_of(Arc::clone(&setup.counting) as Arc<dyn Bucket>, limits);
         let reader = setup.reader_of(&cache, &setup.segment);
         reader.find(&ids).await.expect("rows");
-        let mut again = 0;
+        let mut refetched_bytes = 0;
         for _ in 0..3 {
-            let before = setup.counting.snapshot().read_bytes;
+            let bytes_before = setup.counting.snapshot().read_bytes;
             let scan = Purpose::Scan(ScanShare::new(cache.scan_bytes()));
-            let windows = reader.vectors(VECTOR, DIMS, &all, &scan, |_| Ok(()));
+            let windows = reader.vectors(VECTOR, DIMS, &all_rows, &scan, |_| Ok(()));
             let windows: Vec<()> = windows
                 .await
                 .expect("vectors")
@@ -256,16 +256,16 @@ async fn oversized_scan_is_refetched_and_does_not_evict_id_blocks() {
                 .await
                 .expect("all");
             assert!(windows.len() > 1);
-            again = setup.counting.snapshot().read_bytes - before;
+            refetched_bytes = setup.counting.snapshot().read_bytes - bytes_before;
             assert!(cache.used_bytes() <= total_bytes);
         }
         assert!(
-            again >= expected && (again > 0) == (expected > 0),
-            "{again} bytes again"
+            refetched_bytes >= expected && (refetched_bytes > 0) == (expected > 0),
+            "{refetched_bytes} bytes again"
         );
-        let before = setup.gets();
+        let gets_before = setup.gets();
         reader.find(&ids).await.expect("rows");
-        assert_eq!(setup.gets(), before, "ids are kept");
+        assert_eq!(setup.gets(), gets_before, "ids are kept");
     }
 }
 
@@ -282,23 +282,23 @@ async fn corrupt_stored_footer_fails_with_the_object_name() {
     let setup = Setup::new().await;
     let (path, place) = (&setup.segment.index.path, setup.segment.footer);
     setup.damage(path, place.offset + place.bytes / 2).await;
-    let before = setup.gets();
+    let gets_before = setup.gets();
     let error = setup.reader().footer().await.expect_err("it is damaged");
     assert_eq!(error.kind(), ErrorKind::Corrupted);
     assert!(error.message().contains("seg/0.idx"), "{}", error.message());
-    assert_eq!(setup.gets() - before, 2);
+    assert_eq!(setup.gets() - gets_before, 2);
 }
 
 #[tokio::test]
 async fn find_maps_ids_to_rows_and_reads_nothing_for_ids_out_of_range() {
     let setup = Setup::new().await;
     let reader = setup.reader();
-    let outside = [DocId::Uint(N_ROWS * 2), DocId::Uint(u64::MAX)];
-    assert_eq!(reader.find(&outside).await.expect("no row"), [None, None]);
+    let outside_ids = [DocId::Uint(N_ROWS * 2), DocId::Uint(u64::MAX)];
+    assert_eq!(reader.find(&outside_ids).await.expect("no row"), [None, None]);
     assert_eq!(setup.gets(), 0, "the range of ids said no");
-    let all: Vec<DocId> = (0..N_ROWS * 2 + 10).rev().map(DocId::Uint).collect();
-    let found = reader.find(&all).await.expect("rows");
-    for (id, row) in all.iter().zip(found) {
+    let all_ids: Vec<DocId> = (0..N_ROWS * 2 + 10).rev().map(DocId::Uint).collect();
+    let found_rows = reader.find(&all_ids).await.expect("rows");
+    for (id, row) in all_ids.iter().zip(found_rows) {
         let DocId::Uint(id) = id else {
             panic!("an id of another kind");
         };
@@ -306,41 +306,41 @@ async fn find_maps_ids_to_rows_and_reads_nothing_for_ids_out_of_range() {
         assert_eq!(row, expected, "id {id}");
     }
     assert_eq!(setup.gets(), 2, "the footer and the blocks of ids");
-    reader.find(&all).await.expect("rows");
+    reader.find(&all_ids).await.expect("rows");
     assert_eq!(setup.gets(), 2, "now they are kept");
 }
 
 #[tokio::test]
-async fn columns_of_all_and_of_some_rows_equal_what_was_sealed() {
+async fn column_reads_of_all_or_selected_rows_return_the_written_values() {
     let setup = Setup::new().await;
     let reader = setup.reader();
-    let scattered: Vec<u32> = (0..N_ROWS as u32).filter(|row| row % 611 < 3).collect();
+    let scattered_rows: Vec<u32> = (0..N_ROWS as u32).filter(|row| row % 611 < 3).collect();
     let attrs = [NUMBER, TEXT, VECTOR, AttrId(9)];
-    for rows in [None, Some(scattered), Some(vec![])] {
+    for rows in [None, Some(scattered_rows), Some(vec![])] {
         let batches = setup.columns(&reader, &attrs, rows.clone()).await;
         let batches = batches.expect("batches");
-        let numbers = batches.iter().flat_map(|batch| {
-            let number = |at| batch.rows.number(at).expect("a row");
-            (0..batch.batch.num_rows()).map(number)
+        let row_numbers = batches.iter().flat_map(|batch| {
+            let row_number = |index| batch.rows.number(index).expect("a row");
+            (0..batch.batch.num_rows()).map(row_number)
         });
         let expected = rows.unwrap_or_else(|| (0..N_ROWS as u32).collect());
-        assert_eq!(numbers.collect::<Vec<_>>(), expected);
+        assert_eq!(row_numbers.collect::<Vec<_>>(), expected);
         for SegmentBatch { rows, batch } in &batches {
-            let numbers: Vec<u32> = (0..rows.len()).filter_map(|at| rows.number(at)).collect();
-            let wanted = rows::take_rows(&setup.rows, &numbers).expect("rows in range");
-            for at in 0..batch.num_rows() {
-                let id = |batch| rows::id_at(rows::id_column(batch), at);
-                assert_eq!(id(batch), id(&wanted));
+            let row_numbers: Vec<u32> = (0..rows.len()).filter_map(|index| rows.number(index)).collect();
+            let expected_rows = rows::take_rows(&setup.rows, &row_numbers).expect("rows in range");
+            for index in 0..batch.num_rows() {
+                let id = |batch| rows::id_at(rows::id_column(batch), index);
+                assert_eq!(id(batch), id(&expected_rows));
                 for attr in attrs {
-                    let value = |batch| rows::value_at(batch, attr, at);
-                    assert_eq!(value(batch), value(&wanted), "row {at} attribute {attr:?}");
+                    let value = |batch| rows::value_at(batch, attr, index);
+                    assert_eq!(value(batch), value(&expected_rows), "row {index} attribute {attr:?}");
                 }
             }
         }
     }
-    let before = setup.gets();
+    let gets_before = setup.gets();
     setup.columns(&reader, &attrs, None).await.expect("batches");
-    assert_eq!(setup.gets(), before, "now they are kept");
+    assert_eq!(setup.gets(), gets_before, "now they are kept");
 }
 
 #[tokio::test]
@@ -348,34 +348,34 @@ async fn vector_read_fetches_only_pages_with_requested_rows() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let n_rows = N_ROWS as usize;
-    let all = setup.vectors(&reader, &RowMask::all(n_rows)).await;
-    let all = all.expect("vectors");
+    let all_vectors = setup.vectors(&reader, &RowMask::all(n_rows)).await;
+    let all_vectors = all_vectors.expect("vectors");
     let expected: Vec<u32> = (0..N_ROWS as u32).filter(|row| row % 7 != 0).collect();
     assert_eq!(
-        all.iter().map(|(row, _)| *row).collect::<Vec<_>>(),
+        all_vectors.iter().map(|(row, _)| *row).collect::<Vec<_>>(),
         expected
     );
-    for (row, vector) in &all {
+    for (row, vector) in &all_vectors {
         let value = rows::value_at(&setup.rows, VECTOR, *row as usize);
         assert_eq!(value, Value::Vector(vector.as_slice().into()), "row {row}");
     }
 
     // A cold read of one row fetches only its page's blocks, not the whole column.
-    let before = setup.counting.snapshot();
-    let one = setup.reader();
-    let wanted = RowMask::from_fn(n_rows, |row| row == 3_001);
-    let found = setup.vectors(&one, &wanted).await.expect("vectors");
-    assert!(found.iter().any(|(row, _)| *row == 3_001));
-    let cost = setup.counting.snapshot() - before;
+    let counts_before = setup.counting.snapshot();
+    let fresh_reader = setup.reader();
+    let one_row = RowMask::from_fn(n_rows, |row| row == 3_001);
+    let one_vector = setup.vectors(&fresh_reader, &one_row).await.expect("vectors");
+    assert!(one_vector.iter().any(|(row, _)| *row == 3_001));
+    let cost = setup.counting.snapshot() - counts_before;
     assert_eq!(cost.requests(), 2, "the footer and one page");
     let page_bytes = cost.read_bytes - setup.segment.footer.bytes;
     assert!(page_bytes < 512 << 10, "{page_bytes}");
 
-    let none = setup.vectors(&one, &RowMask::none(n_rows)).await;
-    assert!(none.expect("nothing to read").is_empty());
-    let wrong = one.vectors(VECTOR, DIMS + 1, &wanted, &Purpose::Rows, |_| Ok(()));
-    let wrong = wrong.await;
-    let error = wrong.err().expect("other dimensions");
+    let no_vectors = setup.vectors(&fresh_reader, &RowMask::none(n_rows)).await;
+    assert!(no_vectors.expect("nothing to read").is_empty());
+    let wrong_dims_read = fresh_reader.vectors(VECTOR, DIMS + 1, &one_row, &Purpose::Rows, |_| Ok(()));
+    let wrong_dims_read = wrong_dims_read.await;
+    let error = wrong_dims_read.err().expect("other dimensions");
     assert_eq!(error.kind(), ErrorKind::Corrupted);
 }
 

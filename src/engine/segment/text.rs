@@ -47,23 +47,23 @@ pub fn is_indexed_token_leaf(segment: &Segment, leaf: &BoundFilter) -> bool {
 
 /// The token leaves that the segment's index can evaluate, with phrases relaxed to token sets; empty if there are too many.
 fn leaves(segment: &Segment, filter: &BoundFilter) -> Vec<BoundFilter> {
-    fn collect(segment: &Segment, filter: &BoundFilter, into: &mut Vec<BoundFilter>) {
+    fn collect(segment: &Segment, filter: &BoundFilter, leaves: &mut Vec<BoundFilter>) {
         match filter {
             BoundFilter::And(children) | BoundFilter::Or(children) => {
                 children
                     .iter()
-                    .for_each(|child| collect(segment, child, into));
+                    .for_each(|child| collect(segment, child, leaves));
             }
-            BoundFilter::Not(child) => collect(segment, child, into),
+            BoundFilter::Not(child) => collect(segment, child, leaves),
             BoundFilter::Tokens { attr, test } if !test.ignores_positions() => {
                 let each_token_filter = BoundFilter::Tokens {
                     attr: *attr,
                     test: Arc::new(test.each()),
                 };
-                collect(segment, &each_token_filter, into);
+                collect(segment, &each_token_filter, leaves);
             }
-            leaf if is_indexed_token_leaf(segment, leaf) && !into.contains(leaf) => {
-                into.push(leaf.clone())
+            leaf if is_indexed_token_leaf(segment, leaf) && !leaves.contains(leaf) => {
+                leaves.push(leaf.clone())
             }
             _ => {}
         }

@@ -143,7 +143,7 @@ impl SegmentReader {
         let sums = |absent: Vec<usize>| {
             let checksums = absent
                 .into_iter()
-                .map(|at| vector_ranges.checksums[at].clone());
+                .map(|index| vector_ranges.checksums[index].clone());
             let (reader, files, checksums) = (self, &files, checksums.collect::<Vec<_>>());
             async move {
                 let sums = reader.index_ranges(files, &checksums, Admission::Keep);

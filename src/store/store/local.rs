@@ -116,11 +116,11 @@ impl LocalBucket {
                 let final_stats = sweep.step();
                 Ok((sweep, final_stats))
             };
-            let (advanced, final_stats) = self.run("sweep", &self.url, step).await?;
+            let (advanced_sweep, final_stats) = self.run("sweep", &self.url, step).await?;
             if let Some(stats) = final_stats {
                 return Ok(stats);
             }
-            sweep = advanced;
+            sweep = advanced_sweep;
         }
     }
 

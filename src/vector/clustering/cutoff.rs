@@ -30,8 +30,8 @@ impl Cutoff {
                 let rows = k.div_ceil(LANES);
                 let mut array = vec![[f32::INFINITY; LANES]; rows];
                 // Padding comes first, so that the k-th distance is the last element.
-                for at in 0..rows * LANES - k {
-                    array[at % rows][at / rows] = f32::NEG_INFINITY;
+                for position in 0..rows * LANES - k {
+                    array[position % rows][position / rows] = f32::NEG_INFINITY;
                 }
                 Storage::Array(array)
             }
@@ -151,13 +151,13 @@ mod tests {
     fn cutoff_is_the_kth_smallest_distance_after_every_push() {
         let distances = [Numbers(1).take(250), Numbers(1).take(100)].concat();
         for k in (1..=13).chain([100, SORTED_MAX, SORTED_MAX + 1]) {
-            let (mut cutoff, mut sorted) = (Cutoff::new(k), Vec::new());
+            let (mut cutoff, mut sorted_distances) = (Cutoff::new(k), Vec::new());
             for distance in &distances {
                 cutoff.push(*distance);
-                sorted.insert(sorted.partition_point(|known| known < distance), *distance);
+                sorted_distances.insert(sorted_distances.partition_point(|earlier_distance| earlier_distance < distance), *distance);
                 assert_eq!(
                     cutoff.value(),
-                    *sorted.get(k - 1).unwrap_or(&f32::INFINITY),
+                    *sorted_distances.get(k - 1).unwrap_or(&f32::INFINITY),
                     "k = {k}"
                 );
             }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn sort_keys_order_by_distance_then_number_and_give_both_back() {
+    fn sort_keys_order_by_distance_then_index_and_round_trip_both() {
         let pairs = [
             (f32::NEG_INFINITY, 9),
             (-2.0, 1),

@@ -69,16 +69,16 @@ pub(crate) fn smallest(distances: &[f32]) -> (usize, f32) {
         #[inline(always)]
         || {
             let key = |distance: &f32| order_preserving_bits(distance.to_bits().cast_signed());
-            let (mut least, mut first) = (i32::MAX, u32::MAX);
+            let (mut min_key, mut min_position) = (i32::MAX, u32::MAX);
             for distance in distances {
-                least = least.min(key(distance));
+                min_key = min_key.min(key(distance));
             }
-            for (place, distance) in distances.iter().enumerate() {
-                first = first.min(place as u32 | u32::from(key(distance) != least).wrapping_neg());
+            for (position, distance) in distances.iter().enumerate() {
+                min_position = min_position.min(position as u32 | u32::from(key(distance) != min_key).wrapping_neg());
             }
             distances
-                .get(first as usize)
-                .map_or((0, f32::INFINITY), |least| (first as usize, *least))
+                .get(min_position as usize)
+                .map_or((0, f32::INFINITY), |distance| (min_position as usize, *distance))
         },
     )
 }

@@ -11,10 +11,10 @@ const OUTLIER_LENGTH_RATIO: f32 = 8.0;
 
 /// The outlier threshold as a squared norm, taking that `quantile` of `squares` as ordinary. Infinite for empty input.
 pub(crate) fn limit(mut squares: Vec<f32>, quantile: f64) -> f32 {
-    let Some(last) = squares.len().checked_sub(1) else {
+    let Some(last_index) = squares.len().checked_sub(1) else {
         return f32::INFINITY;
     };
-    let index = (last as f64 * quantile) as usize;
+    let index = (last_index as f64 * quantile) as usize;
     let (_, ordinary_square, _) = squares.select_nth_unstable_by(index, f32::total_cmp);
     *ordinary_square * OUTLIER_LENGTH_RATIO * OUTLIER_LENGTH_RATIO
 }

@@ -23,11 +23,11 @@ impl SplitMix64 {
     /// The sample is stratified, one number from each of `count` equal ranges, so it covers ordered data evenly.
     pub(crate) fn stratified_sample(&mut self, count: usize, end: usize) -> Vec<u32> {
         let count = count.min(end);
-        let bound = |part: usize| (part as u64 * end as u64 / count as u64) as usize;
+        let bound = |stratum: usize| (stratum as u64 * end as u64 / count as u64) as usize;
         (0..count)
-            .map(|part| {
-                let start = bound(part);
-                (start + self.next_below(bound(part + 1) - start)) as u32
+            .map(|stratum| {
+                let start = bound(stratum);
+                (start + self.next_below(bound(stratum + 1) - start)) as u32
             })
             .collect()
     }

@@ -73,19 +73,19 @@ pub fn build(
         return Index::default();
     }
     let tree = train(space, rows, seed, shared, &read_row);
-    let assignments = executor.run(rows as usize, |part| {
-        let mut assignments = Vec::with_capacity(part.len());
-        let part = part.start as u32..part.end as u32;
-        assign(space, &tree, part, &read_row, &mut assignments);
+    let assignments = executor.run(rows as usize, |task_rows| {
+        let mut assignments = Vec::with_capacity(task_rows.len());
+        let task_rows = task_rows.start as u32..task_rows.end as u32;
+        assign(space, &tree, task_rows, &read_row, &mut assignments);
         assignments
     });
     let members = ClusterMembers::new(&tree, &assignments.concat());
-    let partial_indexes = executor.run(members.clusters(), |part| {
-        members.encode(space, bits, part, &read_row)
+    let partial_indexes = executor.run(members.clusters(), |cluster_range| {
+        members.encode(space, bits, cluster_range, &read_row)
     });
     let mut partial_indexes = partial_indexes.into_iter();
     let mut index = partial_indexes.next().unwrap_or_default();
-    partial_indexes.for_each(|part| index.append(&part));
+    partial_indexes.for_each(|partial_index| index.append(&partial_index));
     index.reach = Reach::measure(space, bits, &index, seed, executor, &read_row);
     index
 }
@@ -182,13 +182,13 @@ fn train_on(mut sample: Vec<f32>, dims: usize, clusters: usize, seed: u64) -> Tr
     Tree::train(&sample, dims, clusters, seed).with_outlier_limit(outlier_limit)
 }
 
-/// Appends the cluster of each row in a range to `out`; outliers get the last cluster number plus one.
+/// Appends the cluster of each row in a range to `assignments`; outliers get the last cluster number plus one.
 pub fn assign(
     space: &Space,
     tree: &Tree,
     rows: Range<u32>,
     read_row: impl Fn(u32, &mut [f32]),
-    out: &mut Vec<u32>,
+    assignments: &mut Vec<u32>,
 ) {
     const BATCH_ROWS: u32 = 1_024;
     let mut placed = Vec::new();
@@ -196,25 +196,25 @@ pub fn assign(
         let end = rows.end.min(start.saturating_add(BATCH_ROWS));
         let batch: Vec<u32> = (start..end).collect();
         place(space, &batch, &read_row, &mut placed);
-        tree.assign(&placed, out);
+        tree.assign(&placed, assignments);
     }
 }
 
-/// Overwrites `out` with the placed vectors of `rows`.
+/// Overwrites `placed_rows` with the placed vectors of `rows`.
 pub(super) fn place(
     space: &Space,
     rows: &[u32],
     read_row: impl Fn(u32, &mut [f32]),
-    out: &mut Vec<f32>,
+    placed_rows: &mut Vec<f32>,
 ) {
     let dims = space.padded_dims();
-    out.resize(rows.len() * dims, 0.0);
+    placed_rows.resize(rows.len() * dims, 0.0);
     // All are read first, so that the cache misses of scattered rows overlap.
-    for (row, placed) in rows.iter().zip(out.chunks_exact_mut(dims)) {
+    for (row, placed) in rows.iter().zip(placed_rows.chunks_exact_mut(dims)) {
         read_row(*row, &mut placed[..space.dims()]);
     }
     let mut vector = vec![0.0; space.dims()];
-    for placed in out.chunks_exact_mut(dims) {
+    for placed in placed_rows.chunks_exact_mut(dims) {
         vector.copy_from_slice(&placed[..space.dims()]);
         space.place(&vector, placed);
     }

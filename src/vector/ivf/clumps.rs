@@ -90,14 +90,14 @@ mod tests {
     const DIMS: usize = 64;
 
     /// Generates rows round-robin around well-separated points.
-    fn about(points: usize, rows: usize, width: f32) -> Vec<f32> {
-        let mut numbers = Numbers(3);
-        let centres = numbers.take(points * DIMS);
+    fn clumped_rows(points: usize, rows: usize, width: f32) -> Vec<f32> {
+        let mut rng = Numbers(3);
+        let centres = rng.take(points * DIMS);
         let row = |row: usize| {
             let centre = &centres[row % points * DIMS..][..DIMS];
-            let noise = numbers.take(DIMS).into_iter();
-            let near = centre.iter().zip(noise).map(|(x, noise)| x + width * noise);
-            near.collect::<Vec<f32>>()
+            let noise = rng.take(DIMS).into_iter();
+            let components = centre.iter().zip(noise).map(|(x, noise)| x + width * noise);
+            components.collect::<Vec<f32>>()
         };
         (0..rows).flat_map(row).collect()
     }
@@ -105,22 +105,22 @@ mod tests {
     #[test]
     fn distinct_clumps_within_a_cluster_are_separated() {
         for points in [2, 5, 9] {
-            let (count, assignments) = find(&about(points, 400, 0.05), DIMS).expect("clumps");
+            let (count, assignments) = find(&clumped_rows(points, 400, 0.05), DIMS).expect("clumps");
             assert!((points..=2 * points).contains(&count), "{points}: {count}");
             // No part mixes clumps, except for one or two with badly seeded centroids.
             let mut clumps = vec![std::collections::BTreeSet::new(); count];
-            for (row, part) in assignments.iter().enumerate() {
-                clumps[*part as usize].insert(row % points);
+            for (row, subcluster) in assignments.iter().enumerate() {
+                clumps[*subcluster as usize].insert(row % points);
             }
-            let mixed = clumps.iter().filter(|clumps| clumps.len() > 1).count();
-            assert!(mixed <= points / 4, "{points}: {mixed}");
+            let n_mixed = clumps.iter().filter(|clumps| clumps.len() > 1).count();
+            assert!(n_mixed <= points / 4, "{points}: {n_mixed}");
         }
     }
 
     #[test]
     fn uniform_identical_or_few_rows_are_not_split() {
-        assert!(find(&about(1, 400, 1.0), DIMS).is_none());
-        assert!(find(&about(1, 400, 0.0), DIMS).is_none());
-        assert!(find(&about(2, 60, 0.05), DIMS).is_none());
+        assert!(find(&clumped_rows(1, 400, 1.0), DIMS).is_none());
+        assert!(find(&clumped_rows(1, 400, 0.0), DIMS).is_none());
+        assert!(find(&clumped_rows(2, 60, 0.05), DIMS).is_none());
     }
 }

@@ -47,11 +47,11 @@ pub struct Index {
 
 impl Index {
     /// Adds the clusters of another part.
-    pub fn append(&mut self, part: &Self) {
-        self.centroids.extend_from_slice(&part.centroids);
-        self.clusters.extend_from_slice(&part.clusters);
-        self.rows.extend_from_slice(&part.rows);
-        self.scan.extend_from_slice(&part.scan);
-        self.codes.extend_from_slice(&part.codes);
+    pub fn append(&mut self, partial_index: &Self) {
+        self.centroids.extend_from_slice(&partial_index.centroids);
+        self.clusters.extend_from_slice(&partial_index.clusters);
+        self.rows.extend_from_slice(&partial_index.rows);
+        self.scan.extend_from_slice(&partial_index.scan);
+        self.codes.extend_from_slice(&partial_index.codes);
     }
 }

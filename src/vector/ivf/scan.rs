@@ -56,11 +56,11 @@ impl Results {
     /// Estimates how many rejected rows are nearer than the k-th nearest match.
     pub(super) fn nearer_rejected(&self) -> usize {
         let threshold = self.shortlist.threshold();
-        let nearer = self
+        let nearer_samples = self
             .rejected_sample
             .iter()
             .filter(|(distance, _)| *distance < threshold);
-        nearer.map(|(_, rows)| *rows as usize).sum()
+        nearer_samples.map(|(_, rows)| *rows as usize).sum()
     }
 }
 
@@ -197,18 +197,18 @@ impl<'a> Scan<'a> {
             ..
         } = &mut *self.results;
         let deviations = self.query.deviations();
-        let mut competitive = [(Estimate::default(), 0); BATCH_ROWS];
+        let mut competitive_rows = [(Estimate::default(), 0); BATCH_ROWS];
         for batch in self.queue[..count].chunks(BATCH_ROWS) {
             let (threshold, mut n_competitive) = (shortlist.threshold(), 0);
             let mut estimates = [Estimate::default(); BATCH_ROWS];
-            for (queued, estimate) in batch.iter().zip(&mut estimates) {
-                *estimate = self.query.estimate(queued.code, queued.centroid_distance);
+            for (queued_row, estimate) in batch.iter().zip(&mut estimates) {
+                *estimate = self.query.estimate(queued_row.code, queued_row.centroid_distance);
             }
             for (position, estimate) in estimates[..batch.len()].iter().enumerate() {
-                competitive[n_competitive % BATCH_ROWS] = (*estimate, position);
+                competitive_rows[n_competitive % BATCH_ROWS] = (*estimate, position);
                 n_competitive += usize::from(estimate.least(deviations) <= threshold);
             }
-            for (estimate, position) in &competitive[..n_competitive] {
+            for (estimate, position) in &competitive_rows[..n_competitive] {
                 match batch[*position].sample_weight {
                     0 => shortlist.push(
                         *estimate,

@@ -66,10 +66,10 @@ impl SearchWork {
     }
 
     /// Adds other work.
-    pub fn add(&mut self, more: Self) {
-        self.clusters += more.clusters;
-        self.codes += more.codes;
-        self.vectors += more.vectors;
+    pub fn add(&mut self, other: Self) {
+        self.clusters += other.clusters;
+        self.codes += other.codes;
+        self.vectors += other.vectors;
     }
 
     /// Estimated and exact distances.

@@ -123,16 +123,16 @@ impl Tree {
         self.centroids.len() / self.dims
     }
 
-    /// Appends the cluster of each of `rows`, `[n, dims]`, to `out`: the nearest, or rarely a slightly farther one. Needs
+    /// Appends the cluster of each of `rows`, `[n, dims]`, to `assignments`: the nearest, or rarely a slightly farther one. Needs
     /// working memory for a few thousand rows.
-    pub fn assign(&self, rows: &[f32], out: &mut Vec<u32>) {
+    pub fn assign(&self, rows: &[f32], assignments: &mut Vec<u32>) {
         let mut scratch = Scratch::new(self.parents.len());
         for rows in rows.chunks(ASSIGN_BATCH_ROWS * self.dims) {
             self.route_to_parents(rows, &mut scratch);
             self.compare(rows, &mut scratch);
             let lengths = outliers::squared_lengths(rows, self.dims);
             let nearest = lengths.zip(&scratch.nearest);
-            out.extend(nearest.map(
+            assignments.extend(nearest.map(
                 |(length, (_, cluster))| match length <= self.outlier_limit {
                     true => *cluster,
                     false => self.clusters() as u32,

@@ -19,8 +19,8 @@ fn portable_hadamard(vector: &mut [f32]) {
     let mut span = 8;
     while 4 * span <= vector.len() {
         for quarters in vector.chunks_exact_mut(4 * span) {
-            let (first, second) = quarters.split_at_mut(2 * span);
-            let ((a, b), (c, d)) = (first.split_at_mut(span), second.split_at_mut(span));
+            let (first_half, second_half) = quarters.split_at_mut(2 * span);
+            let ((a, b), (c, d)) = (first_half.split_at_mut(span), second_half.split_at_mut(span));
             for (((a, b), c), d) in a.iter_mut().zip(b).zip(c).zip(d) {
                 let (ab, a_b, cd, c_d) = (*a + *b, *a - *b, *c + *d, *c - *d);
                 (*a, *b, *c, *d) = (ab + cd, a_b + c_d, ab - cd, a_b - c_d);
@@ -39,11 +39,11 @@ fn portable_hadamard(vector: &mut [f32]) {
 /// Does one step of the transform in registers: sums and differences of components `SPAN` apart.
 #[inline]
 fn butterflies<const SPAN: usize>(x: [f32; 8]) -> [f32; 8] {
-    std::array::from_fn(|at| {
-        if at & SPAN == 0 {
-            x[at] + x[at ^ SPAN]
+    std::array::from_fn(|lane| {
+        if lane & SPAN == 0 {
+            x[lane] + x[lane ^ SPAN]
         } else {
-            x[at ^ SPAN] - x[at]
+            x[lane ^ SPAN] - x[lane]
         }
     })
 }
@@ -57,8 +57,8 @@ mod avx2 {
 
     #[target_feature(enable = "avx2,fma")]
     pub(super) fn transform(vector: &mut [f32]) {
-        let eights = vector.as_chunks_mut::<8>().0;
-        for block in eights.as_chunks_mut::<8>().0 {
+        let registers = vector.as_chunks_mut::<8>().0;
+        for block in registers.as_chunks_mut::<8>().0 {
             let mut x: [__m256; 8] = bytemuck::cast(*block);
             for x in &mut x {
                 *x = butterflies_in_register(*x);
@@ -69,8 +69,8 @@ mod avx2 {
             *block = bytemuck::cast(x);
         }
         let mut span = 8;
-        while span < eights.len() {
-            for halves in eights.chunks_mut(2 * span) {
+        while span < registers.len() {
+            for halves in registers.chunks_mut(2 * span) {
                 let (low, high) = halves.split_at_mut(span);
                 for (low, high) in low.iter_mut().zip(high) {
                     let (u, v) = (bytemuck::cast(*low), bytemuck::cast(*high));
@@ -114,10 +114,10 @@ mod tests {
     #[test]
     fn selected_hadamard_transform_equals_the_portable_one() {
         for n in [64, 128, 256, 512, 4_096] {
-            let (mut found, mut expected) = (Numbers(7).take(n), Numbers(7).take(n));
-            hadamard(&mut found);
+            let (mut transformed_vector, mut expected) = (Numbers(7).take(n), Numbers(7).take(n));
+            hadamard(&mut transformed_vector);
             portable_hadamard(&mut expected);
-            assert_eq!(found, expected, "{n} components");
+            assert_eq!(transformed_vector, expected, "{n} components");
         }
     }
 }

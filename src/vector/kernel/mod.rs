@@ -88,14 +88,14 @@ pub fn active() -> &'static Kernels {
 ///
 /// Errors: `InvalidRequest` naming the sets that this processor can run; `Internal` if another is already in use.
 pub fn choose(name: &str) -> Result<()> {
-    let Some(chosen) = available().find(|kernels| kernels.name == name) else {
+    let Some(named_kernels) = available().find(|kernels| kernels.name == name) else {
         let names: Vec<&str> = available().map(Kernels::name).collect();
         return Err(Error::invalid(format!(
             "instruction set: expected one of this processor's ({}), found `{name}`",
             names.join(", ")
         )));
     };
-    if ACTIVE.get_or_init(|| chosen).name == name {
+    if ACTIVE.get_or_init(|| named_kernels).name == name {
         Ok(())
     } else {
         Err(Error::internal("another instruction set is already in use"))
@@ -192,10 +192,10 @@ impl Kernels {
     /// # Panics
     /// If `rows.len() != out.len() * query.len()`.
     #[inline]
-    pub fn dot(&self, query: &[f32], rows: &[f32], out: &mut [f32]) {
-        assert_shape(query, rows, out);
+    pub fn dot(&self, query: &[f32], rows: &[f32], dots: &mut [f32]) {
+        assert_shape(query, rows, dots);
         // SAFETY: the shapes were just checked, and a reachable set is supported by this processor.
-        unsafe { (self.dot)(query, rows, out) }
+        unsafe { (self.dot)(query, rows, dots) }
     }
 
     /// Computes the sum of `(query[i] - row[i])^2` for each row.
@@ -203,10 +203,10 @@ impl Kernels {
     /// # Panics
     /// If `rows.len() != out.len() * query.len()`.
     #[inline]
-    pub fn l2_squared(&self, query: &[f32], rows: &[f32], out: &mut [f32]) {
-        assert_shape(query, rows, out);
+    pub fn l2_squared(&self, query: &[f32], rows: &[f32], distances: &mut [f32]) {
+        assert_shape(query, rows, distances);
         // SAFETY: the shapes were just checked, and a reachable set is supported by this processor.
-        unsafe { (self.l2_squared)(query, rows, out) }
+        unsafe { (self.l2_squared)(query, rows, distances) }
     }
 
     /// Computes `query . row` and `row . row` for each row, reading the row once.
@@ -228,12 +228,12 @@ impl Kernels {
 /// If the shape differs, a caller bug that would cause an out-of-bounds read.
 #[inline]
 #[track_caller]
-pub(super) fn assert_shape(query: &[f32], rows: &[f32], out: &[f32]) {
+pub(super) fn assert_shape(query: &[f32], rows: &[f32], results: &[f32]) {
     assert_eq!(
         Some(rows.len()),
-        out.len().checked_mul(query.len()),
+        results.len().checked_mul(query.len()),
         "rows must hold {} rows of {} components",
-        out.len(),
+        results.len(),
         query.len()
     );
 }

@@ -97,12 +97,12 @@ fn pack_tiles<const ROWS: usize>(rows: &[&[f32]], tiles: usize) -> Vec<Tile<ROWS
     let mut blocks = vec![[[0.0; TILE_DIMS]; ROWS]; rows.len().div_ceil(ROWS) * tiles];
     for (row_idx, row) in rows.iter().enumerate() {
         let block = &mut blocks[row_idx / ROWS * tiles..][..tiles];
-        let (full_tiles, rest) = row.as_chunks();
+        let (full_tiles, leftover_dims) = row.as_chunks();
         for (tile, components) in block.iter_mut().zip(full_tiles) {
             tile[row_idx % ROWS] = *components;
         }
         if let Some(tile) = block.get_mut(full_tiles.len()) {
-            tile[row_idx % ROWS][..rest.len()].copy_from_slice(rest);
+            tile[row_idx % ROWS][..leftover_dims.len()].copy_from_slice(leftover_dims);
         }
     }
     blocks
@@ -127,15 +127,15 @@ mod tests {
             let panels = Panels::new(b.chunks_exact(dims), dims);
             let rows: Vec<&[f32]> = a.chunks_exact(dims).collect();
             for kernels in available() {
-                let mut out = vec![f32::NAN; rows.len() * panels.width()];
-                kernels.products(&panels, &rows, &mut out);
+                let mut products = vec![f32::NAN; rows.len() * panels.width()];
+                kernels.products(&panels, &rows, &mut products);
                 for (row_idx, row) in rows.iter().enumerate() {
                     for (point_idx, point) in b.chunks_exact(dims).enumerate() {
                         let terms = row.iter().zip(point);
                         let expected = terms.fold(0.0_f32, |sum, (x, y)| x.mul_add(*y, sum));
-                        let found = out[row_idx * panels.width() + point_idx];
+                        let product = products[row_idx * panels.width() + point_idx];
                         assert_eq!(
-                            found,
+                            product,
                             expected,
                             "{} {dims} {row_idx} {point_idx}",
                             kernels.name()
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "rows of the points' dimensions")]
-    fn products_of_rows_of_other_dimensions_panic() {
+    fn matrix_product_panics_on_mismatched_dimensions() {
         let panels = Panels::new([&[1.0, 2.0][..]].into_iter(), 2);
         available().for_each(|kernels| kernels.products(&panels, &[&[1.0]], &mut [0.0; 16]));
     }

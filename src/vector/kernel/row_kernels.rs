@@ -24,18 +24,18 @@ pub(super) fn prefetch_distance(rows: &[f32]) -> usize {
 macro_rules! row_kernels {
     ($features:literal, $rows:literal) => {
         #[target_feature(enable = $features)]
-        pub(super) fn dot(query: &[f32], rows: &[f32], out: &mut [f32]) {
+        pub(super) fn dot(query: &[f32], rows: &[f32], dots: &mut [f32]) {
             let (dims, ahead) = (query.len(), prefetch_distance(rows));
-            for (row_idx, sum_out) in out.iter_mut().enumerate() {
+            for (row_idx, sum_out) in dots.iter_mut().enumerate() {
                 let row = &rows[row_idx * dims..(row_idx + 1) * dims];
                 *sum_out = row_sum::<false>(query, row, ahead);
             }
         }
 
         #[target_feature(enable = $features)]
-        pub(super) fn l2_squared(query: &[f32], rows: &[f32], out: &mut [f32]) {
+        pub(super) fn l2_squared(query: &[f32], rows: &[f32], distances: &mut [f32]) {
             let (dims, ahead) = (query.len(), prefetch_distance(rows));
-            for (row_idx, sum_out) in out.iter_mut().enumerate() {
+            for (row_idx, sum_out) in distances.iter_mut().enumerate() {
                 let row = &rows[row_idx * dims..(row_idx + 1) * dims];
                 *sum_out = row_sum::<true>(query, row, ahead);
             }

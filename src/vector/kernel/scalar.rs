@@ -17,8 +17,8 @@ pub(super) static SCALAR: Kernels = Kernels {
     codes: &codes::scalar::SCALAR,
 };
 
-fn dot(query: &[f32], rows: &[f32], out: &mut [f32]) {
-    for (row_idx, sum_out) in out.iter_mut().enumerate() {
+fn dot(query: &[f32], rows: &[f32], dots: &mut [f32]) {
+    for (row_idx, sum_out) in dots.iter_mut().enumerate() {
         *sum_out = sum(query, row(rows, row_idx, query.len()), |q, x, sum| {
             q.mul_add(x, sum)
         });
@@ -37,8 +37,8 @@ fn products(points: &Panels, rows: &[&[f32]], out: &mut [f32]) {
     });
 }
 
-fn l2_squared(query: &[f32], rows: &[f32], out: &mut [f32]) {
-    for (row_idx, sum_out) in out.iter_mut().enumerate() {
+fn l2_squared(query: &[f32], rows: &[f32], distances: &mut [f32]) {
+    for (row_idx, sum_out) in distances.iter_mut().enumerate() {
         let row = row(rows, row_idx, query.len());
         *sum_out = sum(query, row, |q, x, sum| (q - x).mul_add(q - x, sum));
     }

@@ -53,13 +53,13 @@ fn exact(query: &[f32], row: &[f32]) -> ExactSums {
 /// Each term passes through at most `dims / LANES + 8` roundings, each with a relative error of 2^-24. A subnormal product adds
 /// an absolute error of 2^-149.
 #[track_caller]
-fn assert_close(found: f32, (sum, size): (f64, f64), dims: usize, what: &str) {
+fn assert_close(kernel_sum: f32, (sum, size): (f64, f64), dims: usize, context: &str) {
     let roundings = (dims / LANES + 8) as f64;
     let bound = size * roundings * 2_f64.powi(-24) + 2.0 * dims as f64 * 2_f64.powi(-149);
-    let error = (f64::from(found) - sum).abs();
+    let error = (f64::from(kernel_sum) - sum).abs();
     assert!(
         error <= bound,
-        "{what} dims={dims}: found {found}, expected {sum} within {bound}"
+        "{context} dims={dims}: found {kernel_sum}, expected {sum} within {bound}"
     );
 }
 
@@ -84,13 +84,13 @@ fn assert_kernels_close(kernels: &Kernels, query: &[f32], rows: &[f32], n_rows: 
 }
 
 #[test]
-fn kernels_ordinary_numbers_match_exact_sums() {
+fn kernels_match_exact_sums_on_ordinary_values() {
     for kernels in available() {
         for dims in dims_tested() {
-            let mut numbers = Numbers(dims as u64);
-            let query = numbers.take(dims);
+            let mut rng = Numbers(dims as u64);
+            let query = rng.take(dims);
             for n_rows in [1, 3, 4, 5, 11] {
-                let rows = numbers.take(n_rows * dims);
+                let rows = rng.take(n_rows * dims);
                 assert_kernels_close(kernels, &query, &rows, n_rows);
             }
         }
@@ -98,13 +98,13 @@ fn kernels_ordinary_numbers_match_exact_sums() {
 }
 
 #[test]
-fn kernels_unaligned_starts_match_exact_sums() {
+fn kernels_match_exact_sums_on_unaligned_slices() {
     for kernels in available() {
         for dims in [1, 7, 16, 31, 128] {
             for shift in 0..16 {
-                let mut numbers = Numbers(shift as u64);
-                let query = numbers.take(dims + shift);
-                let rows = numbers.take(5 * dims + shift);
+                let mut rng = Numbers(shift as u64);
+                let query = rng.take(dims + shift);
+                let rows = rng.take(5 * dims + shift);
                 assert_kernels_close(kernels, &query[shift..], &rows[shift..], 5);
             }
         }
@@ -112,16 +112,16 @@ fn kernels_unaligned_starts_match_exact_sums() {
 }
 
 #[test]
-fn kernels_extreme_numbers_match_exact_sums() {
+fn kernels_match_exact_sums_on_extreme_values() {
     for kernels in available() {
         for dims in [1, 8, 15, 17, 100] {
             for scale in [1e18, 1e-18, 1e-22, f32::MIN_POSITIVE, 1e-44, 0.0, -0.0] {
-                let mut numbers = Numbers(dims as u64);
-                let scaled = |numbers: Vec<f32>| -> Vec<f32> {
-                    numbers.into_iter().map(|number| number * scale).collect()
+                let mut rng = Numbers(dims as u64);
+                let scaled = |values: Vec<f32>| -> Vec<f32> {
+                    values.into_iter().map(|value| value * scale).collect()
                 };
-                let query = scaled(numbers.take(dims));
-                let rows = scaled(numbers.take(6 * dims));
+                let query = scaled(rng.take(dims));
+                let rows = scaled(rng.take(6 * dims));
                 assert_kernels_close(kernels, &query, &rows, 6);
             }
         }
@@ -135,13 +135,13 @@ fn kernels_of_every_set_equal_scalar_bitwise() {
     let scalar = available().last().expect("the scalar set runs everywhere");
     for dims in dims_tested() {
         for scale in [1.0, 1e18, 1e-22] {
-            let scaled = |numbers: Vec<f32>| -> Vec<f32> {
-                numbers.into_iter().map(|number| number * scale).collect()
+            let scaled = |values: Vec<f32>| -> Vec<f32> {
+                values.into_iter().map(|value| value * scale).collect()
             };
-            let mut numbers = Numbers(dims as u64);
+            let mut rng = Numbers(dims as u64);
             let (query, rows) = (
-                scaled(numbers.take(dims)),
-                scaled(numbers.take(ROWS * dims)),
+                scaled(rng.take(dims)),
+                scaled(rng.take(ROWS * dims)),
             );
             let sums = |kernels: &Kernels| {
                 let [mut dots, mut l2s, mut norms] = [[f32::NAN; ROWS]; 3];
@@ -181,7 +181,7 @@ fn kernels_return_zero_for_zero_dimensions() {
 
 #[test]
 #[should_panic(expected = "rows must hold 2 rows of 3 components")]
-fn kernels_rows_of_another_shape_panic() {
+fn kernels_panic_on_rows_of_mismatched_shape() {
     active().dot(&[0.0; 3], &[0.0; 5], &mut [0.0; 2]);
 }
 
@@ -192,12 +192,12 @@ fn first_available_kernel_set_is_selected_and_scalar_comes_last() {
 }
 
 #[test]
-fn at_most_marks_the_values_up_to_the_limit_and_no_nan() {
-    let mut values: [f32; 64] = std::array::from_fn(|at| (at * 37 % 64) as f32);
+fn at_most_mask_marks_values_up_to_the_limit_and_never_nan() {
+    let mut values: [f32; 64] = std::array::from_fn(|index| (index * 37 % 64) as f32);
     (values[5], values[63]) = (f32::NAN, f32::INFINITY);
     for limit in [-1.0, 0.0, 31.0, f32::MAX] {
-        let marked: Vec<usize> = super::ones(super::at_most(&values, limit)).collect();
-        let expected: Vec<usize> = (0..64).filter(|at| values[*at] <= limit).collect();
-        assert_eq!(marked, expected, "{limit}");
+        let marked_positions: Vec<usize> = super::ones(super::at_most(&values, limit)).collect();
+        let expected: Vec<usize> = (0..64).filter(|index| values[*index] <= limit).collect();
+        assert_eq!(marked_positions, expected, "{limit}");
     }
 }

@@ -50,11 +50,11 @@ pub(super) fn prefetch(address: *const f32) {
 #[target_feature(enable = "avx2")]
 pub(super) fn at_most(values: &[f32; 64], limit: f32) -> u64 {
     let (limit, mut word) = (_mm256_set1_ps(limit), 0);
-    for (at, values) in values.as_chunks::<8>().0.iter().enumerate() {
+    for (chunk_index, values) in values.as_chunks::<8>().0.iter().enumerate() {
         // SAFETY: the array holds the 8 numbers read, and the load requires no alignment.
         let values = unsafe { _mm256_loadu_ps(values.as_ptr()) };
         let bits = _mm256_movemask_ps(_mm256_cmp_ps::<_CMP_LE_OQ>(values, limit));
-        word |= u64::from(bits as u8) << (8 * at);
+        word |= u64::from(bits as u8) << (8 * chunk_index);
     }
     word
 }

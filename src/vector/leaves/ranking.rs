@@ -177,9 +177,9 @@ impl Ranking {
         const PREFETCH_AHEAD: usize = 8;
         self.scored.reserve(leaves.len());
         for (index, leaf) in leaves.iter().enumerate() {
-            if let Some(ahead) = leaves.get(index + PREFETCH_AHEAD) {
-                prefetch(centroids.code(*ahead as usize));
-                prefetch(&centroids.biases[*ahead as usize..][..1]);
+            if let Some(upcoming_leaf) = leaves.get(index + PREFETCH_AHEAD) {
+                prefetch(centroids.code(*upcoming_leaf as usize));
+                prefetch(&centroids.biases[*upcoming_leaf as usize..][..1]);
             }
             let leaf_index = *leaf as usize;
             let distance = query.distance(

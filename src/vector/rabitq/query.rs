@@ -254,9 +254,9 @@ fn rounded_sums<const N: usize, const ENTRIES: usize>(
     let mut sums = [0.0; ENTRIES];
     sums[0] = -q.iter().map(|q| q.min(0.0)).sum::<f32>() * inverse_scale;
     for (bit, q) in q.iter().enumerate() {
-        let (without, with) = sums.split_at_mut(1 << bit);
-        for (with, without) in with.iter_mut().zip(without) {
-            *with = *without + q * inverse_scale;
+        let (sums_without_bit, sums_with_bit) = sums.split_at_mut(1 << bit);
+        for (sums_with_bit, sums_without_bit) in sums_with_bit.iter_mut().zip(sums_without_bit) {
+            *sums_with_bit = *sums_without_bit + q * inverse_scale;
         }
     }
     sums.map(|sum| nearest_bits(sum) as u8)

@@ -37,11 +37,11 @@ impl Rotation {
     pub(super) fn new(n: usize, seed: u64) -> Self {
         let window = 1 << n.ilog2();
         let scale = 1.0 / (window as f32).sqrt();
-        let factors = (0..ROUNDS * n).map(|at| {
-            let start = window_start(at / n, n, window);
-            let is_transformed = (start..start + window).contains(&(at % n));
+        let factors = (0..ROUNDS * n).map(|position| {
+            let start = window_start(position / n, n, window);
+            let is_transformed = (start..start + window).contains(&(position % n));
             let magnitude = if is_transformed { scale } else { 1.0 };
-            let is_flipped = word(seed, at as u64 / 64) >> (at % 64) & 1 == 1;
+            let is_flipped = word(seed, position as u64 / 64) >> (position % 64) & 1 == 1;
             if is_flipped { -magnitude } else { magnitude }
         });
         Self {

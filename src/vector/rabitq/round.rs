@@ -17,9 +17,9 @@ pub(super) fn nearest_bits(x: f32) -> u32 {
 
 /// The largest absolute value; 0 for an empty slice.
 #[inline(always)]
-pub(super) fn max_abs(numbers: &[f32]) -> f32 {
+pub(super) fn max_abs(values: &[f32]) -> f32 {
     // Non-negative floats order like their bits, and the compiler may reorder an integer maximum.
-    let magnitudes = numbers.iter().map(|x| x.abs().to_bits().cast_signed());
+    let magnitudes = values.iter().map(|x| x.abs().to_bits().cast_signed());
     f32::from_bits(magnitudes.fold(0, i32::max).cast_unsigned())
 }
 

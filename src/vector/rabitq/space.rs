@@ -75,21 +75,21 @@ impl Space {
         self.origin.len()
     }
 
-    /// Normalises `vector` `[dims]` under cosine, subtracts the mean and rotates: `out` is `[padded_dims]`.
+    /// Normalises `vector` `[dims]` under cosine, subtracts the mean and rotates: `placed_vector` is `[padded_dims]`.
     ///
     /// Components must be finite. A vector farther than 2^50 from the mean is clamped to that distance: it keeps its direction
     /// and stays farther out than any unclamped vector.
     ///
     /// # Panics
-    /// If `vector` or `out` has the wrong length.
-    pub fn place(&self, vector: &[f32], out: &mut [f32]) {
+    /// If `vector` or `placed_vector` has the wrong length.
+    pub fn place(&self, vector: &[f32], placed_vector: &mut [f32]) {
         assert_eq!(vector.len(), self.dims(), "a vector of the space");
-        assert_eq!(out.len(), self.padded_dims(), "a vector of padded length");
+        assert_eq!(placed_vector.len(), self.padded_dims(), "a vector of padded length");
         kernel::vectorized(
             #[inline(always)]
             || {
-                self.centre(vector, out);
-                self.rotation.apply(out);
+                self.centre(vector, placed_vector);
+                self.rotation.apply(placed_vector);
             },
         );
     }

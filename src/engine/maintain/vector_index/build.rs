@@ -48,13 +48,13 @@ pub(super) async fn build_claimed(
     job: &IndexJob,
     stop: &Shutdown,
 ) -> Result<(Arc<State>, u64)> {
-    let built = tokio::select! {
+    let built_index = tokio::select! {
         biased;
         () = stop.triggered() => Err(discarded_error(namespace, "the server is shutting down")),
-        built = build(namespace, claim, view, job) => built,
+        built_index = build(namespace, claim, view, job) => built_index,
     }?;
-    let live_rows = built.index.live_rows;
-    match commit_claimed(namespace, claim, Entry::VectorIndex { claim, built }).await? {
+    let live_rows = built_index.index.live_rows;
+    match commit_claimed(namespace, claim, Entry::VectorIndex { claim, built: built_index }).await? {
         Ok(state) => Ok((state, live_rows)),
         Err(reason) => Err(discarded_error(namespace, reason)),
     }
@@ -161,8 +161,8 @@ async fn open_member(
     let footer = reader.footer().await.map_err(in_segment)?;
     let number_rows = move || {
         let mut row_numbers = vec![NO_NUMBER; n_rows as usize];
-        for (row, number) in covered_rows.iter().zip(first_number..) {
-            row_numbers[row] = number;
+        for (row, row_number) in covered_rows.iter().zip(first_number..) {
+            row_numbers[row] = row_number;
         }
         let mut live_rows = covered_rows;
         deleted_rows
@@ -214,7 +214,7 @@ impl Build<'_> {
                 leaves.push(self.files.upload(run).await?);
             }
             match progress {
-                Progress::NextPass(next) => builder = next,
+                Progress::NextPass(next_builder) => builder = next_builder,
                 Progress::Done(directory) => {
                     let bytes = writer.finish(Some(&directory));
                     return Ok((self.files.upload(bytes).await?, leaves));
@@ -232,9 +232,9 @@ impl Build<'_> {
     ) -> Result<Builder> {
         let window_member = Arc::clone(member);
         let extract = move |pieces: &[VectorPiece]| Ok(window_member.extract(pieces, dims));
-        let uncached = Purpose::Scan(ScanShare::new(0));
+        let uncached_scan = Purpose::Scan(ScanShare::new(0));
         let windows =
-            (member.reader).vectors(self.attribute, dims, &member.live_rows, &uncached, extract);
+            (member.reader).vectors(self.attribute, dims, &member.live_rows, &uncached_scan, extract);
         let mut windows = windows.await?;
         while let Some((row_numbers, vectors)) = windows.try_next().await? {
             if !self.namespace.view().state.claims.contains_key(&self.claim) {

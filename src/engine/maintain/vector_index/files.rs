@@ -64,7 +64,7 @@ impl<'a> IndexFiles<'a> {
             .all(|pair| pair[0].checked_add(1) == Some(pair[1]));
         let n_numbered = row_numbers
             .iter()
-            .filter(|number| **number != NO_NUMBER)
+            .filter(|row_number| **row_number != NO_NUMBER)
             .count();
         if n_numbered == 0 {
             return Ok(None);
@@ -74,9 +74,9 @@ impl<'a> IndexFiles<'a> {
         } else {
             let encode = move || {
                 let rows = row_numbers.into_iter().zip(0..);
-                let rows = rows.filter(|(number, _)| *number != NO_NUMBER);
+                let rows = rows.filter(|(row_number, _)| *row_number != NO_NUMBER);
                 encode_row_map(
-                    rows.map(|(number, row)| NumberedRow { number, row })
+                    rows.map(|(row_number, row)| NumberedRow { number: row_number, row })
                         .collect(),
                 )
             };

@@ -31,11 +31,11 @@ pub(crate) async fn row_sum(namespace: &Arc<Namespace>, view: &View) -> Result<R
 }
 
 async fn in_tail(source: &Source, attrs: &Arc<[AttrId]>) -> Result<RowSum> {
-    let (scanned, attrs) = (source.clone(), Arc::clone(attrs));
+    let (scanned_source, attrs) = (source.clone(), Arc::clone(attrs));
     let work = move || {
         let mut sum = RowSum::default();
-        for chunk in scanned.tail.chunks.iter() {
-            for row in matching_in_chunk(chunk, &scanned, None)?.iter() {
+        for chunk in scanned_source.tail.chunks.iter() {
+            for row in matching_in_chunk(chunk, &scanned_source, None)?.iter() {
                 sum.add_row(chunk.rows(), &attrs, row);
             }
         }

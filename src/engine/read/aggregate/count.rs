@@ -56,7 +56,7 @@ pub(crate) async fn count_rows(namespace: &Arc<Namespace>) -> Result<RowCounts> 
         match RowCounts::load(namespace, view).await {
             Ok(counts) => return Ok(counts),
             Err(error) if is_missing(&error) => match namespace.diagnose_missing(error).await? {
-                MissingObject::Replaced(newest) => view = newest,
+                MissingObject::Replaced(newest_view) => view = newest_view,
                 MissingObject::Lost(damage) => return Err(damage),
             },
             Err(error) => return Err(error),

@@ -41,10 +41,10 @@ pub(in crate::read) async fn run(
     };
     let (tail, segments) = future::try_join(aggregate_tail(source, plan), segments).await?;
     let total = merge_on_pool(source, tail, segments).await?;
-    let (result, next) = source.compute.run(move || total.finish()).await??;
+    let (result, next_page) = source.compute.run(move || total.finish()).await??;
     Ok(SubqueryOutput {
         result,
-        next,
+        next: next_page,
         stats,
     })
 }

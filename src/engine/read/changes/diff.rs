@@ -78,17 +78,17 @@ impl Diff {
         includes_unwritten: bool,
     ) -> Result<Self> {
         let is_in_tail = !includes_unwritten && differ_only_by_writes(&old, &new);
-        let (earlier, later, start) = (old.clone(), new.clone(), after_id.clone());
+        let (old_side, new_side, start) = (old.clone(), new.clone(), after_id.clone());
         let tails = new
             .compute
-            .run(move || tail_runs(&earlier, &later, start.as_ref(), is_in_tail));
+            .run(move || tail_runs(&old_side, &new_side, start.as_ref(), is_in_tail));
         let mut runs = tails.await?;
         if !is_in_tail {
-            for (side, other) in [(&old, &new), (&new, &old)] {
-                let other = (!includes_unwritten).then_some(other);
+            for (side, other_side) in [(&old, &new), (&new, &old)] {
+                let other_side = (!includes_unwritten).then_some(other_side);
                 for segment_number in 0..side.view.segments.len() {
                     runs.push(
-                        Run::from_segment(side, other, segment_number, after_id.as_ref()).await?,
+                        Run::from_segment(side, other_side, segment_number, after_id.as_ref()).await?,
                     );
                 }
             }
@@ -109,11 +109,11 @@ impl Diff {
         };
         if !self.spans_restore() {
             // Dropping an attribute writes no document.
-            for fields in differences.iter_mut().filter_map(|one| one.old.as_mut()) {
+            for fields in differences.iter_mut().filter_map(|difference| difference.old.as_mut()) {
                 fields.retain(|name, _| self.new.view.schema.get(name).is_some());
             }
         }
-        differences.retain(|one| one.old != one.new);
+        differences.retain(|difference| difference.old != difference.new);
         Ok(Some(differences))
     }
 
@@ -228,19 +228,19 @@ fn tail_runs(
 }
 
 impl Run {
-    /// The rows of a segment that `side` sees and `other`, if any, does not.
+    /// The rows of a segment that `side` sees and `other_side`, if any, does not.
     async fn from_segment(
         side: &Documents,
-        other: Option<&Documents>,
+        other_side: Option<&Documents>,
         segment_number: usize,
         after_id: Option<&DocId>,
     ) -> Result<Self> {
         let reader = &side.view.segments[segment_number];
         let has_same_documents_file =
             |shared: &SegmentReader| shared.segment().parquet == reader.segment().parquet;
-        let shared = other.and_then(|other| {
-            other.live_masks.get(
-                other
+        let shared = other_side.and_then(|other_side| {
+            other_side.live_masks.get(
+                other_side
                     .view
                     .segments
                     .iter()

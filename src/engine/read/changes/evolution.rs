@@ -32,13 +32,13 @@ impl Evolution {
     /// Whether a document that nobody wrote may look different: an attribute was dropped, moved, or revived by a restore.
     pub(in crate::read) fn alters_documents(&self) -> bool {
         let is_in = |schema: &NamespaceSchema, name: &str, attribute: &AttributeSchema| {
-            schema.get(name).is_some_and(|own| own.id == attribute.id)
+            schema.get(name).is_some_and(|same_name_attribute| same_name_attribute.id == attribute.id)
         };
         let (mut old, mut new) = (self.old.attributes.iter(), self.new.attributes.iter());
         !self.moved_attributes.is_empty()
-            || old.any(|(name, one)| !is_in(&self.new, name, one))
+            || old.any(|(name, old_attribute)| !is_in(&self.new, name, old_attribute))
             || new
-                .any(|(name, one)| one.id.0 < self.old.next_attr_id && !is_in(&self.old, name, one))
+                .any(|(name, new_attribute)| new_attribute.id.0 < self.old.next_attr_id && !is_in(&self.old, name, new_attribute))
     }
 
     /// Whether two versions of a document look the same to the reader.
@@ -80,25 +80,25 @@ pub(in crate::read) fn complete_schema(
         metric: old.metric.or(new.metric),
         ..old.clone()
     };
-    for (name, later) in &new.attributes {
+    for (name, new_attribute) in &new.attributes {
         let attribute = match old.get(name) {
-            Some(earlier) if has_values_of(earlier.kind, later.kind) => AttributeSchema {
-                id: earlier.id,
-                kind: later.kind,
-                filterable: earlier.filterable || later.filterable,
-                regex: earlier.regex || later.regex,
-                glob: earlier.glob || later.glob,
-                fuzzy: earlier.fuzzy || later.fuzzy,
-                full_text: earlier.full_text.or(later.full_text),
-                optional: earlier.optional || later.optional,
+            Some(old_attribute) if has_values_of(old_attribute.kind, new_attribute.kind) => AttributeSchema {
+                id: old_attribute.id,
+                kind: new_attribute.kind,
+                filterable: old_attribute.filterable || new_attribute.filterable,
+                regex: old_attribute.regex || new_attribute.regex,
+                glob: old_attribute.glob || new_attribute.glob,
+                fuzzy: old_attribute.fuzzy || new_attribute.fuzzy,
+                full_text: old_attribute.full_text.or(new_attribute.full_text),
+                optional: old_attribute.optional || new_attribute.optional,
             },
             // Values of another type are not missing ones, except that a list was never found by a vector search.
-            Some(earlier) if earlier.kind.is_vector() || !later.kind.is_vector() => continue,
-            _ if later.id.0 >= old.next_attr_id => later.clone(),
+            Some(old_attribute) if old_attribute.kind.is_vector() || !new_attribute.kind.is_vector() => continue,
+            _ if new_attribute.id.0 >= old.next_attr_id => new_attribute.clone(),
             // A restore revived the id, and the earlier rows may still have its column.
             _ => AttributeSchema {
-                id: AttrId(old.next_attr_id.max(new.next_attr_id) + later.id.0),
-                ..later.clone()
+                id: AttrId(old.next_attr_id.max(new.next_attr_id) + new_attribute.id.0),
+                ..new_attribute.clone()
             },
         };
         schema.attributes.insert(name.clone(), attribute);
@@ -106,10 +106,10 @@ pub(in crate::read) fn complete_schema(
     schema
 }
 
-fn has_values_of(earlier: AttributeType, later: AttributeType) -> bool {
-    earlier == later
+fn has_values_of(old_type: AttributeType, new_type: AttributeType) -> bool {
+    old_type == new_type
         || matches!(
-            (earlier, later),
+            (old_type, new_type),
             (AttributeType::ArrayUnknown, AttributeType::Array(_))
         )
 }

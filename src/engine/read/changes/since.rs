@@ -120,9 +120,9 @@ pub(in crate::read) fn reword_retention_error(name: &NamespaceName, error: Error
     facts.iter().cloned().fold(reworded_error, Error::with_fact)
 }
 
-fn start_over_error(name: &NamespaceName, why: &str) -> Error {
+fn start_over_error(name: &NamespaceName, reason: &str) -> Error {
     let message = format!(
-        "the changes of namespace `{name}` cannot be listed, as {why}: clear the copy, and send `since` {{\"seq\": 0}}"
+        "the changes of namespace `{name}` cannot be listed, as {reason}: clear the copy, and send `since` {{\"seq\": 0}}"
     );
     Error::new(ErrorKind::Gone, Code::StateNotRetained, message)
 }
@@ -168,7 +168,7 @@ fn policy_filter(request: &QueryRequest) -> Option<&Filter> {
 }
 
 fn check_request(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
-    let refuse = |why: &str| Err(Error::invalid(format!("`since` {why}")));
+    let refuse = |reason: &str| Err(Error::invalid(format!("`since` {reason}")));
     if old.seq > new.seq {
         return refuse(&format!(
             "lies after the state that is read: expected at most {}, found {}",
@@ -239,34 +239,34 @@ impl Comparison<'_> {
         let mut response = self.run_on_new(&request).await?;
         let request = only_ids(request);
         // The earlier state may have been read at any time since its last entry, and each expiry lets another row move up.
-        let first = self.old_ids(self.old.cutoffs, &request).await?;
-        let (mut last_ids, mut between) = (first.clone(), Vec::new());
+        let first_ids = self.old_ids(self.old.cutoffs, &request).await?;
+        let (mut last_ids, mut interim_ids) = (first_ids.clone(), Vec::new());
         let cutoffs = Cutoffs::at(&self.old.view.schema, self.now);
         let visibility = self.namespace.visibility(&self.old.view, cutoffs).await?;
         let n_expired = visibility.expired.saturating_sub(self.old.n_expired) as usize;
         if n_expired > 0 {
             last_ids = self.old_ids(cutoffs, &request).await?;
         }
-        if last_ids != first {
+        if last_ids != first_ids {
             let request = raise_limits(request, n_expired);
-            between = self.old_ids(self.old.cutoffs, &request).await?;
+            interim_ids = self.old_ids(self.old.cutoffs, &request).await?;
         }
-        for (at, result) in response.found.iter_mut().enumerate() {
+        for (subquery_index, result) in response.found.iter_mut().enumerate() {
             let SubqueryResult::Rows(rows) = result else {
                 continue;
             };
-            let [first, between, last_ids] =
-                [&first, &between, &last_ids].map(|all| all.get(at).map_or(&[][..], Vec::as_slice));
-            let old_ids: BTreeSet<&DocId> = first.iter().collect();
+            let [first_ids, interim_ids, last_ids] =
+                [&first_ids, &interim_ids, &last_ids].map(|id_lists| id_lists.get(subquery_index).map_or(&[][..], Vec::as_slice));
+            let old_ids: BTreeSet<&DocId> = first_ids.iter().collect();
             let mut listed_ids: BTreeSet<DocId> = rows.iter().map(|row| row.id.clone()).collect();
             let mut retained_ids = last_ids.to_vec();
             retained_ids.retain(|id| old_ids.contains(id) && listed_ids.contains(id));
             retained_ids.sort_unstable();
-            let unchanged_ids = self.unchanged(&retained_ids).await?;
+            let unchanged_ids = self.unchanged_ids(&retained_ids).await?;
             rows.retain(|row| !unchanged_ids.contains(&row.id));
             rows.iter_mut()
                 .for_each(|row| mark_change(row, old_ids.contains(&row.id)));
-            let earlier_ids = first.iter().chain(between).chain(last_ids).cloned();
+            let earlier_ids = first_ids.iter().chain(interim_ids).chain(last_ids).cloned();
             rows.extend(
                 earlier_ids
                     .filter(|id| listed_ids.insert(id.clone()))
@@ -276,7 +276,7 @@ impl Comparison<'_> {
         Ok(response)
     }
 
-    async fn unchanged(&self, ids: &[DocId]) -> Result<BTreeSet<DocId>> {
+    async fn unchanged_ids(&self, ids: &[DocId]) -> Result<BTreeSet<DocId>> {
         let mut unchanged_ids = BTreeSet::new();
         for ids in ids.chunks(ids_at_once(&self.new.view)) {
             let (old, new) = (self.old.get(ids).await?, self.new.get(ids).await?);

@@ -307,7 +307,7 @@ impl Replay {
                 {
                     self.vector_selectivity = Some(
                         self.vector_selectivity
-                            .map_or(selectivity, |other| other.min(selectivity)),
+                            .map_or(selectivity, |previous_selectivity| previous_selectivity.min(selectivity)),
                     );
                 }
             }

@@ -62,7 +62,7 @@ impl<'a> SegmentModel<'a> {
             self.trace
                 .metadata
                 .as_ref()
-                .map_or(IndexCoverage::Not, |cached| cached.footer().indexed(attr))
+                .map_or(IndexCoverage::Not, |cached_segment| cached_segment.footer().indexed(attr))
         };
         segment.live_rows() as f64
             * filter.map_or(1.0, |filter| {
@@ -160,7 +160,7 @@ impl<'a> SegmentModel<'a> {
                     .extend((!test.ignores_positions()).then_some(attr));
             }
             leaf if is_id_leaf(leaf) => {
-                let reads = self.scattered(
+                let reads = self.scattered_reads(
                     Region::Ids,
                     if is_cached {
                         0.0
@@ -199,8 +199,8 @@ impl<'a> SegmentModel<'a> {
             Some(n_values) => {
                 let list_bytes = self.matching(Some(filter)) / n_values as f64;
                 let (entries, lists) = (
-                    self.scattered(region, n_values as f64, DICTIONARY_BLOCK_BYTES),
-                    self.scattered(region, n_values as f64, list_bytes),
+                    self.scattered_reads(region, n_values as f64, DICTIONARY_BLOCK_BYTES),
+                    self.scattered_reads(region, n_values as f64, list_bytes),
                 );
                 self.trace.read(Stage::Directory, Unit::Blocks, entries);
                 self.trace.read(Stage::Lists, Unit::Blocks, lists);
@@ -228,7 +228,7 @@ impl<'a> SegmentModel<'a> {
         let mut blocks: Vec<Read> = match trace
             .metadata
             .as_ref()
-            .and_then(|cached| cached.footer().text(attr))
+            .and_then(|cached_segment| cached_segment.footer().text(attr))
         {
             Some(index) => index
                 .blocks(tokens, prefix)
@@ -253,7 +253,7 @@ impl<'a> SegmentModel<'a> {
         let reads = match trace
             .metadata
             .as_ref()
-            .and_then(|cached| cached.posting_lists(attr, tokens, prefix))
+            .and_then(|cached_segment| cached_segment.posting_lists(attr, tokens, prefix))
         {
             Some(exact) => exact.into_iter().map(|list| (lists, list)).collect(),
             None => all_tokens()
@@ -333,7 +333,7 @@ impl<'a> SegmentModel<'a> {
         let is_indexed = |attr: &AttrId| self.trace.layout.bytes(Region::Index(*attr)) > 0;
         let candidates = match (&order.by, order.by_sparse()) {
             (_, Some((attr, query))) => {
-                let lists = self.scattered(
+                let lists = self.scattered_reads(
                     Region::Index(attr),
                     query.len() as f64,
                     self.rows * RARE_WORD_SHARE,
@@ -375,9 +375,9 @@ impl<'a> SegmentModel<'a> {
         let has_index = !is_exact && !is_covered && self.trace.layout.bytes(scan) > 0;
         let local_k = (k * matching / total_matching).max(1.0);
         let (n_clusters, n_probes) = match reader.cached_clusters(attr) {
-            Some(cached) => (
-                cached.clusters.len(),
-                cached.clusters.clusters_near_matching(
+            Some(cached_segment) => (
+                cached_segment.clusters.len(),
+                cached_segment.clusters.clusters_near_matching(
                     local_k.ceil() as usize,
                     matching as usize,
                     DEFAULT_MISS_RATE,
@@ -413,24 +413,24 @@ impl<'a> SegmentModel<'a> {
         let compared_rows = match strategy {
             None | Some(Strategy::ExactScan) => matching,
             Some(strategy) => {
-                let (probed, scored) = match strategy {
+                let (n_probed, n_scored) = match strategy {
                     Strategy::CodesByRow => (matching.min(n_clusters as f64), matching),
                     _ => (
                         n_probes as f64,
                         self.rows * n_probes as f64 / n_clusters as f64,
                     ),
                 };
-                (work.clusters, work.codes) = (probed as u64, scored as u64);
+                (work.clusters, work.codes) = (n_probed as u64, n_scored as u64);
                 if !has_resident_codes {
                     let piece = |region| {
                         (self.trace.layout.bytes(region) as f64 / n_clusters as f64)
                             .max(CODE_PIECE_BYTES / 2.0)
                     };
-                    let mut reads = self.scattered(codes, probed, piece(codes));
+                    let mut reads = self.scattered_reads(codes, n_probed, piece(codes));
                     reads.extend(if strategy == Strategy::CodesByRow {
                         self.trace.region_reads(scan)
                     } else {
-                        self.scattered(scan, probed, piece(scan))
+                        self.scattered_reads(scan, n_probed, piece(scan))
                     });
                     self.trace.read(Stage::Ranking, Unit::Pieces, reads);
                 }
@@ -449,7 +449,7 @@ impl<'a> SegmentModel<'a> {
             }
             return work;
         }
-        let vectors = self.scattered(
+        let vectors = self.scattered_reads(
             column,
             compared_rows,
             self.trace.layout.bytes(column) as f64 / self.rows,
@@ -457,7 +457,7 @@ impl<'a> SegmentModel<'a> {
         let requests = self.trace.requests;
         self.trace.read(Stage::Candidates, Unit::Bytes, vectors);
         if self.trace.requests > requests {
-            let checksums = self.scattered(Region::Checksums(attr), compared_rows, 4.0);
+            let checksums = self.scattered_reads(Region::Checksums(attr), compared_rows, 4.0);
             self.trace.read(Stage::Candidates, Unit::Blocks, checksums);
         }
         work
@@ -467,7 +467,7 @@ impl<'a> SegmentModel<'a> {
     fn ids(&mut self, n_rows: f64) {
         let are_implied = self.trace.reader.consecutive_ids().is_some();
         let n_reads = if are_implied { 0.0 } else { n_rows };
-        let reads = self.scattered(Region::Ids, n_reads, ID_BLOCK_BYTES);
+        let reads = self.scattered_reads(Region::Ids, n_reads, ID_BLOCK_BYTES);
         self.trace.read(Stage::Candidates, Unit::Pieces, reads);
     }
 
@@ -483,7 +483,7 @@ impl<'a> SegmentModel<'a> {
         let mut reads = Vec::new();
         for region in regions {
             let row_bytes = self.trace.layout.bytes(region) as f64 / self.rows;
-            let pages = self.scattered(
+            let pages = self.scattered_reads(
                 region,
                 n_rows,
                 (row_bytes * PAGE_ROWS).min(4.0 * ID_BLOCK_BYTES),
@@ -511,14 +511,14 @@ impl<'a> SegmentModel<'a> {
     }
 
     /// Stand-ins for `count` pieces of a region. Each region gets the same positions, as the same rows would.
-    fn scattered(&self, region: Region, count: f64, n_bytes: f64) -> Vec<Read> {
+    fn scattered_reads(&self, region: Region, count: f64, n_bytes: f64) -> Vec<Read> {
         if count > DRAWS_MAX {
             return self.trace.region_reads(region);
         }
         let seed = self.trace.reader.segment().index.hash.to_le_bytes();
         let draws = 1..=(count + draw(&seed, 0)) as u64;
         draws
-            .filter_map(|number| self.trace.read_at(region, draw(&seed, number), n_bytes))
+            .filter_map(|draw_index| self.trace.read_at(region, draw(&seed, draw_index), n_bytes))
             .collect()
     }
 }

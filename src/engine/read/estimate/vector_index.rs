@@ -81,8 +81,8 @@ impl IndexReads {
         let all_bytes: u64 = index.leaves.iter().map(|file| file.bytes).sum();
         let leaf_bytes = (all_bytes as f64 / n_leaves).max(1.0);
         let n_wanted = if self.is_remote {
-            let ahead = READ_AHEAD_FACTOR as f64 * n_probes;
-            ahead
+            let n_read_ahead = READ_AHEAD_FACTOR as f64 * n_probes;
+            n_read_ahead
                 .min(READ_AHEAD_BYTES_MAX as f64 / leaf_bytes)
                 .max(n_probes)
         } else {

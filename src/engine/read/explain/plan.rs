@@ -267,7 +267,7 @@ fn describe_ranking(source: &Source, query: &BoundQuery) -> String {
             ..
         } => {
             let name = source.schema.name_of(*attribute).unwrap_or("?");
-            let (kind, how) = if *exact {
+            let (kind, method) = if *exact {
                 ("kNN", "every vector that passes the filter is compared")
             } else {
                 (
@@ -276,7 +276,7 @@ fn describe_ranking(source: &Source, query: &BoundQuery) -> String {
                 )
             };
             let metric = metric.name();
-            format!("nearest by `{name}` ({kind}, {metric}), {how}")
+            format!("nearest by `{name}` ({kind}, {metric}), {method}")
         }
         BoundRank::Order(order) => {
             let group_limit_note = if order.per.is_some() {

@@ -109,7 +109,7 @@ async fn test_rows(
         source.schema.get(name).is_none() && source.schema.nesting.get(name).is_none()
     };
     let names = (0..)
-        .map(|number: usize| format!("condition {number}"))
+        .map(|condition_index: usize| format!("condition {condition_index}"))
         .filter(is_free);
     let compute = names
         .zip(conditions)

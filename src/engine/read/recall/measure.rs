@@ -40,22 +40,22 @@ impl BoundRecall {
     /// Binds a measurement. Errors: `InvalidRequest` for a namespace without vectors, a number out of range, or an invalid vector
     /// or filter.
     pub(in crate::read) fn bind(request: &Recall, schema: &NamespaceSchema) -> Result<Self> {
-        let check_range = |what: &str, max: usize, count: usize| {
+        let check_range = |subject: &str, max: usize, count: usize| {
             if (1..=max).contains(&count) {
                 Ok(())
             } else {
                 Err(Error::invalid(format!(
-                    "`{what}`: expected 1 to {max}, found {count}"
+                    "`{subject}`: expected 1 to {max}, found {count}"
                 )))
             }
         };
         check_range("num", limits::RECALL_SEARCHES_MAX, request.searches)?;
         check_range("top_k", limits::QUERY_LIMIT_MAX, request.top_k)?;
         let vectors = schema.vectors();
-        let (Some((first, _)), Some(metric)) = (vectors.first(), schema.metric) else {
+        let (Some((first_name, _)), Some(metric)) = (vectors.first(), schema.metric) else {
             return Err(Error::invalid("the namespace has no vectors to search"));
         };
-        let name = request.rank_by.as_ref().map_or(*first, |(name, _)| name);
+        let name = request.rank_by.as_ref().map_or(*first_name, |(name, _)| name);
         let vector = match &request.rank_by {
             Some((name, vector)) => Some(bind_vector(schema, name, vector)?.1),
             None => None,
@@ -148,10 +148,10 @@ pub(in crate::read) async fn run(
 }
 
 /// The fraction of the true nearest rows that was found.
-pub(in crate::read) fn recall_ratio(returned: &[Row], nearest: &[Row]) -> f64 {
-    let ids: BTreeSet<&DocId> = returned.iter().map(|row| &row.id).collect();
-    let hits = nearest.iter().filter(|row| ids.contains(&row.id)).count();
-    match nearest.len() {
+pub(in crate::read) fn recall_ratio(returned_rows: &[Row], nearest_rows: &[Row]) -> f64 {
+    let ids: BTreeSet<&DocId> = returned_rows.iter().map(|row| &row.id).collect();
+    let hits = nearest_rows.iter().filter(|row| ids.contains(&row.id)).count();
+    match nearest_rows.len() {
         0 => 1.0,
         n_nearest => hits as f64 / n_nearest as f64,
     }
@@ -179,22 +179,22 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
         }
     }
     let mut rows_by_segment: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
-    for (number, live_mask) in source.live_masks.iter().enumerate() {
+    for (segment_number, live_mask) in source.live_masks.iter().enumerate() {
         let end = n_before + live_mask.count() as u64;
-        if ordinals.peek().is_some_and(|next| *next < end) {
+        if ordinals.peek().is_some_and(|next_ordinal| *next_ordinal < end) {
             for (row, ordinal) in live_mask.iter().zip(n_before..) {
                 if ordinals.next_if_eq(&ordinal).is_some() {
                     // A segment's row count fits in a u32.
-                    rows_by_segment.entry(number).or_default().push(row as u32);
+                    rows_by_segment.entry(segment_number).or_default().push(row as u32);
                 }
             }
         }
         n_before = end;
     }
     let fetched_rows = from_segments(source, rows_by_segment.clone(), &[attr], false).await?;
-    for (number, rows) in rows_by_segment {
+    for (segment_number, rows) in rows_by_segment {
         for row in rows {
-            add(fetched_rows.value(number, row, attr)?);
+            add(fetched_rows.value(segment_number, row, attr)?);
         }
     }
     Ok(vectors)
@@ -230,19 +230,19 @@ mod tests {
             };
             ids.iter().map(row).collect()
         };
-        for (found, nearest, expected) in [
+        for (returned_ids, nearest, expected) in [
             (&[1, 2, 3, 4][..], &[4, 3, 2, 1][..], 1.0),
             (&[1, 2, 8, 9], &[1, 2, 3, 4], 0.5),
             (&[1], &[1, 2, 3, 4], 0.25),
             (&[8, 9], &[1, 2], 0.0),
             (&[], &[], 1.0),
         ] {
-            assert_eq!(recall_ratio(&rows(found), &rows(nearest)), expected);
+            assert_eq!(recall_ratio(&rows(returned_ids), &rows(nearest)), expected);
         }
     }
 
     #[test]
-    fn sampled_numbers_are_distinct_in_range_and_determined_by_the_seed() {
+    fn sampled_row_ordinals_are_distinct_in_range_and_determined_by_the_seed() {
         for (end, n, expected) in [
             (0, 5, 0),
             (3, 5, 3),
@@ -250,9 +250,9 @@ mod tests {
             (1_000_000, 25, 25),
             (7, 0, 0),
         ] {
-            let picked = sample_distinct(end, n, 1);
-            assert_eq!(picked.len(), expected, "{end} {n}");
-            assert!(picked.iter().all(|number| *number < end));
+            let ordinals = sample_distinct(end, n, 1);
+            assert_eq!(ordinals.len(), expected, "{end} {n}");
+            assert!(ordinals.iter().all(|ordinal| *ordinal < end));
         }
         assert_eq!(sample_distinct(1_000, 10, 4), sample_distinct(1_000, 10, 4));
         assert_ne!(sample_distinct(1_000, 10, 4), sample_distinct(1_000, 10, 5));

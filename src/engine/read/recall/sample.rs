@@ -18,7 +18,7 @@ pub(in crate::read) fn sample_recall(
     namespace: &Namespace,
     source: &Source,
     query: &BoundQuery,
-    returned: &[Row],
+    returned_rows: &[Row],
 ) {
     let shared = Arc::clone(&namespace.shared);
     let BoundRank::Vector { attribute, .. } = query.rank else {
@@ -31,27 +31,27 @@ pub(in crate::read) fn sample_recall(
     let Some(permit) = shared.recall_sample.permit(source.live_bytes()) else {
         return;
     };
-    let mut exact = BoundQuery {
+    let mut exact_query = BoundQuery {
         include: Vec::new(),
         compute: Vec::new(),
         ..query.clone()
     };
-    if let BoundRank::Vector { exact, .. } = &mut exact.rank {
+    if let BoundRank::Vector { exact, .. } = &mut exact_query.rank {
         *exact = true;
     }
-    let (source, exact, returned) = (source.in_background(), Arc::new(exact), returned.to_vec());
+    let (source, exact_query, returned_rows) = (source.in_background(), Arc::new(exact_query), returned_rows.to_vec());
     namespace.shared.tasks.spawn(async move {
         let _permit = permit;
         let truth = tokio::select! {
             biased;
-            truth = search::run(&source, &exact) => truth.ok(),
+            truth = search::run(&source, &exact_query) => truth.ok(),
             () = shared.shutdown.triggered() => None,
         };
         // A failed search says nothing about recall. The next query will surface the error.
         if let Some(truth) = truth {
-            let ratio = recall_ratio(&returned, &truth.result);
+            let ratio = recall_ratio(&returned_rows, &truth.result);
             shared.metrics.query.recall_ratio.observe(ratio);
-            let tally_result = tally_segments(&source, attribute, (&returned, &truth.result));
+            let tally_result = tally_segments(&source, attribute, (&returned_rows, &truth.result));
             // The next query that needs the data will surface a read error.
             let _ = tally_result.await;
         }

@@ -29,9 +29,9 @@ struct Candidates {
 impl Candidates {
     /// Collects the matches of a single clause.
     fn from_clause(clause: &Clause, matches: &[ScoredRow]) -> Self {
-        let scores = matches.iter().map(|one| one.score).collect();
+        let scores = matches.iter().map(|hit| hit.score).collect();
         Self {
-            rows: matches.iter().map(|one| one.row).collect(),
+            rows: matches.iter().map(|hit| hit.row).collect(),
             score_columns: vec![(clause.column, scores)],
         }
     }
@@ -52,10 +52,10 @@ pub(in crate::read) async fn top_in_segment(
     let texts = part.texts.clone();
     let texts = texts.ok_or_else(not_looked_up)?;
     let is_text_only = order.is_by_text_alone();
-    let (segment_number, score, by) = (part.segment_number, score.clone(), Arc::clone(order));
+    let (segment_number, score, shared_order) = (part.segment_number, score.clone(), Arc::clone(order));
     let find = move || {
         if is_text_only {
-            top_candidates(&texts, segment_number, &live_mask, (&score, &by), k)
+            top_candidates(&texts, segment_number, &live_mask, (&score, &shared_order), k)
         } else {
             candidates(&texts, PartId::Segment(segment_number), &live_mask, &score)
         }
@@ -177,15 +177,15 @@ fn top_with_ties(
 ) -> Result<Candidates> {
     let floor = clause.floor();
     let mut matches = clause.postings(part)?.all(&clause.scorer, live_mask)?;
-    matches.retain(|one| one.score >= floor);
+    matches.retain(|hit| hit.score >= floor);
     if let Some(kth_index) = k
         .checked_sub(1)
         .filter(|kth_index| *kth_index < matches.len())
     {
-        let mut scores: Vec<f64> = matches.iter().map(|one| one.score).collect();
-        let (_, last, _) = scores.select_nth_unstable_by(kth_index, |a, b| b.total_cmp(a));
-        clause.raise_floor(*last);
-        matches.retain(|one| one.score >= *last);
+        let mut scores: Vec<f64> = matches.iter().map(|hit| hit.score).collect();
+        let (_, kth_score, _) = scores.select_nth_unstable_by(kth_index, |a, b| b.total_cmp(a));
+        clause.raise_floor(*kth_score);
+        matches.retain(|hit| hit.score >= *kth_score);
     }
     Ok(Candidates::from_clause(clause, &matches))
 }
@@ -223,7 +223,7 @@ fn candidates(
         let clause_matches = postings.all(&clause.scorer, live_mask)?;
         clause_matches
             .iter()
-            .for_each(|one| matches.set(one.row as usize, true));
+            .for_each(|hit| matches.set(hit.row as usize, true));
         matches_by_column.push((clause.column, clause_matches));
     }
     let matches = if score.is_found_by_text() {
@@ -259,10 +259,10 @@ fn top_candidates(
     if let Some(clause) = texts.only_clause(score) {
         let postings = clause.postings(part)?;
         let mut best_rows = postings.best(&clause.scorer, live_mask, k, clause.floor())?;
-        if let Some(last) = best_rows.last().filter(|_| best_rows.len() == k) {
-            clause.raise_floor(last.score);
+        if let Some(kth_row) = best_rows.last().filter(|_| best_rows.len() == k) {
+            clause.raise_floor(kth_row.score);
         }
-        best_rows.sort_unstable_by_key(|scored| scored.row);
+        best_rows.sort_unstable_by_key(|scored_row| scored_row.row);
         return Ok(Candidates::from_clause(clause, &best_rows));
     }
     let Candidates {

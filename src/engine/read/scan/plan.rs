@@ -102,10 +102,10 @@ fn estimate_costs(
         lookup: &lookup,
         is_known: &|leaf| is_id_leaf(leaf) || is_indexed_token_leaf(segment, leaf),
     };
-    let (by_index, rest) = index::split(filter, sources);
-    let index_estimate = by_index
+    let (indexed_filter, residual_filter) = index::split(filter, sources);
+    let index_estimate = indexed_filter
         .as_ref()
-        .map(|by_index| index::estimate(by_index, stats, &lookup));
+        .map(|indexed_filter| index::estimate(indexed_filter, stats, &lookup));
     let column_bytes = |filter: Option<&BoundFilter>| match filter_columns(filter) {
         columns if columns.attrs.is_empty() && !columns.id => 0,
         columns => footer.column_bytes(&columns.attrs(), columns.id),
@@ -116,7 +116,7 @@ fn estimate_costs(
         share: index::estimate(filter, stats, &lookup).share,
         share_by_index: index_estimate.map_or(1.0, |index_estimate| index_estimate.share),
         filter_bytes: index_estimate.map_or(0, |index_estimate| index_estimate.bytes),
-        rest_bytes: column_bytes(rest.as_ref()),
+        rest_bytes: column_bytes(residual_filter.as_ref()),
         filtered_bytes: column_bytes(Some(filter)),
         rank_bytes: None,
         absent_bytes: 0,

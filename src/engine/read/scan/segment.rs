@@ -129,7 +129,7 @@ async fn read_ordered(
     let mut columns = filter_columns(filter);
     order.columns(&mut columns);
     let (live_mask, filter) = (Arc::clone(&part.live_mask), filter.cloned());
-    let (number, per) = (part.segment_number, order.per.clone());
+    let (segment_number, group_limit) = (part.segment_number, order.per.clone());
     let order = Arc::clone(order);
     let rank_batch = move |segment_batch: SegmentBatch| {
         let mask = matching_in_batch(
@@ -139,7 +139,7 @@ async fn read_ordered(
             filter.as_ref(),
         );
         Ok(top_of_batch(
-            PartId::Segment(number),
+            PartId::Segment(segment_number),
             &segment_batch,
             &mask,
             &order,
@@ -150,9 +150,9 @@ async fn read_ordered(
     let (reader, attrs) = (&part.reader, columns.attrs());
     let batches = reader.columns(&attrs, true, rows, purpose, rank_batch);
     let mut batches = batches.await?;
-    while let Some(more) = batches.try_next().await? {
-        best_rows.extend(more);
-        cut(&mut best_rows, k, per.as_ref(), SortedRow::group_key);
+    while let Some(batch_top) = batches.try_next().await? {
+        best_rows.extend(batch_top);
+        cut(&mut best_rows, k, group_limit.as_ref(), SortedRow::group_key);
         // The remaining batches have larger ids.
         if by_id == Some(false) && best_rows.len() == k {
             break;
@@ -206,10 +206,10 @@ async fn first_by_posting_lists(
     let (index, query) = (Arc::clone(index), Arc::clone(query));
     let top = SparseTop::new(index, query, Arc::clone(&part.live_mask), k);
     let index_result = part.reader.run_rounds(top, &part.scan).await;
-    let Some(scored) = part.or_fall_back(index_result)? else {
+    let Some(scored_rows) = part.or_fall_back(index_result)? else {
         return Ok(None);
     };
-    let mut rows: Vec<u32> = scored.iter().map(|scored| scored.row).collect();
+    let mut rows: Vec<u32> = scored_rows.iter().map(|hit| hit.row).collect();
     rows.sort_unstable();
     Ok(Some(rows.into()))
 }

@@ -87,8 +87,8 @@ pub(in crate::read) async fn scan(
     let first_partial = partials
         .next()
         .ok_or_else(|| Error::internal("a scan has no parts"))??;
-    partials.try_fold(first_partial, |merged, partial| {
-        partial.map(|partial| merged.merge(partial))
+    partials.try_fold(first_partial, |merged_top, partial| {
+        partial.map(|partial| merged_top.merge(partial))
     })
 }
 
@@ -155,8 +155,8 @@ pub(in crate::read) enum TailTop {
 impl TailTop {
     fn merge(self, other: Self) -> Self {
         match (self, other) {
-            (Self::Nearest(mut top_rows), Self::Nearest(others)) => {
-                top_rows.merge(others);
+            (Self::Nearest(mut top_rows), Self::Nearest(other_rows)) => {
+                top_rows.merge(other_rows);
                 Self::Nearest(top_rows)
             }
             (
@@ -166,15 +166,15 @@ impl TailTop {
                     order,
                 },
                 Self::Ordered {
-                    top_rows: others, ..
+                    top_rows: other_rows, ..
                 },
             ) => {
-                top_rows.extend(others);
+                top_rows.extend(other_rows);
                 cut(&mut top_rows, k, order.per.as_ref(), SortedRow::group_key);
                 Self::Ordered { top_rows, k, order }
             }
             // Both come from one query, so they are of one kind.
-            (kept, _) => kept,
+            (own_top, _) => own_top,
         }
     }
 }
@@ -424,9 +424,9 @@ impl<'a> VectorScan<'a> {
         for (position, vectors, mut candidates) in std::mem::take(&mut self.deferred_candidates) {
             let threshold = self.threshold();
             candidates.retain(|candidate| candidate.lower_bound <= threshold);
-            for (at, candidate) in candidates.iter().enumerate() {
-                if let Some(next) = candidates.get(at + 1) {
-                    kernel::prefetch::<u8>(&vectors.bytes(next.row..next.row + 1));
+            for (index, candidate) in candidates.iter().enumerate() {
+                if let Some(next_candidate) = candidates.get(index + 1) {
+                    kernel::prefetch::<u8>(&vectors.bytes(next_candidate.row..next_candidate.row + 1));
                 }
                 self.rerank(position, vectors, candidate.row);
             }

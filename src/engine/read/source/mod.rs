@@ -105,8 +105,8 @@ impl Source {
     }
 
     /// Sets whether result rows carry explanations, and restarts the count of work.
-    pub(super) fn with_explanations(mut self, explains: bool) -> Self {
-        self.work = explains.then(Arc::default);
+    pub(super) fn with_explanations(mut self, should_explain: bool) -> Self {
+        self.work = should_explain.then(Arc::default);
         self
     }
 

@@ -80,8 +80,8 @@ impl Texts {
         let (part, row) = address.part();
         for clause in &self.0 {
             let postings = clause.postings(part)?;
-            for (at, token) in clause.text.tokens.iter().enumerate() {
-                if postings.has(at, row)? {
+            for (token_index, token) in clause.text.tokens.iter().enumerate() {
+                if postings.has(token_index, row)? {
                     terms.insert(token.clone());
                 }
             }
@@ -104,7 +104,7 @@ impl Texts {
         else {
             return vec![None; batch.num_rows()];
         };
-        let clauses = self.0.iter().filter(|one| clauses.contains(&one.column));
+        let clauses = self.0.iter().filter(|candidate| clauses.contains(&candidate.column));
         let (terms, scorers): (Vec<HighlightTerms<'_>>, Vec<&Scorer>) = clauses
             .map(|clause| {
                 let terms = HighlightTerms {

@@ -11,23 +11,23 @@ async fn repeated_query_sends_no_store_requests() {
     ask(&spread, &query).await.expect("an answer");
     // The oldest segment has no vectors, so only its footer is read. The others: footer, vectors, and any winner's id and
     // attributes.
-    let cold = world.gets();
-    assert!((5..=7).contains(&cold), "{cold}");
+    let cold_gets = world.gets();
+    assert!((5..=7).contains(&cold_gets), "{cold_gets}");
     ask(&spread, &query).await.expect("an answer");
-    assert_eq!(world.gets(), cold);
+    assert_eq!(world.gets(), cold_gets);
 }
 
 #[tokio::test]
 async fn query_that_prunes_every_segment_sends_no_store_requests() {
     let world = World::new(&mut Seed(8)).await;
     let mut query = world.nearest(10);
-    query.filter = Some(world.filtered(&Filter::Compare {
+    query.filter = Some(world.bind_filter(&Filter::Compare {
         attribute: "id".to_owned(),
         op: CompareOp::Gt,
         value: RawValue::Int(N_IDS as i64),
     }));
-    let found = ask(&world.spread(), &query).await.expect("an answer");
-    assert_eq!(found.stats.segments_pruned, N_SEGMENTS as u64);
+    let output = ask(&world.spread(), &query).await.expect("an answer");
+    assert_eq!(output.stats.segments_pruned, N_SEGMENTS as u64);
     assert_eq!(world.gets(), 0);
 }
 
@@ -40,7 +40,7 @@ async fn top_k_by_attribute_reads_only_footers_indexes_and_candidate_rows() {
         target: Target::Attribute(world.attr("int")),
         descending: true,
     }]);
-    query.filter = Some(world.filtered(&ints_from(2)));
+    query.filter = Some(world.bind_filter(&ints_from(2)));
     ask(&spread, &query).await.expect("an answer");
     // Per segment: the footer, the index and the candidate rows.
     assert_eq!(world.gets(), 3 * N_SEGMENTS as u64);
@@ -54,19 +54,19 @@ async fn page_after_an_id_reads_a_footer_an_id_block_and_a_row_page_per_segment(
     let spread = world.spread();
     let mut query = world.nearest(3);
     query.rank = by_keys(Vec::new());
-    let after = N_IDS / 2;
-    query.filter = Some(world.filtered(&Filter::Compare {
+    let after_id = N_IDS / 2;
+    query.filter = Some(world.bind_filter(&Filter::Compare {
         attribute: "id".to_owned(),
         op: CompareOp::Gt,
-        value: RawValue::Int(after as i64),
+        value: RawValue::Int(after_id as i64),
     }));
-    let found = ask(&spread, &query).await.expect("an answer");
-    let expected = world.documents.keys().filter(|id| **id > after).take(3);
+    let output = ask(&spread, &query).await.expect("an answer");
+    let expected = world.documents.keys().filter(|id| **id > after_id).take(3);
     let expected: Vec<DocId> = expected.map(|id| DocId::Uint(*id)).collect();
-    let ids: Vec<DocId> = found.rows.iter().map(|row| row.id.clone()).collect();
+    let ids: Vec<DocId> = output.rows.iter().map(|row| row.id.clone()).collect();
     assert_eq!(ids, expected);
     // Per segment: the footer, an id block and a page of rows.
-    assert_eq!(world.gets(), 3 * found.stats.segments_searched);
+    assert_eq!(world.gets(), 3 * output.stats.segments_searched);
 }
 
 #[tokio::test]
@@ -74,14 +74,14 @@ async fn top_k_by_id_reads_a_footer_and_one_page_of_ids_per_segment() {
     let world = World::new(&mut Seed(9)).await;
     let mut query = world.nearest(3);
     query.rank = by_keys(Vec::new());
-    let found = ask(&world.spread(), &query).await.expect("an answer");
+    let output = ask(&world.spread(), &query).await.expect("an answer");
     let expected: Vec<DocId> = world
         .documents
         .keys()
         .take(3)
         .map(|id| DocId::Uint(*id))
         .collect();
-    let ids: Vec<DocId> = found.rows.iter().map(|row| row.id.clone()).collect();
+    let ids: Vec<DocId> = output.rows.iter().map(|row| row.id.clone()).collect();
     assert_eq!(ids, expected);
     assert_eq!(
         world.gets(),

@@ -34,8 +34,8 @@ fn keys_of(world: &World, document: &Document, groups: &[(&str, bool)]) -> Vec<V
     let mut keys = vec![Vec::new()];
     for (name, each) in groups {
         let attr = world.attr(name);
-        let found = document.iter().find(|(known, _)| *known == attr);
-        let values = match (found.map(|(_, value)| value), each) {
+        let entry = document.iter().find(|(entry_attr, _)| *entry_attr == attr);
+        let values = match (entry.map(|(_, value)| value), each) {
             (None, _) => vec![Value::Null],
             (Some(Value::Array(elements)), true) => {
                 let mut distinct: Vec<Value> = Vec::new();
@@ -63,31 +63,31 @@ fn keys_of(world: &World, document: &Document, groups: &[(&str, bool)]) -> Vec<V
 }
 
 /// Sums of halves are exact in any order.
-fn naive(world: &World, asked: &Aggregate, groups: &[(&str, bool)]) -> Vec<Group> {
+fn naive_totals(world: &World, request: &Aggregate, groups: &[(&str, bool)]) -> Vec<Group> {
     let rows = batch(&world.schema, &world.documents);
-    let kept = match &asked.filter {
+    let is_match = match &request.filter {
         None => RowMask::all(rows.num_rows()),
-        Some(filter) => filter::eval(&world.filtered(filter), &rows),
+        Some(filter) => filter::eval(&world.bind_filter(filter), &rows),
     };
     let (int, float) = (world.attr("int"), world.attr("float"));
-    let mut found: Vec<(Vec<Value>, (i128, i128, f64))> = Vec::new();
+    let mut group_totals: Vec<(Vec<Value>, (i128, i128, f64))> = Vec::new();
     for (row, document) in world.documents.values().enumerate() {
-        if !kept.contains(row) {
+        if !is_match.contains(row) {
             continue;
         }
         for key in keys_of(world, document, groups) {
-            let same = |other: &Vec<Value>| {
-                let pairs = other.iter().zip(&key);
+            let has_same_key = |other_key: &Vec<Value>| {
+                let pairs = other_key.iter().zip(&key);
                 pairs.into_iter().all(|(a, b)| a.total_cmp(b).is_eq())
             };
-            let at = match found.iter().position(|(other, _)| same(other)) {
-                Some(at) => at,
+            let group_index = match group_totals.iter().position(|(other_key, _)| has_same_key(other_key)) {
+                Some(group_index) => group_index,
                 None => {
-                    found.push((key, (0, 0, 0.0)));
-                    found.len() - 1
+                    group_totals.push((key, (0, 0, 0.0)));
+                    group_totals.len() - 1
                 }
             };
-            let totals = &mut found[at].1;
+            let totals = &mut group_totals[group_index].1;
             totals.0 += 1;
             for (attr, value) in document {
                 match value {
@@ -98,15 +98,15 @@ fn naive(world: &World, asked: &Aggregate, groups: &[(&str, bool)]) -> Vec<Group
             }
         }
     }
-    found.sort_by(|(a, _), (b, _)| {
+    group_totals.sort_by(|(a, _), (b, _)| {
         let pairs = a.iter().zip(b);
         let mut orders = pairs.map(|(a, b)| a.total_cmp(b));
         orders
             .find(|order| order.is_ne())
             .unwrap_or(std::cmp::Ordering::Equal)
     });
-    found.truncate(asked.limit);
-    let groups = found.into_iter().map(|(key, (count, ints, floats))| Group {
+    group_totals.truncate(request.limit);
+    let groups = group_totals.into_iter().map(|(key, (count, ints, floats))| Group {
         key,
         totals: vec![
             Total::Integer(count),
@@ -117,10 +117,10 @@ fn naive(world: &World, asked: &Aggregate, groups: &[(&str, bool)]) -> Vec<Group
     groups.collect()
 }
 
-async fn totals_of(source: &Source, asked: &Aggregate) -> SubqueryResult {
-    let plan = BoundTotals::bind(asked, &source.schema).expect("legal");
-    let found = totals::run(source, &Arc::new(plan)).await;
-    found.expect("an answer").result
+async fn totals_of(source: &Source, request: &Aggregate) -> SubqueryResult {
+    let plan = BoundTotals::bind(request, &source.schema).expect("legal");
+    let output = totals::run(source, &Arc::new(plan)).await;
+    output.expect("an answer").result
 }
 
 #[tokio::test]
@@ -141,12 +141,12 @@ async fn aggregates_match_a_naive_loop_in_tail_and_segments_under_every_plan() {
             let groups = kinds[round % 6];
             let limit = *seed.pick(&[1, 3, 10_000]);
             let filter = (seed.below(3) > 0).then(|| filter_of(&mut seed, 2));
-            let asked = aggregate(groups, limit, filter);
-            let expected = naive(&world, &asked, groups);
+            let request = aggregate(groups, limit, filter);
+            let expected = naive_totals(&world, &request, groups);
             let spread = plans().map(|plan| (format!("{plan:?}"), spread.clone().with_plan(plan)));
             let tail = ("tail".to_owned(), world.together.clone());
             for (place, source) in std::iter::once(tail).chain(spread) {
-                let found = match totals_of(&source, &asked).await {
+                let result = match totals_of(&source, &request).await {
                     SubqueryResult::Groups { groups, .. } => groups,
                     SubqueryResult::Totals(totals) => {
                         let totals: Vec<Total> =
@@ -162,7 +162,7 @@ async fn aggregates_match_a_naive_loop_in_tail_and_segments_under_every_plan() {
                     }
                     other => panic!("no numbers: {other:?}"),
                 };
-                assert_eq!(found, expected, "{place} {world_seed} {round} {asked:?}");
+                assert_eq!(result, expected, "{place} {world_seed} {round} {request:?}");
             }
         }
     }
@@ -171,11 +171,11 @@ async fn aggregates_match_a_naive_loop_in_tail_and_segments_under_every_plan() {
 #[tokio::test]
 async fn unfiltered_count_sends_no_store_requests() {
     let world = World::new(&mut Seed(3)).await;
-    let mut asked = aggregate(&[], 10_000, None);
-    asked.folds.truncate(1);
-    let found = totals_of(&world.spread(), &asked).await;
+    let mut request = aggregate(&[], 10_000, None);
+    request.folds.truncate(1);
+    let result = totals_of(&world.spread(), &request).await;
     let count = Total::Integer(world.documents.len() as i128);
-    assert_eq!(found, SubqueryResult::Totals(vec![("count".into(), count)]));
+    assert_eq!(result, SubqueryResult::Totals(vec![("count".into(), count)]));
     assert_eq!(world.gets(), 0);
 }
 
@@ -195,20 +195,20 @@ async fn aggregate_with_an_indexed_filter_reads_only_indexes_and_caches_them() {
     ] {
         let world = World::new(&mut Seed(4)).await;
         let spread = world.spread();
-        let asked = aggregate(groups, 10_000, Some(filter));
-        totals_of(&spread, &asked).await;
-        let cold = world.gets();
-        let plan = BoundTotals::bind(&asked, &spread.schema).expect("legal");
+        let request = aggregate(groups, 10_000, Some(filter));
+        totals_of(&spread, &request).await;
+        let cold_gets = world.gets();
+        let plan = BoundTotals::bind(&request, &spread.schema).expect("legal");
         let output::SubqueryOutput { stats, .. } = totals::run(&spread, &Arc::new(plan))
             .await
             .expect("an answer");
         // Per segment: the footer, and a single read of its small index. The footer of the oldest shows that it has no text.
-        let searched = stats.segments_searched;
-        assert!(searched >= 2, "{asked:?}");
+        let n_searched = stats.segments_searched;
+        assert!(n_searched >= 2, "{request:?}");
         assert!(
-            (2 * searched - 1..=2 * searched).contains(&cold),
-            "{cold} {asked:?}"
+            (2 * n_searched - 1..=2 * n_searched).contains(&cold_gets),
+            "{cold_gets} {request:?}"
         );
-        assert_eq!(world.gets(), cold, "{asked:?}");
+        assert_eq!(world.gets(), cold_gets, "{request:?}");
     }
 }

@@ -123,8 +123,8 @@ async fn tail_postings(source: Source, text: Arc<TextClause>) -> Result<(Vec<Pos
     let parts = split_among_threads(&source.tail, source.compute.n_threads());
     let n_bytes = source.tail.memory_bytes / parts.len().max(1) as u64;
     let jobs = parts.into_iter().map(|part| {
-        let (scanned, text) = (source.clone(), Arc::clone(&text));
-        let collect = move || chunk_postings(&scanned, part, &text);
+        let (scanned_source, text) = (source.clone(), Arc::clone(&text));
+        let collect = move || chunk_postings(&scanned_source, part, &text);
         source.compute.run_sized(n_bytes, collect)
     });
     let (mut postings, mut corpus) = (Vec::new(), Corpus::default());

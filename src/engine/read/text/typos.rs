@@ -122,12 +122,12 @@ async fn candidates(
             .map(|chunk| chunk_text_index(chunk, attr, analysis)?.terms(&initial, &is_similar));
         terms.collect::<Result<Vec<_>>>()
     });
-    let (mut similar, tail_terms) = future::try_join(segment_terms, tail_terms).await?;
-    similar.extend(tail_terms?.into_iter().flatten());
+    let (mut similar_terms, tail_terms) = future::try_join(segment_terms, tail_terms).await?;
+    similar_terms.extend(tail_terms?.into_iter().flatten());
     let (own_word, own_term) = (word.clone(), term.clone());
     let candidates = source
         .compute
-        .run(move || own_word.candidates(&own_term, similar))
+        .run(move || own_word.candidates(&own_term, similar_terms))
         .await?;
     let tokens = candidates
         .iter()

@@ -191,9 +191,9 @@ fn compare_resident(
     part.reader
         .count_codes((rows.len() * vectors.row_bytes()) as u64);
     let (mut distances, mut scratch) = (Vec::with_capacity(rows.len()), Vec::new());
-    for (at, row) in rows.iter().enumerate() {
-        if let Some(ahead) = rows.get(at + AHEAD_ROWS) {
-            vectors.prefetch(*ahead);
+    for (index, row) in rows.iter().enumerate() {
+        if let Some(upcoming_row) = rows.get(index + AHEAD_ROWS) {
+            vectors.prefetch(*upcoming_row);
         }
         let vector = vectors
             .get(*row, &mut scratch)

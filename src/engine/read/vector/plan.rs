@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_matches_are_scored_by_their_codes_once_those_are_resident() {
+    fn selective_filter_scores_matches_by_row_codes_once_codes_are_resident() {
         let strategy =
             |matching, is_resident| Strategy::for_sizes(1_000, 1_000, matching, 10, is_resident);
         assert_eq!(strategy(250, false), Strategy::ExactScan);

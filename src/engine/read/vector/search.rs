@@ -95,19 +95,19 @@ async fn apply_filter(
     }
     let narrow = |(part, verdict): (Part, Verdict)| async move {
         let (segment, span) = (Arc::clone(part.reader.segment()), part.span());
-        let narrowed = if may_defer {
+        let filter_result = if may_defer {
             span.scope(Box::pin(filter_part(part, verdict, query)))
                 .await
         } else {
             span.scope(Box::pin(matching_part(part, verdict, query)))
                 .await
         };
-        narrowed.map_err(|error| with_segment_context(error, &segment))
+        filter_result.map_err(|error| with_segment_context(error, &segment))
     };
-    let narrowed = stream::iter(parts)
+    let filter_result = stream::iter(parts)
         .map(narrow)
         .buffered(SEGMENT_CONCURRENCY);
-    Box::pin(narrowed.try_collect()).await
+    Box::pin(filter_result.try_collect()).await
 }
 
 async fn open_indexes(

@@ -191,9 +191,9 @@ async fn search_by_codes(
         }
         let (mut probes, mut sizes) = (&probes[..], &sizes[..]);
         while !probes.is_empty() {
-            let (batch, later) = probes.split_at(batch_length(sizes));
+            let (batch, later_probes) = probes.split_at(batch_length(sizes));
             search = probe_clusters(indexed, search, batch).await?;
-            (probes, sizes) = (later, &sizes[batch.len()..]);
+            (probes, sizes) = (later_probes, &sizes[batch.len()..]);
         }
     }
     record_reads(indexed, &read_bytes, nearest.attribute);
@@ -257,8 +257,8 @@ async fn score_rows(
     let read_bytes = sizes.iter().sum();
     let (mut later_slots, mut members, mut sizes) = (&row_slots[..], &members[..], &sizes[..]);
     while !members.is_empty() {
-        let (batch, later) = members.split_at(batch_length(sizes));
-        (members, sizes) = (later, &sizes[batch.len()..]);
+        let (batch, later_members) = members.split_at(batch_length(sizes));
+        (members, sizes) = (later_members, &sizes[batch.len()..]);
         let cluster_numbers: Vec<usize> = batch.iter().map(|(cluster, _)| *cluster).collect();
         let cluster_codes = reader.row_codes(clusters, &cluster_numbers).await?;
         for ((cluster, count), codes) in batch.iter().zip(cluster_codes) {
@@ -286,41 +286,41 @@ fn length(range: &Range<u64>) -> u64 {
     range.end - range.start
 }
 
-/// Probes the clusters in `near` that may still hold a nearer row.
+/// Probes the clusters in `probes` that may still hold a nearer row.
 async fn probe_clusters(
     indexed: &Arc<[ClusteredPart]>,
     mut search: Search,
-    near: &[ClusterProbe],
+    probes: &[ClusterProbe],
 ) -> Result<Search> {
-    let near = near.iter().filter(|near| search.may_improve(near));
-    let near: Vec<ClusterProbe> = near.copied().collect();
-    let is_absent = |near: &&ClusterProbe| !indexed[near.index as usize].codes.is_whole();
-    let absent_probes: Vec<ClusterProbe> = near.iter().filter(is_absent).copied().collect();
+    let probes = probes.iter().filter(|probe| search.may_improve(probe));
+    let probes: Vec<ClusterProbe> = probes.copied().collect();
+    let is_absent = |probe: &&ClusterProbe| !indexed[probe.index as usize].codes.is_whole();
+    let absent_probes: Vec<ClusterProbe> = probes.iter().filter(is_absent).copied().collect();
     let fetched_codes = match absent_probes.is_empty() {
         true => Vec::new(),
         false => fetch(indexed, &absent_probes).await?,
     };
     let segments = Arc::clone(indexed);
-    let scan_sizes = near.iter().map(|near| {
-        let clusters = &indexed[near.index as usize].clusters;
-        length(&clusters.scan_codes(near.cluster as usize))
+    let scan_sizes = probes.iter().map(|probe| {
+        let clusters = &indexed[probe.index as usize].clusters;
+        length(&clusters.scan_codes(probe.cluster as usize))
     });
     let n_bytes: u64 = scan_sizes.sum();
     let scan_clusters = move || {
         let mut fetched_codes = fetched_codes.iter();
-        let codes = near.iter().map(|near| {
-            let segment = &segments[near.index as usize];
-            let resident = segment.codes.of(&segment.clusters, near.cluster as usize);
+        let codes = probes.iter().map(|probe| {
+            let segment = &segments[probe.index as usize];
+            let resident = segment.codes.of(&segment.clusters, probe.cluster as usize);
             resident.or_else(|| fetched_codes.next().map(ClusterCodes::as_codes))
         });
         let codes: Vec<Option<Codes<'_>>> = codes.collect();
         let mut next_codes = codes.iter().skip(1);
-        for (near, codes) in near.iter().zip(&codes) {
+        for (probe, codes) in probes.iter().zip(&codes) {
             if let Some(Some(codes)) = next_codes.next() {
                 ClusterBytes::prefetch(codes.scan);
             }
             if let Some(codes) = codes {
-                probe_cluster(&mut search, &segments[near.index as usize], near, *codes);
+                probe_cluster(&mut search, &segments[probe.index as usize], probe, *codes);
             }
         }
         search
@@ -333,13 +333,13 @@ async fn probe_clusters(
 }
 
 /// Fetches the codes of clusters, in their order.
-async fn fetch(indexed: &[ClusteredPart], near: &[ClusterProbe]) -> Result<Vec<ClusterCodes>> {
+async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec<ClusterCodes>> {
     let segment_codes = indexed
         .iter()
         .enumerate()
         .map(|(index, segment)| async move {
-            let clusters = near.iter().filter(|near| near.index as usize == index);
-            let clusters: Vec<usize> = clusters.map(|near| near.cluster as usize).collect();
+            let clusters = probes.iter().filter(|probe| probe.index as usize == index);
+            let clusters: Vec<usize> = clusters.map(|probe| probe.cluster as usize).collect();
             if clusters.is_empty() {
                 return Ok(Vec::new());
             }
@@ -352,9 +352,9 @@ async fn fetch(indexed: &[ClusteredPart], near: &[ClusterProbe]) -> Result<Vec<C
         .into_iter()
         .map(Vec::into_iter)
         .collect();
-    Ok(near
+    Ok(probes
         .iter()
-        .filter_map(|near| segment_codes[near.index as usize].next())
+        .filter_map(|probe| segment_codes[probe.index as usize].next())
         .collect())
 }
 

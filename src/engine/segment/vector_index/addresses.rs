@@ -19,9 +19,9 @@ impl MemberRows {
     /// Calls `visit` with each covered row of a segment of `n_rows` rows.
     pub fn for_each(&self, n_rows: u32, visit: impl FnMut(NumberedRow)) {
         match self {
-            Self::From(first) => (0..n_rows)
+            Self::From(first_number) => (0..n_rows)
                 .map(|row| NumberedRow {
-                    number: first + row,
+                    number: first_number + row,
                     row,
                 })
                 .for_each(visit),
@@ -58,7 +58,7 @@ impl Addresses {
         let (mut spans, mut covered_rows, mut end) = (Vec::new(), Vec::new(), 0);
         for (member, (rows, n_rows)) in members.iter().enumerate() {
             let start = match rows {
-                MemberRows::From(first) if !has_table => *first,
+                MemberRows::From(first_number) if !has_table => *first_number,
                 _ => end,
             };
             end = start + n_rows;
@@ -91,11 +91,11 @@ impl Addresses {
 
     /// The member and the row of a number; `None` if the row is in no segment any more.
     #[inline]
-    pub fn get(&self, number: u32) -> Option<(usize, u32)> {
+    pub fn get(&self, row_number: u32) -> Option<(usize, u32)> {
         let position = if self.positions.is_empty() {
-            number
+            row_number
         } else {
-            *self.positions.get(number as usize)?
+            *self.positions.get(row_number as usize)?
         };
         let n_before = self.spans.partition_point(|span| span.start <= position);
         let span = &self.spans[n_before.checked_sub(1)?];
@@ -107,8 +107,8 @@ impl Addresses {
     pub fn count_covered(&self, member: usize, mask: &RowMask) -> usize {
         match &self.covered_rows[member] {
             None => mask.count(),
-            Some(covered) => {
-                let words = covered.words().iter().zip(mask.words());
+            Some(covered_bits) => {
+                let words = covered_bits.words().iter().zip(mask.words());
                 words.map(|(a, b)| (a & b).count_ones() as usize).sum()
             }
         }
@@ -119,7 +119,7 @@ impl Addresses {
         let words = self.covered_rows[member].iter().flat_map(RowMask::words);
         let words = words
             .zip(mask.words())
-            .map(|(covered, word)| word & !covered);
+            .map(|(covered_bits, word)| word & !covered_bits);
         RowMask::from_words(words.collect(), mask.len())
     }
 
@@ -135,17 +135,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_lead_to_their_rows_with_and_without_moved_members() {
+    fn row_numbers_resolve_to_segment_rows_with_and_without_row_maps() {
         let entries = [(1, 2), (3, 0)].map(|(number, row)| NumberedRow { number, row });
         let mut members = vec![(MemberRows::From(7), 2), (MemberRows::From(4), 1)];
         let mut expected = [None; 11];
         (expected[4], expected[7], expected[8]) = (Some((1, 0)), Some((0, 0)), Some((0, 1)));
-        let all = |addresses: &Addresses| Vec::from_iter((0..11).map(|n| addresses.get(n)));
-        assert_eq!(all(&Addresses::new(10, &members)), expected);
+        let all_addresses = |addresses: &Addresses| Vec::from_iter((0..11).map(|n| addresses.get(n)));
+        assert_eq!(all_addresses(&Addresses::new(10, &members)), expected);
         members.push((MemberRows::Listed(entries.to_vec()), 4));
         (expected[1], expected[3]) = (Some((2, 2)), Some((2, 0)));
         let addresses = Addresses::new(10, &members);
-        assert_eq!(all(&addresses), expected);
+        assert_eq!(all_addresses(&addresses), expected);
         let mask = RowMask::first(3, 4);
         assert_eq!(addresses.count_covered(2, &mask), 2);
         assert_eq!(Vec::from_iter(addresses.uncovered(2, &mask).iter()), [1]);

@@ -94,8 +94,8 @@ impl IndexStorage {
                 return None;
             };
             let members = members_of(state, index);
-            if let Some(unchanged) = previous_readers.iter().find(|old| old.members() == members) {
-                return Some(unchanged.clone());
+            if let Some(reusable_reader) = previous_readers.iter().find(|old| old.members() == members) {
+                return Some(reusable_reader.clone());
             }
             let numberings = members
                 .iter()
@@ -125,7 +125,7 @@ impl IndexStorage {
     /// Errors: `Corrupted` naming the row map; `Unavailable`, with code `object_missing` if it is gone. Cancel safe.
     pub async fn member_rows(&self, indexed: &IndexedRows, n_rows: u64) -> Result<MemberRows> {
         let file = match &indexed.numbering {
-            RowNumbers::From(first) => return Ok(MemberRows::From(*first)),
+            RowNumbers::From(first_number) => return Ok(MemberRows::From(*first_number)),
             RowNumbers::Mapped(file) => file,
         };
         let (key, indexed) = (file.path.clone(), indexed.clone());
@@ -258,8 +258,8 @@ impl VectorIndexReader {
     }
 
     async fn open_directory(&self) -> Result<Arc<CachedDirectory>> {
-        if let Some(cached) = self.cached_directory() {
-            return Ok(cached);
+        if let Some(cached_directory) = self.cached_directory() {
+            return Ok(cached_directory);
         }
         let Inner { storage, index, .. } = &*self.0;
         let bytes = storage.read_file(&index.directory).await?;
@@ -282,17 +282,17 @@ impl VectorIndexReader {
                 directory,
             ))
         });
-        let cached = Arc::new(CachedDirectory(leaves));
+        let cached_directory = Arc::new(CachedDirectory(leaves));
         let key = index.key().into();
         storage
             .cache
-            .keep_decoded(&key, Arc::clone(&cached), index.directory.bytes);
-        Ok(cached)
+            .keep_decoded(&key, Arc::clone(&cached_directory), index.directory.bytes);
+        Ok(cached_directory)
     }
 
     async fn open_addresses(&self) -> Result<Arc<Addresses>> {
-        if let Some(cached) = self.cached_addresses() {
-            return Ok(cached);
+        if let Some(cached_addresses) = self.cached_addresses() {
+            return Ok(cached_addresses);
         }
         let (storage, n_numbers) = (&self.0.storage, self.0.index.numbers);
         let mut reads = Vec::new();

@@ -155,11 +155,11 @@ mod tests {
             let error = overlapped_blocks(&file(10), &[range]).expect_err("refused");
             assert_eq!(error.kind(), ErrorKind::Corrupted);
         }
-        let few = CachedFile {
+        let file_lacking_sums = CachedFile {
             bytes: FILE_BLOCK_BYTES + 1,
             ..file(10)
         };
-        let error = overlapped_blocks(&few, &[]).expect_err("refused");
+        let error = overlapped_blocks(&file_lacking_sums, &[]).expect_err("refused");
         assert_eq!(
             error.message(),
             "checksums of `f` do not match its 65537 bytes: expected 2, found 1"
@@ -169,19 +169,19 @@ mod tests {
     #[test]
     fn read_that_touches_too_many_blocks_is_too_large() {
         let file = file(CACHE_READ_BYTES_MAX * 2);
-        let whole = 0..CACHE_READ_BYTES_MAX;
-        assert!(overlapped_blocks(&file, std::slice::from_ref(&whole)).is_ok());
+        let max_range = 0..CACHE_READ_BYTES_MAX;
+        assert!(overlapped_blocks(&file, std::slice::from_ref(&max_range)).is_ok());
         let one_more = CACHE_READ_BYTES_MAX..CACHE_READ_BYTES_MAX + 1;
-        let longer = 0..CACHE_READ_BYTES_MAX + 1;
-        for ranges in [&[whole, one_more][..], std::slice::from_ref(&longer)] {
+        let oversized_range = 0..CACHE_READ_BYTES_MAX + 1;
+        for ranges in [&[max_range, one_more][..], std::slice::from_ref(&oversized_range)] {
             let error = overlapped_blocks(&file, ranges).expect_err("refused");
             assert_eq!(error.kind(), ErrorKind::TooLarge);
         }
         // Tiny ranges far apart hold a whole block each while the read runs.
-        let far: Vec<_> = (0..5_000)
+        let scattered_ranges: Vec<_> = (0..5_000)
             .map(|n| n * FILE_BLOCK_BYTES..n * FILE_BLOCK_BYTES + 1)
             .collect();
-        assert!(overlapped_blocks(&file, &far).is_err());
+        assert!(overlapped_blocks(&file, &scattered_ranges).is_err());
     }
 
     proptest! {
@@ -190,29 +190,29 @@ mod tests {
             bytes in 1_u64..400_000,
             cuts in proptest::collection::vec((0.0_f64..=1.0, 0.0_f64..=1.0), 0..12),
         ) {
-            let content: Vec<u8> = (0..bytes).map(|at| (at * 31 + (at >> 8)) as u8).collect();
+            let content: Vec<u8> = (0..bytes).map(|offset| (offset * 31 + (offset >> 8)) as u8).collect();
             let file = file(bytes);
             let ranges: Vec<_> = cuts
                 .into_iter()
                 .map(|(a, b)| ((a.min(b) * bytes as f64) as u64)..((a.max(b) * bytes as f64) as u64))
                 .collect();
-            let wanted: Vec<u32> = overlapped_blocks(&file, &ranges).expect("they fit").into_iter().collect();
+            let block_numbers: Vec<u32> = overlapped_blocks(&file, &ranges).expect("they fit").into_iter().collect();
             // Every wanted byte is in a request.
-            let of_blocks: Vec<_> = wanted.iter().map(|block| file.range_of(&(*block..block + 1))).collect();
+            let of_blocks: Vec<_> = block_numbers.iter().map(|block| file.range_of(&(*block..block + 1))).collect();
             let requests = coalesce(&of_blocks, RequestLimits::CACHE);
             for range in ranges.iter().filter(|range| !range.is_empty()) {
-                for at in [range.start, range.end - 1] {
+                for offset in [range.start, range.end - 1] {
                     let span = |request: &Range<usize>| of_blocks[request.start].start..of_blocks[request.end - 1].end;
-                    prop_assert!(requests.iter().any(|request| span(request).contains(&at)));
+                    prop_assert!(requests.iter().any(|request| span(request).contains(&offset)));
                 }
             }
-            let blocks = wanted.iter().map(|block| {
-                let of = file.range_of(&(*block..block + 1));
-                (*block, Bytes::copy_from_slice(&content[of.start as usize..of.end as usize]))
+            let blocks = block_numbers.iter().map(|block| {
+                let block_bytes = file.range_of(&(*block..block + 1));
+                (*block, Bytes::copy_from_slice(&content[block_bytes.start as usize..block_bytes.end as usize]))
             });
-            let found = cut(&file, &ranges, &blocks.collect()).expect("all blocks are there");
-            for (range, found) in ranges.iter().zip(found) {
-                prop_assert_eq!(&content[range.start as usize..range.end as usize], &found[..]);
+            let assembled_ranges = cut(&file, &ranges, &blocks.collect()).expect("all blocks are there");
+            for (range, range_bytes) in ranges.iter().zip(assembled_ranges) {
+                prop_assert_eq!(&content[range.start as usize..range.end as usize], &range_bytes[..]);
             }
         }
     }

@@ -31,7 +31,7 @@ pub fn coalesce(ranges: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize
     let mut request_span = 0..0;
     for (index, range) in ranges.iter().enumerate() {
         match requests.last_mut() {
-            Some(last) if fits(&request_span, range, limits) => last.end = index + 1,
+            Some(last_request) if fits(&request_span, range, limits) => last_request.end = index + 1,
             _ => {
                 requests.push(index..index + 1);
                 request_span.start = range.start;
@@ -120,10 +120,10 @@ mod tests {
                 }
             }
             for pair in requests.windows(2) {
-                let (first, next) = (span(&pair[0]), &ranges[pair[1].start]);
+                let (request_span, next_range) = (span(&pair[0]), &ranges[pair[1].start]);
                 // Every split is necessary: the next range exceeds the gap or size limit.
                 prop_assert!(
-                    next.start - first.end > gap_bytes || next.end - first.start > request_bytes
+                    next_range.start - request_span.end > gap_bytes || next_range.end - request_span.start > request_bytes
                 );
             }
         }

@@ -206,72 +206,72 @@ mod tests {
 
     #[test]
     fn insert_over_capacity_evicts_the_least_recently_used() {
-        let decoded = ValueCache::new(30);
+        let cache = ValueCache::new(30);
         for n in 0..3 {
-            decoded.insert(&path(n), Arc::new(n), 10);
+            cache.insert(&path(n), Arc::new(n), 10);
         }
-        assert_eq!(decoded.get::<u32>("0.idx").as_deref(), Some(&0));
-        decoded.insert(&path(3), Arc::new(3_u32), 10);
-        let kept = (0..4).filter(|n| decoded.get::<u32>(&path(*n)).is_some());
-        assert_eq!(kept.collect::<Vec<_>>(), [0, 2, 3]);
-        assert_eq!(decoded.used_bytes(), 30);
-        decoded.insert(&path(2), Arc::new(22_u32), 12);
-        assert_eq!(decoded.get::<u32>("2.idx").as_deref(), Some(&22));
-        assert_eq!(decoded.used_bytes(), 22, "two, of which one was replaced");
+        assert_eq!(cache.get::<u32>("0.idx").as_deref(), Some(&0));
+        cache.insert(&path(3), Arc::new(3_u32), 10);
+        let kept_keys = (0..4).filter(|n| cache.get::<u32>(&path(*n)).is_some());
+        assert_eq!(kept_keys.collect::<Vec<_>>(), [0, 2, 3]);
+        assert_eq!(cache.used_bytes(), 30);
+        cache.insert(&path(2), Arc::new(22_u32), 12);
+        assert_eq!(cache.get::<u32>("2.idx").as_deref(), Some(&22));
+        assert_eq!(cache.used_bytes(), 22, "two, of which one was replaced");
     }
 
     #[test]
     fn oversized_value_evicts_all_others_and_stays_until_the_next_insert() {
-        let decoded = ValueCache::new(30);
-        decoded.insert(&path(0), Arc::new(0_u32), 10);
-        decoded.insert(&path(1), Arc::new(1_u32), 100);
-        assert!(decoded.get::<u32>("0.idx").is_none());
-        assert!(decoded.get::<u32>("1.idx").is_some());
-        decoded.insert(&path(2), Arc::new(2_u32), 10);
-        assert!(decoded.get::<u32>("1.idx").is_none());
-        assert_eq!(decoded.used_bytes(), 10);
+        let cache = ValueCache::new(30);
+        cache.insert(&path(0), Arc::new(0_u32), 10);
+        cache.insert(&path(1), Arc::new(1_u32), 100);
+        assert!(cache.get::<u32>("0.idx").is_none());
+        assert!(cache.get::<u32>("1.idx").is_some());
+        cache.insert(&path(2), Arc::new(2_u32), 10);
+        assert!(cache.get::<u32>("1.idx").is_none());
+        assert_eq!(cache.used_bytes(), 10);
     }
 
     #[test]
     fn shortcut_skips_the_path_lookup_refreshes_lru_and_expires_with_its_value() {
-        let (decoded, shortcuts) = (ValueCache::new(20), Shortcuts::default());
+        let (cache, shortcuts) = (ValueCache::new(20), Shortcuts::default());
         let get = || {
-            decoded
+            cache
                 .get_by::<u32>((&shortcuts, 0), || path(0))
                 .map(|value| *value)
         };
-        decoded.insert(&path(0), Arc::new(5_u32), 10);
+        cache.insert(&path(0), Arc::new(5_u32), 10);
         assert_eq!(get(), Some(5));
-        decoded.insert(&path(1), Arc::new(1_u32), 10);
-        let held = decoded.get_by::<u32>((&shortcuts, 0), || panic!("no path is needed"));
-        decoded.insert(&path(2), Arc::new(2_u32), 10);
-        assert_eq!((get(), decoded.get::<u32>("1.idx")), (Some(5), None));
-        decoded.insert(&path(0), Arc::new(6_u32), 10);
-        assert_eq!((get(), held.as_deref()), (Some(6), Some(&5)));
-        decoded.remove_below("0", |_| false);
+        cache.insert(&path(1), Arc::new(1_u32), 10);
+        let cached_value = cache.get_by::<u32>((&shortcuts, 0), || panic!("no path is needed"));
+        cache.insert(&path(2), Arc::new(2_u32), 10);
+        assert_eq!((get(), cache.get::<u32>("1.idx")), (Some(5), None));
+        cache.insert(&path(0), Arc::new(6_u32), 10);
+        assert_eq!((get(), cached_value.as_deref()), (Some(6), Some(&5)));
+        cache.remove_below("0", |_| false);
         assert_eq!(get(), None);
     }
 
     #[test]
     fn value_of_low_priority_evicts_nothing_and_is_evicted_first() {
-        let decoded = ValueCache::new(20);
-        let kept = || {
+        let cache = ValueCache::new(20);
+        let kept_keys = || {
             (0..4)
-                .filter(|n| decoded.get::<u32>(&path(*n)).is_some())
+                .filter(|n| cache.get::<u32>(&path(*n)).is_some())
                 .collect::<Vec<_>>()
         };
-        decoded.insert(&path(0), Arc::new(0_u32), 10);
-        decoded.insert_with(Priority::Low, &path(1), Arc::new(1_u32), 10);
-        decoded.insert_with(Priority::Low, &path(2), Arc::new(2_u32), 10);
-        assert_eq!(kept(), [0, 1]);
-        decoded.insert(&path(3), Arc::new(3_u32), 10);
-        assert_eq!(kept(), [0, 3]);
+        cache.insert(&path(0), Arc::new(0_u32), 10);
+        cache.insert_with(Priority::Low, &path(1), Arc::new(1_u32), 10);
+        cache.insert_with(Priority::Low, &path(2), Arc::new(2_u32), 10);
+        assert_eq!(kept_keys(), [0, 1]);
+        cache.insert(&path(3), Arc::new(3_u32), 10);
+        assert_eq!(kept_keys(), [0, 3]);
     }
 
     #[test]
     fn get_with_the_wrong_value_type_returns_none() {
-        let decoded = ValueCache::new(30);
-        decoded.insert(&path(0), Arc::new(0_u32), 10);
-        assert!(decoded.get::<u64>("0.idx").is_none());
+        let cache = ValueCache::new(30);
+        cache.insert(&path(0), Arc::new(0_u32), 10);
+        assert!(cache.get::<u64>("0.idx").is_none());
     }
 }

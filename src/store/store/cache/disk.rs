@@ -68,7 +68,7 @@ impl PartKey {
     /// Encodes the key: hash, kind, then block number or offset, little-endian.
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let (kind, position) = match self.part {
-            Part::Block(number) => (0, u64::from(number)),
+            Part::Block(block_number) => (0, u64::from(block_number)),
             Part::Piece(start) => (1, start),
             Part::Source(start) => (2, start),
         };
@@ -81,8 +81,8 @@ impl PartKey {
 
     /// Decodes a key; `None` if it is invalid.
     pub fn from_bytes(bytes: &[u8; Self::BYTES]) -> Option<Self> {
-        let (hash, rest) = bytes.split_first_chunk::<16>()?;
-        let (kind, position) = rest.split_first()?;
+        let (hash, after_hash) = bytes.split_first_chunk::<16>()?;
+        let (kind, position) = after_hash.split_first()?;
         let position = u64::from_le_bytes(position.try_into().ok()?);
         let part = match kind {
             0 => Part::Block(u32::try_from(position).ok()?),
@@ -154,13 +154,13 @@ impl DiskTier {
             self.metrics.observe_disk(DiskRead::LeftOut);
             return None;
         }
-        let Some(stored) = within_ms(READ_TIMEOUT_MS, disk.get(key)).await else {
+        let Some(stored_part) = within_ms(READ_TIMEOUT_MS, disk.get(key)).await else {
             self.record_timeout();
             self.metrics.observe_disk(DiskRead::Late);
             return None;
         };
         self.backoff.lock().last_length = 0;
-        let (outcome, bytes) = match stored {
+        let (outcome, bytes) = match stored_part {
             None => (DiskRead::Absent, None),
             Some(part) if part.sum == sum(key, &part.bytes) => (DiskRead::Found, Some(part.bytes)),
             Some(_) => (DiskRead::Damaged, None),

@@ -19,10 +19,10 @@ pub(super) async fn blocks(
     file: &CachedFile,
     block_numbers: &[u32],
 ) -> Result<Vec<(u32, Bytes)>> {
-    let (Some(first), Some(last)) = (block_numbers.first(), block_numbers.last()) else {
+    let (Some(first_block), Some(last_block)) = (block_numbers.first(), block_numbers.last()) else {
         return Ok(Vec::new());
     };
-    let run = *first..last + 1;
+    let run = *first_block..last_block + 1;
     let range = file.range_of(&run);
     let _permit = permit(inner, file).await?;
     // The body, plus the blocks copied from it.
@@ -33,10 +33,10 @@ pub(super) async fn blocks(
 
     let mut verified_blocks = Vec::with_capacity(block_numbers.len());
     let bad_blocks = get(inner, file, &run, block_numbers, &mut verified_blocks).await?;
-    let (Some(first), Some(last)) = (bad_blocks.first(), bad_blocks.last()) else {
+    let (Some(first_block), Some(last_block)) = (bad_blocks.first(), bad_blocks.last()) else {
         return Ok(verified_blocks);
     };
-    let span = first.block_number..last.block_number + 1;
+    let span = first_block.block_number..last_block.block_number + 1;
     let bad_numbers: Vec<u32> = bad_blocks.iter().map(|block| block.block_number).collect();
     tracing::warn!(
         object = %file.path,
@@ -91,17 +91,17 @@ pub(super) async fn ranges(
     file: &CachedFile,
     ranges: &[Range<u64>],
 ) -> Result<Vec<Bytes>> {
-    let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
+    let (Some(first_range), Some(last_range)) = (ranges.first(), ranges.last()) else {
         return Ok(Vec::new());
     };
     let _permit = permit(inner, file).await?;
     let _memory = inner
         .in_flight
-        .reserve_clamped(last.end - first.start)
+        .reserve_clamped(last_range.end - first_range.start)
         .await?;
-    let body = body(inner, file, first.start..last.end).await?;
+    let body = body(inner, file, first_range.start..last_range.end).await?;
     let slice_range = |range: &Range<u64>| {
-        let body_offset = |offset: u64| ((offset - first.start) as usize).min(body.len());
+        let body_offset = |offset: u64| ((offset - first_range.start) as usize).min(body.len());
         body.slice(body_offset(range.start)..body_offset(range.end))
     };
     Ok(ranges.iter().map(slice_range).collect())
@@ -128,7 +128,7 @@ async fn permit(inner: &Inner, file: &CachedFile) -> Result<FairPermit> {
 /// A block that failed verification.
 struct BadBlock {
     block_number: u32,
-    found: Mismatch,
+    mismatch: Mismatch,
 }
 
 enum Mismatch {
@@ -152,7 +152,7 @@ async fn get(
             Ok(bytes) => verified_blocks.push((block_number, Bytes::copy_from_slice(bytes))),
             Err(mismatch) => bad_blocks.push(BadBlock {
                 block_number,
-                found: mismatch,
+                mismatch,
             }),
         }
     }
@@ -178,8 +178,8 @@ async fn body(inner: &Inner, file: &CachedFile, range: Range<u64>) -> Result<Byt
 /// Flips one bit, simulating corruption in transit or in memory.
 fn flip_bit(body: &Bytes) -> Bytes {
     let mut bytes = body.to_vec();
-    if let Some(first) = bytes.first_mut() {
-        *first ^= 1;
+    if let Some(first_byte) = bytes.first_mut() {
+        *first_byte ^= 1;
     }
     bytes.into()
 }
@@ -239,17 +239,17 @@ fn missing_object_error(file: &CachedFile) -> Error {
 
 fn corrupted(file: &CachedFile, block: &BadBlock) -> Error {
     let range = file.range_of(&(block.block_number..block.block_number + 1));
-    let (expected, found) = match block.found {
-        Mismatch::Sum(found) => {
+    let (expected, found) = match block.mismatch {
+        Mismatch::Sum(found_sum) => {
             let expected = file.sums.get(block.block_number as usize).copied();
             (
                 format!("crc32c {:08x}", expected.unwrap_or_default()),
-                format!("crc32c {found:08x}"),
+                format!("crc32c {found_sum:08x}"),
             )
         }
-        Mismatch::Bytes(found) => (
+        Mismatch::Bytes(found_bytes) => (
             format!("{} bytes", range.end - range.start),
-            format!("{found} bytes"),
+            format!("{found_bytes} bytes"),
         ),
     };
     Error::corrupted(format!(

@@ -171,14 +171,14 @@ fn start(
         Arc::clone(&should_admit),
     ))
     .shared();
-    let Some(weak) = handle.downgrade() else {
+    let Some(weak_handle) = handle.downgrade() else {
         // Unreachable: only a completed future fails to downgrade, and this one was never polled.
         return handle;
     };
     for key in keys {
         let flight = Flight {
             id,
-            handle: weak.clone(),
+            handle: weak_handle.clone(),
             should_admit: Arc::clone(&should_admit),
         };
         table.by_block.insert(key, flight);

@@ -115,8 +115,8 @@ mod tests {
         }
     }
 
-    fn block(of: u8) -> Bytes {
-        Bytes::from(vec![of; 64 << 10])
+    fn block(fill_byte: u8) -> Bytes {
+        Bytes::from(vec![fill_byte; 64 << 10])
     }
 
     #[test]
@@ -148,9 +148,9 @@ mod tests {
         let random = SeededEntropy::new(9);
         let read = || {
             let share = random.next_u128() as f64 / u128::MAX as f64;
-            let at = share * sums[sums.len() - 1];
+            let cumulative_weight = share * sums[sums.len() - 1];
             // Scatter the hottest blocks.
-            let block = (sums.partition_point(|sum| *sum < at) as u32 * 7_919) % count;
+            let block = (sums.partition_point(|sum| *sum < cumulative_weight) as u32 * 7_919) % count;
             let hit = tier.get(&key(block)).is_some();
             if !hit {
                 tier.insert(key(block), bytes.clone());
@@ -188,17 +188,17 @@ mod tests {
 
     #[test]
     fn same_calls_keep_the_same_blocks() {
-        let kept = || {
+        let kept_blocks = || {
             let tier = MemoryTier::new(192 << 20, 0);
             for n in 0..6_000 {
                 tier.insert(key(n), Bytes::from(vec![0; 60_000]));
                 tier.get(&key(n / 3));
             }
-            let kept = (0..6_000).filter(|n| tier.get(&key(*n)).is_some());
-            kept.collect::<Vec<_>>()
+            let kept_blocks = (0..6_000).filter(|n| tier.get(&key(*n)).is_some());
+            kept_blocks.collect::<Vec<_>>()
         };
-        let first = kept();
-        assert!(first.len() > 3_000, "found {}", first.len());
-        assert_eq!(first, kept());
+        let first_run = kept_blocks();
+        assert!(first_run.len() > 3_000, "found {}", first_run.len());
+        assert_eq!(first_run, kept_blocks());
     }
 }

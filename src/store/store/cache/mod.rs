@@ -283,8 +283,8 @@ impl BlockCache {
 
     /// Caches the complete, valid blocks in bytes that were read elsewhere.
     pub fn take_blocks(&self, file: &CachedFile, start: u64, bytes: &Bytes) {
-        for (number, block) in fetch::blocks_in(file, start, bytes) {
-            let key = file.key(number);
+        for (block_number, block) in fetch::blocks_in(file, start, bytes) {
+            let key = file.key(block_number);
             if !self.0.memory.contains(&key) {
                 self.0.disk.put(key, &block);
                 self.0.memory.insert(key, block);

@@ -71,13 +71,13 @@ impl Partition {
     /// Reopens the cache once the disk takes writes again, or if queued parts lead to no write for a whole period. Never returns.
     pub(super) async fn supervise(&self) {
         let n_writes = || self.cache.load().storage().statistics().disk_write_ios();
-        let (mut period_ms, mut before) = (CHECK_MS.0, n_writes());
+        let (mut period_ms, mut writes_before) = (CHECK_MS.0, n_writes());
         let (mut is_waiting, mut is_broken) = (false, false);
         loop {
             sleep_ms(period_ms).await;
             let is_offered = self.is_offered.swap(false, Ordering::Relaxed);
             let now = n_writes();
-            let is_unchanged = std::mem::replace(&mut before, now) == now;
+            let is_unchanged = std::mem::replace(&mut writes_before, now) == now;
             is_broken |= is_unchanged && is_waiting;
             is_waiting = is_unchanged && is_offered;
             if !is_offered && !is_broken {
@@ -87,7 +87,7 @@ impl Partition {
                 is_broken = true;
             } else if is_broken {
                 is_broken = !self.reopen().await;
-                (before, is_waiting) = (n_writes(), false);
+                (writes_before, is_waiting) = (n_writes(), false);
                 period_ms = CHECK_MS.1.min(period_ms * 4);
             } else {
                 period_ms = CHECK_MS.0.max(period_ms / 2);

@@ -31,11 +31,11 @@ impl BlockCache {
     pub async fn read_summed(
         &self,
         file: &CachedFile,
-        summed: &[SummedPiece],
+        summed_pieces: &[SummedPiece],
         gap_bytes: u64,
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
-        let ranges: Vec<Range<u64>> = summed.iter().map(|piece| piece.range.clone()).collect();
+        let ranges: Vec<Range<u64>> = summed_pieces.iter().map(|piece| piece.range.clone()).collect();
         let (mut pieces, misses) = self.cached_pieces(file, &ranges).await;
         let n_hits = pieces.len() - misses.len();
         self.0.metrics.observe_read(n_hits, 0, misses.len());
@@ -48,8 +48,8 @@ impl BlockCache {
         let fetched_pieces =
             fetch::scattered_ranges(&self.0, file, &missing_ranges, limits).await?;
         for (index, mut piece) in misses.into_iter().zip(fetched_pieces) {
-            if crc32c::crc32c(&piece) != summed[index].checksum {
-                piece = self.refetch(file, &summed[index]).await?;
+            if crc32c::crc32c(&piece) != summed_pieces[index].checksum {
+                piece = self.refetch(file, &summed_pieces[index]).await?;
             }
             pieces[index] = Some(match admission {
                 Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
@@ -190,8 +190,8 @@ impl BlockCache {
     async fn extract_cached(&self, file: &CachedFile, range: &Range<u64>) -> Option<Bytes> {
         assemble::check_range(file, range).ok()?;
         let mut blocks = BTreeMap::new();
-        for number in assemble::block_range(range) {
-            let key = file.key(number);
+        for block_number in assemble::block_range(range) {
+            let key = file.key(block_number);
             let block = match self.0.memory.get(&key) {
                 Some(block) => {
                     count::record_memory_hit(block.len());
@@ -199,7 +199,7 @@ impl BlockCache {
                 }
                 None => self.0.disk.get_all(&[key]).await.pop()??,
             };
-            blocks.insert(number, block);
+            blocks.insert(block_number, block);
         }
         assemble::cut(file, std::slice::from_ref(range), &blocks)
             .ok()?

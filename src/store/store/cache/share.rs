@@ -19,7 +19,7 @@ impl Purpose {
     pub fn admission(&self, bytes: u64) -> Admission {
         match self {
             Self::Rows => Admission::Keep,
-            Self::Scan(share) => share.take(bytes),
+            Self::Scan(share) => share.admit(bytes),
         }
     }
 }
@@ -53,7 +53,7 @@ impl ScanShare {
         Self::new(u64::try_from(file_share_bytes).unwrap_or(u64::MAX))
     }
 
-    fn take(&self, bytes: u64) -> Admission {
+    fn admit(&self, bytes: u64) -> Admission {
         let used_before = self.0.used_bytes.fetch_add(bytes, Ordering::Relaxed);
         if used_before.saturating_add(bytes) <= self.0.bytes {
             Admission::Keep
@@ -79,16 +79,16 @@ mod tests {
     #[test]
     fn scan_share_is_split_among_files_in_proportion_to_size() {
         for (bytes, files) in [(10, [3, 7]), (11, [1, 10]), (u64::MAX, [1 << 40, 1 << 50])] {
-            let all = files.iter().sum();
+            let total_bytes = files.iter().sum();
             for file in files {
-                let scan = Purpose::Scan(ScanShare::for_file(bytes, file, all));
-                assert_eq!(scan.admission(file), Admission::Keep, "{file} of {all}");
+                let scan = Purpose::Scan(ScanShare::for_file(bytes, file, total_bytes));
+                assert_eq!(scan.admission(file), Admission::Keep, "{file} of {total_bytes}");
             }
         }
         let half = Purpose::Scan(ScanShare::for_file(10, 8, 20));
         assert_eq!(half.admission(4), Admission::Keep);
         assert_eq!(half.admission(1), Admission::Bypass);
-        let nothing = Purpose::Scan(ScanShare::for_file(10, 0, 0));
-        assert_eq!(nothing.admission(1), Admission::Bypass);
+        let empty_scan = Purpose::Scan(ScanShare::for_file(10, 0, 0));
+        assert_eq!(empty_scan.admission(1), Admission::Bypass);
     }
 }

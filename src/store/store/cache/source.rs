@@ -12,8 +12,8 @@ impl BlockCache {
     ///
     /// Cancel safe.
     pub async fn source(&self, hash: u128, start: u64) -> Option<Bytes> {
-        let parts = self.0.disk.get_all(&[key(hash, start)]).await;
-        parts.into_iter().next().flatten()
+        let disk_hits = self.0.disk.get_all(&[key(hash, start)]).await;
+        disk_hits.into_iter().next().flatten()
     }
 
     /// Caches bytes of a file on disk. The caller must have verified them.
@@ -26,14 +26,14 @@ impl BlockCache {
     /// Errors and cancel safety: as [`BlockCache::read`].
     pub async fn read_source(&self, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {
         let start = range.start;
-        if let Some(cached) = self.source(file.hash, start).await {
-            return Ok(cached);
+        if let Some(cached_source) = self.source(file.hash, start).await {
+            return Ok(cached_source);
         }
         let ranges = std::slice::from_ref(&range);
-        let parts = self.read(file, ranges, Admission::Bypass).await?;
-        let first_part = parts.into_iter().next();
+        let range_bytes = self.read(file, ranges, Admission::Bypass).await?;
+        let source_bytes = range_bytes.into_iter().next();
         let bytes =
-            first_part.ok_or_else(|| Error::internal("a single-range read returned no range"))?;
+            source_bytes.ok_or_else(|| Error::internal("a single-range read returned no range"))?;
         self.keep_source(file.hash, start, &bytes);
         Ok(bytes)
     }

@@ -36,18 +36,18 @@ struct Setup {
 
 impl Setup {
     async fn new() -> Self {
-        Self::with(CacheLimits::of_total(64 << 20), FaultRates::default(), 0).await
+        Self::with_limits(CacheLimits::of_total(64 << 20), FaultRates::default(), 0).await
     }
 
-    async fn with(limits: CacheLimits, rates: FaultRates, seed: u64) -> Self {
-        Self::made(limits, rates, seed, None).await
+    async fn with_limits(limits: CacheLimits, rates: FaultRates, seed: u64) -> Self {
+        Self::build(limits, rates, seed, None).await
     }
 
     async fn on_disk(disk: Option<Arc<dyn Disk>>, limits: CacheLimits) -> Self {
-        Self::made(limits, FaultRates::default(), 0, disk).await
+        Self::build(limits, FaultRates::default(), 0, disk).await
     }
 
-    async fn made(
+    async fn build(
         limits: CacheLimits,
         rates: FaultRates,
         seed: u64,
@@ -76,7 +76,7 @@ impl Setup {
 
     async fn read(&self, range: Range<u64>) -> crate::error::Result<Bytes> {
         let read = self.cache.read(&self.file, &[range], Admission::Keep).await;
-        read.map(|mut parts| parts.remove(0))
+        read.map(|mut range_bytes| range_bytes.remove(0))
     }
 
     fn slice(&self, range: Range<u64>) -> Bytes {
@@ -90,7 +90,7 @@ impl Setup {
 
 fn content(bytes: u64) -> Bytes {
     (0..bytes)
-        .map(|at| (at.wrapping_mul(0x9E37_79B9) >> 13) as u8)
+        .map(|offset| (offset.wrapping_mul(0x9E37_79B9) >> 13) as u8)
         .collect()
 }
 
@@ -122,9 +122,9 @@ async fn adjacent_cold_blocks_are_fetched_together_and_then_cached() {
             .cache
             .read(&setup.file, &ranges, Admission::Keep)
             .await;
-        let parts = read.expect("all is there");
-        for (range, part) in ranges.iter().zip(&parts) {
-            assert_eq!(part, &setup.slice(range.clone()), "{range:?}");
+        let range_bytes = read.expect("all is there");
+        for (range, bytes) in ranges.iter().zip(&range_bytes) {
+            assert_eq!(bytes, &setup.slice(range.clone()), "{range:?}");
         }
         assert_eq!(setup.gets(), 2, "the start, and the end");
     }
@@ -176,12 +176,12 @@ async fn shared_fetch_continues_when_its_first_reader_is_cancelled() {
     let mut leader = Box::pin(setup.read(0..2 * BLOCK));
     assert!(poll!(leader.as_mut()).is_pending());
     pause.reached().await;
-    let mut other = Box::pin(setup.read(BLOCK..BLOCK + 5));
-    assert!(poll!(other.as_mut()).is_pending());
+    let mut other_read = Box::pin(setup.read(BLOCK..BLOCK + 5));
+    assert!(poll!(other_read.as_mut()).is_pending());
     drop(leader);
     pause.release();
     assert_eq!(
-        other.await.expect("it goes on"),
+        other_read.await.expect("it goes on"),
         setup.slice(BLOCK..BLOCK + 5)
     );
     assert_eq!(setup.gets(), 1);
@@ -195,13 +195,13 @@ async fn cancelling_the_last_reader_aborts_the_fetch_and_frees_its_memory() {
     let setup = Setup::new().await;
     let free_bytes = setup.cache.0.in_flight.free_bytes();
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
-    let mut first = Box::pin(setup.read(0..1));
-    let mut second = Box::pin(setup.read(1..2));
-    assert!(poll!(first.as_mut()).is_pending());
-    assert!(poll!(second.as_mut()).is_pending());
+    let mut first_read = Box::pin(setup.read(0..1));
+    let mut second_read = Box::pin(setup.read(1..2));
+    assert!(poll!(first_read.as_mut()).is_pending());
+    assert!(poll!(second_read.as_mut()).is_pending());
     pause.reached().await;
     assert!(setup.cache.0.in_flight.free_bytes() < free_bytes);
-    drop((first, second));
+    drop((first_read, second_read));
     assert_eq!(setup.cache.0.in_flight.free_bytes(), free_bytes);
     assert_eq!(
         setup.read(0..1).await.expect("a new one"),
@@ -232,13 +232,13 @@ async fn fetch_error_reaches_all_waiters_and_is_not_cached() {
 #[tokio::test]
 async fn missing_object_does_not_fail_a_read_of_the_same_content_at_another_path() {
     let setup = Setup::new().await;
-    let gone = CachedFile {
+    let missing_file = CachedFile {
         path: "seg/gone.idx".into(),
         ..setup.file.clone()
     };
     let pause = setup.faulty.pause(Point::BeforeGet, "gone");
     let ranges = [0..1];
-    let mut read = Box::pin(setup.cache.read(&gone, &ranges, Admission::Keep));
+    let mut read = Box::pin(setup.cache.read(&missing_file, &ranges, Admission::Keep));
     assert!(poll!(read.as_mut()).is_pending());
     // The same content under another name, at the same time.
     setup.read(0..1).await.expect("it is there");
@@ -280,8 +280,8 @@ async fn block_that_fails_its_checksum_twice_is_corrupt_and_not_cached() {
     setup.faulty.script_reads(flips);
     let error = setup.read(0..4 * BLOCK).await.expect_err("it is damaged");
     let block = setup.slice(2 * BLOCK..3 * BLOCK);
-    let mut flipped = block.to_vec();
-    flipped[0] ^= 1;
+    let mut flipped_block = block.to_vec();
+    flipped_block[0] ^= 1;
     assert_eq!(
         (error.kind(), error.message()),
         (
@@ -289,13 +289,13 @@ async fn block_that_fails_its_checksum_twice_is_corrupt_and_not_cached() {
             format!(
                 "object `seg/a.idx` is damaged at offset 131072: expected crc32c {:08x}, found crc32c {:08x}",
                 crc32c::crc32c(&block),
-                crc32c::crc32c(&flipped)
+                crc32c::crc32c(&flipped_block)
             )
             .as_str()
         )
     );
-    let named: Vec<_> = error.facts().iter().map(|fact| fact.entry().0).collect();
-    assert_eq!(named, ["object", "offset", "expected", "found"]);
+    let fact_names: Vec<_> = error.facts().iter().map(|fact| fact.entry().0).collect();
+    assert_eq!(fact_names, ["object", "offset", "expected", "found"]);
     assert_eq!(setup.gets(), 2);
     assert_eq!(setup.counting.snapshot().read_bytes, 5 * BLOCK);
     assert_eq!(setup.metrics.cache.corrupt_blocks_total.get(), 1);
@@ -307,10 +307,10 @@ async fn block_that_fails_its_checksum_twice_is_corrupt_and_not_cached() {
 #[tokio::test]
 async fn truncated_object_is_corrupt_and_the_error_gives_both_lengths() {
     let setup = Setup::new().await;
-    let short = setup.slice(0..BYTES - 1);
+    let truncated_content = setup.slice(0..BYTES - 1);
     setup
         .counting
-        .put("seg/a.idx", short)
+        .put("seg/a.idx", truncated_content)
         .await
         .expect("it is stored");
     let error = setup.read(BYTES - 5..BYTES).await.expect_err("too short");
@@ -324,20 +324,20 @@ async fn truncated_object_is_corrupt_and_the_error_gives_both_lengths() {
 #[tokio::test]
 async fn bypassing_read_caches_nothing_unless_a_caching_read_joins_it() {
     let setup = Setup::new().await;
-    let whole = [0..BYTES];
-    let pass_by = || setup.cache.read(&setup.file, &whole, Admission::Bypass);
-    let parts = pass_by().await.expect("it is there");
-    assert_eq!(parts, std::slice::from_ref(&setup.content));
+    let whole_file = [0..BYTES];
+    let pass_by = || setup.cache.read(&setup.file, &whole_file, Admission::Bypass);
+    let range_bytes = pass_by().await.expect("it is there");
+    assert_eq!(range_bytes, std::slice::from_ref(&setup.content));
     assert_eq!((setup.gets(), setup.cache.used_bytes()), (1, 0));
 
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
-    let mut passing = Box::pin(pass_by());
-    assert!(poll!(passing.as_mut()).is_pending());
-    let mut keeping = Box::pin(setup.read(0..1));
-    assert!(poll!(keeping.as_mut()).is_pending());
+    let mut bypassing_read = Box::pin(pass_by());
+    assert!(poll!(bypassing_read.as_mut()).is_pending());
+    let mut caching_read = Box::pin(setup.read(0..1));
+    assert!(poll!(caching_read.as_mut()).is_pending());
     pause.release();
-    keeping.await.expect("it is there");
-    passing.await.expect("it is there");
+    caching_read.await.expect("it is there");
+    bypassing_read.await.expect("it is there");
     assert_eq!(setup.gets(), 2);
     assert!(setup.cache.used_bytes() >= BYTES);
 }
@@ -346,19 +346,19 @@ async fn bypassing_read_caches_nothing_unless_a_caching_read_joins_it() {
 async fn cache_stays_within_capacity_and_reports_its_usage() {
     // Three quarters are for blocks.
     let limits = CacheLimits::of_total(8 * BLOCK);
-    let setup = Setup::with(limits, FaultRates::default(), 0).await;
+    let setup = Setup::with_limits(limits, FaultRates::default(), 0).await;
     for start in (0..BYTES - 1_000).step_by(1_000) {
         setup.read(start..start + 1_000).await.expect("it is there");
         assert!(setup.cache.used_bytes() <= 6 * BLOCK);
     }
     assert!(setup.cache.used_bytes() > 4 * BLOCK, "it is used");
-    let shown = setup.metrics.cache.used_bytes.get();
-    assert_eq!(shown as u64, setup.cache.used_bytes());
+    let reported_bytes = setup.metrics.cache.used_bytes.get();
+    assert_eq!(reported_bytes as u64, setup.cache.used_bytes());
 }
 
 /// Scans the first 20 blocks in windows of two; returns the request count.
 async fn scan(setup: &Setup) -> u64 {
-    let (before, purpose) = (
+    let (gets_before, purpose) = (
         setup.gets(),
         Purpose::Scan(ScanShare::new(setup.cache.scan_bytes())),
     );
@@ -368,7 +368,7 @@ async fn scan(setup: &Setup) -> u64 {
         let read = setup.cache.read(&setup.file, &[range], admission).await;
         read.expect("it is there");
     }
-    setup.gets() - before
+    setup.gets() - gets_before
 }
 
 #[tokio::test]
@@ -377,7 +377,7 @@ async fn repeated_scan_within_its_cache_share_sends_no_requests() {
         scan_bytes: 20 * BLOCK,
         ..CacheLimits::of_total(64 << 20)
     };
-    let setup = Setup::with(limits, FaultRates::default(), 0).await;
+    let setup = Setup::with_limits(limits, FaultRates::default(), 0).await;
     assert_eq!(scan(&setup).await, 10);
     assert_eq!(scan(&setup).await, 0);
 }
@@ -390,21 +390,21 @@ async fn oversized_scan_caches_only_its_share_and_evicts_nothing() {
         scan_bytes: capacity_bytes / 2,
         ..CacheLimits::of_total(64 << 20)
     };
-    let setup = Setup::with(limits, FaultRates::default(), 0).await;
-    let other = content(6 * BLOCK);
-    let stored = setup.counting.put("seg/b.idx", other.clone()).await;
-    stored.expect("it is stored");
+    let setup = Setup::with_limits(limits, FaultRates::default(), 0).await;
+    let other_content = content(6 * BLOCK);
+    let put_result = setup.counting.put("seg/b.idx", other_content.clone()).await;
+    put_result.expect("it is stored");
     let rows = CachedFile {
         hash: 8,
-        ..file("seg/b.idx", &other)
+        ..file("seg/b.idx", &other_content)
     };
     let point = async |block: u64| {
-        let before = setup.gets();
+        let gets_before = setup.gets();
         let range = [block * BLOCK..block * BLOCK + 10];
         let admission = Purpose::Rows.admission(10);
         let read = setup.cache.read(&rows, &range, admission).await;
         read.expect("it is there");
-        setup.gets() - before
+        setup.gets() - gets_before
     };
     for block in 0..6 {
         assert_eq!(point(block).await, 1, "block {block}");
@@ -423,17 +423,17 @@ async fn oversized_scan_caches_only_its_share_and_evicts_nothing() {
 async fn shared_fetch_is_counted_for_the_reader_that_started_it() {
     let setup = Setup::new().await;
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
-    let (began, joined) = (RequestCounter::default(), RequestCounter::default());
-    let mut first = Box::pin(began.scope(setup.read(0..1)));
-    assert!(poll!(first.as_mut()).is_pending());
-    let mut second = Box::pin(joined.scope(setup.read(1..2)));
-    assert!(poll!(second.as_mut()).is_pending());
-    drop(first);
+    let (starter_counter, joiner_counter) = (RequestCounter::default(), RequestCounter::default());
+    let mut first_read = Box::pin(starter_counter.scope(setup.read(0..1)));
+    assert!(poll!(first_read.as_mut()).is_pending());
+    let mut second_read = Box::pin(joiner_counter.scope(setup.read(1..2)));
+    assert!(poll!(second_read.as_mut()).is_pending());
+    drop(first_read);
     pause.release();
-    second.await.expect("it is there");
-    let began = began.snapshot();
-    assert_eq!((began.get_range, began.read_bytes), (1, BLOCK));
-    assert_eq!(joined.snapshot().requests(), 0);
+    second_read.await.expect("it is there");
+    let starter_counter = starter_counter.snapshot();
+    assert_eq!((starter_counter.get_range, starter_counter.read_bytes), (1, BLOCK));
+    assert_eq!(joiner_counter.snapshot().requests(), 0);
 }
 
 #[tokio::test]
@@ -442,24 +442,24 @@ async fn fetches_over_the_concurrency_limit_queue_and_complete() {
         in_flight_gets: 1,
         ..CacheLimits::of_total(64 << 20)
     };
-    let setup = Setup::with(limits, FaultRates::default(), 0).await;
+    let setup = Setup::with_limits(limits, FaultRates::default(), 0).await;
     let pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
     let ranges = [0..1, 10 * BLOCK..10 * BLOCK + 1, 19 * BLOCK..20 * BLOCK];
     let mut read = Box::pin(setup.cache.read(&setup.file, &ranges, Admission::Keep));
     assert!(poll!(read.as_mut()).is_pending());
     assert_eq!(setup.gets(), 1, "the others wait");
     pause.release();
-    let parts = read.await.expect("all is there");
-    assert_eq!(parts[2], setup.slice(ranges[2].clone()));
+    let range_bytes = read.await.expect("all is there");
+    assert_eq!(range_bytes[2], setup.slice(ranges[2].clone()));
     assert_eq!(setup.gets(), 3);
 }
 
 #[tokio::test]
 async fn fetches_over_the_memory_budget_queue_and_complete() {
     let setup = Setup::new().await;
-    let large = content(24 << 20);
-    let stored = setup.counting.put("seg/b.idx", large.clone()).await;
-    stored.expect("it is stored");
+    let large_content = content(24 << 20);
+    let put_result = setup.counting.put("seg/b.idx", large_content.clone()).await;
+    put_result.expect("it is stored");
     // Room for one request of 8 MiB and the blocks cut from it.
     let limits = CacheLimits {
         in_flight_bytes: 0,
@@ -472,12 +472,12 @@ async fn fetches_over_the_memory_budget_queue_and_complete() {
         setup.metrics.cache.clone(),
     );
     let pause = setup.faulty.pause(Point::BeforeGet, "b.idx");
-    let (file, ranges) = (file("seg/b.idx", &large), [0..24 << 20]);
+    let (file, ranges) = (file("seg/b.idx", &large_content), [0..24 << 20]);
     let mut read = Box::pin(cache.read(&file, &ranges, Admission::Bypass));
     assert!(poll!(read.as_mut()).is_pending());
     assert_eq!(setup.gets(), 1, "the others wait");
     pause.release();
-    assert!(read.await.expect("all is there") == [large]);
+    assert!(read.await.expect("all is there") == [large_content]);
     assert_eq!(setup.gets(), 3);
 }
 
@@ -488,10 +488,10 @@ async fn fetch_that_times_out_in_the_queue_is_unavailable() {
         wait_ms: 1,
         ..CacheLimits::of_total(64 << 20)
     };
-    let setup = Setup::with(limits, FaultRates::default(), 0).await;
+    let setup = Setup::with_limits(limits, FaultRates::default(), 0).await;
     let _pause = setup.faulty.pause(Point::BeforeGet, "a.idx");
-    let mut holder = Box::pin(setup.read(0..1));
-    assert!(poll!(holder.as_mut()).is_pending());
+    let mut permit_holder = Box::pin(setup.read(0..1));
+    assert!(poll!(permit_holder.as_mut()).is_pending());
     let error = setup.read(10 * BLOCK..11 * BLOCK).await.expect_err("busy");
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.message().contains("within 1 ms"), "{error}");
@@ -505,11 +505,11 @@ async fn shaky_reads(seed: u64, ranges: &[(u64, u64)]) -> (Vec<Result<Bytes, Cod
         truncate: 300,
         ..FaultRates::default()
     };
-    let setup = Setup::with(CacheLimits::of_total(8 * BLOCK), rates, seed).await;
+    let setup = Setup::with_limits(CacheLimits::of_total(8 * BLOCK), rates, seed).await;
     let mut reads = Vec::new();
     for pair in ranges.chunks(2) {
         let setup = &setup;
-        let both = pair.iter().map(|(start, length)| async move {
+        let paired_reads = pair.iter().map(|(start, length)| async move {
             let range = *start..(start + length).min(BYTES);
             match setup.read(range.clone()).await {
                 Ok(bytes) => {
@@ -519,7 +519,7 @@ async fn shaky_reads(seed: u64, ranges: &[(u64, u64)]) -> (Vec<Result<Bytes, Cod
                 Err(error) => Err(error.code()),
             }
         });
-        reads.extend(join_all(both).await);
+        reads.extend(join_all(paired_reads).await);
     }
     assert!(setup.cache.0.flights.is_empty());
     (reads, setup.gets())
@@ -536,12 +536,12 @@ proptest! {
             .enable_all()
             .build()
             .expect("a runtime");
-        let first = runtime.block_on(shaky_reads(seed, &ranges));
-        for read in &first.0 {
-            let known = [Code::StoreUnavailable, Code::DataCorrupt];
-            prop_assert!(read.as_ref().err().is_none_or(|code| known.contains(code)));
+        let first_run = runtime.block_on(shaky_reads(seed, &ranges));
+        for read in &first_run.0 {
+            let expected_codes = [Code::StoreUnavailable, Code::DataCorrupt];
+            prop_assert!(read.as_ref().err().is_none_or(|code| expected_codes.contains(code)));
         }
-        prop_assert_eq!(&first, &runtime.block_on(shaky_reads(seed, &ranges)));
+        prop_assert_eq!(&first_run, &runtime.block_on(shaky_reads(seed, &ranges)));
     }
 }
 

@@ -47,7 +47,7 @@ mod tests {
     async fn small_range_reads_the_same_inside_and_outside_the_page_cache() {
         let folder = tempfile::tempdir().expect("a folder");
         let bucket = LocalBucket::open(folder.path()).await.expect("a bucket");
-        let object: Bytes = (0..20_000_u32).map(|at| (at % 251) as u8).collect();
+        let object: Bytes = (0..20_000_u32).map(|offset| (offset % 251) as u8).collect();
         bucket.put("a/b", object.clone()).await.expect("a put");
         for is_evicted in [false, true] {
             for (start, end) in [

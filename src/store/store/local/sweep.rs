@@ -88,7 +88,7 @@ impl Sweep {
         let age = metadata
             .modified()
             .ok()
-            .and_then(|then| self.now.duration_since(then).ok());
+            .and_then(|modified_at| self.now.duration_since(modified_at).ok());
         if age.is_none_or(|age| age < STALE_AGE) {
             self.stats.young += 1;
         } else if fs::remove_file(entry.path()).is_ok() {

@@ -12,19 +12,19 @@ fn distance(a: &[f32], b: &[f32]) -> f32 {
 
 /// Returns the mean squared distance of rows from their assigned centroids, and from the true nearest ones.
 fn errors(tree: &Tree, rows: &[f32]) -> (f32, f32) {
-    let mut assigned = Vec::new();
-    tree.assign(rows, &mut assigned);
-    let (mut found, mut least) = (0.0, 0.0);
-    for (row, cluster) in rows.chunks_exact(DIMS).zip(&assigned) {
+    let mut assignments = Vec::new();
+    tree.assign(rows, &mut assignments);
+    let (mut tree_error, mut min_error) = (0.0, 0.0);
+    for (row, cluster) in rows.chunks_exact(DIMS).zip(&assignments) {
         let distances = tree
             .centroids()
             .chunks_exact(DIMS)
             .map(|centroid| distance(row, centroid));
         let distances: Vec<f32> = distances.collect();
-        found += distances[*cluster as usize];
-        least += distances.into_iter().fold(f32::INFINITY, f32::min);
+        tree_error += distances[*cluster as usize];
+        min_error += distances.into_iter().fold(f32::INFINITY, f32::min);
     }
-    (found / assigned.len() as f32, least / assigned.len() as f32)
+    (tree_error / assignments.len() as f32, min_error / assignments.len() as f32)
 }
 
 #[test]
@@ -32,8 +32,8 @@ fn tree_assignment_error_is_within_one_percent_of_nearest_centroid() {
     let rows = clumps(20_000, DIMS, 60, 7);
     let tree = Tree::train(&rows, DIMS, 400, 1);
     assert_eq!(tree.clusters(), 400);
-    let (found, least) = errors(&tree, &rows);
-    assert!(found < 1.01 * least, "{found} {least}");
+    let (tree_error, min_error) = errors(&tree, &rows);
+    assert!(tree_error < 1.01 * min_error, "{tree_error} {min_error}");
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn centroids_fit_every_clump_when_clusters_outnumber_clumps() {
         })
         .collect();
     let tree = Tree::train(&rows, DIMS, 40, 1);
-    let (found, _) = errors(&tree, &rows);
-    assert!(found < 0.1, "{found}");
+    let (tree_error, _) = errors(&tree, &rows);
+    assert!(tree_error < 0.1, "{tree_error}");
 }
 
 #[test]
@@ -57,11 +57,11 @@ fn duplicate_rows_leave_few_clusters_empty() {
     let mut rows = clumps(10_000, DIMS, 50, 3);
     rows.resize(2 * rows.len(), 0.25);
     let tree = Tree::train(&rows, DIMS, 100, 1);
-    let mut assigned = Vec::new();
-    tree.assign(&rows, &mut assigned);
-    assigned.sort_unstable();
-    assigned.dedup();
-    assert!(assigned.len() > 90, "{}", assigned.len());
+    let mut assignments = Vec::new();
+    tree.assign(&rows, &mut assignments);
+    assignments.sort_unstable();
+    assignments.dedup();
+    assert!(assignments.len() > 90, "{}", assignments.len());
 }
 
 proptest! {
@@ -81,9 +81,9 @@ proptest! {
         let tree = Tree::train(&rows, DIMS, clusters, 1);
         prop_assert!((1..=clusters).contains(&tree.clusters()));
         prop_assert!(tree.centroids().iter().all(|x| x.is_finite()));
-        let mut assigned = Vec::new();
-        tree.assign(&rows, &mut assigned);
-        prop_assert_eq!(assigned.len(), rows.len() / DIMS);
-        prop_assert!(assigned.iter().all(|cluster| (*cluster as usize) < tree.clusters()));
+        let mut assignments = Vec::new();
+        tree.assign(&rows, &mut assignments);
+        prop_assert_eq!(assignments.len(), rows.len() / DIMS);
+        prop_assert!(assignments.iter().all(|cluster| (*cluster as usize) < tree.clusters()));
     }
 }

@@ -7,19 +7,19 @@ use crate::kernel::tests::Numbers;
 
 /// Rows in clumps, written one clump after another as real data often is: `[rows, dims]`.
 fn clumps(rows: usize, dims: usize, clumps: usize, seed: u64) -> Vec<f32> {
-    let mut numbers = Numbers(seed);
-    let centres = numbers.take(clumps * dims);
-    let mut out = Vec::with_capacity(rows * dims);
+    let mut rng = Numbers(seed);
+    let centres = rng.take(clumps * dims);
+    let mut vectors = Vec::with_capacity(rows * dims);
     for row in 0..rows {
         let clump = row * clumps / rows;
         let centre = &centres[clump * dims..(clump + 1) * dims];
         // Each clump has a few principal directions, so distant components are correlated.
-        let weights = numbers.take(6);
-        let noise = numbers.take(dims);
-        out.extend((0..dims).map(|dim| {
+        let weights = rng.take(6);
+        let noise = rng.take(dims);
+        vectors.extend((0..dims).map(|dim| {
             let shared = weights[(dim * 7 + clump) % 6];
             centre[dim] + 0.5 * shared + 0.1 * noise[dim]
         }));
     }
-    out
+    vectors
 }

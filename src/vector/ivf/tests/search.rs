@@ -25,26 +25,26 @@ fn read_from(vectors: &[f32], dims: usize) -> impl Fn(u32, &mut [f32]) + Copy {
     move |row, out| out.copy_from_slice(&vectors[row as usize * dims..(row as usize + 1) * dims])
 }
 
-fn make(metric: DistanceMetric, vectors: &[f32], dims: usize) -> TestIndex {
-    make_with(RowCodeBits::Eight, None, metric, vectors, dims)
+fn build_index(metric: DistanceMetric, vectors: &[f32], dims: usize) -> TestIndex {
+    build_index_with(RowCodeBits::Eight, None, metric, vectors, dims)
 }
 
-/// Builds an index that reuses the centroids of `other`, if there is one.
-fn make_with(
+/// Builds an index that reuses the centroids of `centroid_source`, if there is one.
+fn build_index_with(
     bits: RowCodeBits,
-    other: Option<&TestIndex>,
+    centroid_source: Option<&TestIndex>,
     metric: DistanceMetric,
     vectors: &[f32],
     dims: usize,
 ) -> TestIndex {
     let rows = (vectors.len() / dims) as u32;
     let read = read_from(vectors, dims);
-    let space = match other {
-        Some(other) => other.space.clone(),
+    let space = match centroid_source {
+        Some(centroid_source) => centroid_source.space.clone(),
         None => space(metric, dims, rows, 1, read),
     };
-    let other = other.map(|other| &*other.clusters);
-    let index = build(&space, bits, rows, 1, other, &Thirds, read);
+    let centroid_source = centroid_source.map(|centroid_source| &*centroid_source.clusters);
+    let index = build(&space, bits, rows, 1, centroid_source, &Thirds, read);
     let bytes = index.rows.iter().flat_map(|row| row.to_le_bytes());
     let clusters = Clusters::new(
         &space,
@@ -66,7 +66,7 @@ struct Thirds;
 
 impl RangeExecutor for Thirds {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
-        let third = |part: usize| work(part * end / 3..(part + 1) * end / 3);
+        let third = |task: usize| work(task * end / 3..(task + 1) * end / 3);
         (0..3).map(third).collect()
     }
 }
@@ -83,13 +83,13 @@ impl TestIndex {
 }
 
 /// Prepares a query against an index.
-fn searched(made: &TestIndex, query: &[f32], matching: usize) -> SearchTarget {
+fn search_target(test_index: &TestIndex, query: &[f32], matching: usize) -> SearchTarget {
     let query = CodeQuery::new(
-        &made.space,
-        &Clusters::query([&*made.clusters].into_iter(), query),
+        &test_index.space,
+        &Clusters::query([&*test_index.clusters].into_iter(), query),
     );
     SearchTarget {
-        clusters: Arc::clone(&made.clusters),
+        clusters: Arc::clone(&test_index.clusters),
         query: Arc::new(query.with_deviations(deviations(DEFAULT_MISS_RATE))),
         matching,
         missed: DEFAULT_MISS_RATE,
@@ -98,43 +98,43 @@ fn searched(made: &TestIndex, query: &[f32], matching: usize) -> SearchTarget {
 
 /// Searches several indexes together, with an optional filter bitmap for each.
 fn search(
-    made: &[&TestIndex],
+    test_indexes: &[&TestIndex],
     query: &[f32],
-    most: usize,
+    k: usize,
     filters: Option<&[Vec<u64>]>,
 ) -> Vec<Candidate> {
-    let n_matching = |index: usize, made: &TestIndex| {
-        filters.map_or(made.clusters.rows(), |filters| {
+    let n_matching = |index: usize, test_index: &TestIndex| {
+        filters.map_or(test_index.clusters.rows(), |filters| {
             let words = filters[index].iter();
             words.map(|word| word.count_ones() as usize).sum()
         })
     };
-    let indexes = made.iter().enumerate();
-    let searched = indexes.map(|(index, made)| searched(made, query, n_matching(index, made)));
-    let mut search = Search::new(searched.collect(), most);
-    while let Some(near) = search.clusters() {
-        for near in near {
-            let index = near.index as usize;
-            if search.may_improve(&near) {
+    let indexes = test_indexes.iter().enumerate();
+    let targets = indexes.map(|(index, test_index)| search_target(test_index, query, n_matching(index, test_index)));
+    let mut search = Search::new(targets.collect(), k);
+    while let Some(probes) = search.clusters() {
+        for probe in probes {
+            let index = probe.index as usize;
+            if search.may_improve(&probe) {
                 let matches = |row| filters.is_none_or(|filters| is_in(&filters[index], row));
                 let filter: Option<&dyn Fn(u32) -> bool> = Some(&matches);
                 let filter = filter.filter(|_| filters.is_some());
-                search.scan_cluster(&near, &made[index].bytes(near.cluster as usize), filter);
+                search.scan_cluster(&probe, &test_indexes[index].bytes(probe.cluster as usize), filter);
             }
         }
     }
     search.finish()
 }
 
-/// The share of the exact `most` nearest rows that are among the candidates.
+/// The share of the exact `k` nearest rows that are among the candidates.
 fn recall(
-    made: &TestIndex,
+    test_index: &TestIndex,
     vectors: &[f32],
     query: &[f32],
-    most: usize,
+    k: usize,
     filter: Option<&[Vec<u64>]>,
 ) -> f64 {
-    let exact = PreparedQuery::new(made.space.metric(), query);
+    let exact = PreparedQuery::new(test_index.space.metric(), query);
     let mut nearest: Vec<(f32, u32)> = vectors
         .chunks_exact(query.len())
         .zip(0..)
@@ -144,11 +144,11 @@ fn recall(
         .map(|(vector, row)| (exact.distance(vector), row))
         .collect();
     nearest.sort_by(|a, b| a.0.total_cmp(&b.0));
-    nearest.truncate(most);
-    let found = search(&[made], query, most, filter);
+    nearest.truncate(k);
+    let candidates = search(&[test_index], query, k, filter);
     let hits = nearest
         .iter()
-        .filter(|(_, row)| found.iter().any(|found| found.row == *row));
+        .filter(|(_, row)| candidates.iter().any(|hit| hit.row == *row));
     hits.count() as f64 / nearest.len().max(1) as f64
 }
 
@@ -173,7 +173,7 @@ const DIMS: usize = 70;
 struct Sample {
     vectors: Vec<f32>,
     queries: Vec<f32>,
-    made: TestIndex,
+    test_index: TestIndex,
 }
 
 /// The fixture for a metric, built once and shared between tests.
@@ -188,7 +188,7 @@ fn sample(metric: DistanceMetric) -> &'static Sample {
             queries.extend(vectors.drain(start..start + DIMS));
         }
         Sample {
-            made: make(metric, &vectors, DIMS),
+            test_index: build_index(metric, &vectors, DIMS),
             vectors,
             queries,
         }
@@ -201,12 +201,12 @@ fn search_of_clustered_data_has_high_recall_under_every_metric() {
         let Sample {
             vectors,
             queries,
-            made,
+            test_index,
         } = sample(metric);
-        assert!(made.clusters.len() > 40);
+        assert!(test_index.clusters.len() > 40);
         let sum: f64 = queries
             .chunks_exact(DIMS)
-            .map(|query| recall(made, vectors, query, 10, None))
+            .map(|query| recall(test_index, vectors, query, 10, None))
             .sum();
         assert!(sum / 50.0 > 0.97, "{metric:?}: {}", sum / 50.0);
     }
@@ -217,7 +217,7 @@ fn filtered_search_returns_enough_matches_with_high_recall_at_any_selectivity() 
     let Sample {
         vectors,
         queries,
-        made,
+        test_index,
     } = sample(EuclideanSquared);
     for one_in in [2, 10, 100, 1_000, 15_000] {
         let filter = [bitmap(ROWS, |row| row * 2_654_435_761 % one_in == 0)];
@@ -227,14 +227,14 @@ fn filtered_search_returns_enough_matches_with_high_recall_at_any_selectivity() 
             .sum();
         let mut sum = 0.0;
         for query in queries.chunks_exact(DIMS).take(20) {
-            let found = search(&[made], query, 25, Some(&filter));
-            assert!(found.len() >= matching.min(25), "one in {one_in}");
+            let candidates = search(&[test_index], query, 25, Some(&filter));
+            assert!(candidates.len() >= matching.min(25), "one in {one_in}");
             assert!(
-                found
+                candidates
                     .iter()
-                    .all(|found| filter[0][found.row as usize / 64] >> (found.row % 64) & 1 == 1)
+                    .all(|hit| filter[0][hit.row as usize / 64] >> (hit.row % 64) & 1 == 1)
             );
-            sum += recall(made, vectors, query, 10, Some(&filter));
+            sum += recall(test_index, vectors, query, 10, Some(&filter));
         }
         assert!(sum / 20.0 > 0.95, "one in {one_in}: {}", sum / 20.0);
     }
@@ -247,19 +247,19 @@ fn search_across_indexes_with_different_means_keeps_recall() {
         let Sample {
             vectors,
             queries,
-            made: whole,
+            test_index: whole,
         } = sample(metric);
-        let (first, second) = vectors.split_at(25_000 * DIMS);
-        let parts = [first, second].map(|part| make(metric, part, DIMS));
-        assert!(parts[0].space.mean() != parts[1].space.mean());
+        let (first_vectors, second_vectors) = vectors.split_at(25_000 * DIMS);
+        let indexes = [first_vectors, second_vectors].map(|index_vectors| build_index(metric, index_vectors, DIMS));
+        assert!(indexes[0].space.mean() != indexes[1].space.mean());
         let mut hits = 0;
         for query in queries.chunks_exact(DIMS).take(20) {
             let mut expected = search(&[whole], query, 20, None);
             expected.truncate(10);
-            let found = search(&[&parts[0], &parts[1]], query, 20, None);
-            let rows: Vec<u32> = found
+            let candidates = search(&[&indexes[0], &indexes[1]], query, 20, None);
+            let rows: Vec<u32> = candidates
                 .iter()
-                .map(|found| found.row + 25_000 * found.index)
+                .map(|hit| hit.row + 25_000 * hit.index)
                 .collect();
             hits += expected
                 .iter()
@@ -276,12 +276,12 @@ fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
     let Sample {
         vectors,
         queries,
-        made: whole,
+        test_index: whole,
     } = sample(EuclideanSquared);
     let half = vectors.chunks_exact(DIMS).step_by(2).flatten();
     let mut half: Vec<f32> = half.copied().collect();
     half[..DIMS].iter_mut().for_each(|x| *x *= 1e6);
-    let made = make_with(
+    let test_index = build_index_with(
         RowCodeBits::Four,
         Some(whole),
         EuclideanSquared,
@@ -291,7 +291,7 @@ fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
     let recalls = queries
         .chunks_exact(DIMS)
         .take(20)
-        .map(|query| recall(&made, &half, query, 10, None));
+        .map(|query| recall(&test_index, &half, query, 10, None));
     let mean = recalls.sum::<f64>() / 20.0;
     assert!(mean > 0.9, "{mean}");
 }
@@ -300,38 +300,38 @@ fn index_on_reused_centroids_keeps_recall_beside_one_enormous_vector() {
 #[test]
 fn search_across_indexes_finds_rows_of_a_single_wide_cluster() {
     let vectors = clumps(2 * ROWS, DIMS, 5, 3);
-    let mut parts = [const { Vec::new() }; 3];
+    let mut vector_sets = [const { Vec::new() }; 3];
     for (row, vector) in vectors.chunks_exact(DIMS).enumerate() {
-        let part = if row % 1_000 == 0 { 2 } else { row % 2 };
-        parts[part].extend_from_slice(vector);
+        let set_index = if row % 1_000 == 0 { 2 } else { row % 2 };
+        vector_sets[set_index].extend_from_slice(vector);
     }
-    let [one, other, few] = &parts
+    let [even_index, odd_index, small_index] = &vector_sets
         .each_ref()
-        .map(|part| make(EuclideanSquared, part, DIMS));
-    assert_eq!(few.clusters.len(), 1);
-    for (query, row) in parts[2].chunks_exact(DIMS).zip(0..) {
-        let found = search(&[one, other, few], query, 10, None);
-        assert_eq!((found[0].index, found[0].row), (2, row));
+        .map(|vectors| build_index(EuclideanSquared, vectors, DIMS));
+    assert_eq!(small_index.clusters.len(), 1);
+    for (query, row) in vector_sets[2].chunks_exact(DIMS).zip(0..) {
+        let candidates = search(&[even_index, odd_index, small_index], query, 10, None);
+        assert_eq!((candidates[0].index, candidates[0].row), (2, row));
     }
 }
 
 #[test]
 fn scoring_selected_rows_equals_a_filtered_cluster_scan() {
-    let Sample { vectors, made, .. } = sample(DotProduct);
+    let Sample { vectors, test_index, .. } = sample(DotProduct);
     let matching = |row: usize| row % 500 == 3;
     let filter = [bitmap(ROWS, matching)];
-    let expected = search(&[made], &vectors[..DIMS], 60, Some(&filter));
+    let expected = search(&[test_index], &vectors[..DIMS], 60, Some(&filter));
 
     let mut slots = Slots::new(ROWS + 1);
-    slots.fill(0, &made.rows);
+    slots.fill(0, &test_index.rows);
     assert_eq!(slots.place(ROWS as u32), None, "it has no vector");
     let rows = (0..ROWS as u32).filter(|row| matching(*row as usize));
     let mut places: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
-    assert!(made.clusters.is_few(places.len(), 20) && !made.clusters.is_few(ROWS / 2, 20));
-    let searched = searched(made, &vectors[..DIMS], 60);
-    let mut search = Search::new(vec![searched], 60);
-    made.clusters.by_cluster(&mut places, |cluster, places| {
-        search.score_rows(0, cluster, places, made.bytes(cluster).codes);
+    assert!(test_index.clusters.is_few(places.len(), 20) && !test_index.clusters.is_few(ROWS / 2, 20));
+    let target = search_target(test_index, &vectors[..DIMS], 60);
+    let mut search = Search::new(vec![target], 60);
+    test_index.clusters.by_cluster(&mut places, |cluster, places| {
+        search.score_rows(0, cluster, places, test_index.bytes(cluster).codes);
     });
     assert_eq!(search.clusters(), None, "all that match were looked at");
     assert_eq!(search.finish(), expected);
@@ -340,17 +340,17 @@ fn scoring_selected_rows_equals_a_filtered_cluster_scan() {
 /// Half of all rows match, but none near the query.
 #[test]
 fn filtered_search_probes_further_when_no_nearby_row_matches() {
-    let Sample { vectors, made, .. } = sample(Cosine);
+    let Sample { vectors, test_index, .. } = sample(Cosine);
     let filter = [bitmap(ROWS, |row| row >= ROWS / 2)];
     let query = &vectors[..DIMS];
-    assert!(search(&[made], query, 20, Some(&filter)).len() >= 20);
-    assert!(recall(made, vectors, query, 10, Some(&filter)) >= 0.9);
+    assert!(search(&[test_index], query, 20, Some(&filter)).len() >= 20);
+    assert!(recall(test_index, vectors, query, 10, Some(&filter)) >= 0.9);
 }
 
 /// The number of clusters in the first round of a top-10 search.
-fn first_clusters(made: &TestIndex, query: &[f32], matching: usize) -> usize {
-    let searched = searched(made, query, matching);
-    let mut search = Search::new(vec![searched], 10);
+fn count_first_probes(test_index: &TestIndex, query: &[f32], matching: usize) -> usize {
+    let target = search_target(test_index, query, matching);
+    let mut search = Search::new(vec![target], 10);
     search.clusters().unwrap().len()
 }
 
@@ -359,33 +359,33 @@ fn first_clusters(made: &TestIndex, query: &[f32], matching: usize) -> usize {
 fn search_probes_most_clusters_on_noise_and_few_on_clustered_data() {
     let noise = Numbers(5).take(ROWS * DIMS);
     let queries = Numbers(6).take(20 * DIMS);
-    let made = make(EuclideanSquared, &noise, DIMS);
-    assert!(first_clusters(&made, &queries[..DIMS], ROWS) > made.clusters.len() / 2);
+    let test_index = build_index(EuclideanSquared, &noise, DIMS);
+    assert!(count_first_probes(&test_index, &queries[..DIMS], ROWS) > test_index.clusters.len() / 2);
     // A miss rate of 0.5 needs fewer probes.
-    let searched = SearchTarget {
+    let target = SearchTarget {
         missed: 0.5,
-        ..searched(&made, &queries[..DIMS], ROWS)
+        ..search_target(&test_index, &queries[..DIMS], ROWS)
     };
-    let mut hasty = Search::new(vec![searched], 10);
-    assert!(hasty.clusters().unwrap().len() < made.clusters.len() / 2);
+    let mut hasty_search = Search::new(vec![target], 10);
+    assert!(hasty_search.clusters().unwrap().len() < test_index.clusters.len() / 2);
     let recalls = queries
         .chunks_exact(DIMS)
-        .map(|query| recall(&made, &noise, query, 10, None));
+        .map(|query| recall(&test_index, &noise, query, 10, None));
     let mean = recalls.sum::<f64>() / 20.0;
     assert!(mean > 0.94, "{mean}");
 
-    let Sample { queries, made, .. } = sample(EuclideanSquared);
-    let few = first_clusters(made, &queries[..DIMS], ROWS);
-    assert!(few < made.clusters.len() / 8);
-    assert!(few < first_clusters(made, &queries[..DIMS], ROWS / 100));
+    let Sample { queries, test_index, .. } = sample(EuclideanSquared);
+    let n_clustered_probes = count_first_probes(test_index, &queries[..DIMS], ROWS);
+    assert!(n_clustered_probes < test_index.clusters.len() / 8);
+    assert!(n_clustered_probes < count_first_probes(test_index, &queries[..DIMS], ROWS / 100));
 }
 
 #[test]
 fn search_without_matching_rows_probes_no_cluster() {
     let vectors = clumps(500, DIMS, 5, 2);
-    let made = make(Cosine, &vectors, DIMS);
-    let searched = searched(&made, &vectors[..DIMS], 0);
-    let mut search = Search::new(vec![searched], 10);
+    let test_index = build_index(Cosine, &vectors, DIMS);
+    let target = search_target(&test_index, &vectors[..DIMS], 0);
+    let mut search = Search::new(vec![target], 10);
     assert!(search.clusters().is_none());
     assert_eq!(search.finish(), []);
 }
@@ -395,10 +395,10 @@ fn clusters_partition_the_rows_in_sorted_lists_of_bounded_size() {
     // Identical rows cannot be separated, but the cluster size limit still applies.
     let mut vectors = clumps(ROWS, DIMS, 100, 2);
     vectors[..10_000 * DIMS].fill(0.5);
-    let made = make(EuclideanSquared, &vectors, DIMS);
-    let index = &made.index;
-    for cluster in 0..made.clusters.len() {
-        let rows = &index.rows[made.clusters.slots(cluster)];
+    let test_index = build_index(EuclideanSquared, &vectors, DIMS);
+    let index = &test_index.index;
+    for cluster in 0..test_index.clusters.len() {
+        let rows = &index.rows[test_index.clusters.slots(cluster)];
         assert!(rows.is_sorted_by(|a, b| a < b) && rows.len() <= 1_024);
     }
     let mut rows = index.rows.clone();
@@ -409,16 +409,16 @@ fn clusters_partition_the_rows_in_sorted_lists_of_bounded_size() {
 #[test]
 fn bound_of_each_cluster_is_below_the_distances_of_its_rows() {
     for metric in DistanceMetric::ALL {
-        let Sample { queries, made, .. } = sample(metric);
+        let Sample { queries, test_index, .. } = sample(metric);
         for query in queries.chunks_exact(DIMS).take(5) {
-            let searched = searched(made, query, ROWS);
-            let mut search = Search::new(vec![searched.clone()], 100);
-            for near in search.clusters().unwrap() {
-                let mut alone = Search::new(vec![searched.clone()], 1);
-                alone.scan_cluster(&near, &made.bytes(near.cluster as usize), None);
-                let nearest = alone.finish()[0].distance;
+            let target = search_target(test_index, query, ROWS);
+            let mut search = Search::new(vec![target.clone()], 100);
+            for probe in search.clusters().unwrap() {
+                let mut single_probe_search = Search::new(vec![target.clone()], 1);
+                single_probe_search.scan_cluster(&probe, &test_index.bytes(probe.cluster as usize), None);
+                let nearest = single_probe_search.finish()[0].distance;
                 // Codes are off by less than a hundredth here.
-                assert!(near.bound < nearest + 0.01, "{metric:?} {near:?} {nearest}");
+                assert!(probe.bound < nearest + 0.01, "{metric:?} {probe:?} {nearest}");
             }
         }
     }
@@ -429,7 +429,7 @@ proptest! {
 
     /// Covers tiny indexes and duplicate rows.
     #[test]
-    fn search_for_more_rows_than_there_are_finds_each_once(
+    fn search_with_k_above_the_row_count_finds_each_row_once(
         rows in 0_usize..200,
         distinct in 1_usize..5,
         dims in 1_usize..70,
@@ -442,13 +442,13 @@ proptest! {
         }).collect();
         // A zero vector among them.
         vectors.iter_mut().take(dims).for_each(|x| *x = 0.0);
-        let made = make(metric, &vectors, dims);
+        let test_index = build_index(metric, &vectors, dims);
         for query in [&kinds[..dims], &vec![0.0; dims]] {
-            let found = search(&[&made], query, rows + 3, None);
-            let mut seen: Vec<u32> = found.iter().map(|found| found.row).collect();
-            seen.sort_unstable();
-            prop_assert_eq!(seen, (0..rows as u32).collect::<Vec<_>>());
-            prop_assert!(found.is_sorted_by(|a, b| a.distance <= b.distance));
+            let candidates = search(&[&test_index], query, rows + 3, None);
+            let mut found_rows: Vec<u32> = candidates.iter().map(|hit| hit.row).collect();
+            found_rows.sort_unstable();
+            prop_assert_eq!(found_rows, (0..rows as u32).collect::<Vec<_>>());
+            prop_assert!(candidates.is_sorted_by(|a, b| a.distance <= b.distance));
         }
     }
 }

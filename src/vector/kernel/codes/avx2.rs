@@ -40,8 +40,8 @@ fn survivors(
         .chunks(LINES_PER_FLUSH)
         .zip(lookup_tables[index..].chunks(LINES_PER_FLUSH))
     {
-        for (sum, more) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
-            *sum = _mm256_add_epi32(*sum, more);
+        for (sum, partial_sum) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
+            *sum = _mm256_add_epi32(*sum, partial_sum);
         }
     }
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
@@ -76,7 +76,7 @@ fn survivors(
 #[target_feature(enable = "avx2,fma")]
 fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [__m256i; 8] {
     let (mut first_32, mut last_32) = (Sums16::new(), Sums16::new());
-    for ([first, second], Line(entries)) in planes.iter().zip(lookup_tables) {
+    for ([first_plane, second_plane], Line(entries)) in planes.iter().zip(lookup_tables) {
         let tables = entries.as_chunks::<16>().0;
         let tables = [
             broadcast(&tables[0]),
@@ -84,9 +84,9 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [__m256i;
             broadcast(&tables[2]),
             broadcast(&tables[3]),
         ];
-        let (first, second) = (first.as_chunks::<32>().0, second.as_chunks::<32>().0);
-        first_32.add(look_up(&first[0], &second[0], &tables));
-        last_32.add(look_up(&first[1], &second[1], &tables));
+        let (first_plane, second_plane) = (first_plane.as_chunks::<32>().0, second_plane.as_chunks::<32>().0);
+        first_32.add(look_up(&first_plane[0], &second_plane[0], &tables));
+        last_32.add(look_up(&first_plane[1], &second_plane[1], &tables));
     }
     let ([a, c, e, g], [b, d, f, h]) = (first_32.widened(), last_32.widened());
     [a, b, c, d, e, f, g, h]
@@ -135,18 +135,18 @@ impl Sums16 {
 /// Adds up the entries of 32 rows in two planes: four of at most 63.
 #[inline]
 #[target_feature(enable = "avx2,fma")]
-fn look_up(first: &[u8; 32], second: &[u8; 32], tables: &[__m256i; 4]) -> __m256i {
+fn look_up(first_plane: &[u8; 32], second_plane: &[u8; 32], tables: &[__m256i; 4]) -> __m256i {
     let nibble = _mm256_set1_epi8(15);
-    let (first, second) = (load(first), load(second));
-    let first_high = _mm256_and_si256(_mm256_srli_epi16::<4>(first), nibble);
-    let second_high = _mm256_and_si256(_mm256_srli_epi16::<4>(second), nibble);
+    let (first_plane, second_plane) = (load(first_plane), load(second_plane));
+    let first_high = _mm256_and_si256(_mm256_srli_epi16::<4>(first_plane), nibble);
+    let second_high = _mm256_and_si256(_mm256_srli_epi16::<4>(second_plane), nibble);
     _mm256_add_epi8(
         _mm256_add_epi8(
-            _mm256_shuffle_epi8(tables[0], _mm256_and_si256(first, nibble)),
+            _mm256_shuffle_epi8(tables[0], _mm256_and_si256(first_plane, nibble)),
             _mm256_shuffle_epi8(tables[1], first_high),
         ),
         _mm256_add_epi8(
-            _mm256_shuffle_epi8(tables[2], _mm256_and_si256(second, nibble)),
+            _mm256_shuffle_epi8(tables[2], _mm256_and_si256(second_plane, nibble)),
             _mm256_shuffle_epi8(tables[3], second_high),
         ),
     )
@@ -182,15 +182,15 @@ fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let mut sums = [_mm256_setzero_si256(); 2];
     let nibble = _mm256_set1_epi16(15);
     let pairs = levels.as_chunks::<2>().0.iter();
-    for ([first, second], codes) in pairs.zip(codes.as_chunks::<32>().0) {
-        let (first, second) = (first.0.as_chunks().0, second.0.as_chunks().0);
+    for ([first_levels, second_levels], codes) in pairs.zip(codes.as_chunks::<32>().0) {
+        let (first_levels, second_levels) = (first_levels.0.as_chunks().0, second_levels.0.as_chunks().0);
         let codes = load(codes);
         let codes_4 = _mm256_srli_epi16::<4>(codes);
         let codes_8 = _mm256_srli_epi16::<8>(codes);
-        sums[0] = add_products(sums[0], &first[0], _mm256_and_si256(codes, nibble));
-        sums[1] = add_products(sums[1], &first[1], _mm256_and_si256(codes_4, nibble));
-        sums[0] = add_products(sums[0], &second[0], _mm256_and_si256(codes_8, nibble));
-        sums[1] = add_products(sums[1], &second[1], _mm256_srli_epi16::<12>(codes));
+        sums[0] = add_products(sums[0], &first_levels[0], _mm256_and_si256(codes, nibble));
+        sums[1] = add_products(sums[1], &first_levels[1], _mm256_and_si256(codes_4, nibble));
+        sums[0] = add_products(sums[0], &second_levels[0], _mm256_and_si256(codes_8, nibble));
+        sums[1] = add_products(sums[1], &second_levels[1], _mm256_srli_epi16::<12>(codes));
     }
     sum_lanes(sums)
 }

@@ -49,18 +49,18 @@ fn survivors(
 /// Adds up the entries of 64 rows in two planes: four of at most 63.
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw")]
-fn look_up([first, second]: &[[u8; 64]; 2], Line(tables): &Line<[u8; 64]>) -> __m512i {
+fn look_up([first_plane, second_plane]: &[[u8; 64]; 2], Line(tables): &Line<[u8; 64]>) -> __m512i {
     let (tables, nibble) = (tables.as_chunks::<16>().0, _mm512_set1_epi8(15));
-    let (first, second) = (load(first), load(second));
-    let first_high = _mm512_and_si512(_mm512_srli_epi16::<4>(first), nibble);
-    let second_high = _mm512_and_si512(_mm512_srli_epi16::<4>(second), nibble);
+    let (first_plane, second_plane) = (load(first_plane), load(second_plane));
+    let first_high = _mm512_and_si512(_mm512_srli_epi16::<4>(first_plane), nibble);
+    let second_high = _mm512_and_si512(_mm512_srli_epi16::<4>(second_plane), nibble);
     _mm512_add_epi8(
         _mm512_add_epi8(
-            _mm512_shuffle_epi8(broadcast(&tables[0]), _mm512_and_si512(first, nibble)),
+            _mm512_shuffle_epi8(broadcast(&tables[0]), _mm512_and_si512(first_plane, nibble)),
             _mm512_shuffle_epi8(broadcast(&tables[1]), first_high),
         ),
         _mm512_add_epi8(
-            _mm512_shuffle_epi8(broadcast(&tables[2]), _mm512_and_si512(second, nibble)),
+            _mm512_shuffle_epi8(broadcast(&tables[2]), _mm512_and_si512(second_plane, nibble)),
             _mm512_shuffle_epi8(broadcast(&tables[3]), second_high),
         ),
     )
@@ -110,8 +110,8 @@ impl Sums16 {
             _mm512_srli_epi32::<16>(low_byte_sums),
             _mm512_srli_epi32::<16>(self.upper),
         ];
-        for (sum, more) in sums.iter_mut().zip(wide_sums) {
-            *sum = _mm512_add_epi32(*sum, more);
+        for (sum, partial_sum) in sums.iter_mut().zip(wide_sums) {
+            *sum = _mm512_add_epi32(*sum, partial_sum);
         }
     }
 }
@@ -128,9 +128,9 @@ pub(super) fn survivors_64(
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<64>().0, halves.as_chunks::<64>().0);
     let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
-    for at in 0..2 {
-        let (multiply, error) = (bf16_pair(&halves[at]), bf16_pair(&halves[2 + at]));
-        let rows = 2 * at;
+    for half_index in 0..2 {
+        let (multiply, error) = (bf16_pair(&halves[half_index]), bf16_pair(&halves[2 + half_index]));
+        let rows = 2 * half_index;
         let low = survivors_16(
             sums[rows],
             &add[rows],
@@ -180,10 +180,10 @@ fn survivors_16(
 pub(super) fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let mut sums = _mm512_setzero_si512();
     let pairs = levels.as_chunks::<2>().0.iter();
-    for ([first, second], codes) in pairs.zip(codes.as_chunks::<32>().0) {
+    for ([first_levels, second_levels], codes) in pairs.zip(codes.as_chunks::<32>().0) {
         let codes = _mm512_broadcast_i64x4(load_half(codes));
-        sums = add_products(sums, first, low_nibbles(codes));
-        sums = add_products(sums, second, low_nibbles(_mm512_srli_epi16::<8>(codes)));
+        sums = add_products(sums, first_levels, low_nibbles(codes));
+        sums = add_products(sums, second_levels, low_nibbles(_mm512_srli_epi16::<8>(codes)));
     }
     sum_lanes(sums)
 }

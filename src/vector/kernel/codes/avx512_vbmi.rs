@@ -36,18 +36,18 @@ fn lookup_tables(tables: &[ByteTable]) -> LookupTables {
     for tables in tables.chunks(3) {
         let planes = [0, 1, 2].map(|plane| tables.get(plane).unwrap_or(&ZERO_TABLE));
         lines.extend(planes.map(|table| combine_tables(&table.low, &table.middle)));
-        let [first, second, third] = planes.map(|table| table.high);
-        let pair_table = std::array::from_fn(|bits| first[bits % 4] + second[bits / 4]);
-        lines.push(combine_tables(&pair_table, &third));
+        let [first_table, second_table, third_table] = planes.map(|table| table.high);
+        let pair_table = std::array::from_fn(|bits| first_table[bits % 4] + second_table[bits / 4]);
+        lines.push(combine_tables(&pair_table, &third_table));
     }
     lines.into()
 }
 
 /// Builds a 6-bit table by adding the tables for the first 4 and the last 2 bits.
-fn combine_tables(first: &[u8; 16], last: &[u8; 4]) -> Line<[u8; 64]> {
+fn combine_tables(low_table: &[u8; 16], high_table: &[u8; 4]) -> Line<[u8; 64]> {
     let mut line = [0; 64];
-    for (entries, last) in line.as_chunks_mut::<16>().0.iter_mut().zip(last) {
-        *entries = first.map(|first| first + last);
+    for (entries, high_entry) in line.as_chunks_mut::<16>().0.iter_mut().zip(high_table) {
+        *entries = low_table.map(|low_entry| low_entry + high_entry);
     }
     Line(line)
 }
@@ -64,12 +64,12 @@ fn survivors(
     let tables = lookup_tables.as_chunks::<4>().0.chunks(STEPS_PER_FLUSH);
     for (planes, tables) in planes.chunks(3 * STEPS_PER_FLUSH).zip(tables) {
         let mut partial_sums = Sums16::new();
-        let (triples, rest) = planes.as_chunks::<3>();
+        let (triples, leftover_planes) = planes.as_chunks::<3>();
         for (planes, tables) in triples.iter().zip(tables) {
             partial_sums.add(look_up(planes, tables));
         }
-        if let ([first, others @ ..], Some(tables)) = (rest, tables.get(triples.len())) {
-            partial_sums.add(look_up_rest(first, others.first(), tables));
+        if let ([first_plane, other_planes @ ..], Some(tables)) = (leftover_planes, tables.get(triples.len())) {
+            partial_sums.add(look_up_rest(first_plane, other_planes.first(), tables));
         }
         partial_sums.flush(&mut sums);
     }
@@ -106,18 +106,18 @@ fn look_up(planes: &[[u8; 64]; 3], tables: &[Line<[u8; 64]>; 4]) -> __m512i {
 #[inline]
 #[target_feature(enable = "avx512f,avx512bw,avx512vbmi")]
 fn look_up_rest(
-    first: &[u8; 64],
-    second: Option<&[u8; 64]>,
+    first_plane: &[u8; 64],
+    second_plane: Option<&[u8; 64]>,
     tables: &[Line<[u8; 64]>; 4],
 ) -> __m512i {
-    let first = load(first);
-    let mut high_bits = _mm512_and_si512(_mm512_srli_epi16::<6>(first), _mm512_set1_epi8(0x03));
-    let mut entries = _mm512_permutexvar_epi8(first, load(&tables[0].0));
-    if let Some(second) = second {
-        let second = load(second);
-        let second_bits = _mm512_and_si512(_mm512_srli_epi16::<4>(second), _mm512_set1_epi8(0x0c));
+    let first_plane = load(first_plane);
+    let mut high_bits = _mm512_and_si512(_mm512_srli_epi16::<6>(first_plane), _mm512_set1_epi8(0x03));
+    let mut entries = _mm512_permutexvar_epi8(first_plane, load(&tables[0].0));
+    if let Some(second_plane) = second_plane {
+        let second_plane = load(second_plane);
+        let second_bits = _mm512_and_si512(_mm512_srli_epi16::<4>(second_plane), _mm512_set1_epi8(0x0c));
         high_bits = _mm512_add_epi8(high_bits, second_bits);
-        let second_entries = _mm512_permutexvar_epi8(second, load(&tables[1].0));
+        let second_entries = _mm512_permutexvar_epi8(second_plane, load(&tables[1].0));
         entries = _mm512_add_epi8(entries, second_entries);
     }
     _mm512_add_epi8(

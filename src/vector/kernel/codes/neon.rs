@@ -40,8 +40,8 @@ fn survivors(
         .chunks(LINES_PER_FLUSH)
         .zip(lookup_tables[index..].chunks(LINES_PER_FLUSH))
     {
-        for (sum, more) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
-            *sum = vaddq_u32(*sum, more);
+        for (sum, partial_sum) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
+            *sum = vaddq_u32(*sum, partial_sum);
         }
     }
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
@@ -78,7 +78,7 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [uint32x4
     // Lanes of 16 bits have two bytes each. `both` adds them as one number and wraps around; `upper` adds the
     // upper bytes alone, to correct `both` at the end.
     let (mut both, mut upper) = ([vdupq_n_u16(0); 4], [vdupq_n_u16(0); 4]);
-    for ([first, second], Line(entries)) in planes.iter().zip(lookup_tables) {
+    for ([first_plane, second_plane], Line(entries)) in planes.iter().zip(lookup_tables) {
         let tables = entries.as_chunks::<16>().0;
         let tables = [
             load(&tables[0]),
@@ -86,9 +86,9 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [uint32x4
             load(&tables[2]),
             load(&tables[3]),
         ];
-        let (first, second) = (first.as_chunks::<16>().0, second.as_chunks::<16>().0);
+        let (first_plane, second_plane) = (first_plane.as_chunks::<16>().0, second_plane.as_chunks::<16>().0);
         for index in 0..4 {
-            let entries = vreinterpretq_u16_u8(look_up(&first[index], &second[index], &tables));
+            let entries = vreinterpretq_u16_u8(look_up(&first_plane[index], &second_plane[index], &tables));
             both[index] = vaddq_u16(both[index], entries);
             upper[index] = vsraq_n_u16::<8>(upper[index], entries);
         }
@@ -112,17 +112,17 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [uint32x4
 /// Adds up the entries of 16 rows in two planes: four of at most 63.
 #[inline]
 #[target_feature(enable = "neon")]
-fn look_up(first: &[u8; 16], second: &[u8; 16], tables: &[uint8x16_t; 4]) -> uint8x16_t {
+fn look_up(first_plane: &[u8; 16], second_plane: &[u8; 16], tables: &[uint8x16_t; 4]) -> uint8x16_t {
     let nibble = vdupq_n_u8(15);
-    let (first, second) = (load(first), load(second));
+    let (first_plane, second_plane) = (load(first_plane), load(second_plane));
     vaddq_u8(
         vaddq_u8(
-            vqtbl1q_u8(tables[0], vandq_u8(first, nibble)),
-            vqtbl1q_u8(tables[1], vshrq_n_u8::<4>(first)),
+            vqtbl1q_u8(tables[0], vandq_u8(first_plane, nibble)),
+            vqtbl1q_u8(tables[1], vshrq_n_u8::<4>(first_plane)),
         ),
         vaddq_u8(
-            vqtbl1q_u8(tables[2], vandq_u8(second, nibble)),
-            vqtbl1q_u8(tables[3], vshrq_n_u8::<4>(second)),
+            vqtbl1q_u8(tables[2], vandq_u8(second_plane, nibble)),
+            vqtbl1q_u8(tables[3], vshrq_n_u8::<4>(second_plane)),
         ),
     )
 }
@@ -156,21 +156,21 @@ fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let mut sums = [vdupq_n_s32(0); 4];
     let nibble = vdupq_n_u16(15);
     let pairs = levels.as_chunks::<2>().0.iter();
-    for ([first, second], codes) in pairs.zip(codes.as_chunks::<32>().0) {
-        let (first, second) = (first.0.as_chunks::<16>().0, second.0.as_chunks::<16>().0);
+    for ([first_levels, second_levels], codes) in pairs.zip(codes.as_chunks::<32>().0) {
+        let (first_levels, second_levels) = (first_levels.0.as_chunks::<16>().0, second_levels.0.as_chunks::<16>().0);
         let codes = codes.as_chunks().0;
         let a = vreinterpretq_u16_u8(load(&codes[0]));
         let b = vreinterpretq_u16_u8(load(&codes[1]));
         let codes = [vandq_u16(a, nibble), vandq_u16(b, nibble)];
-        add_products(&mut sums, &first[0], codes);
+        add_products(&mut sums, &first_levels[0], codes);
         let (a_4, b_4) = (vshrq_n_u16::<4>(a), vshrq_n_u16::<4>(b));
         let codes = [vandq_u16(a_4, nibble), vandq_u16(b_4, nibble)];
-        add_products(&mut sums, &first[1], codes);
+        add_products(&mut sums, &first_levels[1], codes);
         let (a_8, b_8) = (vshrq_n_u16::<8>(a), vshrq_n_u16::<8>(b));
         let codes = [vandq_u16(a_8, nibble), vandq_u16(b_8, nibble)];
-        add_products(&mut sums, &second[0], codes);
+        add_products(&mut sums, &second_levels[0], codes);
         let codes = [vshrq_n_u16::<12>(a), vshrq_n_u16::<12>(b)];
-        add_products(&mut sums, &second[1], codes);
+        add_products(&mut sums, &second_levels[1], codes);
     }
     sum_lanes(&sums)
 }
@@ -192,13 +192,13 @@ fn product_8(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
 #[target_feature(enable = "neon")]
 fn add_products(sums: &mut [int32x4_t; 4], levels: &[i16; 16], codes: [uint16x8_t; 2]) {
     let levels = levels.as_chunks::<8>().0;
-    let (first, second) = (load_i16(&levels[0]), load_i16(&levels[1]));
+    let (first_levels, second_levels) = (load_i16(&levels[0]), load_i16(&levels[1]));
     let first_codes = vreinterpretq_s16_u16(codes[0]);
     let second_codes = vreinterpretq_s16_u16(codes[1]);
-    sums[0] = vmlal_s16(sums[0], vget_low_s16(first), vget_low_s16(first_codes));
-    sums[1] = vmlal_s16(sums[1], vget_high_s16(first), vget_high_s16(first_codes));
-    sums[2] = vmlal_s16(sums[2], vget_low_s16(second), vget_low_s16(second_codes));
-    sums[3] = vmlal_s16(sums[3], vget_high_s16(second), vget_high_s16(second_codes));
+    sums[0] = vmlal_s16(sums[0], vget_low_s16(first_levels), vget_low_s16(first_codes));
+    sums[1] = vmlal_s16(sums[1], vget_high_s16(first_levels), vget_high_s16(first_codes));
+    sums[2] = vmlal_s16(sums[2], vget_low_s16(second_levels), vget_low_s16(second_codes));
+    sums[3] = vmlal_s16(sums[3], vget_high_s16(second_levels), vget_high_s16(second_codes));
 }
 
 #[inline]

@@ -14,16 +14,16 @@ const COUNTING: Bound = Bound {
     limit: 0.5,
 };
 
-fn bytes(numbers: &mut Numbers, n: usize) -> Vec<u8> {
-    let numbers = numbers.take(n).into_iter();
-    numbers.map(|x| ((x + 1.0) * 128.0) as u8).collect()
+fn bytes(rng: &mut Numbers, n: usize) -> Vec<u8> {
+    let values = rng.take(n).into_iter();
+    values.map(|x| ((x + 1.0) * 128.0) as u8).collect()
 }
 
-/// Builds tables with random entries, or maximal ones if `full`.
-fn tables(numbers: &mut Numbers, planes: usize, full: bool) -> Vec<ByteTable> {
+/// Builds tables with random entries, or maximal ones if `is_saturated`.
+fn tables(rng: &mut Numbers, planes: usize, is_saturated: bool) -> Vec<ByteTable> {
     let mut entries = |max: u8| {
-        let drawn = numbers.take(1)[0].abs() * f32::from(max);
-        if full { max } else { drawn.round() as u8 }
+        let random_entry = rng.take(1)[0].abs() * f32::from(max);
+        if is_saturated { max } else { random_entry.round() as u8 }
     };
     let high_max = LOOKUP_MAX / 3;
     let tables = (0..planes).map(|_| ByteTable {
@@ -39,9 +39,9 @@ fn sums(planes: &[u8], tables: &[ByteTable]) -> Vec<u32> {
     let sum = |row: usize| {
         let codes = planes.iter().skip(plane_position(row)).step_by(BLOCK_ROWS);
         let entries = codes.zip(tables).map(|(byte, table)| {
-            let at = |shift: u8, bits: u8| usize::from(byte >> shift & ((1 << bits) - 1));
-            let low = u32::from(table.low[at(0, 4)]);
-            low + u32::from(table.middle[at(4, 2)]) + u32::from(table.high[at(6, 2)])
+            let entry_index = |shift: u8, bits: u8| usize::from(byte >> shift & ((1 << bits) - 1));
+            let low = u32::from(table.low[entry_index(0, 4)]);
+            low + u32::from(table.middle[entry_index(4, 2)]) + u32::from(table.high[entry_index(6, 2)])
         });
         entries.sum()
     };
@@ -64,19 +64,19 @@ fn factors(add: &[f32], multiply: &[u16], error: &[u16]) -> Vec<u8> {
 fn every_scan_kernel_computes_the_exact_lookup_table_sums() {
     const ONE: u16 = 0x3f80;
     for n_planes in PLANES_TESTED {
-        for full in [false, true] {
-            let mut numbers = Numbers(n_planes as u64);
-            let tables = tables(&mut numbers, n_planes, full);
-            let mut block = bytes(&mut numbers, n_planes * BLOCK_ROWS);
+        for is_saturated in [false, true] {
+            let mut rng = Numbers(n_planes as u64);
+            let tables = tables(&mut rng, n_planes, is_saturated);
+            let mut block = bytes(&mut rng, n_planes * BLOCK_ROWS);
             let sums = sums(&block, &tables);
             let add: Vec<f32> = sums.iter().map(|sum| -(*sum as f32)).collect();
             block.extend(factors(&add, &[ONE; BLOCK_ROWS], &[0; BLOCK_ROWS]));
             for kernels in available() {
                 let lookup_tables = kernels.lookup_tables(&tables);
-                let below =
+                let survivors_below =
                     |limit| kernels.survivors(&block, &lookup_tables, &Bound { limit, ..COUNTING });
-                let found = (below(0.5), below(-0.5));
-                assert_eq!(found, (u64::MAX, 0), "{} {n_planes} {full}", kernels.name());
+                let survivor_masks = (survivors_below(0.5), survivors_below(-0.5));
+                assert_eq!(survivor_masks, (u64::MAX, 0), "{} {n_planes} {is_saturated}", kernels.name());
             }
         }
     }
@@ -86,14 +86,14 @@ fn every_scan_kernel_computes_the_exact_lookup_table_sums() {
 #[test]
 fn every_scan_kernel_estimates_and_selects_the_same_rows_as_scalar() {
     let scalar = available().last().expect("the scalar set runs everywhere");
-    let mut numbers = Numbers(1);
+    let mut rng = Numbers(1);
     let mut survivors = 0;
     for _ in 0..200 {
-        let tables = tables(&mut numbers, 8, false);
-        let mut block = bytes(&mut numbers, 8 * BLOCK_ROWS);
+        let tables = tables(&mut rng, 8, false);
+        let mut block = bytes(&mut rng, 8 * BLOCK_ROWS);
         let mut halves = |size: f32| -> Vec<u16> {
-            let numbers = numbers.take(BLOCK_ROWS).into_iter();
-            numbers
+            let values = rng.take(BLOCK_ROWS).into_iter();
+            values
                 .map(|x| ((x * size).to_bits() >> 16) as u16)
                 .collect()
         };
@@ -101,9 +101,9 @@ fn every_scan_kernel_estimates_and_selects_the_same_rows_as_scalar() {
         let sums = sums(&block, &tables);
         // Close enough to the limit that a single rounding changes the outcome.
         let add = (0..BLOCK_ROWS).map(|row| {
-            let wide = |half: u16| f32::from_bits(u32::from(half) << 16);
+            let from_bf16 = |half: u16| f32::from_bits(u32::from(half) << 16);
             let t = (sums[row] as f32).mul_add(0.7, -33.3);
-            3.3 - wide(multiply[row]).mul_add(t, wide(error[row]) * -1.9)
+            3.3 - from_bf16(multiply[row]).mul_add(t, from_bf16(error[row]) * -1.9)
         });
         block.extend(factors(&add.collect::<Vec<_>>(), &multiply, &error));
         let bound = Bound {
@@ -112,7 +112,7 @@ fn every_scan_kernel_estimates_and_selects_the_same_rows_as_scalar() {
             margin: 1.9,
             limit: 3.3,
         };
-        let found = |kernels: &Kernels| {
+        let scan_with = |kernels: &Kernels| {
             let (lookup_tables, mut estimates) =
                 (kernels.lookup_tables(&tables), [f32::NAN; BLOCK_ROWS]);
             (
@@ -120,9 +120,9 @@ fn every_scan_kernel_estimates_and_selects_the_same_rows_as_scalar() {
                 estimates,
             )
         };
-        survivors += found(scalar).0.count_ones();
+        survivors += scan_with(scalar).0.count_ones();
         for kernels in available() {
-            assert_eq!(found(kernels), found(scalar), "{}", kernels.name());
+            assert_eq!(scan_with(kernels), scan_with(scalar), "{}", kernels.name());
         }
     }
     // The test is vacuous unless rows fall on both sides.
@@ -142,33 +142,33 @@ fn padding_and_nan_rows_never_survive_the_scan() {
             limit: f32::INFINITY,
             ..COUNTING
         };
-        let found = kernels.survivors(&block, &kernels.lookup_tables(&tables), &bound);
-        assert_eq!(found, 0, "{}", kernels.name());
+        let survivors = kernels.survivors(&block, &kernels.lookup_tables(&tables), &bound);
+        assert_eq!(survivors, 0, "{}", kernels.name());
     }
 }
 
 #[test]
 fn every_kernel_computes_exact_row_code_dot_products() {
     for dims in PLANES_TESTED.map(|planes| planes * 8) {
-        for full in [false, true] {
-            let mut numbers = Numbers(dims as u64);
-            let mut levels = numbers.take(dims);
-            let mut codes = bytes(&mut numbers, dims);
-            if full {
+        for is_saturated in [false, true] {
+            let mut rng = Numbers(dims as u64);
+            let mut levels = rng.take(dims);
+            let mut codes = bytes(&mut rng, dims);
+            if is_saturated {
                 levels.fill(-1.0);
                 codes.fill(255);
             }
-            let scaled = |x: f32| (x * f32::from(LEVEL_MAX)) as i16;
+            let to_level = |x: f32| (x * f32::from(LEVEL_MAX)) as i16;
             let lines: Levels = levels
                 .as_chunks::<32>()
                 .0
                 .iter()
-                .map(|levels| Line(levels.map(scaled)))
+                .map(|levels| Line(levels.map(to_level)))
                 .collect();
             let product = |code: &dyn Fn(usize) -> u8| -> i64 {
                 let terms = levels.iter().enumerate();
                 terms
-                    .map(|(dim, level)| i64::from(scaled(*level)) * i64::from(code(dim)))
+                    .map(|(dim, level)| i64::from(to_level(*level)) * i64::from(code(dim)))
                     .sum()
             };
             let nibble = |dim: usize| {
@@ -177,11 +177,11 @@ fn every_kernel_computes_exact_row_code_dot_products() {
             };
             let expected = (product(&nibble), product(&|dim| codes[dim]));
             for kernels in available() {
-                let found = (
+                let products = (
                     kernels.product_4(&lines, &codes[..dims / 2]),
                     kernels.product_8(&lines, &codes),
                 );
-                assert_eq!(found, expected, "{} {dims} {full}", kernels.name());
+                assert_eq!(products, expected, "{} {dims} {is_saturated}", kernels.name());
             }
         }
     }

@@ -66,13 +66,13 @@ impl Assignment {
             for (loss, probe) in &mut candidates {
                 *loss += PROJECTION_WEIGHT * squared_projection(clustering, *probe, previous);
             }
-            let Some(best) =
+            let Some(best_position) =
                 (0..candidates.len()).min_by(|a, b| candidates[*a].0.total_cmp(&candidates[*b].0))
             else {
                 break;
             };
             let loss;
-            (loss, previous) = candidates.swap_remove(best);
+            (loss, previous) = candidates.swap_remove(best_position);
             // A spill pays if it is nearly as good as the primary leaf, and the more the worse that is.
             *spill = Spill {
                 leaf: previous.leaf,

@@ -66,10 +66,10 @@ impl LeafWriter {
                 model.clustering.point(leaf)
             }
         };
-        let task_outputs = executor.run(rows.len(), |part| {
+        let task_outputs = executor.run(rows.len(), |task_rows| {
             let (mut placed, mut codes, mut encoder) =
                 (zero.clone(), Vec::new(), ScanEncoder::new(&zero));
-            for index in part.filter(|index| leaves(*index).next().is_some()) {
+            for index in task_rows.filter(|index| leaves(*index).next().is_some()) {
                 model
                     .space
                     .place(&vectors[index * dims..][..dims], &mut placed);

@@ -119,7 +119,7 @@ impl Builder {
             let batch_rows = first_ordinal
                 .clamp(MIN_BATCH_ROWS, MAX_BATCH_ROWS)
                 .min(rows.len());
-            let (numbers, batch) = (&rows[..batch_rows], &vectors[..batch_rows * dims]);
+            let (row_numbers, batch) = (&rows[..batch_rows], &vectors[..batch_rows * dims]);
             match &mut *self.pass {
                 Pass::Sample(sample) => sample.push(first_ordinal, batch),
                 Pass::Refine(model, sums, _) => {
@@ -127,7 +127,7 @@ impl Builder {
                 }
                 Pass::Assign(model, planner) => planner.push(model, batch, executor),
                 Pass::Encode(model, plan, writer) => {
-                    writer.push(model, plan, first_ordinal, numbers, batch, executor)
+                    writer.push(model, plan, first_ordinal, row_numbers, batch, executor)
                 }
             }
             (rows, vectors) = (&rows[batch_rows..], &vectors[batch_rows * dims..]);
@@ -158,7 +158,7 @@ impl Builder {
             let writer = LeafWriter::new(&plan.directory, first_leaf, options.run_bytes());
             Pass::Encode(model, plan, writer)
         };
-        let (leaves, next) = match *self.pass {
+        let (leaves, next_pass) = match *self.pass {
             Pass::Sample(sample) => (Vec::new(), after_refinements(sample.into_model(), 0)),
             Pass::Refine(mut model, sums, n_refinements) => {
                 model.clustering = model.clustering.recentre(sums);
@@ -175,6 +175,6 @@ impl Builder {
                 (writer.bytes, encode(model, plan, writer.leaves.end))
             }
         };
-        (leaves, Progress::NextPass(Self::at_pass(options, next)))
+        (leaves, Progress::NextPass(Self::at_pass(options, next_pass)))
     }
 }

@@ -60,14 +60,14 @@ impl Model {
             n_ranked: 1,
         };
         let (dims, padded_dims) = (self.space.dims(), self.space.padded_dims());
-        let task_outputs = executor.run(vectors.len() / dims, |part| {
+        let task_outputs = executor.run(vectors.len() / dims, |task_rows| {
             let (placed, mut probes) = (
-                self.place(&vectors[part.start * dims..part.end * dims]),
+                self.place(&vectors[task_rows.start * dims..task_rows.end * dims]),
                 Vec::new(),
             );
             let rows = placed
                 .chunks_exact(padded_dims)
-                .zip((first_ordinal + part.start) as u32..);
+                .zip((first_ordinal + task_rows.start) as u32..);
             let nearest = rows.map(|(row, ordinal)| {
                 // A pilot that had drawn a centroid towards itself would be an easier query than real ones.
                 let is_pilot = self

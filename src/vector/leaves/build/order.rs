@@ -30,24 +30,24 @@ fn bisect(points: &[f32], dims: usize, order: &mut [u32]) {
     let weights = [-1.0 / middle as f32, 1.0 / (order.len() - middle) as f32];
     for _ in 0..SPLIT_ITERATIONS {
         let mut direction = vec![0.0_f32; dims];
-        for (at, point) in chosen_rows(points, dims, order).enumerate() {
-            let weight = weights[usize::from(at >= middle)];
+        for (position, point) in chosen_rows(points, dims, order).enumerate() {
+            let weight = weights[usize::from(position >= middle)];
             direction
                 .iter_mut()
                 .zip(point)
                 .for_each(|(sum, x)| *sum += weight * x);
         }
-        order.sort_by_cached_key(|number| {
+        order.sort_by_cached_key(|point_index| {
             let mut projection = [0.0];
             kernel::active().dot(
                 &direction,
-                &points[*number as usize * dims..][..dims],
+                &points[*point_index as usize * dims..][..dims],
                 &mut projection,
             );
-            SortKey::new(projection[0], *number)
+            SortKey::new(projection[0], *point_index)
         });
     }
-    let (first, second) = order.split_at_mut(middle);
-    bisect(points, dims, first);
-    bisect(points, dims, second);
+    let (first_half, second_half) = order.split_at_mut(middle);
+    bisect(points, dims, first_half);
+    bisect(points, dims, second_half);
 }

@@ -67,10 +67,10 @@ impl Planner {
 
     /// Assigns the next rows, `[n, dims]`.
     pub(super) fn push(&mut self, model: &Model, vectors: &[f32], executor: &impl RangeExecutor) {
-        let (dims, first) = (model.space.dims(), self.assignments.len());
-        let task_outputs = executor.run(vectors.len() / dims, |part| {
+        let (dims, first_ordinal) = (model.space.dims(), self.assignments.len());
+        let task_outputs = executor.run(vectors.len() / dims, |task_rows| {
             let (placed, mut probes) = (
-                model.place(&vectors[part.start * dims..part.end * dims]),
+                model.place(&vectors[task_rows.start * dims..task_rows.end * dims]),
                 Vec::new(),
             );
             let assigned_rows = placed.chunks_exact(model.space.padded_dims()).map(|row| {
@@ -90,7 +90,7 @@ impl Planner {
             });
             (
                 assigned_rows.collect::<Vec<_>>(),
-                self.neighbours.compare(model, first + part.start, &placed),
+                self.neighbours.compare(model, first_ordinal + task_rows.start, &placed),
             )
         });
         for (assigned_rows, neighbours) in task_outputs {
@@ -130,11 +130,11 @@ impl Planner {
                 patience,
             )
         });
-        let cheapest_layout = calibrated_layouts.reduce(|best, next| {
-            if next.0 <= MAX_COST_SHARE * best.0 {
-                next
+        let cheapest_layout = calibrated_layouts.reduce(|cheapest_so_far, next_layout| {
+            if next_layout.0 <= MAX_COST_SHARE * cheapest_so_far.0 {
+                next_layout
             } else {
-                best
+                cheapest_so_far
             }
         });
         let (_, layout, patience) = cheapest_layout.expect("three layouts");

@@ -140,12 +140,12 @@ impl Search {
     fn scan_blocks(&mut self, blocks: &[ProbedBlock<'_>], is_match: &mut dyn FnMut(u32) -> bool) {
         let (query, shortlist) = (&self.query, &mut self.shortlist);
         let mut estimates = [0.0; BLOCK_ROWS];
-        for (at, probed) in blocks.iter().enumerate() {
-            if let Some(next) = blocks.get(at + 1) {
-                prefetch(next.bytes);
+        for (block_index, probed_block) in blocks.iter().enumerate() {
+            if let Some(next_block) = blocks.get(block_index + 1) {
+                prefetch(next_block.bytes);
             }
             let ((codes, rows), centroid_distance) =
-                (block::split(probed.bytes), probed.centroid_distance);
+                (block::split(probed_block.bytes), probed_block.centroid_distance);
             let survivors = query.scan(
                 codes,
                 centroid_distance,
@@ -161,7 +161,7 @@ impl Search {
                     distance: estimates[position] + centroid_distance,
                     margin: margin_scale * scan_error(codes, position)
                         + 2.0 * ROUNDING * centroid_distance,
-                    rank: probed.rank,
+                    rank: probed_block.rank,
                 };
                 if shortlist.accepts(&hit) {
                     self.n_tested += 1;

@@ -145,10 +145,10 @@ impl Shortlist {
 
     fn truncate(&mut self) {
         if self.hits.len() > self.max_candidates {
-            let (_, dropped, _) = self
+            let (_, first_dropped_hit, _) = self
                 .hits
                 .select_nth_unstable_by_key(self.max_candidates, Hit::order);
-            self.overflow_distance = dropped.distance;
+            self.overflow_distance = first_dropped_hit.distance;
             self.hits.truncate(self.max_candidates);
         }
     }

@@ -25,16 +25,16 @@ fn leaves_by_row(index: &TestIndex) -> BTreeMap<u32, Vec<u32>> {
 #[test]
 fn index_bytes_do_not_depend_on_batches_or_threads() {
     let vectors = texts(6_000, DIMS, 6, 1);
-    let [first, second] = [(6_000, 1), (37, 3)].map(|(batch_rows, parts)| {
+    let [first_build, second_build] = [(6_000, 1), (37, 3)].map(|(batch_rows, n_tasks)| {
         let index = TestIndex::build(
             options(Cosine, &vectors, DIMS),
             vectors.clone(),
             batch_rows,
-            &Parts(parts),
+            &Parts(n_tasks),
         );
         (index.directory.to_bytes(), index.leaves)
     });
-    assert!(first == second);
+    assert!(first_build == second_build);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn low_memory_build_writes_every_row_over_several_passes() {
 }
 
 #[test]
-fn spills_take_room_only_if_they_save_probes() {
+fn build_spills_rows_to_extra_leaves_only_if_that_saves_probes() {
     let entries_per_row = |vectors| {
         TestIndex::new(Cosine, vectors, DIMS)
             .directory
@@ -82,7 +82,7 @@ fn spills_take_room_only_if_they_save_probes() {
 
 #[test]
 #[should_panic(expected = "as many rows as announced")]
-fn pass_with_too_few_rows_panics() {
+fn build_pass_with_too_few_rows_panics() {
     let mut builder = Builder::new(options(Cosine, &[1.0, 2.0], 1));
     builder.push(&[0], &[1.0], &Parts(1));
     builder.end_pass();

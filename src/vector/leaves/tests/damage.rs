@@ -29,11 +29,11 @@ fn search(directory: Arc<Directory>, leaves: &[u8]) {
 }
 
 #[test]
-fn directory_of_another_length_or_dimensions_is_corrupted() {
+fn directory_with_wrong_length_or_dimensions_is_reported_as_corrupt() {
     let bytes = small_index().directory.to_bytes();
-    let longer = [&bytes[..], &[0]].concat();
-    let wrong = (0..bytes.len()).map(|length| (DIMS, &bytes[..length]));
-    for (dims, bytes) in wrong.chain([(DIMS, &longer[..]), (DIMS + 1, &bytes[..])]) {
+    let longer_bytes = [&bytes[..], &[0]].concat();
+    let wrong_inputs = (0..bytes.len()).map(|length| (DIMS, &bytes[..length]));
+    for (dims, bytes) in wrong_inputs.chain([(DIMS, &longer_bytes[..]), (DIMS + 1, &bytes[..])]) {
         let error = Directory::from_bytes(DotProduct, dims, bytes).expect_err("a refusal");
         assert_eq!(error.kind(), ErrorKind::Corrupted);
     }
@@ -42,19 +42,19 @@ fn directory_of_another_length_or_dimensions_is_corrupted() {
 #[test]
 fn no_damaged_byte_makes_a_search_panic_or_loop() {
     let index = small_index();
-    let damaged = |bytes: Vec<u8>| {
-        (0..bytes.len()).flat_map(move |at| {
+    let damaged_copies = |bytes: Vec<u8>| {
+        (0..bytes.len()).flat_map(move |offset| {
             [0x00, 0x7f, 0xff].map(|byte| {
                 let mut bytes = bytes.clone();
-                bytes[at] = byte;
+                bytes[offset] = byte;
                 bytes
             })
         })
     };
-    for bytes in damaged(index.directory.to_bytes()) {
+    for bytes in damaged_copies(index.directory.to_bytes()) {
         if let Ok(directory) = Directory::from_bytes(DotProduct, DIMS, &bytes) {
             search(Arc::new(directory), &index.leaves);
         }
     }
-    damaged(index.leaves.clone()).for_each(|leaves| search(Arc::clone(&index.directory), &leaves));
+    damaged_copies(index.leaves.clone()).for_each(|leaves| search(Arc::clone(&index.directory), &leaves));
 }

@@ -42,8 +42,8 @@ fn clumps(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
         Numbers(7).take(CLUMPS * dims),
         Numbers(seed).take(rows * dims),
     );
-    let component = |(at, noise): (usize, f32)| {
-        centres[at / dims * CLUMPS / rows * dims + at % dims] + 0.2 * noise
+    let component = |(dim, noise): (usize, f32)| {
+        centres[dim / dims * CLUMPS / rows * dims + dim % dims] + 0.2 * noise
     };
     noise.into_iter().enumerate().map(component).collect()
 }
@@ -54,7 +54,7 @@ struct Parts(usize);
 impl RangeExecutor for Parts {
     fn run<T: Send>(&self, end: usize, work: impl Fn(Range<usize>) -> T + Sync) -> Vec<T> {
         (0..self.0)
-            .map(|part| work(end * part / self.0..end * (part + 1) / self.0))
+            .map(|task| work(end * task / self.0..end * (task + 1) / self.0))
             .collect()
     }
 }
@@ -116,16 +116,16 @@ impl TestIndex {
             pass_bytes.push(bytes.len());
             leaves.extend(bytes);
             match progress {
-                Progress::NextPass(next) => builder = next,
+                Progress::NextPass(next_builder) => builder = next_builder,
                 Progress::Done(directory) => break directory,
             }
         };
         // Every test searches the stored form.
-        let stored = Directory::from_bytes(options.metric, options.dims, &directory.to_bytes());
+        let decoded_directory = Directory::from_bytes(options.metric, options.dims, &directory.to_bytes());
         Self {
             options,
             vectors,
-            directory: Arc::new(stored.expect("a directory")),
+            directory: Arc::new(decoded_directory.expect("a directory")),
             leaves,
             pass_bytes,
         }

@@ -46,7 +46,7 @@ fn recall_holds_on_random_data_and_with_few_probes_on_clustered_data() {
 }
 
 #[test]
-fn lower_miss_rate_probes_more_leaves_and_is_met() {
+fn search_with_a_lower_miss_rate_probes_more_leaves_and_meets_it() {
     let queries = texts(200, DIMS, WORDS, 2);
     let outcomes = [0.1, 0.02, 0.005, 0.0].map(|miss_rate| {
         let outcome = TEXTS.measure(&queries, 10, miss_rate, |_| true);
@@ -63,7 +63,7 @@ fn lower_miss_rate_probes_more_leaves_and_is_met() {
 }
 
 #[test]
-fn recall_holds_for_other_k_and_under_filters() {
+fn search_recall_holds_for_varied_k_and_under_filters() {
     let queries = texts(100, DIMS, WORDS, 2);
     for (k, one_in) in [
         (1, 1),
@@ -120,7 +120,7 @@ fn read_ahead_predicts_later_probes_and_changes_no_result() {
 }
 
 #[test]
-fn outliers_are_found_and_do_not_spoil_other_searches() {
+fn search_finds_outlier_rows_and_keeps_recall_for_ordinary_queries() {
     let mut vectors = texts(5_000, DIMS, WORDS, 1);
     let outliers = [0, 1_234, 4_999];
     for ordinal in outliers {

@@ -5,7 +5,7 @@ use crate::types::DistanceMetric::{self, Cosine, EuclideanSquared};
 const BITS: [RowCodeBits; 2] = [RowCodeBits::Four, RowCodeBits::Eight];
 
 /// A bitmap with the first `n` bits set.
-fn all(n: usize) -> Vec<u64> {
+fn full_mask(n: usize) -> Vec<u64> {
     let blocks = (0..n).step_by(64);
     blocks
         .map(|start| u64::MAX >> (64 - (n - start).min(64)))
@@ -14,24 +14,24 @@ fn all(n: usize) -> Vec<u64> {
 
 #[test]
 fn infinite_threshold_keeps_every_row_and_no_padding() {
-    let mut numbers = Numbers(1);
-    let space = Space::new(EuclideanSquared, 100, 1, &numbers.take(100));
+    let mut rng = Numbers(1);
+    let space = Space::new(EuclideanSquared, 100, 1, &rng.take(100));
     for n in [1, 2, 63, 64, 65, 200] {
-        let cluster = Cluster::new(&space, &numbers.take(n * 100), RowCodeBits::Eight);
-        let query = CodeQuery::new(&space, &numbers.take(100));
-        assert_eq!(cluster.survivors(&query, f32::INFINITY), all(n), "{n}");
+        let cluster = Cluster::new(&space, &rng.take(n * 100), RowCodeBits::Eight);
+        let query = CodeQuery::new(&space, &rng.take(100));
+        assert_eq!(cluster.survivors(&query, f32::INFINITY), full_mask(n), "{n}");
         assert_eq!(cluster.distances(&query).len(), n);
     }
 }
 
 /// A row is at distance 0 from itself, where the error vanishes.
 #[test]
-fn nearest_row_of_a_row_is_itself() {
+fn query_equal_to_a_row_ranks_that_row_nearest() {
     const ROWS: usize = 200;
     for bits in BITS {
-        let mut numbers = Numbers(1);
-        let space = Space::new(EuclideanSquared, 64, 1, &numbers.take(64));
-        let rows = numbers.take(ROWS * 64);
+        let mut rng = Numbers(1);
+        let space = Space::new(EuclideanSquared, 64, 1, &rng.take(64));
+        let rows = rng.take(ROWS * 64);
         let cluster = Cluster::new(&space, &rows, bits);
         for (idx, row) in rows.chunks(64).enumerate() {
             let query = CodeQuery::new(&space, row);
@@ -47,16 +47,16 @@ fn nearest_row_of_a_row_is_itself() {
 
 #[test]
 fn row_equal_to_its_centroid_is_estimated_at_the_centroid_distance() {
-    let mut numbers = Numbers(1);
-    let space = Space::new(EuclideanSquared, 64, 1, &numbers.take(64));
+    let mut rng = Numbers(1);
+    let space = Space::new(EuclideanSquared, 64, 1, &rng.take(64));
     for bits in BITS {
         // The mean of two identical rows is exact.
-        let cluster = Cluster::new(&space, &numbers.take(64).repeat(2), bits);
-        let query = CodeQuery::new(&space, &numbers.take(64));
+        let cluster = Cluster::new(&space, &rng.take(64).repeat(2), bits);
+        let query = CodeQuery::new(&space, &rng.take(64));
         let distance = cluster.centroid_distance(&query);
         assert_eq!(cluster.distances(&query), [distance; 2]);
         assert_eq!(cluster.survivors(&query, distance * 0.999), [0]);
-        assert_eq!(cluster.survivors(&query, distance * 1.001), all(2));
+        assert_eq!(cluster.survivors(&query, distance * 1.001), full_mask(2));
     }
 }
 
@@ -90,7 +90,7 @@ fn distances_of_extreme_vectors_are_finite() {
                 );
                 assert_eq!(
                     cluster.survivors(query, f32::INFINITY),
-                    all(rows.len() / dims)
+                    full_mask(rows.len() / dims)
                 );
             }
         }
@@ -100,13 +100,13 @@ fn distances_of_extreme_vectors_are_finite() {
 /// Under cosine the zero vector is at a right angle to all others.
 #[test]
 fn zero_row_under_cosine_has_distance_2() {
-    let mut numbers = Numbers(1);
-    let space = Space::new(Cosine, 64, 1, &scaled(numbers.take(64), 0.1));
-    let mut rows = numbers.take(10 * 64);
+    let mut rng = Numbers(1);
+    let space = Space::new(Cosine, 64, 1, &scaled(rng.take(64), 0.1));
+    let mut rows = rng.take(10 * 64);
     rows[3 * 64..4 * 64].fill(0.0);
     let cluster = Cluster::new(&space, &rows, RowCodeBits::Eight);
     for _ in 0..10 {
-        let query = CodeQuery::new(&space, &numbers.take(64));
+        let query = CodeQuery::new(&space, &rng.take(64));
         let distance = cluster.distances(&query)[3];
         assert!((distance - 2.0).abs() < 0.01, "{distance}");
     }
@@ -114,13 +114,13 @@ fn zero_row_under_cosine_has_distance_2() {
 
 /// Different processors must return identical results.
 #[test]
-fn answers_of_every_kernel_set_are_bitwise_equal() {
+fn code_estimates_are_bitwise_equal_across_kernel_sets() {
     for dims in [64, 100, 768] {
-        let mut numbers = Numbers(dims as u64);
-        let space = Space::new(EuclideanSquared, dims, 1, &numbers.take(dims));
+        let mut rng = Numbers(dims as u64);
+        let space = Space::new(EuclideanSquared, dims, 1, &rng.take(dims));
         for bits in BITS {
-            let cluster = Cluster::new(&space, &numbers.take(200 * dims), bits);
-            let vector = numbers.take(dims);
+            let cluster = Cluster::new(&space, &rng.take(200 * dims), bits);
+            let vector = rng.take(dims);
             let answers = kernel::available().map(|kernels| {
                 let query = CodeQuery::with_kernels(kernels, &space, &vector);
                 let distances = cluster.distances(&query);
@@ -137,7 +137,7 @@ fn answers_of_every_kernel_set_are_bitwise_equal() {
 
 #[test]
 #[should_panic(expected = "a code for each level")]
-fn distance_of_a_code_of_other_dimensions_panics() {
+fn distance_to_a_code_of_mismatched_dimensions_panics() {
     let space = Space::new(EuclideanSquared, 64, 1, &[0.0; 64]);
     CodeQuery::new(&space, &[0.0; 64]).distance(&[0; 128 + 8], 0.0);
 }

@@ -16,11 +16,11 @@ impl Misses {
     fn new(dims: usize, rows: usize, bits: RowCodeBits, deviations: f32) -> Self {
         let mut misses = Self::default();
         for seed in 0..8 {
-            let mut numbers = Numbers(seed);
+            let mut rng = Numbers(seed);
             let space = Space::new(EuclideanSquared, dims, seed, &vec![0.0; dims]);
-            let cluster = Cluster::new(&space, &numbers.take(rows * dims), bits);
+            let cluster = Cluster::new(&space, &rng.take(rows * dims), bits);
             for _ in 0..4 {
-                let query = CodeQuery::new(&space, &numbers.take(dims));
+                let query = CodeQuery::new(&space, &rng.take(dims));
                 misses.add(&cluster, &query.with_deviations(deviations), |_| 0.0);
             }
         }
@@ -30,8 +30,8 @@ impl Misses {
     /// `offset` returns the term added to a row's squared distance.
     fn add(&mut self, cluster: &Cluster, query: &CodeQuery, offset: impl Fn(usize) -> f64) {
         let centroid_distance = f64::from(cluster.centroid_distance(query));
-        let found = cluster.rows().zip(cluster.distances(query));
-        for (idx, (row, estimate)) in found.enumerate() {
+        let row_estimates = cluster.rows().zip(cluster.distances(query));
+        for (idx, (row, estimate)) in row_estimates.enumerate() {
             let exact = squared_distance(row, query.placed()) + offset(idx);
             let spread = squared_distance(row, &cluster.centroid) * centroid_distance;
             let unit = 2.0 * (spread / row.len() as f64).sqrt();
@@ -43,8 +43,8 @@ impl Misses {
 
 /// Searches for the least threshold that a row survives, from 12 units below its distance to 12 above.
 fn bound(cluster: &Cluster, query: &CodeQuery, row: usize, exact: f64, unit: f64) -> f64 {
-    let padded = cluster.space.padded_dims();
-    let block = super::scan_bytes(1, padded);
+    let padded_dims = cluster.space.padded_dims();
+    let block = super::scan_bytes(1, padded_dims);
     let block = &cluster.scan[row / 64 * block..][..block];
     let centroid_distance = cluster.centroid_distance(query);
     let (mut low, mut high) = (-12.0, 12.0);
@@ -75,10 +75,10 @@ fn bias(misses: &[f64]) -> f64 {
 #[test]
 fn distance_estimates_are_unbiased_and_within_the_error_for_their_bits() {
     for dims in [64, 100, 768] {
-        for (bits, most) in [(RowCodeBits::Four, 0.13), (RowCodeBits::Eight, 0.012)] {
+        for (bits, max_error) in [(RowCodeBits::Four, 0.13), (RowCodeBits::Eight, 0.012)] {
             let Misses { bounds, estimates } = Misses::new(dims, 640, bits, 0.0);
             assert!((0.72..0.79).contains(&size(&bounds)), "{dims}");
-            assert!(size(&estimates) < most, "{dims} {bits:?}");
+            assert!(size(&estimates) < max_error, "{dims} {bits:?}");
             assert!(bias(&bounds).abs() < 3.0, "{dims}: {}", bias(&bounds));
             assert!(bias(&estimates).abs() < 3.0, "{dims}: {}", bias(&estimates));
         }
@@ -107,47 +107,47 @@ fn distance_bounds_hold_at_the_rates_of_a_normal_distribution() {
     for dims in [64, 768] {
         for (deviations, share) in promises {
             let bounds = Misses::new(dims, 640, RowCodeBits::Four, deviations).bounds;
-            let found = held(&bounds);
+            let held_rate = share_held(&bounds);
             assert!(
-                (found - share).abs() < 0.0075,
-                "{dims} {deviations}: {found}"
+                (held_rate - share).abs() < 0.0075,
+                "{dims} {deviations}: {held_rate}"
             );
         }
     }
 }
 
-fn held(bounds: &[f64]) -> f64 {
-    let held = bounds.iter().filter(|miss| **miss <= 0.0);
-    held.count() as f64 / bounds.len() as f64
+fn share_held(bounds: &[f64]) -> f64 {
+    let held_bounds = bounds.iter().filter(|miss| **miss <= 0.0);
+    held_bounds.count() as f64 / bounds.len() as f64
 }
 
 /// Here the table rounding error, which grows with the query norm, exceeds the quantization error.
 #[test]
-fn bounds_of_a_narrow_cluster_far_from_the_mean_hold() {
+fn distance_bounds_hold_for_a_narrow_cluster_far_from_the_mean() {
     for dims in [64, 768] {
         let mut misses = Misses::default();
         for seed in 0..8 {
-            let mut numbers = Numbers(seed);
+            let mut rng = Numbers(seed);
             let space = Space::new(EuclideanSquared, dims, seed, &vec![0.0; dims]);
-            let center = scaled(numbers.take(dims), 100.0);
-            let mut near = |n: usize| -> Vec<f32> {
-                let centers = center.iter().cycle().zip(numbers.take(n * dims));
+            let center = scaled(rng.take(dims), 100.0);
+            let mut cluster_vectors = |n: usize| -> Vec<f32> {
+                let centers = center.iter().cycle().zip(rng.take(n * dims));
                 centers.map(|(center, x)| center + x).collect()
             };
-            let cluster = Cluster::new(&space, &near(320), RowCodeBits::Eight);
-            for query in near(4).chunks(dims) {
+            let cluster = Cluster::new(&space, &cluster_vectors(320), RowCodeBits::Eight);
+            for query in cluster_vectors(4).chunks(dims) {
                 misses.add(&cluster, &CodeQuery::new(&space, query), |_| 0.0);
             }
         }
         println!(
             "{dims} {} {}",
-            held(&misses.bounds),
+            share_held(&misses.bounds),
             size(&misses.estimates)
         );
         assert!(
-            held(&misses.bounds) > 0.97,
+            share_held(&misses.bounds) > 0.97,
             "{dims}: {}",
-            held(&misses.bounds)
+            share_held(&misses.bounds)
         );
     }
 }
@@ -157,11 +157,11 @@ fn dot_product_estimates_are_unbiased_for_any_mean() {
     for distance in [0.0, 1.0, 10.0] {
         let mut misses = Misses::default();
         for seed in 0..8 {
-            let mut numbers = Numbers(seed);
-            let mean = scaled(numbers.take(100), distance);
+            let mut rng = Numbers(seed);
+            let mean = scaled(rng.take(100), distance);
             let space = Space::new(DotProduct, 100, seed, &mean);
             let mut about_mean = |n: usize| -> Vec<f32> {
-                let means = mean.iter().cycle().zip(numbers.take(n * 100));
+                let means = mean.iter().cycle().zip(rng.take(n * 100));
                 means.map(|(mean, x)| mean + x).collect()
             };
             let rows = about_mean(640);
@@ -190,9 +190,9 @@ fn dot_product_estimates_are_unbiased_for_any_mean() {
 /// Half the distance between normalised vectors is the cosine distance, whatever lengths they had.
 #[test]
 fn estimates_under_cosine_are_twice_the_cosine_distance() {
-    let mut numbers = Numbers(1);
-    let space = Space::new(Cosine, 768, 1, &scaled(numbers.take(768), 0.01));
-    let mut rows = numbers.take(100 * 768);
+    let mut rng = Numbers(1);
+    let space = Space::new(Cosine, 768, 1, &scaled(rng.take(768), 0.01));
+    let mut rows = rng.take(100 * 768);
     for (row, scale) in rows
         .chunks_mut(768)
         .zip([1e-30, 0.01, 1.0, 1e30].into_iter().cycle())
@@ -200,11 +200,11 @@ fn estimates_under_cosine_are_twice_the_cosine_distance() {
         row.copy_from_slice(&scaled(row.to_vec(), scale));
     }
     let cluster = Cluster::new(&space, &rows, RowCodeBits::Eight);
-    let vector = numbers.take(768);
+    let vector = rng.take(768);
     let exact = PreparedQuery::new(Cosine, &vector);
     let query = CodeQuery::new(&space, &vector);
-    for (row, found) in rows.chunks(768).zip(cluster.distances(&query)) {
+    for (row, estimate) in rows.chunks(768).zip(cluster.distances(&query)) {
         let expected = 2.0 * exact.distance(row);
-        assert!((found - expected).abs() < 0.003, "{found} {expected}");
+        assert!((estimate - expected).abs() < 0.003, "{estimate} {expected}");
     }
 }

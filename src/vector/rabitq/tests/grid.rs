@@ -29,32 +29,32 @@ fn least_sine(residual: &[f32], levels: u32) -> f64 {
     steps.sort_by(|a, b| a.0.total_cmp(&b.0));
     let mut product = 0.5 * sizes.iter().sum::<f64>();
     let mut squares = 0.25 * sizes.len() as f64;
-    let mut most = product * product / squares;
+    let mut max_alignment = product * product / squares;
     for (scale, size) in steps {
         // From `level - 0.5` to `level + 0.5`.
         product += size;
         squares += 2.0 * (scale * size).round();
-        most = f64::max(most, product * product / squares);
+        max_alignment = f64::max(max_alignment, product * product / squares);
     }
-    (1.0 - most / dot(residual, residual)).sqrt()
+    (1.0 - max_alignment / dot(residual, residual)).sqrt()
 }
 
 #[test]
 fn fixed_scale_row_codes_are_nearly_as_accurate_as_the_optimal_scale() {
     for (bits, levels) in [(RowCodeBits::Four, 8), (RowCodeBits::Eight, 128)] {
-        for (dims, most) in [(64, 1.12), (768, 1.03)] {
-            let mut numbers = Numbers(1);
+        for (dims, max_ratio) in [(64, 1.12), (768, 1.03)] {
+            let mut rng = Numbers(1);
             let space = Space::new(EuclideanSquared, dims, 1, &vec![0.0; dims]);
-            let cluster = Cluster::new(&space, &numbers.take(20 * dims), bits);
+            let cluster = Cluster::new(&space, &rng.take(20 * dims), bits);
             let codes = cluster.codes.chunks(bits.row_bytes(dims));
-            let (mut found, mut best) = (0.0, 0.0);
+            let (mut fixed_scale_error, mut optimal_error) = (0.0, 0.0);
             for (row, code) in cluster.rows().zip(codes) {
                 let components = row.iter().zip(&cluster.centroid);
                 let residual: Vec<f32> = components.map(|(y, c)| y - c).collect();
-                found += sine(&residual, code, bits);
-                best += least_sine(&residual, levels);
+                fixed_scale_error += sine(&residual, code, bits);
+                optimal_error += least_sine(&residual, levels);
             }
-            assert!(found < most * best, "{bits:?} {dims}: {}", found / best);
+            assert!(fixed_scale_error < max_ratio * optimal_error, "{bits:?} {dims}: {}", fixed_scale_error / optimal_error);
         }
     }
 }

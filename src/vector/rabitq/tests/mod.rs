@@ -22,10 +22,10 @@ impl Cluster {
     /// `rows` is `[n, dims]`; their mean is the centroid.
     fn new(space: &Space, rows: &[f32], bits: RowCodeBits) -> Self {
         let placed = place_all(space, rows);
-        let padded = space.padded_dims();
-        let n = (placed.len() / padded) as f32;
-        let mean = |dim: usize| placed[dim..].iter().step_by(padded).sum::<f32>() / n;
-        let centroid: Vec<f32> = (0..padded).map(mean).collect();
+        let padded_dims = space.padded_dims();
+        let n = (placed.len() / padded_dims) as f32;
+        let mean = |dim: usize| placed[dim..].iter().step_by(padded_dims).sum::<f32>() / n;
+        let centroid: Vec<f32> = (0..padded_dims).map(mean).collect();
         let (mut scan, mut codes) = (Vec::new(), Vec::new());
         encode_cluster(space, &centroid, &placed, bits, &mut scan, &mut codes);
         Self {
@@ -90,6 +90,6 @@ fn squared_distance(a: &[f32], b: &[f32]) -> f64 {
         .sum()
 }
 
-fn scaled(numbers: Vec<f32>, scale: f32) -> Vec<f32> {
-    numbers.into_iter().map(|x| x * scale).collect()
+fn scaled(values: Vec<f32>, scale: f32) -> Vec<f32> {
+    values.into_iter().map(|x| x * scale).collect()
 }

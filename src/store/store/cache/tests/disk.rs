@@ -68,8 +68,8 @@ impl Disk for TestDisk {
             }
             Fault::Truncate => part.bytes.truncate(part.bytes.len() / 2),
             Fault::Mistake => {
-                let mut others = parts.iter().filter(|(other, _)| *other != key);
-                part = others.next().expect("there are several").1.clone();
+                let mut other_entries = parts.iter().filter(|(other_key, _)| *other_key != key);
+                part = other_entries.next().expect("there are several").1.clone();
             }
         }
         Some(part)
@@ -83,7 +83,7 @@ impl Disk for TestDisk {
 }
 
 /// Simulates a restart: the same disk, empty memory.
-async fn restarted(disk: &Arc<TestDisk>) -> Setup {
+async fn restart(disk: &Arc<TestDisk>) -> Setup {
     let limits = CacheLimits::of_total(64 << 20);
     Setup::on_disk(Some(Arc::clone(disk) as Arc<dyn Disk>), limits).await
 }
@@ -107,21 +107,21 @@ async fn read_all_kinds(setup: &Setup) {
 #[tokio::test]
 async fn read_after_a_restart_is_served_from_disk() {
     let disk = TestDisk::new(Fault::None);
-    let first = restarted(&disk).await;
-    read_all_kinds(&first).await;
-    assert!(first.gets() > 0);
-    let second = restarted(&disk).await;
+    let first_setup = restart(&disk).await;
+    read_all_kinds(&first_setup).await;
+    assert!(first_setup.gets() > 0);
+    let second_setup = restart(&disk).await;
     let counter = RequestCounter::default();
-    counter.scope(read_all_kinds(&second)).await;
-    assert_eq!(second.gets(), 0);
-    let wanted = 3 * BLOCK + (BLOCK + 6) + (BYTES - 9 * BLOCK) + (BLOCK + 1);
+    counter.scope(read_all_kinds(&second_setup)).await;
+    assert_eq!(second_setup.gets(), 0);
+    let expected_bytes = 3 * BLOCK + (BLOCK + 6) + (BYTES - 9 * BLOCK) + (BLOCK + 1);
     let counts = counter.snapshot();
-    assert_eq!((counts.disk_bytes, counts.memory_bytes), (wanted, 0));
+    assert_eq!((counts.disk_bytes, counts.memory_bytes), (expected_bytes, 0));
     // The second read hits memory, except for the source.
-    counter.scope(read_all_kinds(&second)).await;
-    let again = counter.snapshot() - counts;
-    assert_eq!(again.disk_bytes, BLOCK + 1);
-    assert_eq!(again.memory_bytes, wanted - (BLOCK + 1));
+    counter.scope(read_all_kinds(&second_setup)).await;
+    let reread_counts = counter.snapshot() - counts;
+    assert_eq!(reread_counts.disk_bytes, BLOCK + 1);
+    assert_eq!(reread_counts.memory_bytes, expected_bytes - (BLOCK + 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,9 +138,9 @@ async fn failing_disk_falls_back_to_the_store() {
             Fault::Full => fault,
             _ => Fault::None,
         });
-        read_all_kinds(&restarted(&disk).await).await;
+        read_all_kinds(&restart(&disk).await).await;
         *disk.fault.lock() = fault;
-        let setup = restarted(&disk).await;
+        let setup = restart(&disk).await;
         read_all_kinds(&setup).await;
         assert!(setup.gets() > 0, "{fault:?}");
         let text = setup.metrics.render();
@@ -153,15 +153,15 @@ async fn failing_disk_falls_back_to_the_store() {
 #[allow(clippy::disallowed_methods, reason = "the clock that is paused")]
 async fn hanging_disk_is_skipped_with_exponential_backoff() {
     let disk = TestDisk::new(Fault::None);
-    read_all_kinds(&restarted(&disk).await).await;
+    read_all_kinds(&restart(&disk).await).await;
     *disk.fault.lock() = Fault::Hang;
-    let setup = restarted(&disk).await;
+    let setup = restart(&disk).await;
     let source = 5 * BLOCK..6 * BLOCK + 1;
     let read = async || {
-        let began = tokio::time::Instant::now();
+        let start_time = tokio::time::Instant::now();
         let read = setup.cache.read_source(&setup.file, source.clone());
         assert_eq!(read.await.expect("a source"), setup.slice(source.clone()));
-        began.elapsed().as_millis()
+        start_time.elapsed().as_millis()
     };
     assert_eq!(read().await, 100);
     for _ in 0..64 {
@@ -180,9 +180,9 @@ async fn hanging_disk_is_skipped_with_exponential_backoff() {
 #[tokio::test(start_paused = true)]
 async fn disk_writes_resume_after_a_hang_even_if_every_read_misses() {
     let disk = TestDisk::new(Fault::None);
-    read_all_kinds(&restarted(&disk).await).await;
+    read_all_kinds(&restart(&disk).await).await;
     *disk.fault.lock() = Fault::Hang;
-    let setup = restarted(&disk).await;
+    let setup = restart(&disk).await;
     let read = || {
         setup
             .cache
@@ -202,7 +202,7 @@ async fn disk_writes_resume_after_a_hang_even_if_every_read_misses() {
 #[tokio::test]
 async fn bypassing_read_writes_nothing_to_disk() {
     let disk = TestDisk::new(Fault::None);
-    let setup = restarted(&disk).await;
+    let setup = restart(&disk).await;
     let ranges = [0..BYTES];
     let (cache, file) = (&setup.cache, &setup.file);
     let read = cache.read(file, &ranges, Admission::Bypass).await;
@@ -217,18 +217,18 @@ async fn cache_folder_survives_a_restart_and_refuses_a_second_open() {
     let folder = tempfile::tempdir().expect("a folder");
     let open = || CacheFolder::open(folder.path(), 512 << 20);
     let limits = CacheLimits::of_total(64 << 20);
-    let first = Arc::new(open().await.expect("it opens"));
+    let first_folder = Arc::new(open().await.expect("it opens"));
     let error = open().await.expect_err("it is in use");
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.message().contains("another server"), "{error}");
-    let setup = Setup::on_disk(Some(Arc::clone(&first) as Arc<dyn Disk>), limits).await;
+    let setup = Setup::on_disk(Some(Arc::clone(&first_folder) as Arc<dyn Disk>), limits).await;
     read_all_kinds(&setup).await;
     drop(setup);
-    first.written().await;
-    drop(first);
+    first_folder.written().await;
+    drop(first_folder);
 
-    let second = Arc::new(open().await.expect("it is free again"));
-    let setup = Setup::on_disk(Some(second), limits).await;
+    let reopened_folder = Arc::new(open().await.expect("it is free again"));
+    let setup = Setup::on_disk(Some(reopened_folder), limits).await;
     read_all_kinds(&setup).await;
     assert_eq!(setup.gets(), 0);
 }
@@ -238,11 +238,11 @@ async fn corrupt_cache_folder_opens_and_falls_back_to_the_store() {
     let folder = tempfile::tempdir().expect("a folder");
     let open = || CacheFolder::open(folder.path(), 512 << 20);
     let limits = CacheLimits::of_total(64 << 20);
-    let first = Arc::new(open().await.expect("it opens"));
-    let setup = Setup::on_disk(Some(Arc::clone(&first) as Arc<dyn Disk>), limits).await;
+    let first_folder = Arc::new(open().await.expect("it opens"));
+    let setup = Setup::on_disk(Some(Arc::clone(&first_folder) as Arc<dyn Disk>), limits).await;
     read_all_kinds(&setup).await;
-    first.written().await;
-    drop((setup, first));
+    first_folder.written().await;
+    drop((setup, first_folder));
     let mut n_damaged = 0;
     for room in ["sources", "others"] {
         let room = folder.path().join("v1").join(room);
@@ -260,8 +260,8 @@ async fn corrupt_cache_folder_opens_and_falls_back_to_the_store() {
         }
     }
     assert!(n_damaged > 10, "{n_damaged}");
-    let second = Arc::new(open().await.expect("it opens"));
-    let setup = Setup::on_disk(Some(second), limits).await;
+    let reopened_folder = Arc::new(open().await.expect("it opens"));
+    let setup = Setup::on_disk(Some(reopened_folder), limits).await;
     read_all_kinds(&setup).await;
     assert!(setup.gets() > 0);
 }
