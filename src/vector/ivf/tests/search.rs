@@ -1,3 +1,5 @@
+mod scattered;
+
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
