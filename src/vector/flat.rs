@@ -279,7 +279,8 @@ mod tests {
             let mut n_visited = 0;
             query.scan(&codes, &mask, f64::INFINITY, |candidate| {
                 n_visited += 1;
-                lost_share += u32::from(candidate.lower_bound > f64::from(distances[candidate.row]));
+                lost_share +=
+                    u32::from(candidate.lower_bound > f64::from(distances[candidate.row]));
                 f64::INFINITY
             });
             assert_eq!(n_visited, ROWS);
@@ -306,7 +307,10 @@ mod tests {
         let queries = vectors(2, QUERIES, 1.0, 0.2);
         for metric in [Cosine, EuclideanSquared, DotProduct] {
             let (lost_share, passed_share) = lost_and_passed(metric, &rows, &queries);
-            assert!(lost_share < 0.003 && passed_share < 0.5, "{metric:?}: {lost_share} {passed_share}");
+            assert!(
+                lost_share < 0.003 && passed_share < 0.5,
+                "{metric:?}: {lost_share} {passed_share}"
+            );
         }
     }
 
@@ -323,7 +327,10 @@ mod tests {
             let queries = vectors(4, QUERIES, query_scale, offset);
             for metric in [Cosine, EuclideanSquared, DotProduct] {
                 let (lost_share, _) = lost_and_passed(metric, &rows, &queries);
-                assert!(lost_share < 0.003, "{metric:?} {row_scale} {offset}: {lost_share}");
+                assert!(
+                    lost_share < 0.003,
+                    "{metric:?} {row_scale} {offset}: {lost_share}"
+                );
             }
         }
     }

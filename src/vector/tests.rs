@@ -78,7 +78,10 @@ fn distances_are_bitwise_equal_for_any_batch_size_or_alignment() {
                     shifted_rows.extend_from_slice(&rows);
                     let shifted_rows = &shifted_rows[batch % 5..];
                     let mut batched_distances = vec![f32::NAN; ROWS];
-                    for (rows, out) in shifted_rows.chunks(batch * dims).zip(batched_distances.chunks_mut(batch)) {
+                    for (rows, out) in shifted_rows
+                        .chunks(batch * dims)
+                        .zip(batched_distances.chunks_mut(batch))
+                    {
                         prepared.distances(rows, out);
                     }
                     let bits =

@@ -34,7 +34,9 @@ pub(super) async fn run(
     prepared: Vec<PreparedSubquery<'_>>,
 ) -> Result<SubqueryOutput<(Vec<SubqueryResult>, Vec<SearchReport>)>> {
     let outputs: Vec<ReportedOutput> = match <[PreparedSubquery<'_>; 1]>::try_from(prepared) {
-        Ok([only_subquery]) => vec![run_prepared(namespace, source, (0, &request.asks[0]), only_subquery).await?],
+        Ok([only_subquery]) => {
+            vec![run_prepared(namespace, source, (0, &request.asks[0]), only_subquery).await?]
+        }
         Err(all_subqueries) => {
             let subqueries = request.asks.iter().enumerate().zip(all_subqueries);
             let outputs: Vec<_> = subqueries

@@ -97,7 +97,11 @@ pub(super) async fn with_ids(
                 .unreadable
                 .or_fall_back(reader.segment(), reader.ids_of(rows).await)?;
             if let Some(indexed_ids) = indexed_ids.flatten() {
-                ids.extend(rows.drain(..).map(|row| (*segment_number, row)).zip(indexed_ids));
+                ids.extend(
+                    rows.drain(..)
+                        .map(|row| (*segment_number, row))
+                        .zip(indexed_ids),
+                );
             }
         }
         rows_by_segment.retain(|_, rows| !rows.is_empty());
@@ -116,17 +120,20 @@ pub(super) async fn from_segments(
     attrs: &[AttrId],
     with_id: bool,
 ) -> Result<FetchedRows> {
-    let reads = rows_by_segment.into_iter().map(|(segment_number, mut rows)| {
-        rows.sort_unstable();
-        rows.dedup();
-        let reader = source.segments.get(segment_number).cloned();
-        async move {
-            let reader =
-                reader.ok_or_else(|| Error::internal(format!("segment {segment_number} is not there")))?;
-            let batches = read_rows(&reader, rows, attrs, with_id).await?;
-            Ok::<_, Error>((segment_number, batches))
-        }
-    });
+    let reads = rows_by_segment
+        .into_iter()
+        .map(|(segment_number, mut rows)| {
+            rows.sort_unstable();
+            rows.dedup();
+            let reader = source.segments.get(segment_number).cloned();
+            async move {
+                let reader = reader.ok_or_else(|| {
+                    Error::internal(format!("segment {segment_number} is not there"))
+                })?;
+                let batches = read_rows(&reader, rows, attrs, with_id).await?;
+                Ok::<_, Error>((segment_number, batches))
+            }
+        });
     let segment_batches: Vec<(usize, Vec<SegmentBatch>)> = stream::iter(reads)
         .buffered(SEGMENT_CONCURRENCY)
         .try_collect()
@@ -204,7 +211,10 @@ async fn reserve_memory(
     rows: &BTreeMap<usize, Vec<u32>>,
 ) -> Result<Option<Permit>> {
     let bytes = rows.iter().map(|(segment_number, rows)| {
-        let segment = source.segments.get(*segment_number).map(SegmentReader::segment);
+        let segment = source
+            .segments
+            .get(*segment_number)
+            .map(SegmentReader::segment);
         let bytes = segment.map_or(0, |segment| segment.logical_bytes / segment.rows.max(1));
         bytes.saturating_mul(rows.len() as u64)
     });
@@ -327,9 +337,7 @@ fn build_rows(
                 (BoundCompute::Highlight { .. }, Some(texts)) => texts.highlight(compute, &batch),
                 _ => {
                     let scores = compute.eval(&batch).into_iter();
-                    scores
-                        .map(|score| score.map(ComputedValue::Dist))
-                        .collect()
+                    scores.map(|score| score.map(ComputedValue::Dist)).collect()
                 }
             };
             for ((winner_index, _), value) in positions.iter().zip(values) {

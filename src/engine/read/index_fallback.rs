@@ -124,16 +124,23 @@ mod tests {
     #[test]
     fn corrupt_index_falls_back_to_scan_up_to_row_limit() {
         let unreadable = UnreadableIndexes::default();
-        let (large_segment, small_segment) = (test_segment(1, limits::UNINDEXED_ROWS_MAX), test_segment(2, 1));
+        let (large_segment, small_segment) = (
+            test_segment(1, limits::UNINDEXED_ROWS_MAX),
+            test_segment(2, 1),
+        );
         assert_eq!(
-            unreadable.or_fall_back(&large_segment, Ok(7)).expect("read"),
+            unreadable
+                .or_fall_back(&large_segment, Ok(7))
+                .expect("read"),
             Some(7)
         );
         for _ in 0..2 {
-            let outcome = unreadable.or_fall_back(&large_segment, corrupt_read(&large_segment.index.path));
+            let outcome =
+                unreadable.or_fall_back(&large_segment, corrupt_read(&large_segment.index.path));
             assert_eq!(outcome.expect("as many as may be"), None);
         }
-        let error = unreadable.or_fall_back(&small_segment, corrupt_read(&small_segment.index.path));
+        let error =
+            unreadable.or_fall_back(&small_segment, corrupt_read(&small_segment.index.path));
         assert_eq!(error.expect_err("one too many").message(), "damaged");
         assert_eq!(unreadable.take_errors().len(), 1);
         assert_eq!(unreadable.take_errors().len(), 0);
@@ -153,7 +160,9 @@ mod tests {
             Err(Error::corrupted("unnamed")),
         ];
         for other_error in other_errors {
-            unreadable.or_fall_back(&segment, other_error).expect_err("an error");
+            unreadable
+                .or_fall_back(&segment, other_error)
+                .expect_err("an error");
         }
         assert_eq!(unreadable.take_errors().len(), 0);
     }

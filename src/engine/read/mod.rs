@@ -110,7 +110,15 @@ impl QueryRunner<'_> {
                 Some(early) => early,
                 None => {
                     let cutoffs = namespace.cutoffs(&view);
-                    run_view(request, report, namespace, &view, cutoffs, &skipped_segments).await
+                    run_view(
+                        request,
+                        report,
+                        namespace,
+                        &view,
+                        cutoffs,
+                        &skipped_segments,
+                    )
+                    .await
                 }
             };
             let error = match result {
@@ -147,7 +155,9 @@ impl QueryRunner<'_> {
                 return Err(damage);
             }
             match segment_in(&damage, &view) {
-                Some(segment) if skipped_segments.insert(segment) => namespace.shared.report_damage(&damage),
+                Some(segment) if skipped_segments.insert(segment) => {
+                    namespace.shared.report_damage(&damage)
+                }
                 _ => return Err(damage),
             }
         }
@@ -184,8 +194,12 @@ impl QueryRunner<'_> {
         let guess = namespace.view();
         let is_guess = |view: &Arc<View>| view.seq == guess.seq;
         let speculative_run = self.speculate(namespace, &guess);
-        let (view, speculative_run) =
-            while_proving(namespace.view_at(self.request.consistency), is_guess, speculative_run).await?;
+        let (view, speculative_run) = while_proving(
+            namespace.view_at(self.request.consistency),
+            is_guess,
+            speculative_run,
+        )
+        .await?;
         Ok(FreshView {
             view,
             early: speculative_run.flatten(),

@@ -538,7 +538,12 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
     let world = World::new(&mut Seed(11)).await;
     let spread = world.spread();
     let ids: Vec<DocId> = (0..N_IDS + 5).map(DocId::Uint).collect();
-    let attrs: Vec<AttrId> = world.schema.attributes.values().map(|attribute| attribute.id).collect();
+    let attrs: Vec<AttrId> = world
+        .schema
+        .attributes
+        .values()
+        .map(|attribute| attribute.id)
+        .collect();
     let documents = fetch::documents(&spread.segments, &spread.live_masks, &ids, &attrs).await;
     let documents = documents.expect("documents");
     let n_live: usize = spread
@@ -554,9 +559,15 @@ async fn fetch_by_id_returns_the_live_versions_in_segments() {
         };
         let expected = &world.documents[&id_number];
         for attr in &attrs {
-            let expected_entry = expected.iter().find(|(expected_attr, _)| expected_attr == attr);
+            let expected_entry = expected
+                .iter()
+                .find(|(expected_attr, _)| expected_attr == attr);
             let expected_entry = expected_entry.map_or(Value::Null, |(_, value)| value.clone());
-            assert_eq!(rows::value_at(document, *attr, 0), expected_entry, "id {id_number}");
+            assert_eq!(
+                rows::value_at(document, *attr, 0),
+                expected_entry,
+                "id {id_number}"
+            );
         }
     }
 }

@@ -87,7 +87,9 @@ impl BatchRows {
     fn split_list_at(mut self, boundaries: impl Iterator<Item = u32>) -> Vec<Self> {
         let mut lists = Vec::new();
         for boundary in boundaries {
-            let Self::List(list, list_range) = &self else { break };
+            let Self::List(list, list_range) = &self else {
+                break;
+            };
             let rows = list.get(list_range.clone()).unwrap_or_default();
             let count = rows.partition_point(|row| *row < boundary);
             lists.extend((count > 0).then(|| self.split(count)));
@@ -99,7 +101,9 @@ impl BatchRows {
     fn to_vec(&self) -> Vec<u32> {
         match self {
             Self::Run(run) => run.clone().collect(),
-            Self::List(list, list_range) => list.get(list_range.clone()).unwrap_or_default().to_vec(),
+            Self::List(list, list_range) => {
+                list.get(list_range.clone()).unwrap_or_default().to_vec()
+            }
         }
     }
 }

@@ -142,7 +142,10 @@ impl SegmentReader {
             .buffered(ID_FETCH_CONCURRENCY);
         while let Some(group) = lookups.try_next().await? {
             for (id_index, row) in group {
-                if let Some(entry) = positions.get(id_index).and_then(|id_index| rows.get_mut(*id_index)) {
+                if let Some(entry) = positions
+                    .get(id_index)
+                    .and_then(|id_index| rows.get_mut(*id_index))
+                {
                     *entry = Some(row);
                 }
             }
@@ -162,7 +165,8 @@ impl SegmentReader {
         let blocks = cache.read(&files.index, &ranges, Admission::Keep).await?;
         let footer = Arc::clone(&files.footer);
         let offsets = || ranges.iter().map(|range| range.start);
-        let is_validated = offsets().all(|offset| files.validated_id_blocks.lock().contains(&offset));
+        let is_validated =
+            offsets().all(|offset| files.validated_id_blocks.lock().contains(&offset));
         let job_bytes = if is_validated {
             ids.len() as u64 * ID_LOOKUP_BYTES
         } else {
@@ -176,8 +180,13 @@ impl SegmentReader {
                 } else {
                     footer.id_block(bytes)?
                 };
-                let candidates = read.ids.iter().filter_map(|id_index| Some((*id_index, ids.get(*id_index)?)));
-                matches.extend(candidates.filter_map(|(id_index, id)| Some((id_index, block.find(id)?))));
+                let candidates = read
+                    .ids
+                    .iter()
+                    .filter_map(|id_index| Some((*id_index, ids.get(*id_index)?)));
+                matches.extend(
+                    candidates.filter_map(|(id_index, id)| Some((id_index, block.find(id)?))),
+                );
             }
             Ok(matches)
         };

@@ -34,7 +34,9 @@ impl SegmentReader {
         for range in ranges {
             if fits && self.sorted_column(range.attr).is_none() {
                 let uncached_scan = Purpose::Scan(ScanShare::new(0));
-                let values = self.run_rounds(ColumnRead::new(range), &uncached_scan).await?;
+                let values = self
+                    .run_rounds(ColumnRead::new(range), &uncached_scan)
+                    .await?;
                 let column = self
                     .run(move || Arc::new(SortedColumn::new(values)))
                     .await?;

@@ -179,7 +179,10 @@ impl Setup {
                 let vectors = piece.vectors();
                 for row in piece.rows() {
                     if let Some(position) = piece.at(row) {
-                        row_vectors.push((row, vectors[position * DIMS..(position + 1) * DIMS].to_vec()));
+                        row_vectors.push((
+                            row,
+                            vectors[position * DIMS..(position + 1) * DIMS].to_vec(),
+                        ));
                     }
                 }
             }
@@ -220,7 +223,8 @@ async fn evicted_footer_is_read_again() {
             ..CacheLimits::of_total(64 << 20)
         };
         let cache = cache_of(Arc::clone(&setup.counting) as Arc<dyn Bucket>, limits);
-        let readers = [&setup.segment, &other_segment].map(|segment| setup.reader_of(&cache, segment));
+        let readers =
+            [&setup.segment, &other_segment].map(|segment| setup.reader_of(&cache, segment));
         let gets_before = setup.gets();
         for _ in 0..3 {
             for reader in &readers {
@@ -229,7 +233,11 @@ async fn evicted_footer_is_read_again() {
                 reader.footer().await.expect("the newest stays");
             }
         }
-        assert_eq!(setup.gets() - gets_before, expected, "room for {room} bytes");
+        assert_eq!(
+            setup.gets() - gets_before,
+            expected,
+            "room for {room} bytes"
+        );
     }
 }
 
@@ -294,7 +302,10 @@ async fn find_maps_ids_to_rows_and_reads_nothing_for_ids_out_of_range() {
     let setup = Setup::new().await;
     let reader = setup.reader();
     let outside_ids = [DocId::Uint(N_ROWS * 2), DocId::Uint(u64::MAX)];
-    assert_eq!(reader.find(&outside_ids).await.expect("no row"), [None, None]);
+    assert_eq!(
+        reader.find(&outside_ids).await.expect("no row"),
+        [None, None]
+    );
     assert_eq!(setup.gets(), 0, "the range of ids said no");
     let all_ids: Vec<DocId> = (0..N_ROWS * 2 + 10).rev().map(DocId::Uint).collect();
     let found_rows = reader.find(&all_ids).await.expect("rows");
@@ -326,14 +337,20 @@ async fn column_reads_of_all_or_selected_rows_return_the_written_values() {
         let expected = rows.unwrap_or_else(|| (0..N_ROWS as u32).collect());
         assert_eq!(row_numbers.collect::<Vec<_>>(), expected);
         for SegmentBatch { rows, batch } in &batches {
-            let row_numbers: Vec<u32> = (0..rows.len()).filter_map(|index| rows.number(index)).collect();
+            let row_numbers: Vec<u32> = (0..rows.len())
+                .filter_map(|index| rows.number(index))
+                .collect();
             let expected_rows = rows::take_rows(&setup.rows, &row_numbers).expect("rows in range");
             for index in 0..batch.num_rows() {
                 let id = |batch| rows::id_at(rows::id_column(batch), index);
                 assert_eq!(id(batch), id(&expected_rows));
                 for attr in attrs {
                     let value = |batch| rows::value_at(batch, attr, index);
-                    assert_eq!(value(batch), value(&expected_rows), "row {index} attribute {attr:?}");
+                    assert_eq!(
+                        value(batch),
+                        value(&expected_rows),
+                        "row {index} attribute {attr:?}"
+                    );
                 }
             }
         }
@@ -364,7 +381,10 @@ async fn vector_read_fetches_only_pages_with_requested_rows() {
     let counts_before = setup.counting.snapshot();
     let fresh_reader = setup.reader();
     let one_row = RowMask::from_fn(n_rows, |row| row == 3_001);
-    let one_vector = setup.vectors(&fresh_reader, &one_row).await.expect("vectors");
+    let one_vector = setup
+        .vectors(&fresh_reader, &one_row)
+        .await
+        .expect("vectors");
     assert!(one_vector.iter().any(|(row, _)| *row == 3_001));
     let cost = setup.counting.snapshot() - counts_before;
     assert_eq!(cost.requests(), 2, "the footer and one page");
@@ -373,7 +393,8 @@ async fn vector_read_fetches_only_pages_with_requested_rows() {
 
     let no_vectors = setup.vectors(&fresh_reader, &RowMask::none(n_rows)).await;
     assert!(no_vectors.expect("nothing to read").is_empty());
-    let wrong_dims_read = fresh_reader.vectors(VECTOR, DIMS + 1, &one_row, &Purpose::Rows, |_| Ok(()));
+    let wrong_dims_read =
+        fresh_reader.vectors(VECTOR, DIMS + 1, &one_row, &Purpose::Rows, |_| Ok(()));
     let wrong_dims_read = wrong_dims_read.await;
     let error = wrong_dims_read.err().expect("other dimensions");
     assert_eq!(error.kind(), ErrorKind::Corrupted);

@@ -154,7 +154,11 @@ mod tests {
             let (mut cutoff, mut sorted_distances) = (Cutoff::new(k), Vec::new());
             for distance in &distances {
                 cutoff.push(*distance);
-                sorted_distances.insert(sorted_distances.partition_point(|earlier_distance| earlier_distance < distance), *distance);
+                sorted_distances.insert(
+                    sorted_distances
+                        .partition_point(|earlier_distance| earlier_distance < distance),
+                    *distance,
+                );
                 assert_eq!(
                     cutoff.value(),
                     *sorted_distances.get(k - 1).unwrap_or(&f32::INFINITY),

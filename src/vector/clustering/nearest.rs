@@ -74,11 +74,14 @@ pub(crate) fn smallest(distances: &[f32]) -> (usize, f32) {
                 min_key = min_key.min(key(distance));
             }
             for (position, distance) in distances.iter().enumerate() {
-                min_position = min_position.min(position as u32 | u32::from(key(distance) != min_key).wrapping_neg());
+                min_position = min_position
+                    .min(position as u32 | u32::from(key(distance) != min_key).wrapping_neg());
             }
             distances
                 .get(min_position as usize)
-                .map_or((0, f32::INFINITY), |distance| (min_position as usize, *distance))
+                .map_or((0, f32::INFINITY), |distance| {
+                    (min_position as usize, *distance)
+                })
         },
     )
 }

@@ -105,7 +105,8 @@ mod tests {
     #[test]
     fn distinct_clumps_within_a_cluster_are_separated() {
         for points in [2, 5, 9] {
-            let (count, assignments) = find(&clumped_rows(points, 400, 0.05), DIMS).expect("clumps");
+            let (count, assignments) =
+                find(&clumped_rows(points, 400, 0.05), DIMS).expect("clumps");
             assert!((points..=2 * points).contains(&count), "{points}: {count}");
             // No part mixes clumps, except for one or two with badly seeded centroids.
             let mut clumps = vec![std::collections::BTreeSet::new(); count];

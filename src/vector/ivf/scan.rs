@@ -202,7 +202,9 @@ impl<'a> Scan<'a> {
             let (threshold, mut n_competitive) = (shortlist.threshold(), 0);
             let mut estimates = [Estimate::default(); BATCH_ROWS];
             for (queued_row, estimate) in batch.iter().zip(&mut estimates) {
-                *estimate = self.query.estimate(queued_row.code, queued_row.centroid_distance);
+                *estimate = self
+                    .query
+                    .estimate(queued_row.code, queued_row.centroid_distance);
             }
             for (position, estimate) in estimates[..batch.len()].iter().enumerate() {
                 competitive_rows[n_competitive % BATCH_ROWS] = (*estimate, position);

@@ -132,12 +132,12 @@ impl Tree {
             self.compare(rows, &mut scratch);
             let lengths = outliers::squared_lengths(rows, self.dims);
             let nearest = lengths.zip(&scratch.nearest);
-            assignments.extend(nearest.map(
-                |(length, (_, cluster))| match length <= self.outlier_limit {
+            assignments.extend(nearest.map(|(length, (_, cluster))| {
+                match length <= self.outlier_limit {
                     true => *cluster,
                     false => self.clusters() as u32,
-                },
-            ));
+                }
+            }));
         }
     }
 

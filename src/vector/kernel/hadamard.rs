@@ -20,7 +20,10 @@ fn portable_hadamard(vector: &mut [f32]) {
     while 4 * span <= vector.len() {
         for quarters in vector.chunks_exact_mut(4 * span) {
             let (first_half, second_half) = quarters.split_at_mut(2 * span);
-            let ((a, b), (c, d)) = (first_half.split_at_mut(span), second_half.split_at_mut(span));
+            let ((a, b), (c, d)) = (
+                first_half.split_at_mut(span),
+                second_half.split_at_mut(span),
+            );
             for (((a, b), c), d) in a.iter_mut().zip(b).zip(c).zip(d) {
                 let (ab, a_b, cd, c_d) = (*a + *b, *a - *b, *c + *d, *c - *d);
                 (*a, *b, *c, *d) = (ab + cd, a_b + c_d, ab - cd, a_b - c_d);

@@ -139,10 +139,7 @@ fn kernels_of_every_set_equal_scalar_bitwise() {
                 values.into_iter().map(|value| value * scale).collect()
             };
             let mut rng = Numbers(dims as u64);
-            let (query, rows) = (
-                scaled(rng.take(dims)),
-                scaled(rng.take(ROWS * dims)),
-            );
+            let (query, rows) = (scaled(rng.take(dims)), scaled(rng.take(ROWS * dims)));
             let sums = |kernels: &Kernels| {
                 let [mut dots, mut l2s, mut norms] = [[f32::NAN; ROWS]; 3];
                 kernels.l2_squared(&query, &rows, &mut l2s);

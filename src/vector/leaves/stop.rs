@@ -75,7 +75,9 @@ impl Patience {
         let growth = self
             .0
             .get(index + 1)
-            .map_or(GROWTH_PER_HALVING, |next_patience| f64::from(*next_patience) / patience);
+            .map_or(GROWTH_PER_HALVING, |next_patience| {
+                f64::from(*next_patience) / patience
+            });
         (patience * growth.powf(halvings - index as f64)) as f32
     }
 }

@@ -84,7 +84,11 @@ impl Space {
     /// If `vector` or `placed_vector` has the wrong length.
     pub fn place(&self, vector: &[f32], placed_vector: &mut [f32]) {
         assert_eq!(vector.len(), self.dims(), "a vector of the space");
-        assert_eq!(placed_vector.len(), self.padded_dims(), "a vector of padded length");
+        assert_eq!(
+            placed_vector.len(),
+            self.padded_dims(),
+            "a vector of padded length"
+        );
         kernel::vectorized(
             #[inline(always)]
             || {

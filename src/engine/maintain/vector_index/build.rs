@@ -54,7 +54,16 @@ pub(super) async fn build_claimed(
         built_index = build(namespace, claim, view, job) => built_index,
     }?;
     let live_rows = built_index.index.live_rows;
-    match commit_claimed(namespace, claim, Entry::VectorIndex { claim, built: built_index }).await? {
+    match commit_claimed(
+        namespace,
+        claim,
+        Entry::VectorIndex {
+            claim,
+            built: built_index,
+        },
+    )
+    .await?
+    {
         Ok(state) => Ok((state, live_rows)),
         Err(reason) => Err(discarded_error(namespace, reason)),
     }
@@ -233,8 +242,13 @@ impl Build<'_> {
         let window_member = Arc::clone(member);
         let extract = move |pieces: &[VectorPiece]| Ok(window_member.extract(pieces, dims));
         let uncached_scan = Purpose::Scan(ScanShare::new(0));
-        let windows =
-            (member.reader).vectors(self.attribute, dims, &member.live_rows, &uncached_scan, extract);
+        let windows = (member.reader).vectors(
+            self.attribute,
+            dims,
+            &member.live_rows,
+            &uncached_scan,
+            extract,
+        );
         let mut windows = windows.await?;
         while let Some((row_numbers, vectors)) = windows.try_next().await? {
             if !self.namespace.view().state.claims.contains_key(&self.claim) {

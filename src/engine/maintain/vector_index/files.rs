@@ -76,8 +76,11 @@ impl<'a> IndexFiles<'a> {
                 let rows = row_numbers.into_iter().zip(0..);
                 let rows = rows.filter(|(row_number, _)| *row_number != NO_NUMBER);
                 encode_row_map(
-                    rows.map(|(row_number, row)| NumberedRow { number: row_number, row })
-                        .collect(),
+                    rows.map(|(row_number, row)| NumberedRow {
+                        number: row_number,
+                        row,
+                    })
+                    .collect(),
                 )
             };
             let bytes = self.namespace.shared.compute.run_background(encode).await?;

@@ -44,7 +44,8 @@ impl<'a> MovedRows<'a> {
                 member_rows.for_each(segment.rows as u32, |entry| {
                     row_numbers[entry.row as usize] = entry.number;
                 });
-                let is_same_index = |earlier_input: &InputNumbers| earlier_input.index == indexed.index;
+                let is_same_index =
+                    |earlier_input: &InputNumbers| earlier_input.index == indexed.index;
                 let position = indexes
                     .iter()
                     .position(is_same_index)

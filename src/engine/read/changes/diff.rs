@@ -88,7 +88,8 @@ impl Diff {
                 let other_side = (!includes_unwritten).then_some(other_side);
                 for segment_number in 0..side.view.segments.len() {
                     runs.push(
-                        Run::from_segment(side, other_side, segment_number, after_id.as_ref()).await?,
+                        Run::from_segment(side, other_side, segment_number, after_id.as_ref())
+                            .await?,
                     );
                 }
             }
@@ -109,7 +110,10 @@ impl Diff {
         };
         if !self.spans_restore() {
             // Dropping an attribute writes no document.
-            for fields in differences.iter_mut().filter_map(|difference| difference.old.as_mut()) {
+            for fields in differences
+                .iter_mut()
+                .filter_map(|difference| difference.old.as_mut())
+            {
                 fields.retain(|name, _| self.new.view.schema.get(name).is_some());
             }
         }

@@ -117,9 +117,14 @@ pub(crate) async fn documents_in(
     );
     for (chunk, first_index) in ids.chunks(BATCH_IDS_MAX).zip((0..).step_by(BATCH_IDS_MAX)) {
         let stored_documents = fetch::documents(&segments, &all_rows, chunk, &attrs).await?;
-        documents.extend(chunk.iter().zip(first_index..).filter_map(|(id, id_index)| {
-            Some((id_index, reader.read(stored_documents.get(id)?, 0)))
-        }));
+        documents.extend(
+            chunk
+                .iter()
+                .zip(first_index..)
+                .filter_map(|(id, id_index)| {
+                    Some((id_index, reader.read(stored_documents.get(id)?, 0)))
+                }),
+        );
     }
     Ok(documents)
 }

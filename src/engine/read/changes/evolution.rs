@@ -32,13 +32,16 @@ impl Evolution {
     /// Whether a document that nobody wrote may look different: an attribute was dropped, moved, or revived by a restore.
     pub(in crate::read) fn alters_documents(&self) -> bool {
         let is_in = |schema: &NamespaceSchema, name: &str, attribute: &AttributeSchema| {
-            schema.get(name).is_some_and(|same_name_attribute| same_name_attribute.id == attribute.id)
+            schema
+                .get(name)
+                .is_some_and(|same_name_attribute| same_name_attribute.id == attribute.id)
         };
         let (mut old, mut new) = (self.old.attributes.iter(), self.new.attributes.iter());
         !self.moved_attributes.is_empty()
             || old.any(|(name, old_attribute)| !is_in(&self.new, name, old_attribute))
-            || new
-                .any(|(name, new_attribute)| new_attribute.id.0 < self.old.next_attr_id && !is_in(&self.old, name, new_attribute))
+            || new.any(|(name, new_attribute)| {
+                new_attribute.id.0 < self.old.next_attr_id && !is_in(&self.old, name, new_attribute)
+            })
     }
 
     /// Whether two versions of a document look the same to the reader.
@@ -82,18 +85,24 @@ pub(in crate::read) fn complete_schema(
     };
     for (name, new_attribute) in &new.attributes {
         let attribute = match old.get(name) {
-            Some(old_attribute) if has_values_of(old_attribute.kind, new_attribute.kind) => AttributeSchema {
-                id: old_attribute.id,
-                kind: new_attribute.kind,
-                filterable: old_attribute.filterable || new_attribute.filterable,
-                regex: old_attribute.regex || new_attribute.regex,
-                glob: old_attribute.glob || new_attribute.glob,
-                fuzzy: old_attribute.fuzzy || new_attribute.fuzzy,
-                full_text: old_attribute.full_text.or(new_attribute.full_text),
-                optional: old_attribute.optional || new_attribute.optional,
-            },
+            Some(old_attribute) if has_values_of(old_attribute.kind, new_attribute.kind) => {
+                AttributeSchema {
+                    id: old_attribute.id,
+                    kind: new_attribute.kind,
+                    filterable: old_attribute.filterable || new_attribute.filterable,
+                    regex: old_attribute.regex || new_attribute.regex,
+                    glob: old_attribute.glob || new_attribute.glob,
+                    fuzzy: old_attribute.fuzzy || new_attribute.fuzzy,
+                    full_text: old_attribute.full_text.or(new_attribute.full_text),
+                    optional: old_attribute.optional || new_attribute.optional,
+                }
+            }
             // Values of another type are not missing ones, except that a list was never found by a vector search.
-            Some(old_attribute) if old_attribute.kind.is_vector() || !new_attribute.kind.is_vector() => continue,
+            Some(old_attribute)
+                if old_attribute.kind.is_vector() || !new_attribute.kind.is_vector() =>
+            {
+                continue;
+            }
             _ if new_attribute.id.0 >= old.next_attr_id => new_attribute.clone(),
             // A restore revived the id, and the earlier rows may still have its column.
             _ => AttributeSchema {

@@ -255,8 +255,8 @@ impl Comparison<'_> {
             let SubqueryResult::Rows(rows) = result else {
                 continue;
             };
-            let [first_ids, interim_ids, last_ids] =
-                [&first_ids, &interim_ids, &last_ids].map(|id_lists| id_lists.get(subquery_index).map_or(&[][..], Vec::as_slice));
+            let [first_ids, interim_ids, last_ids] = [&first_ids, &interim_ids, &last_ids]
+                .map(|id_lists| id_lists.get(subquery_index).map_or(&[][..], Vec::as_slice));
             let old_ids: BTreeSet<&DocId> = first_ids.iter().collect();
             let mut listed_ids: BTreeSet<DocId> = rows.iter().map(|row| row.id.clone()).collect();
             let mut retained_ids = last_ids.to_vec();

@@ -307,7 +307,9 @@ impl Replay {
                 {
                     self.vector_selectivity = Some(
                         self.vector_selectivity
-                            .map_or(selectivity, |previous_selectivity| previous_selectivity.min(selectivity)),
+                            .map_or(selectivity, |previous_selectivity| {
+                                previous_selectivity.min(selectivity)
+                            }),
                     );
                 }
             }

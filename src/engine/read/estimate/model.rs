@@ -62,7 +62,9 @@ impl<'a> SegmentModel<'a> {
             self.trace
                 .metadata
                 .as_ref()
-                .map_or(IndexCoverage::Not, |cached_segment| cached_segment.footer().indexed(attr))
+                .map_or(IndexCoverage::Not, |cached_segment| {
+                    cached_segment.footer().indexed(attr)
+                })
         };
         segment.live_rows() as f64
             * filter.map_or(1.0, |filter| {

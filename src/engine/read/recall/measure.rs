@@ -55,7 +55,10 @@ impl BoundRecall {
         let (Some((first_name, _)), Some(metric)) = (vectors.first(), schema.metric) else {
             return Err(Error::invalid("the namespace has no vectors to search"));
         };
-        let name = request.rank_by.as_ref().map_or(*first_name, |(name, _)| name);
+        let name = request
+            .rank_by
+            .as_ref()
+            .map_or(*first_name, |(name, _)| name);
         let vector = match &request.rank_by {
             Some((name, vector)) => Some(bind_vector(schema, name, vector)?.1),
             None => None,
@@ -150,7 +153,10 @@ pub(in crate::read) async fn run(
 /// The fraction of the true nearest rows that was found.
 pub(in crate::read) fn recall_ratio(returned_rows: &[Row], nearest_rows: &[Row]) -> f64 {
     let ids: BTreeSet<&DocId> = returned_rows.iter().map(|row| &row.id).collect();
-    let hits = nearest_rows.iter().filter(|row| ids.contains(&row.id)).count();
+    let hits = nearest_rows
+        .iter()
+        .filter(|row| ids.contains(&row.id))
+        .count();
     match nearest_rows.len() {
         0 => 1.0,
         n_nearest => hits as f64 / n_nearest as f64,
@@ -181,11 +187,17 @@ async fn sample_vectors(source: &Source, measurement: &BoundRecall) -> Result<Ve
     let mut rows_by_segment: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
     for (segment_number, live_mask) in source.live_masks.iter().enumerate() {
         let end = n_before + live_mask.count() as u64;
-        if ordinals.peek().is_some_and(|next_ordinal| *next_ordinal < end) {
+        if ordinals
+            .peek()
+            .is_some_and(|next_ordinal| *next_ordinal < end)
+        {
             for (row, ordinal) in live_mask.iter().zip(n_before..) {
                 if ordinals.next_if_eq(&ordinal).is_some() {
                     // A segment's row count fits in a u32.
-                    rows_by_segment.entry(segment_number).or_default().push(row as u32);
+                    rows_by_segment
+                        .entry(segment_number)
+                        .or_default()
+                        .push(row as u32);
                 }
             }
         }

@@ -39,7 +39,11 @@ pub(in crate::read) fn sample_recall(
     if let BoundRank::Vector { exact, .. } = &mut exact_query.rank {
         *exact = true;
     }
-    let (source, exact_query, returned_rows) = (source.in_background(), Arc::new(exact_query), returned_rows.to_vec());
+    let (source, exact_query, returned_rows) = (
+        source.in_background(),
+        Arc::new(exact_query),
+        returned_rows.to_vec(),
+    );
     namespace.shared.tasks.spawn(async move {
         let _permit = permit;
         let truth = tokio::select! {

@@ -52,10 +52,17 @@ pub(in crate::read) async fn top_in_segment(
     let texts = part.texts.clone();
     let texts = texts.ok_or_else(not_looked_up)?;
     let is_text_only = order.is_by_text_alone();
-    let (segment_number, score, shared_order) = (part.segment_number, score.clone(), Arc::clone(order));
+    let (segment_number, score, shared_order) =
+        (part.segment_number, score.clone(), Arc::clone(order));
     let find = move || {
         if is_text_only {
-            top_candidates(&texts, segment_number, &live_mask, (&score, &shared_order), k)
+            top_candidates(
+                &texts,
+                segment_number,
+                &live_mask,
+                (&score, &shared_order),
+                k,
+            )
         } else {
             candidates(&texts, PartId::Segment(segment_number), &live_mask, &score)
         }

@@ -152,7 +152,12 @@ async fn read_ordered(
     let mut batches = batches.await?;
     while let Some(batch_top) = batches.try_next().await? {
         best_rows.extend(batch_top);
-        cut(&mut best_rows, k, group_limit.as_ref(), SortedRow::group_key);
+        cut(
+            &mut best_rows,
+            k,
+            group_limit.as_ref(),
+            SortedRow::group_key,
+        );
         // The remaining batches have larger ids.
         if by_id == Some(false) && best_rows.len() == k {
             break;

@@ -166,7 +166,8 @@ impl TailTop {
                     order,
                 },
                 Self::Ordered {
-                    top_rows: other_rows, ..
+                    top_rows: other_rows,
+                    ..
                 },
             ) => {
                 top_rows.extend(other_rows);
@@ -426,7 +427,9 @@ impl<'a> VectorScan<'a> {
             candidates.retain(|candidate| candidate.lower_bound <= threshold);
             for (index, candidate) in candidates.iter().enumerate() {
                 if let Some(next_candidate) = candidates.get(index + 1) {
-                    kernel::prefetch::<u8>(&vectors.bytes(next_candidate.row..next_candidate.row + 1));
+                    kernel::prefetch::<u8>(
+                        &vectors.bytes(next_candidate.row..next_candidate.row + 1),
+                    );
                 }
                 self.rerank(position, vectors, candidate.row);
             }

@@ -104,7 +104,10 @@ impl Texts {
         else {
             return vec![None; batch.num_rows()];
         };
-        let clauses = self.0.iter().filter(|candidate| clauses.contains(&candidate.column));
+        let clauses = self
+            .0
+            .iter()
+            .filter(|candidate| clauses.contains(&candidate.column));
         let (terms, scorers): (Vec<HighlightTerms<'_>>, Vec<&Scorer>) = clauses
             .map(|clause| {
                 let terms = HighlightTerms {

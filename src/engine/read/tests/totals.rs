@@ -80,7 +80,10 @@ fn naive_totals(world: &World, request: &Aggregate, groups: &[(&str, bool)]) -> 
                 let pairs = other_key.iter().zip(&key);
                 pairs.into_iter().all(|(a, b)| a.total_cmp(b).is_eq())
             };
-            let group_index = match group_totals.iter().position(|(other_key, _)| has_same_key(other_key)) {
+            let group_index = match group_totals
+                .iter()
+                .position(|(other_key, _)| has_same_key(other_key))
+            {
                 Some(group_index) => group_index,
                 None => {
                     group_totals.push((key, (0, 0, 0.0)));
@@ -106,14 +109,16 @@ fn naive_totals(world: &World, request: &Aggregate, groups: &[(&str, bool)]) -> 
             .unwrap_or(std::cmp::Ordering::Equal)
     });
     group_totals.truncate(request.limit);
-    let groups = group_totals.into_iter().map(|(key, (count, ints, floats))| Group {
-        key,
-        totals: vec![
-            Total::Integer(count),
-            Total::Integer(ints),
-            Total::Float(floats),
-        ],
-    });
+    let groups = group_totals
+        .into_iter()
+        .map(|(key, (count, ints, floats))| Group {
+            key,
+            totals: vec![
+                Total::Integer(count),
+                Total::Integer(ints),
+                Total::Float(floats),
+            ],
+        });
     groups.collect()
 }
 
@@ -175,7 +180,10 @@ async fn unfiltered_count_sends_no_store_requests() {
     request.folds.truncate(1);
     let result = totals_of(&world.spread(), &request).await;
     let count = Total::Integer(world.documents.len() as i128);
-    assert_eq!(result, SubqueryResult::Totals(vec![("count".into(), count)]));
+    assert_eq!(
+        result,
+        SubqueryResult::Totals(vec![("count".into(), count)])
+    );
     assert_eq!(world.gets(), 0);
 }
 

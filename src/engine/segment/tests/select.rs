@@ -95,14 +95,20 @@ async fn repeated_filter_reuses_its_cached_selection() {
     let first_selection = reader.select(a, &scan()).await.expect("selects");
     let gets = setup.gets();
     let repeated_selection = reader.select(a, &scan()).await.expect("selects");
-    assert_eq!((setup.gets(), &repeated_selection.rows), (gets, &first_selection.rows));
+    assert_eq!(
+        (setup.gets(), &repeated_selection.rows),
+        (gets, &first_selection.rows)
+    );
     let other_selection = reader.select(b, &scan()).await.expect("selects");
     assert!(setup.gets() > gets && other_selection.rows != first_selection.rows);
     // The mask keeps its identity until the live rows change, so it can serve as a cache key.
     let live_mask = Arc::new(RowMask::all(N_ROWS as usize));
     let live_selection = first_selection.among(&live_mask);
     assert_eq!(*live_selection, first_selection.rows);
-    assert!(Arc::ptr_eq(&live_selection, &repeated_selection.among(&live_mask)));
+    assert!(Arc::ptr_eq(
+        &live_selection,
+        &repeated_selection.among(&live_mask)
+    ));
     let empty_mask = Arc::new(RowMask::none(N_ROWS as usize));
     assert_eq!(repeated_selection.among(&empty_mask).count(), 0);
 }
@@ -152,5 +158,8 @@ async fn flipped_byte_anywhere_in_an_index_is_an_error_or_changes_no_selection()
         }
         setup.damage(&path, offset).await;
     }
-    assert!(n_errors > 20 && n_unchanged > 60, "{n_errors} {n_unchanged}");
+    assert!(
+        n_errors > 20 && n_unchanged > 60,
+        "{n_errors} {n_unchanged}"
+    );
 }

@@ -140,7 +140,8 @@ mod tests {
         let mut members = vec![(MemberRows::From(7), 2), (MemberRows::From(4), 1)];
         let mut expected = [None; 11];
         (expected[4], expected[7], expected[8]) = (Some((1, 0)), Some((0, 0)), Some((0, 1)));
-        let all_addresses = |addresses: &Addresses| Vec::from_iter((0..11).map(|n| addresses.get(n)));
+        let all_addresses =
+            |addresses: &Addresses| Vec::from_iter((0..11).map(|n| addresses.get(n)));
         assert_eq!(all_addresses(&Addresses::new(10, &members)), expected);
         members.push((MemberRows::Listed(entries.to_vec()), 4));
         (expected[1], expected[3]) = (Some((2, 2)), Some((2, 0)));

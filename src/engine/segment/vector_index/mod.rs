@@ -94,7 +94,9 @@ impl IndexStorage {
                 return None;
             };
             let members = members_of(state, index);
-            if let Some(reusable_reader) = previous_readers.iter().find(|old| old.members() == members) {
+            if let Some(reusable_reader) =
+                previous_readers.iter().find(|old| old.members() == members)
+            {
                 return Some(reusable_reader.clone());
             }
             let numberings = members

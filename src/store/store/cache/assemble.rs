@@ -173,7 +173,10 @@ mod tests {
         assert!(overlapped_blocks(&file, std::slice::from_ref(&max_range)).is_ok());
         let one_more = CACHE_READ_BYTES_MAX..CACHE_READ_BYTES_MAX + 1;
         let oversized_range = 0..CACHE_READ_BYTES_MAX + 1;
-        for ranges in [&[max_range, one_more][..], std::slice::from_ref(&oversized_range)] {
+        for ranges in [
+            &[max_range, one_more][..],
+            std::slice::from_ref(&oversized_range),
+        ] {
             let error = overlapped_blocks(&file, ranges).expect_err("refused");
             assert_eq!(error.kind(), ErrorKind::TooLarge);
         }

@@ -31,7 +31,9 @@ pub fn coalesce(ranges: &[Range<u64>], limits: RequestLimits) -> Vec<Range<usize
     let mut request_span = 0..0;
     for (index, range) in ranges.iter().enumerate() {
         match requests.last_mut() {
-            Some(last_request) if fits(&request_span, range, limits) => last_request.end = index + 1,
+            Some(last_request) if fits(&request_span, range, limits) => {
+                last_request.end = index + 1
+            }
             _ => {
                 requests.push(index..index + 1);
                 request_span.start = range.start;

@@ -19,7 +19,8 @@ pub(super) async fn blocks(
     file: &CachedFile,
     block_numbers: &[u32],
 ) -> Result<Vec<(u32, Bytes)>> {
-    let (Some(first_block), Some(last_block)) = (block_numbers.first(), block_numbers.last()) else {
+    let (Some(first_block), Some(last_block)) = (block_numbers.first(), block_numbers.last())
+    else {
         return Ok(Vec::new());
     };
     let run = *first_block..last_block + 1;

@@ -150,7 +150,8 @@ mod tests {
             let share = random.next_u128() as f64 / u128::MAX as f64;
             let cumulative_weight = share * sums[sums.len() - 1];
             // Scatter the hottest blocks.
-            let block = (sums.partition_point(|sum| *sum < cumulative_weight) as u32 * 7_919) % count;
+            let block =
+                (sums.partition_point(|sum| *sum < cumulative_weight) as u32 * 7_919) % count;
             let hit = tier.get(&key(block)).is_some();
             if !hit {
                 tier.insert(key(block), bytes.clone());

@@ -35,7 +35,10 @@ impl BlockCache {
         gap_bytes: u64,
         admission: Admission,
     ) -> Result<Vec<Bytes>> {
-        let ranges: Vec<Range<u64>> = summed_pieces.iter().map(|piece| piece.range.clone()).collect();
+        let ranges: Vec<Range<u64>> = summed_pieces
+            .iter()
+            .map(|piece| piece.range.clone())
+            .collect();
         let (mut pieces, misses) = self.cached_pieces(file, &ranges).await;
         let n_hits = pieces.len() - misses.len();
         self.0.metrics.observe_read(n_hits, 0, misses.len());

@@ -82,7 +82,11 @@ mod tests {
             let total_bytes = files.iter().sum();
             for file in files {
                 let scan = Purpose::Scan(ScanShare::for_file(bytes, file, total_bytes));
-                assert_eq!(scan.admission(file), Admission::Keep, "{file} of {total_bytes}");
+                assert_eq!(
+                    scan.admission(file),
+                    Admission::Keep,
+                    "{file} of {total_bytes}"
+                );
             }
         }
         let half = Purpose::Scan(ScanShare::for_file(10, 8, 20));

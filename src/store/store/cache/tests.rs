@@ -325,7 +325,11 @@ async fn truncated_object_is_corrupt_and_the_error_gives_both_lengths() {
 async fn bypassing_read_caches_nothing_unless_a_caching_read_joins_it() {
     let setup = Setup::new().await;
     let whole_file = [0..BYTES];
-    let pass_by = || setup.cache.read(&setup.file, &whole_file, Admission::Bypass);
+    let pass_by = || {
+        setup
+            .cache
+            .read(&setup.file, &whole_file, Admission::Bypass)
+    };
     let range_bytes = pass_by().await.expect("it is there");
     assert_eq!(range_bytes, std::slice::from_ref(&setup.content));
     assert_eq!((setup.gets(), setup.cache.used_bytes()), (1, 0));
@@ -432,7 +436,10 @@ async fn shared_fetch_is_counted_for_the_reader_that_started_it() {
     pause.release();
     second_read.await.expect("it is there");
     let starter_counter = starter_counter.snapshot();
-    assert_eq!((starter_counter.get_range, starter_counter.read_bytes), (1, BLOCK));
+    assert_eq!(
+        (starter_counter.get_range, starter_counter.read_bytes),
+        (1, BLOCK)
+    );
     assert_eq!(joiner_counter.snapshot().requests(), 0);
 }
 

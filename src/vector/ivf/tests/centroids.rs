@@ -24,7 +24,10 @@ fn errors(tree: &Tree, rows: &[f32]) -> (f32, f32) {
         tree_error += distances[*cluster as usize];
         min_error += distances.into_iter().fold(f32::INFINITY, f32::min);
     }
-    (tree_error / assignments.len() as f32, min_error / assignments.len() as f32)
+    (
+        tree_error / assignments.len() as f32,
+        min_error / assignments.len() as f32,
+    )
 }
 
 #[test]

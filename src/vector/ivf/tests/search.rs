@@ -112,7 +112,8 @@ fn search(
         })
     };
     let indexes = test_indexes.iter().enumerate();
-    let targets = indexes.map(|(index, test_index)| search_target(test_index, query, n_matching(index, test_index)));
+    let targets = indexes
+        .map(|(index, test_index)| search_target(test_index, query, n_matching(index, test_index)));
     let mut search = Search::new(targets.collect(), k);
     while let Some(probes) = search.clusters() {
         for probe in probes {
@@ -121,7 +122,11 @@ fn search(
                 let matches = |row| filters.is_none_or(|filters| is_in(&filters[index], row));
                 let filter: Option<&dyn Fn(u32) -> bool> = Some(&matches);
                 let filter = filter.filter(|_| filters.is_some());
-                search.scan_cluster(&probe, &test_indexes[index].bytes(probe.cluster as usize), filter);
+                search.scan_cluster(
+                    &probe,
+                    &test_indexes[index].bytes(probe.cluster as usize),
+                    filter,
+                );
             }
         }
     }
@@ -252,7 +257,8 @@ fn search_across_indexes_with_different_means_keeps_recall() {
             test_index: whole,
         } = sample(metric);
         let (first_vectors, second_vectors) = vectors.split_at(25_000 * DIMS);
-        let indexes = [first_vectors, second_vectors].map(|index_vectors| build_index(metric, index_vectors, DIMS));
+        let indexes = [first_vectors, second_vectors]
+            .map(|index_vectors| build_index(metric, index_vectors, DIMS));
         assert!(indexes[0].space.mean() != indexes[1].space.mean());
         let mut hits = 0;
         for query in queries.chunks_exact(DIMS).take(20) {
@@ -319,7 +325,11 @@ fn search_across_indexes_finds_rows_of_a_single_wide_cluster() {
 
 #[test]
 fn scoring_selected_rows_equals_a_filtered_cluster_scan() {
-    let Sample { vectors, test_index, .. } = sample(DotProduct);
+    let Sample {
+        vectors,
+        test_index,
+        ..
+    } = sample(DotProduct);
     let matching = |row: usize| row % 500 == 3;
     let filter = [bitmap(ROWS, matching)];
     let expected = search(&[test_index], &vectors[..DIMS], 60, Some(&filter));
@@ -329,12 +339,16 @@ fn scoring_selected_rows_equals_a_filtered_cluster_scan() {
     assert_eq!(slots.place(ROWS as u32), None, "it has no vector");
     let rows = (0..ROWS as u32).filter(|row| matching(*row as usize));
     let mut places: Vec<RowSlot> = rows.filter_map(|row| slots.place(row)).collect();
-    assert!(test_index.clusters.is_few(places.len(), 20) && !test_index.clusters.is_few(ROWS / 2, 20));
+    assert!(
+        test_index.clusters.is_few(places.len(), 20) && !test_index.clusters.is_few(ROWS / 2, 20)
+    );
     let target = search_target(test_index, &vectors[..DIMS], 60);
     let mut search = Search::new(vec![target], 60);
-    test_index.clusters.by_cluster(&mut places, |cluster, places| {
-        search.score_rows(0, cluster, places, test_index.bytes(cluster).codes);
-    });
+    test_index
+        .clusters
+        .by_cluster(&mut places, |cluster, places| {
+            search.score_rows(0, cluster, places, test_index.bytes(cluster).codes);
+        });
     assert_eq!(search.clusters(), None, "all that match were looked at");
     assert_eq!(search.finish(), expected);
 }
@@ -342,7 +356,11 @@ fn scoring_selected_rows_equals_a_filtered_cluster_scan() {
 /// Half of all rows match, but none near the query.
 #[test]
 fn filtered_search_probes_further_when_no_nearby_row_matches() {
-    let Sample { vectors, test_index, .. } = sample(Cosine);
+    let Sample {
+        vectors,
+        test_index,
+        ..
+    } = sample(Cosine);
     let filter = [bitmap(ROWS, |row| row >= ROWS / 2)];
     let query = &vectors[..DIMS];
     assert!(search(&[test_index], query, 20, Some(&filter)).len() >= 20);
@@ -362,7 +380,9 @@ fn search_probes_most_clusters_on_noise_and_few_on_clustered_data() {
     let noise = Numbers(5).take(ROWS * DIMS);
     let queries = Numbers(6).take(20 * DIMS);
     let test_index = build_index(EuclideanSquared, &noise, DIMS);
-    assert!(count_first_probes(&test_index, &queries[..DIMS], ROWS) > test_index.clusters.len() / 2);
+    assert!(
+        count_first_probes(&test_index, &queries[..DIMS], ROWS) > test_index.clusters.len() / 2
+    );
     // A miss rate of 0.5 needs fewer probes.
     let target = SearchTarget {
         missed: 0.5,
@@ -376,7 +396,11 @@ fn search_probes_most_clusters_on_noise_and_few_on_clustered_data() {
     let mean = recalls.sum::<f64>() / 20.0;
     assert!(mean > 0.94, "{mean}");
 
-    let Sample { queries, test_index, .. } = sample(EuclideanSquared);
+    let Sample {
+        queries,
+        test_index,
+        ..
+    } = sample(EuclideanSquared);
     let n_clustered_probes = count_first_probes(test_index, &queries[..DIMS], ROWS);
     assert!(n_clustered_probes < test_index.clusters.len() / 8);
     assert!(n_clustered_probes < count_first_probes(test_index, &queries[..DIMS], ROWS / 100));
@@ -411,16 +435,27 @@ fn clusters_partition_the_rows_in_sorted_lists_of_bounded_size() {
 #[test]
 fn bound_of_each_cluster_is_below_the_distances_of_its_rows() {
     for metric in DistanceMetric::ALL {
-        let Sample { queries, test_index, .. } = sample(metric);
+        let Sample {
+            queries,
+            test_index,
+            ..
+        } = sample(metric);
         for query in queries.chunks_exact(DIMS).take(5) {
             let target = search_target(test_index, query, ROWS);
             let mut search = Search::new(vec![target.clone()], 100);
             for probe in search.clusters().unwrap() {
                 let mut single_probe_search = Search::new(vec![target.clone()], 1);
-                single_probe_search.scan_cluster(&probe, &test_index.bytes(probe.cluster as usize), None);
+                single_probe_search.scan_cluster(
+                    &probe,
+                    &test_index.bytes(probe.cluster as usize),
+                    None,
+                );
                 let nearest = single_probe_search.finish()[0].distance;
                 // Codes are off by less than a hundredth here.
-                assert!(probe.bound < nearest + 0.01, "{metric:?} {probe:?} {nearest}");
+                assert!(
+                    probe.bound < nearest + 0.01,
+                    "{metric:?} {probe:?} {nearest}"
+                );
             }
         }
     }

@@ -84,7 +84,10 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [__m256i;
             broadcast(&tables[2]),
             broadcast(&tables[3]),
         ];
-        let (first_plane, second_plane) = (first_plane.as_chunks::<32>().0, second_plane.as_chunks::<32>().0);
+        let (first_plane, second_plane) = (
+            first_plane.as_chunks::<32>().0,
+            second_plane.as_chunks::<32>().0,
+        );
         first_32.add(look_up(&first_plane[0], &second_plane[0], &tables));
         last_32.add(look_up(&first_plane[1], &second_plane[1], &tables));
     }
@@ -183,13 +186,18 @@ fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let nibble = _mm256_set1_epi16(15);
     let pairs = levels.as_chunks::<2>().0.iter();
     for ([first_levels, second_levels], codes) in pairs.zip(codes.as_chunks::<32>().0) {
-        let (first_levels, second_levels) = (first_levels.0.as_chunks().0, second_levels.0.as_chunks().0);
+        let (first_levels, second_levels) =
+            (first_levels.0.as_chunks().0, second_levels.0.as_chunks().0);
         let codes = load(codes);
         let codes_4 = _mm256_srli_epi16::<4>(codes);
         let codes_8 = _mm256_srli_epi16::<8>(codes);
         sums[0] = add_products(sums[0], &first_levels[0], _mm256_and_si256(codes, nibble));
         sums[1] = add_products(sums[1], &first_levels[1], _mm256_and_si256(codes_4, nibble));
-        sums[0] = add_products(sums[0], &second_levels[0], _mm256_and_si256(codes_8, nibble));
+        sums[0] = add_products(
+            sums[0],
+            &second_levels[0],
+            _mm256_and_si256(codes_8, nibble),
+        );
         sums[1] = add_products(sums[1], &second_levels[1], _mm256_srli_epi16::<12>(codes));
     }
     sum_lanes(sums)

@@ -60,7 +60,10 @@ fn look_up([first_plane, second_plane]: &[[u8; 64]; 2], Line(tables): &Line<[u8;
             _mm512_shuffle_epi8(broadcast(&tables[1]), first_high),
         ),
         _mm512_add_epi8(
-            _mm512_shuffle_epi8(broadcast(&tables[2]), _mm512_and_si512(second_plane, nibble)),
+            _mm512_shuffle_epi8(
+                broadcast(&tables[2]),
+                _mm512_and_si512(second_plane, nibble),
+            ),
             _mm512_shuffle_epi8(broadcast(&tables[3]), second_high),
         ),
     )
@@ -129,7 +132,10 @@ pub(super) fn survivors_64(
     let (add, halves) = (add.as_chunks::<64>().0, halves.as_chunks::<64>().0);
     let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
     for half_index in 0..2 {
-        let (multiply, error) = (bf16_pair(&halves[half_index]), bf16_pair(&halves[2 + half_index]));
+        let (multiply, error) = (
+            bf16_pair(&halves[half_index]),
+            bf16_pair(&halves[2 + half_index]),
+        );
         let rows = 2 * half_index;
         let low = survivors_16(
             sums[rows],
@@ -183,7 +189,11 @@ pub(super) fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     for ([first_levels, second_levels], codes) in pairs.zip(codes.as_chunks::<32>().0) {
         let codes = _mm512_broadcast_i64x4(load_half(codes));
         sums = add_products(sums, first_levels, low_nibbles(codes));
-        sums = add_products(sums, second_levels, low_nibbles(_mm512_srli_epi16::<8>(codes)));
+        sums = add_products(
+            sums,
+            second_levels,
+            low_nibbles(_mm512_srli_epi16::<8>(codes)),
+        );
     }
     sum_lanes(sums)
 }

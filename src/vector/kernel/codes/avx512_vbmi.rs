@@ -68,7 +68,9 @@ fn survivors(
         for (planes, tables) in triples.iter().zip(tables) {
             partial_sums.add(look_up(planes, tables));
         }
-        if let ([first_plane, other_planes @ ..], Some(tables)) = (leftover_planes, tables.get(triples.len())) {
+        if let ([first_plane, other_planes @ ..], Some(tables)) =
+            (leftover_planes, tables.get(triples.len()))
+        {
             partial_sums.add(look_up_rest(first_plane, other_planes.first(), tables));
         }
         partial_sums.flush(&mut sums);
@@ -111,11 +113,13 @@ fn look_up_rest(
     tables: &[Line<[u8; 64]>; 4],
 ) -> __m512i {
     let first_plane = load(first_plane);
-    let mut high_bits = _mm512_and_si512(_mm512_srli_epi16::<6>(first_plane), _mm512_set1_epi8(0x03));
+    let mut high_bits =
+        _mm512_and_si512(_mm512_srli_epi16::<6>(first_plane), _mm512_set1_epi8(0x03));
     let mut entries = _mm512_permutexvar_epi8(first_plane, load(&tables[0].0));
     if let Some(second_plane) = second_plane {
         let second_plane = load(second_plane);
-        let second_bits = _mm512_and_si512(_mm512_srli_epi16::<4>(second_plane), _mm512_set1_epi8(0x0c));
+        let second_bits =
+            _mm512_and_si512(_mm512_srli_epi16::<4>(second_plane), _mm512_set1_epi8(0x0c));
         high_bits = _mm512_add_epi8(high_bits, second_bits);
         let second_entries = _mm512_permutexvar_epi8(second_plane, load(&tables[1].0));
         entries = _mm512_add_epi8(entries, second_entries);

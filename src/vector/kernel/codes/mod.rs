@@ -149,7 +149,8 @@ impl Kernels {
             .expect("a scan block ends with its factors");
         let (planes, leftover_bytes) = planes.as_chunks::<64>();
         assert!(
-            leftover_bytes.is_empty() && (self.codes.lookup_lines)(planes.len()) == lookup_tables.len(),
+            leftover_bytes.is_empty()
+                && (self.codes.lookup_lines)(planes.len()) == lookup_tables.len(),
             "a scan block must have the dimensions of the query"
         );
         // SAFETY: there are tables for every plane, and a reachable set is supported by this processor.

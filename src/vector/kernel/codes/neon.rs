@@ -86,9 +86,13 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [uint32x4
             load(&tables[2]),
             load(&tables[3]),
         ];
-        let (first_plane, second_plane) = (first_plane.as_chunks::<16>().0, second_plane.as_chunks::<16>().0);
+        let (first_plane, second_plane) = (
+            first_plane.as_chunks::<16>().0,
+            second_plane.as_chunks::<16>().0,
+        );
         for index in 0..4 {
-            let entries = vreinterpretq_u16_u8(look_up(&first_plane[index], &second_plane[index], &tables));
+            let entries =
+                vreinterpretq_u16_u8(look_up(&first_plane[index], &second_plane[index], &tables));
             both[index] = vaddq_u16(both[index], entries);
             upper[index] = vsraq_n_u16::<8>(upper[index], entries);
         }
@@ -112,7 +116,11 @@ fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [uint32x4
 /// Adds up the entries of 16 rows in two planes: four of at most 63.
 #[inline]
 #[target_feature(enable = "neon")]
-fn look_up(first_plane: &[u8; 16], second_plane: &[u8; 16], tables: &[uint8x16_t; 4]) -> uint8x16_t {
+fn look_up(
+    first_plane: &[u8; 16],
+    second_plane: &[u8; 16],
+    tables: &[uint8x16_t; 4],
+) -> uint8x16_t {
     let nibble = vdupq_n_u8(15);
     let (first_plane, second_plane) = (load(first_plane), load(second_plane));
     vaddq_u8(
@@ -157,7 +165,10 @@ fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let nibble = vdupq_n_u16(15);
     let pairs = levels.as_chunks::<2>().0.iter();
     for ([first_levels, second_levels], codes) in pairs.zip(codes.as_chunks::<32>().0) {
-        let (first_levels, second_levels) = (first_levels.0.as_chunks::<16>().0, second_levels.0.as_chunks::<16>().0);
+        let (first_levels, second_levels) = (
+            first_levels.0.as_chunks::<16>().0,
+            second_levels.0.as_chunks::<16>().0,
+        );
         let codes = codes.as_chunks().0;
         let a = vreinterpretq_u16_u8(load(&codes[0]));
         let b = vreinterpretq_u16_u8(load(&codes[1]));
@@ -195,10 +206,26 @@ fn add_products(sums: &mut [int32x4_t; 4], levels: &[i16; 16], codes: [uint16x8_
     let (first_levels, second_levels) = (load_i16(&levels[0]), load_i16(&levels[1]));
     let first_codes = vreinterpretq_s16_u16(codes[0]);
     let second_codes = vreinterpretq_s16_u16(codes[1]);
-    sums[0] = vmlal_s16(sums[0], vget_low_s16(first_levels), vget_low_s16(first_codes));
-    sums[1] = vmlal_s16(sums[1], vget_high_s16(first_levels), vget_high_s16(first_codes));
-    sums[2] = vmlal_s16(sums[2], vget_low_s16(second_levels), vget_low_s16(second_codes));
-    sums[3] = vmlal_s16(sums[3], vget_high_s16(second_levels), vget_high_s16(second_codes));
+    sums[0] = vmlal_s16(
+        sums[0],
+        vget_low_s16(first_levels),
+        vget_low_s16(first_codes),
+    );
+    sums[1] = vmlal_s16(
+        sums[1],
+        vget_high_s16(first_levels),
+        vget_high_s16(first_codes),
+    );
+    sums[2] = vmlal_s16(
+        sums[2],
+        vget_low_s16(second_levels),
+        vget_low_s16(second_codes),
+    );
+    sums[3] = vmlal_s16(
+        sums[3],
+        vget_high_s16(second_levels),
+        vget_high_s16(second_codes),
+    );
 }
 
 #[inline]

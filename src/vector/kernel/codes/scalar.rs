@@ -80,16 +80,17 @@ fn from_bf16(bytes: [u8; 2]) -> f32 {
 
 fn product_4(levels: &[Line<[i16; 32]>], codes: &[u8]) -> i64 {
     let pairs = levels.as_chunks::<2>().0.iter();
-    let products = pairs
-        .zip(codes.as_chunks::<32>().0)
-        .map(|([first_levels, second_levels], codes)| {
-            let nibbles = |shift: u16| {
-                let lanes = codes.as_chunks().0.iter();
-                lanes.map(move |lane| (u16::from_le_bytes(*lane) >> shift & 15) as u8)
-            };
-            sum(&first_levels.0, nibbles(0).chain(nibbles(4)))
-                + sum(&second_levels.0, nibbles(8).chain(nibbles(12)))
-        });
+    let products =
+        pairs
+            .zip(codes.as_chunks::<32>().0)
+            .map(|([first_levels, second_levels], codes)| {
+                let nibbles = |shift: u16| {
+                    let lanes = codes.as_chunks().0.iter();
+                    lanes.map(move |lane| (u16::from_le_bytes(*lane) >> shift & 15) as u8)
+                };
+                sum(&first_levels.0, nibbles(0).chain(nibbles(4)))
+                    + sum(&second_levels.0, nibbles(8).chain(nibbles(12)))
+            });
     products.sum()
 }
 

@@ -23,7 +23,11 @@ fn bytes(rng: &mut Numbers, n: usize) -> Vec<u8> {
 fn tables(rng: &mut Numbers, planes: usize, is_saturated: bool) -> Vec<ByteTable> {
     let mut entries = |max: u8| {
         let random_entry = rng.take(1)[0].abs() * f32::from(max);
-        if is_saturated { max } else { random_entry.round() as u8 }
+        if is_saturated {
+            max
+        } else {
+            random_entry.round() as u8
+        }
     };
     let high_max = LOOKUP_MAX / 3;
     let tables = (0..planes).map(|_| ByteTable {
@@ -41,7 +45,8 @@ fn sums(planes: &[u8], tables: &[ByteTable]) -> Vec<u32> {
         let entries = codes.zip(tables).map(|(byte, table)| {
             let entry_index = |shift: u8, bits: u8| usize::from(byte >> shift & ((1 << bits) - 1));
             let low = u32::from(table.low[entry_index(0, 4)]);
-            low + u32::from(table.middle[entry_index(4, 2)]) + u32::from(table.high[entry_index(6, 2)])
+            low + u32::from(table.middle[entry_index(4, 2)])
+                + u32::from(table.high[entry_index(6, 2)])
         });
         entries.sum()
     };
@@ -76,7 +81,12 @@ fn every_scan_kernel_computes_the_exact_lookup_table_sums() {
                 let survivors_below =
                     |limit| kernels.survivors(&block, &lookup_tables, &Bound { limit, ..COUNTING });
                 let survivor_masks = (survivors_below(0.5), survivors_below(-0.5));
-                assert_eq!(survivor_masks, (u64::MAX, 0), "{} {n_planes} {is_saturated}", kernels.name());
+                assert_eq!(
+                    survivor_masks,
+                    (u64::MAX, 0),
+                    "{} {n_planes} {is_saturated}",
+                    kernels.name()
+                );
             }
         }
     }
@@ -181,7 +191,12 @@ fn every_kernel_computes_exact_row_code_dot_products() {
                     kernels.product_4(&lines, &codes[..dims / 2]),
                     kernels.product_8(&lines, &codes),
                 );
-                assert_eq!(products, expected, "{} {dims} {is_saturated}", kernels.name());
+                assert_eq!(
+                    products,
+                    expected,
+                    "{} {dims} {is_saturated}",
+                    kernels.name()
+                );
             }
         }
     }

@@ -175,6 +175,9 @@ impl Builder {
                 (writer.bytes, encode(model, plan, writer.leaves.end))
             }
         };
-        (leaves, Progress::NextPass(Self::at_pass(options, next_pass)))
+        (
+            leaves,
+            Progress::NextPass(Self::at_pass(options, next_pass)),
+        )
     }
 }

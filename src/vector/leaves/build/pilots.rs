@@ -40,7 +40,12 @@ impl PilotNeighbours {
     }
 
     /// Compares the pilots with placed rows, `[n, padded_dims]`, which begin at the ordinal `first_ordinal`.
-    pub(super) fn compare(&self, model: &Model, first_ordinal: usize, placed: &[f32]) -> Vec<Neighbour> {
+    pub(super) fn compare(
+        &self,
+        model: &Model,
+        first_ordinal: usize,
+        placed: &[f32],
+    ) -> Vec<Neighbour> {
         let dims = model.space.padded_dims();
         let thresholds: Vec<f32> = self.nearest.iter().map(TopK::threshold).collect();
         let mut neighbours = Vec::new();
@@ -48,7 +53,10 @@ impl PilotNeighbours {
             placed.chunks_exact(dims),
             &mut Vec::new(),
             |row_index, distances| {
-                let (row, ordinal) = (&placed[row_index * dims..][..dims], (first_ordinal + row_index) as u32);
+                let (row, ordinal) = (
+                    &placed[row_index * dims..][..dims],
+                    (first_ordinal + row_index) as u32,
+                );
                 let row_term = 0.5 * (norm_squared(row) + model.space.distance_offset(row));
                 let pairs = distances.iter().zip(&thresholds);
                 // Without a branch, since few rows are near any pilot.

@@ -90,7 +90,8 @@ impl Planner {
             });
             (
                 assigned_rows.collect::<Vec<_>>(),
-                self.neighbours.compare(model, first_ordinal + task_rows.start, &placed),
+                self.neighbours
+                    .compare(model, first_ordinal + task_rows.start, &placed),
             )
         });
         for (assigned_rows, neighbours) in task_outputs {

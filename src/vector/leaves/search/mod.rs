@@ -144,8 +144,10 @@ impl Search {
             if let Some(next_block) = blocks.get(block_index + 1) {
                 prefetch(next_block.bytes);
             }
-            let ((codes, rows), centroid_distance) =
-                (block::split(probed_block.bytes), probed_block.centroid_distance);
+            let ((codes, rows), centroid_distance) = (
+                block::split(probed_block.bytes),
+                probed_block.centroid_distance,
+            );
             let survivors = query.scan(
                 codes,
                 centroid_distance,

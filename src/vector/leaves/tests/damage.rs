@@ -56,5 +56,6 @@ fn no_damaged_byte_makes_a_search_panic_or_loop() {
             search(Arc::new(directory), &index.leaves);
         }
     }
-    damaged_copies(index.leaves.clone()).for_each(|leaves| search(Arc::clone(&index.directory), &leaves));
+    damaged_copies(index.leaves.clone())
+        .for_each(|leaves| search(Arc::clone(&index.directory), &leaves));
 }

@@ -121,7 +121,8 @@ impl TestIndex {
             }
         };
         // Every test searches the stored form.
-        let decoded_directory = Directory::from_bytes(options.metric, options.dims, &directory.to_bytes());
+        let decoded_directory =
+            Directory::from_bytes(options.metric, options.dims, &directory.to_bytes());
         Self {
             options,
             vectors,

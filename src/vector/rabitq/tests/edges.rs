@@ -19,7 +19,11 @@ fn infinite_threshold_keeps_every_row_and_no_padding() {
     for n in [1, 2, 63, 64, 65, 200] {
         let cluster = Cluster::new(&space, &rng.take(n * 100), RowCodeBits::Eight);
         let query = CodeQuery::new(&space, &rng.take(100));
-        assert_eq!(cluster.survivors(&query, f32::INFINITY), full_mask(n), "{n}");
+        assert_eq!(
+            cluster.survivors(&query, f32::INFINITY),
+            full_mask(n),
+            "{n}"
+        );
         assert_eq!(cluster.distances(&query).len(), n);
     }
 }

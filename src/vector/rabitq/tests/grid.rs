@@ -54,7 +54,11 @@ fn fixed_scale_row_codes_are_nearly_as_accurate_as_the_optimal_scale() {
                 fixed_scale_error += sine(&residual, code, bits);
                 optimal_error += least_sine(&residual, levels);
             }
-            assert!(fixed_scale_error < max_ratio * optimal_error, "{bits:?} {dims}: {}", fixed_scale_error / optimal_error);
+            assert!(
+                fixed_scale_error < max_ratio * optimal_error,
+                "{bits:?} {dims}: {}",
+                fixed_scale_error / optimal_error
+            );
         }
     }
 }

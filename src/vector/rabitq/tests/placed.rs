@@ -32,13 +32,21 @@ fn rotation_spreads_one_hot_and_constant_vectors_evenly() {
         let space = centred_space(dims, dims as u64);
         let (mut first_axis, mut last_axis) = (vec![0.0; dims], vec![0.0; dims]);
         (first_axis[0], last_axis[dims - 1]) = (1.0, 1.0);
-        for vector in [first_axis, last_axis, vec![1.0 / (dims as f32).sqrt(); dims]] {
+        for vector in [
+            first_axis,
+            last_axis,
+            vec![1.0 / (dims as f32).sqrt(); dims],
+        ] {
             let placed = place_all(&space, &vector);
             let max_magnitude = placed
                 .iter()
                 .fold(0.0, |max_magnitude: f32, x| max_magnitude.max(x.abs()));
             let even_magnitude = 1.0 / (placed.len() as f32).sqrt();
-            assert!(max_magnitude < 6.0 * even_magnitude, "{dims}: {}", max_magnitude / even_magnitude);
+            assert!(
+                max_magnitude < 6.0 * even_magnitude,
+                "{dims}: {}",
+                max_magnitude / even_magnitude
+            );
         }
     }
 }
@@ -56,7 +64,10 @@ fn placed_vector_of_a_known_seed_has_known_components() {
         .chain(&placed[188..])
         .zip(first_components.iter().chain(&last_components))
     {
-        assert!((component - expected).abs() < 1e-4, "{component} {expected}");
+        assert!(
+            (component - expected).abs() < 1e-4,
+            "{component} {expected}"
+        );
     }
 }
 
@@ -75,7 +86,10 @@ fn placed_vectors_under_cosine_do_not_depend_on_length() {
     let expected = place_all(&space, &vector);
     for scale in [1e-37, 1e-20, 0.5, 1e10, 1e38] {
         let placed_scaled_vector = place_all(&space, &scaled(vector.clone(), scale));
-        assert!(squared_distance(&placed_scaled_vector, &expected) < 1e-11, "{scale}");
+        assert!(
+            squared_distance(&placed_scaled_vector, &expected) < 1e-11,
+            "{scale}"
+        );
     }
 }
 
@@ -85,9 +99,13 @@ fn placing_an_overlong_vector_keeps_its_direction() {
     let space = centred_space(12_288, 1);
     let expected = place_all(&space, &vector);
     let placed_scaled_vector = place_all(&space, &scaled(vector, f32::MAX));
-    let lengths = dot(&placed_scaled_vector, &placed_scaled_vector).sqrt() * dot(&expected, &expected).sqrt();
+    let lengths =
+        dot(&placed_scaled_vector, &placed_scaled_vector).sqrt() * dot(&expected, &expected).sqrt();
     assert!(dot(&placed_scaled_vector, &expected) / lengths > 1.0 - 1e-6);
-    assert!((dot(&placed_scaled_vector, &placed_scaled_vector).sqrt() / 2_f64.powi(50) - 1.0).abs() < 1e-5);
+    assert!(
+        (dot(&placed_scaled_vector, &placed_scaled_vector).sqrt() / 2_f64.powi(50) - 1.0).abs()
+            < 1e-5
+    );
 }
 
 #[test]

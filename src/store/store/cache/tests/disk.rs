@@ -116,7 +116,10 @@ async fn read_after_a_restart_is_served_from_disk() {
     assert_eq!(second_setup.gets(), 0);
     let expected_bytes = 3 * BLOCK + (BLOCK + 6) + (BYTES - 9 * BLOCK) + (BLOCK + 1);
     let counts = counter.snapshot();
-    assert_eq!((counts.disk_bytes, counts.memory_bytes), (expected_bytes, 0));
+    assert_eq!(
+        (counts.disk_bytes, counts.memory_bytes),
+        (expected_bytes, 0)
+    );
     // The second read hits memory, except for the source.
     counter.scope(read_all_kinds(&second_setup)).await;
     let reread_counts = counter.snapshot() - counts;

@@ -22,7 +22,11 @@ fn scoring_scattered_rows_gives_the_same_candidates_as_scoring_them_by_cluster()
     clusters.by_cluster(&mut row_slots, |cluster, members| {
         clustered_search.score_rows(0, cluster, members, test_index.bytes(cluster).codes);
     });
-    assert_eq!(scattered_search.clusters(), None, "nothing is left to probe");
+    assert_eq!(
+        scattered_search.clusters(),
+        None,
+        "nothing is left to probe"
+    );
     assert_eq!(scattered_search.work(), clustered_search.work());
     let candidates = scattered_search.finish();
     assert!(candidates.len() >= 10, "{candidates:?}");
