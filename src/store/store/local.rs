@@ -236,6 +236,15 @@ impl Bucket for LocalBucket {
             .await;
     }
 
+    async fn load_hint(&self, key: &str, ranges: &[Range<u64>]) -> bool {
+        if key::check("get_range", key).is_err() || !page_cache::is_small_batch(ranges) {
+            return false;
+        }
+        let (name, ranges) = (key.to_owned(), ranges.to_vec());
+        let load = move |disk: &Disk| Ok(page_cache::load(&disk.root.join(name), &ranges).is_ok());
+        self.run("get_range", key, load).await.unwrap_or(false)
+    }
+
     fn may_ignore_case(&self) -> bool {
         // Every store in use has the object `STORE`.
         self.disk.root.join("sTORE").exists()

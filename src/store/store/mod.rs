@@ -175,7 +175,7 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     ) -> Result<Vec<ListEntry>, StoreError>;
     /// Deletes an object. Succeeds if it is missing.
     async fn delete(&self, key: &str) -> Result<(), StoreError>;
-    /// The bucket that this layer wraps; `None` for a backend. `evict_hint`, `back_off` and `may_ignore_case` forward to it.
+    /// The bucket that this layer wraps; `None` for a backend. The hints, `back_off` and `may_ignore_case` forward to it.
     fn inner(&self) -> Option<&dyn Bucket> {
         None
     }
@@ -183,6 +183,14 @@ pub trait Bucket: Send + Sync + fmt::Debug {
     async fn evict_hint(&self, key: &str) {
         if let Some(inner) = self.inner() {
             inner.evict_hint(key).await;
+        }
+    }
+    /// Brings ranges of an object into the page cache, all at once, for `try_get_ranges`. Returns `false` if it has not: a backend
+    /// without one does nothing.
+    async fn load_hint(&self, key: &str, ranges: &[Range<u64>]) -> bool {
+        match self.inner() {
+            Some(inner) => inner.load_hint(key, ranges).await,
+            None => false,
         }
     }
     /// Waits before the caller retries a create, at least as long as the store requested; `false` once the retry budget

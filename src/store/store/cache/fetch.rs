@@ -10,6 +10,7 @@ use super::coalesce::{RequestLimits, coalesce};
 use super::{CachedFile, Inner};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::{FailPoint, FairPermit, failpoint};
+use crate::store::StoreKind;
 
 /// Fetches ascending blocks in one request. Each is verified and copied into its own allocation.
 ///
@@ -60,7 +61,7 @@ pub(super) async fn blocks(
     Ok(verified_blocks)
 }
 
-/// Fetches ascending ranges, each by itself if the store need not wait for them, and otherwise coalesced. Returns unverified slices.
+/// Fetches ascending ranges, as one batch from a local store, and otherwise coalesced. Returns unverified slices.
 ///
 /// Errors and cancel safety: as [`blocks`].
 pub(super) async fn scattered_ranges(
@@ -69,19 +70,35 @@ pub(super) async fn scattered_ranges(
     wanted_ranges: &[Range<u64>],
     limits: RequestLimits,
 ) -> Result<Vec<Bytes>> {
-    if !wanted_ranges.is_empty()
-        && let Some(pieces) = inner.bucket.try_get_ranges(&file.path, wanted_ranges)
+    if inner.bucket.kind() == StoreKind::Local
+        && !wanted_ranges.is_empty()
+        && let Some(pieces) = through_page_cache(inner, file, wanted_ranges).await?
     {
         let n_bytes: usize = pieces.iter().map(Bytes::len).sum();
         inner.metrics.fetched_bytes_total.inc_by(n_bytes as u64);
-        // A search may make many such reads in a row.
-        tokio::task::yield_now().await;
         return Ok(pieces);
     }
     let requests = coalesce(wanted_ranges, limits).into_iter();
     let requests = requests.map(|request| ranges(inner, file, &wanted_ranges[request]));
     let responses = try_join_all(requests).await?;
     Ok(responses.into_iter().flatten().collect())
+}
+
+/// Reads ranges with at most one thread switch; `None` if the store does not read them so.
+async fn through_page_cache(
+    inner: &Inner,
+    file: &CachedFile,
+    ranges: &[Range<u64>],
+) -> Result<Option<Vec<Bytes>>> {
+    let try_read = || inner.bucket.try_get_ranges(&file.path, ranges);
+    if let Some(pieces) = try_read() {
+        // A search may make many such reads in a row.
+        tokio::task::yield_now().await;
+        return Ok(Some(pieces));
+    }
+    let _permit = permit(inner, file).await?;
+    let is_loaded = inner.bucket.load_hint(&file.path, ranges).await;
+    Ok(is_loaded.then(try_read).flatten())
 }
 
 /// Fetches ascending ranges in one request. Returns unverified slices of one allocation.

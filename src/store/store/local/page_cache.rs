@@ -1,36 +1,80 @@
 //! Reads that do not wait for the disk. They take a few microseconds, a tenth of a round trip to another thread.
 
+use std::io;
 use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
 
-/// Reads ranges of a file, each into its own allocation. `None` if one is empty or not wholly in the page cache, on any error, and
-/// if they would occupy the calling task for more than about a millisecond.
+/// The cost of a system call, in bytes copied.
+const CALL_BYTES: u64 = 8 << 10;
+/// The cost of a batch that occupies the calling task for about a millisecond.
+const BATCH_BYTES_MAX: u64 = 2 << 20;
+
+/// Whether [`try_read`] takes so many ranges. Only Linux has a read that refuses to wait.
+pub(super) fn is_small_batch(ranges: &[Range<u64>]) -> bool {
+    let cost = |range: &Range<u64>| length(range).saturating_add(CALL_BYTES);
+    cfg!(target_os = "linux")
+        && ranges.iter().map(cost).fold(0, u64::saturating_add) <= BATCH_BYTES_MAX
+}
+
+fn length(range: &Range<u64>) -> u64 {
+    range.end.saturating_sub(range.start)
+}
+
+/// Asks the disk for all ranges at once, and blocks until they are in the page cache.
+#[cfg(target_os = "linux")]
+pub(super) fn load(path: &Path, ranges: &[Range<u64>]) -> io::Result<()> {
+    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+    use std::os::unix::fs::FileExt;
+    const PAGE_BYTES: u64 = 4 << 10;
+    let file = std::fs::File::open(path)?;
+    for range in ranges {
+        let offset = range.start.try_into().map_err(io::Error::other)?;
+        let n_bytes = length(range).max(1).try_into().map_err(io::Error::other)?;
+        posix_fadvise(
+            &file,
+            offset,
+            n_bytes,
+            PosixFadviseAdvice::POSIX_FADV_WILLNEED,
+        )?;
+    }
+    // Last first: the disk has usually answered the others by then, so the thread sleeps once.
+    for range in ranges.iter().rev() {
+        let last_byte = range.end.saturating_sub(1);
+        file.read_exact_at(&mut [0], last_byte)?;
+        if range.start / PAGE_BYTES < last_byte / PAGE_BYTES {
+            file.read_exact_at(&mut [0], range.start)?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails: no batch is small enough.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn load(_path: &Path, _ranges: &[Range<u64>]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Reads a small batch of ranges, each into its own allocation. `None` if one is empty or not wholly in the page cache, and on any
+/// error.
 #[cfg(target_os = "linux")]
 pub(super) fn try_read(path: &Path, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
     use rustix::io::{ReadWriteFlags, preadv2};
-    /// The cost of a system call, in bytes copied.
-    const CALL_BYTES: u64 = 8 << 10;
-    const COST_BYTES_MAX: u64 = 2 << 20;
-    let length = |range: &Range<u64>| range.end.saturating_sub(range.start);
-    let costs = ranges
-        .iter()
-        .map(|range| length(range).saturating_add(CALL_BYTES));
-    if costs.fold(0, u64::saturating_add) > COST_BYTES_MAX {
+    if !is_small_batch(ranges) {
         return None;
     }
     let file = std::fs::File::open(path).ok()?;
     let read = |range: &Range<u64>| {
         let mut bytes = vec![0; length(range) as usize];
-        let buffers = &mut [std::io::IoSliceMut::new(&mut bytes)];
+        let buffers = &mut [io::IoSliceMut::new(&mut bytes)];
         let n_read = preadv2(&file, buffers, range.start, ReadWriteFlags::NOWAIT).ok()?;
         (n_read > 0 && n_read == bytes.len()).then(|| bytes.into())
     };
     ranges.iter().map(read).collect()
 }
 
-/// Returns `None`: only Linux has a read that refuses to wait.
+/// Returns `None`: no batch is small enough.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn try_read(_path: &Path, _ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
     None
@@ -64,7 +108,13 @@ mod tests {
                 assert_eq!(read.expect("a read").into_bytes(), Some(expected));
             }
         }
-        if let Some(pieces) = bucket.try_get_ranges("a/b", &[0..10, 5_000..9_000]) {
+        bucket.evict_hint("a/b").await;
+        let ranges = [0..10, 5_000..9_000];
+        let is_loaded = bucket.load_hint("a/b", &ranges).await;
+        assert_eq!(is_loaded, cfg!(target_os = "linux"));
+        assert!(!bucket.load_hint("a/c", &ranges).await);
+        // Some file systems have no read that refuses to wait.
+        if let Some(pieces) = bucket.try_get_ranges("a/b", &ranges) {
             assert_eq!(pieces, [object.slice(0..10), object.slice(5_000..9_000)]);
         }
         assert_eq!(bucket.try_get_ranges("a/b", &[0..10, 19_000..21_000]), None);
