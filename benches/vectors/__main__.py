@@ -55,7 +55,7 @@ def parse() -> argparse.Namespace:
     add("--set", metavar="KEY=VALUE", type=pair, action="append", default=[], help="a setting for every server")
     add("--rotate", action="store_true", help=f"take half of the rows, rotated into {ROTATED_DIMENSIONS} dimensions")
     add("--queries", type=int, default=1000, help="the most of each kind (%(default)s)")
-    add("--rounds", type=int, default=3, help="turns in each state, and starts of a cold server (%(default)s)")
+    add("--rounds", type=int, default=3, help="turns in each state (%(default)s)")
     # Long enough to open the connections of one wave through the proxy, or their first answers would count as a round trip.
     add("--delay-ms", type=float, default=300, help="added to each request to the remote store (%(default)s)")
     add("--patience", type=float, default=12, help="idle seconds after which an index is finished (%(default)s)")

@@ -33,6 +33,8 @@ FIRST_QUERIES = 200
 BURST = 100
 SHARES = (0.5, 0.1, 0.01, 0.001)
 COLD_SHARE = 0.1
+# Queries differ severalfold in what they read, so each round starts several servers.
+COLD_STARTS = 3
 UNFLUSHED_ROWS = 20_000
 WRITE_ROWS = 1_000
 # A server refuses a smaller cache.
@@ -194,12 +196,12 @@ class Run:
         return sum(sample.count for some in samples.values() for sample in some)
 
     def cold(self, remote: Remote, state: str, share: float) -> None:
-        kinds = [queries[: self.options.rounds] for queries in self.dataset.kinds]
+        kinds = [queries[: self.options.rounds * COLD_STARTS] for queries in self.dataset.kinds]
         if share < 1:
             kinds = [self.dataset.filtered(queries, share, self.random) for queries in kinds]
         reported: dict[str, list[Sample]] = {queries.kind: [] for queries in kinds}
-        for number in range(self.options.rounds):
-            for queries in kinds:
+        for first in range(0, self.options.rounds * COLD_STARTS, COLD_STARTS):
+            for number, queries in itertools.product(range(first, first + COLD_STARTS), kinds):
                 with self.serve(remote.settings, remote.url) as server:
                     remote.proxy.reset()
                     sample = over_http(server, queries[number : number + 1], ["stock"] if share < 1 else [])

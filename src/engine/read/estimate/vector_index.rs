@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::trace::Stage;
 use crate::lsm::RowNumbers;
-use crate::read::vector::leaves::{READ_AHEAD_BYTES_MAX, READ_AHEAD_FACTOR};
+use crate::read::vector::leaves::{READ_AHEAD_BYTES_MAX, read_ahead_leaves};
 use crate::segment::{REMOTE_GAP_BYTES, VectorIndexReader};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
@@ -81,7 +81,7 @@ impl IndexReads {
         let all_bytes: u64 = index.leaves.iter().map(|file| file.bytes).sum();
         let leaf_bytes = (all_bytes as f64 / n_leaves).max(1.0);
         let n_wanted = if self.is_remote {
-            let n_read_ahead = READ_AHEAD_FACTOR as f64 * n_probes;
+            let n_read_ahead = read_ahead_leaves(n_probes.ceil() as usize) as f64;
             n_read_ahead
                 .min(READ_AHEAD_BYTES_MAX as f64 / leaf_bytes)
                 .max(n_probes)

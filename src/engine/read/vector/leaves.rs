@@ -18,14 +18,17 @@ use crate::store::cache::Admission;
 use crate::telemetry::Span;
 use crate::vector::leaves::Search;
 
-/// A round trip to the store also fetches the leaves that the search may need next: this many times those of a typical search, or
-/// those scanned so far. Most searches then need no second one.
-pub(in crate::read) const READ_AHEAD_FACTOR: usize = 2;
 /// Maximum bytes of leaves that are read ahead at a time.
 pub(in crate::read) const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
 
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
+
+/// The leaves that a round trip to the store fetches, given the probes of a typical search, or those so far if they are more. About
+/// one search in thirty then needs a second one.
+pub(in crate::read) fn read_ahead_leaves(n_probes: usize) -> usize {
+    n_probes + n_probes.div_ceil(2)
+}
 
 /// A search in progress.
 struct LeafScan {
@@ -156,7 +159,7 @@ pub(super) async fn prefetch(
     if source.scan_bytes >= READ_AHEAD_BYTES_MAX
         && certain_leaves.any(|leaf| leaves.needs_round_trip(leaf))
     {
-        let upcoming_leaves = search.upcoming(READ_AHEAD_FACTOR * n_probes);
+        let upcoming_leaves = search.upcoming(read_ahead_leaves(n_probes));
         let remote_leaves = to_read_ahead(leaves, upcoming_leaves.into_iter());
         drop(leaves.read(remote_leaves, Admission::Keep).await);
     }
@@ -251,7 +254,7 @@ impl LeafScan {
             .any(|leaf| self.leaves.needs_round_trip(*leaf))
         {
             let n_probes = typical_probes.max(self.search.work().clusters as usize);
-            let upcoming_leaves = self.search.upcoming(READ_AHEAD_FACTOR * n_probes);
+            let upcoming_leaves = self.search.upcoming(read_ahead_leaves(n_probes));
             let unread_leaves = upcoming_leaves
                 .into_iter()
                 .filter(|leaf| !self.pending_leaves.contains_key(leaf));

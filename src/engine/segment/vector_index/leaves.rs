@@ -17,7 +17,7 @@ use crate::store::cache::{Admission, BlockCache, CachedFile, SummedPiece};
 use crate::vector::leaves::Directory;
 
 /// Leaves at most this far apart share a request to a remote store.
-pub const REMOTE_GAP_BYTES: u64 = 32 << 10;
+pub const REMOTE_GAP_BYTES: u64 = 48 << 10;
 /// Bytes per read, and reads in flight, when all leaves are read; few, to leave permits for queries.
 const RUN_BYTES: u64 = 4 << 20;
 const RUN_CONCURRENCY: usize = 4;
