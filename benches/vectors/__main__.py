@@ -44,7 +44,7 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("server", metavar="SERVER", help="the release binary")
     add("folders", metavar="FOLDER", nargs="+", type=Path)
-    states = f"some of {','.join(STATES)} (the default) and {','.join(HISTORIES)}; the load and warm are always measured"
+    states = f"some of {','.join(STATES)} (default) and {','.join(HISTORIES)}; load and warm always run"
     add("--states", type=partial(names, STATES + HISTORIES), default=list(STATES), help=states)
     add("--peers", type=partial(names, PEERS), default=list(PEERS), help=f"some of {','.join(PEERS)}; none: --peers=")
     program = (
@@ -56,7 +56,7 @@ def parse() -> argparse.Namespace:
     add("--rotate", action="store_true", help=f"take half of the rows, rotated into {ROTATED_DIMENSIONS} dimensions")
     add("--queries", type=int, default=1000, help="the most of each kind (%(default)s)")
     add("--rounds", type=int, default=3, help="turns in each state (%(default)s)")
-    # Long enough to open the connections of one wave through the proxy, or their first answers would count as a round trip.
+    # Time to open all connections of a wave through the proxy: else its first answers would count as a round trip.
     add("--delay-ms", type=float, default=300, help="added to each request to the remote store (%(default)s)")
     add("--patience", type=float, default=12, help="idle seconds after which an index is finished (%(default)s)")
     given = parser.parse_intermixed_args()

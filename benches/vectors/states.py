@@ -15,7 +15,7 @@ from pathlib import Path
 import numpy as np
 
 from .datasets import Dataset, Integers, K, Queries
-from .loading import BATCH, batch_of, load_in_bulk, written
+from .loading import BATCH, Batch, batch_of, load_in_bulk, written
 from .processes import IDLE_SHARE, Build, Process, cpu_seconds, finish_index, folder_bytes, memory, timed, wait_idle
 from .program import Program
 from .proxy import Reads
@@ -284,7 +284,7 @@ class Run:
         for start in range(0, len(ids), BATCH):
             some = ids[start : start + BATCH]
             columns = {name: values[some] for name, values in self.dataset.attributes.items()}
-            batch = {"id": some, "vector": self.dataset.base[some], **columns}
+            batch: Batch = {"id": some, "vector": self.dataset.base[some], **columns}
             server.client.exchange("POST", NAMESPACE, written(batch, self.dataset.metric))
         self.wait_for_maintenance(server)
 
