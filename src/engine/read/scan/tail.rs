@@ -14,7 +14,6 @@ use crate::lsm::{Chunk, TailView};
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::query::order::{BoundOrder, OrderTop, cut};
 use crate::read::source::{RowAddress, Source};
-use crate::read::vector::inputs::INLINE_SCAN_BYTES;
 use crate::rows::{self, VectorColumn};
 use crate::types::{AttrId, DistanceMetric, DocId, limits};
 use crate::vector::ivf::SearchWork;
@@ -32,6 +31,8 @@ const CODED_TAIL_COMPONENTS_MIN: usize = 128 << 10;
 const ENCODING_SEARCH: u64 = 4;
 /// Rows that are searched by codes in the time of one exact distance.
 const CODED_ROWS_PER_EXACT_ROW: usize = 16;
+/// Maximum bytes of codes and vectors that are scanned on the calling task: a few hundred microseconds.
+const INLINE_SCAN_BYTES: u64 = 2 << 20;
 /// Maximum results of a search on the calling task: each costs several exact distances and an id.
 const INLINE_RESULTS_MAX: usize = 128;
 
