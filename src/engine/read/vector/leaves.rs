@@ -24,8 +24,8 @@ pub(in crate::read) const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
 
-/// The leaves that a round trip to the store fetches, given the probes of a typical search, or those so far if they are more. About
-/// one search in thirty then needs a second one.
+/// The leaves that a round trip to the store fetches, given the probes of a typical search, or those so far if they are more. Most
+/// searches then need no second one.
 pub(in crate::read) fn read_ahead_leaves(n_probes: usize) -> usize {
     n_probes + n_probes.div_ceil(2)
 }
