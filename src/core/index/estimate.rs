@@ -8,7 +8,7 @@ use super::dictionary::{Dictionary, KeyRange};
 use super::rule::{self, Rule, Test};
 use super::select::{IndexCoverage, Lookup};
 use crate::filter::{self, BoundFilter, Comparison, Target, Verdict};
-use crate::types::{AttrId, AttributeStats, ScalarType, Stats, order_bits};
+use crate::types::{AttrId, AttributeStats, Bound, ScalarType, Stats, order_bits};
 
 /// Default selectivity of a leaf without statistics.
 const DEFAULT_SELECTIVITY: f64 = 0.3;
@@ -213,9 +213,21 @@ fn conjunction_share<'a>(
         }
     }
     let range_shares = ranges
-        .values()
-        .map(|[below, above]| (below + above - 1.0).max(0.0));
+        .iter()
+        .map(|(attr, [below, above])| (below + above - 1.0).max(one_integer_share(stats, *attr)));
     independent_share * range_shares.product::<f64>()
+}
+
+/// The share of one value of an integer attribute, which a range with equal bounds matches; 0 for other attributes.
+fn one_integer_share(stats: &Stats, attr: AttrId) -> f64 {
+    let is_integer = |attr_stats: &&AttributeStats| {
+        matches!(attr_stats.min, Some(Bound::Int(_) | Bound::Uint(_)))
+    };
+    let bounds = stats
+        .attribute(attr)
+        .filter(is_integer)
+        .and_then(AttributeStats::numbers);
+    bounds.map_or(0.0, |(min, max)| 1.0 / (max - min + 1.0))
 }
 
 fn estimate_rule(index: &AttributeIndex, rule: &Rule) -> Estimate {

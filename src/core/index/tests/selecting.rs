@@ -298,7 +298,7 @@ fn range_filters_on_sorted_columns_match_row_scan() {
 }
 
 #[test]
-fn selectivity_of_a_range_with_two_bounds_is_its_width_and_at_least_one_row() {
+fn selectivity_of_a_range_with_two_bounds_is_its_width_and_at_least_one_integer() {
     let stats = Stats {
         attributes: vec![AttributeStats {
             attr: ATTR,
@@ -315,7 +315,8 @@ fn selectivity_of_a_range_with_two_bounds_is_its_width_and_at_least_one_row() {
         comparison,
         operand: Value::Int(number),
     };
-    for (low, high, expected_share) in [(400, 500, 0.1), (100, 900, 0.8), (500, 500, 0.000_1)] {
+    for (low, high, expected_share) in [(400, 500, 0.1), (100, 900, 0.8), (500, 500, 1.0 / 1_001.0)]
+    {
         let bounds = vec![bound(Comparison::Gte, low), bound(Comparison::Lte, high)];
         let range = BoundFilter::And(bounds);
         let share = selectivity(&range, &stats, 10_000, &|_| IndexCoverage::Not);
