@@ -12,3 +12,6 @@ pub(super) mod prune;
 pub(super) mod segment;
 pub(super) mod tail;
 pub(super) mod top;
+
+/// Maximum bytes of codes and vectors scanned on the calling task: a few hundred microseconds, little more than two thread switches.
+pub(super) const INLINE_SCAN_BYTES: u64 = 2 << 20;

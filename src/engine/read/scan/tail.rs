@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use super::by_text;
 use super::chunks::{matching_in_chunk, split_by_cost};
 use super::filter::is_sparse;
 use super::top::SortedRow;
+use super::{INLINE_SCAN_BYTES, by_text};
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::lsm::{Chunk, TailView};
@@ -31,8 +31,6 @@ const CODED_TAIL_COMPONENTS_MIN: usize = 128 << 10;
 const ENCODING_SEARCH: u64 = 4;
 /// Rows that are searched by codes in the time of one exact distance.
 const CODED_ROWS_PER_EXACT_ROW: usize = 16;
-/// Maximum bytes of codes and vectors that are scanned on the calling task: a few hundred microseconds.
-const INLINE_SCAN_BYTES: u64 = 2 << 20;
 /// Maximum results of a search on the calling task: each costs several exact distances and an id.
 const INLINE_RESULTS_MAX: usize = 128;
 
@@ -51,7 +49,7 @@ pub(in crate::read) async fn scan(
 ) -> Result<TailTop> {
     let coded_attribute = coded_attribute(&source.tail, query);
     let uses_codes = coded_attribute.is_some();
-    if is_short(&source.tail, query, uses_codes) {
+    if fits_inline(&source.tail, query, uses_codes) {
         let (owned_source, query) = (source.clone(), Arc::clone(query));
         let chunks = 0..source.tail.chunks.len();
         let job = move || scan_chunks(&owned_source, &query, chunks, uses_codes, max_distance);
@@ -94,7 +92,7 @@ pub(in crate::read) async fn scan(
 }
 
 /// Whether a search by vector reads so few codes and vectors that it runs on the calling task. Making codes never does.
-fn is_short(tail: &TailView, query: &BoundQuery, uses_codes: bool) -> bool {
+fn fits_inline(tail: &TailView, query: &BoundQuery, uses_codes: bool) -> bool {
     let BoundRank::Vector { attribute, .. } = &query.rank else {
         return false;
     };

@@ -3,8 +3,6 @@
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::types::{AttrId, DistanceMetric};
 
-/// Maximum bytes of codes scanned on the calling task: a few hundred microseconds, little more than two thread switches.
-pub(super) const INLINE_SCAN_BYTES: u64 = 2 << 20;
 /// Maximum rows of a segment that are read individually.
 pub(super) const ROWS_LOOKED_UP_MAX: usize = 2_048;
 

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::exact::{CandidateRow, rerank};
-use super::inputs::{INLINE_SCAN_BYTES, NearestQuery};
+use super::inputs::NearestQuery;
 use crate::error::Result;
 use crate::filter::RowMask;
+use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{DeferredRanges, Part, Source, find_part};
 use crate::read::warmup::WarmupJob;

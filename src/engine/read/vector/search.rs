@@ -33,16 +33,16 @@ pub(in crate::read) async fn scan(
     }
     let readers = usable_indexes(&source.vector_indexes, nearest);
     let may_defer = !readers.is_empty();
-    let is_filtered = AtomicBool::new(false);
+    let is_filter_done = AtomicBool::new(false);
     let filter_parts = async {
         let parts = apply_filter(parts, query, may_defer).await;
-        is_filtered.store(true, Ordering::Relaxed);
+        is_filter_done.store(true, Ordering::Relaxed);
         parts
     };
     let open_and_prefetch = async {
         let indexes = open_indexes(source, readers).await?;
         if let Some(filter) = &query.filter
-            && !is_filtered.load(Ordering::Relaxed)
+            && !is_filter_done.load(Ordering::Relaxed)
             && indexes.iter().any(|index| index.reader.is_remote())
         {
             Box::pin(prefetch_leaves(source, &indexes, filter, nearest)).await;
@@ -104,10 +104,10 @@ async fn apply_filter(
         };
         filter_result.map_err(|error| with_segment_context(error, &segment))
     };
-    let filter_result = stream::iter(parts)
+    let filtered_parts = stream::iter(parts)
         .map(narrow)
         .buffered(SEGMENT_CONCURRENCY);
-    Box::pin(filter_result.try_collect()).await
+    Box::pin(filtered_parts.try_collect()).await
 }
 
 async fn open_indexes(

@@ -7,11 +7,12 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::exact::{CandidateRow, compare_part, rerank};
-use super::inputs::{INLINE_SCAN_BYTES, NearestQuery, ROWS_LOOKED_UP_MAX};
+use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use super::plan::{Strategy, codes_spare_reads};
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
+use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::Part;
 use crate::read::warmup::WarmupJob;
