@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::list::{Block, List, any_bit_in};
 use super::score::Scorer;
+use super::sums::WINDOW_ROWS;
 use crate::error::Result;
 use crate::filter::RowMask;
 
@@ -20,12 +21,17 @@ pub(super) struct Cursor<'a> {
     block_index: Option<usize>,
     /// The maximum score in the current window.
     pub(super) max_score: f64,
-    /// Whether the token is essential: a competitive row has at least one essential token.
-    pub(super) is_essential: bool,
+    /// The average number of postings in a window.
+    pub(super) postings_per_window: usize,
 }
 
 impl<'a> Cursor<'a> {
-    pub(super) fn new(list: &'a List, scorer: &Scorer, token: usize) -> Result<Self> {
+    pub(super) fn new(
+        list: &'a List,
+        scorer: &Scorer,
+        token: usize,
+        n_rows: usize,
+    ) -> Result<Self> {
         let weight = scorer.weight(token);
         let headers = list.headers().iter();
         let bounds =
@@ -38,7 +44,7 @@ impl<'a> Cursor<'a> {
             block: Block::default(),
             block_index: None,
             max_score: 0.0,
-            is_essential: true,
+            postings_per_window: list.count as usize / n_rows.div_ceil(WINDOW_ROWS as usize).max(1),
         };
         // Decode a short list up front to skip the many windows it does not touch.
         if cursor.bounds.len() == 1 {
@@ -73,6 +79,18 @@ impl<'a> Cursor<'a> {
             return self.block.rows().first().copied();
         }
         Some(self.first_row(self.next_block).max(row))
+    }
+
+    /// Seeks to `row`; returns the token's frequency there, if it occurs. Errors: `Corrupted`.
+    #[inline]
+    pub(super) fn frequency(&mut self, row: u32) -> Result<Option<u32>> {
+        if self.seek(row) != Some(row) {
+            return Ok(None);
+        }
+        self.read(self.next_block)?;
+        self.block.skip_to(row);
+        let first_posting = self.block.rows().first().zip(self.block.counts().first());
+        Ok(first_posting.and_then(|(first_row, count)| (*first_row == row).then_some(*count)))
     }
 
     /// Computes the token's maximum score in a window.

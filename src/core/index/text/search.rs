@@ -2,7 +2,8 @@
 //!
 //! Uses a block-max variant of MaxScore (Turtle and Flood, 1995) over ascending row windows. Block headers bound each token's
 //! score, which prunes whole windows and identifies the essential tokens: a row with none of them is not competitive. Essential
-//! tokens are scored first, then the others for the same rows. Term scores are rounded so that sums are order-independent.
+//! tokens are scored first. The others follow, highest bound first, for the rows that are still competitive, so most blocks of
+//! frequent tokens are never decoded. Term scores are rounded so that sums are order-independent.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -20,6 +21,8 @@ use crate::index::sparse::ScoredRow;
 const PREFIX_SCORE: f64 = 1.0;
 /// Cap on the initial heap capacity.
 const INITIAL_CAPACITY_MAX: usize = 1_024;
+/// Looking up one row in a list costs as much as scanning this many postings.
+const POSTINGS_PER_LOOKUP: usize = 8;
 
 /// A collector of scored rows.
 trait Collector {
@@ -108,7 +111,7 @@ impl Postings {
         let mut cursors = Vec::with_capacity(self.lists.len());
         for (token, list) in self.lists.iter().enumerate() {
             if let Some(list) = list {
-                cursors.push(Cursor::new(list, scorer, token)?);
+                cursors.push(Cursor::new(list, scorer, token, self.n_rows())?);
             }
         }
         let prefix_matches = self.prefix_matches.clone().map(|mut prefix_matches| {
@@ -120,6 +123,7 @@ impl Postings {
             scorer,
             // Most searches are unfiltered.
             candidates: Some(rows).filter(|rows| rows.count() < self.n_rows()),
+            ranking: (0..cursors.len()).map(RankedToken::new).collect(),
             cursors,
             prefix_matches,
             sums: Sums::default(),
@@ -136,9 +140,29 @@ struct Search<'a> {
     candidates: Option<&'a RowMask>,
     /// A cursor per token that occurs in the index.
     cursors: Vec<Cursor<'a>>,
+    /// The tokens in order of their bounds in the current window, lowest first.
+    ranking: Vec<RankedToken>,
     /// The candidates that match the prefix.
     prefix_matches: Option<RowMask>,
     sums: Sums,
+}
+
+/// A token's place in the order of bounds.
+struct RankedToken {
+    cursor: usize,
+    bound: f64,
+    /// The sum of its bound and all lower ones.
+    cumulative_bound: f64,
+}
+
+impl RankedToken {
+    fn new(cursor: usize) -> Self {
+        Self {
+            cursor,
+            bound: 0.0,
+            cumulative_bound: 0.0,
+        }
+    }
 }
 
 impl Search<'_> {
@@ -184,22 +208,33 @@ impl Search<'_> {
                 }
             });
         }
-        mark_essential(&mut self.cursors, threshold);
-        self.accumulate(window)?;
-        self.sums.drain(threshold, |row_offset, sum| {
-            if sum > collector.threshold() {
-                collector.offer(window.start + row_offset as u32, sum);
-            }
-        });
-        Ok(())
+        self.rank_tokens();
+        let n_absent = self.ranking.partition_point(|token| token.bound == 0.0);
+        let first_essential = self
+            .ranking
+            .partition_point(|token| token.cumulative_bound <= threshold);
+        self.scan_essential(window, first_essential)?;
+        let unscored = self.scan_while_cheaper(window, n_absent..first_essential, threshold)?;
+        self.look_up_and_collect(window, unscored, collector)
     }
 
-    /// Scores the rows of a window that match the prefix or an essential token.
-    fn accumulate(&mut self, window: &Range<u32>) -> Result<()> {
+    fn rank_tokens(&mut self) {
+        for token in &mut self.ranking {
+            let cursor = self.cursors.get(token.cursor);
+            token.bound = cursor.map_or(0.0, |cursor| cursor.max_score);
+        }
+        // Nearly sorted, from the last window.
+        self.ranking.sort_by(|a, b| a.bound.total_cmp(&b.bound));
+        let mut sum = 0.0;
+        for token in &mut self.ranking {
+            sum += token.bound;
+            token.cumulative_bound = sum;
+        }
+    }
+
+    /// Adds the scores of the prefix, and of the tokens from rank `first_essential` on.
+    fn scan_essential(&mut self, window: &Range<u32>, first_essential: usize) -> Result<()> {
         let (postings, scorer, sums) = (self.postings, self.scorer, &mut self.sums);
-        let window_offset = |row: u32| (row - window.start) as usize;
-        let term_score =
-            |weight, row, count| scorer.term_score(weight, count, postings.length(row));
         if let Some(prefix_matches) = &self.prefix_matches {
             let words = prefix_matches
                 .words()
@@ -209,45 +244,77 @@ impl Search<'_> {
                 each_bit(*word, |bit| sums.add(word_index * 64 + bit, PREFIX_SCORE));
             }
         }
-        for cursor in self.cursors.iter_mut().filter(|cursor| cursor.is_essential) {
+        for token in self.ranking.iter().skip(first_essential) {
+            let Some(cursor) = self.cursors.get_mut(token.cursor) else {
+                continue;
+            };
             let weight = cursor.weight;
             cursor.each_posting(window, self.candidates, 0.0, |row, count| {
-                sums.add(window_offset(row), term_score(weight, row, count));
-            })?;
-        }
-        for cursor in self
-            .cursors
-            .iter_mut()
-            .filter(|cursor| !cursor.is_essential)
-        {
-            let weight = cursor.weight;
-            cursor.each_posting(window, None, 0.0, |row, count| {
-                if sums.has_score(window_offset(row)) {
-                    sums.add(window_offset(row), term_score(weight, row, count));
-                }
+                let score = scorer.term_score(weight, count, postings.length(row));
+                sums.add((row - window.start) as usize, score);
             })?;
         }
         Ok(())
     }
-}
 
-/// Marks the essential tokens: the bounds of the others sum to at most `threshold`.
-fn mark_essential(cursors: &mut [Cursor<'_>], threshold: f64) {
-    cursors
-        .iter_mut()
-        .for_each(|cursor| cursor.is_essential = true);
-    let mut sum = 0.0;
-    // Lowest bound first. There are few cursors.
-    while let Some(cursor) = cursors
-        .iter_mut()
-        .filter(|cursor| cursor.is_essential)
-        .min_by(|a, b| a.max_score.total_cmp(&b.max_score))
-    {
-        sum += cursor.max_score;
-        if sum > threshold {
-            break;
+    /// Adds the scores of the tokens at `ranks` to the competitive rows, highest bound first, as long as scanning a list is cheaper
+    /// than looking up those rows. Returns the ranks that are left.
+    fn scan_while_cheaper(
+        &mut self,
+        window: &Range<u32>,
+        mut ranks: Range<usize>,
+        threshold: f64,
+    ) -> Result<Range<usize>> {
+        let (postings, scorer, sums) = (self.postings, self.scorer, &mut self.sums);
+        while let Some(token) = self.ranking.get(ranks.clone()).and_then(<[_]>::last)
+            && let Some(cursor) = self.cursors.get_mut(token.cursor)
+        {
+            let n_rows = sums.retain(|sum| sum + token.cumulative_bound > threshold);
+            if n_rows * POSTINGS_PER_LOOKUP <= cursor.postings_per_window {
+                return Ok(ranks);
+            }
+            let weight = cursor.weight;
+            cursor.each_posting(window, None, 0.0, |row, count| {
+                let offset = (row - window.start) as usize;
+                if sums.has_score(offset) {
+                    sums.add(
+                        offset,
+                        scorer.term_score(weight, count, postings.length(row)),
+                    );
+                }
+            })?;
+            ranks.end -= 1;
         }
-        cursor.is_essential = false;
+        sums.retain(|sum| sum > threshold);
+        Ok(ranks)
+    }
+
+    /// Adds the scores of the tokens at `ranks` to each row for as long as it is competitive, and collects it.
+    fn look_up_and_collect(
+        &mut self,
+        window: &Range<u32>,
+        ranks: Range<usize>,
+        collector: &mut impl Collector,
+    ) -> Result<()> {
+        let tokens = self.ranking.get(ranks).unwrap_or_default();
+        self.sums.drain(|offset, mut sum| {
+            let (row, threshold) = (window.start + offset as u32, collector.threshold());
+            for token in tokens.iter().rev() {
+                if sum + token.cumulative_bound <= threshold {
+                    return Ok(());
+                }
+                if let Some(cursor) = self.cursors.get_mut(token.cursor)
+                    && let Some(count) = cursor.frequency(row)?
+                {
+                    let length = self.postings.length(row);
+                    sum += self.scorer.term_score(cursor.weight, count, length);
+                }
+            }
+            if sum > threshold {
+                collector.offer(row, sum);
+            }
+            Ok(())
+        })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Score accumulators.
 
+use crate::error::Result;
+
 /// Rows per window; their accumulators fit the L1 cache.
 pub(super) const WINDOW_ROWS: u32 = 4_096;
 pub(super) const WINDOW_WORDS: usize = WINDOW_ROWS as usize / 64;
@@ -42,41 +44,50 @@ impl Sums {
         }
     }
 
-    /// Calls `visit` in row order for scores above `threshold`, and resets all scores.
-    pub(super) fn drain(&mut self, threshold: f64, mut visit: impl FnMut(usize, f64)) {
-        let mut competitive_bits = [0_u64; WINDOW_WORDS];
-        let mut has_competitive = false;
-        for offset in self
-            .offsets
-            .iter()
-            .take(std::mem::take(&mut self.n_offsets))
-        {
-            let position = usize::from(*offset);
-            if let Some((sum, word)) = self
-                .sums
-                .get_mut(position)
-                .zip(competitive_bits.get_mut(position / 64))
+    /// Resets the scores that fail `keep`; returns how many are left.
+    #[inline]
+    pub(super) fn retain(&mut self, keep: impl Fn(f64) -> bool) -> usize {
+        let mut n_kept = 0;
+        for position in 0..self.n_offsets {
+            let offset = self.offsets.get(position).copied().unwrap_or(0);
+            if let Some(sum) = self.sums.get_mut(usize::from(offset))
+                && let Some(kept_offset) = self.offsets.get_mut(n_kept)
             {
-                // Rarely true after the first window or two.
-                if *sum > threshold {
-                    *word |= 1 << (position % 64);
-                    has_competitive = true;
-                } else {
-                    *sum = 0.0
-                }
+                // Without a branch, which would often be mispredicted.
+                let is_kept = keep(*sum);
+                *sum = f64::from_bits(sum.to_bits() * u64::from(is_kept));
+                *kept_offset = offset;
+                n_kept += usize::from(is_kept);
             }
         }
-        if has_competitive {
-            for (position, word) in competitive_bits.into_iter().enumerate() {
-                each_bit(word, |bit| {
-                    let position = position * 64 + bit;
-                    visit(
-                        position,
-                        self.sums.get_mut(position).map_or(0.0, std::mem::take),
-                    );
-                });
+        self.n_offsets = n_kept;
+        n_kept
+    }
+
+    /// Calls `visit` with each window offset that has a score, in ascending order, and resets the scores. Errors: from `visit`.
+    #[inline]
+    pub(super) fn drain(&mut self, mut visit: impl FnMut(usize, f64) -> Result<()>) -> Result<()> {
+        let n_offsets = std::mem::take(&mut self.n_offsets);
+        if n_offsets == 0 {
+            return Ok(());
+        }
+        let mut words = [0_u64; WINDOW_WORDS];
+        for offset in self.offsets.iter().take(n_offsets) {
+            if let Some(word) = words.get_mut(usize::from(*offset) / 64) {
+                *word |= 1 << (offset % 64);
             }
         }
+        for (word_index, mut word) in words.into_iter().enumerate() {
+            while word != 0 {
+                let offset = word_index * 64 + word.trailing_zeros() as usize;
+                visit(
+                    offset,
+                    self.sums.get_mut(offset).map_or(0.0, std::mem::take),
+                )?;
+                word &= word - 1;
+            }
+        }
+        Ok(())
     }
 }
 

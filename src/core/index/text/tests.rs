@@ -222,6 +222,37 @@ fn bm25_top_k_matches_reference_for_varied_parameters_and_deletions() {
 }
 
 #[test]
+fn pruned_search_of_long_queries_equals_the_head_of_a_full_ranking() {
+    let texts = texts(20_000, 7);
+    let (index, file) = made(&texts);
+    let masks = [
+        RowMask::all(texts.len()),
+        RowMask::from_fn(texts.len(), |row| row % 7 == 0),
+    ];
+    for n_tokens in 2..=24_usize {
+        // Squares give a few frequent tokens and many rare ones.
+        let mut tokens: Vec<String> = (0..n_tokens)
+            .map(|at| format!("w{}", at * at * 399 / (n_tokens - 1).pow(2)))
+            .collect();
+        tokens.sort();
+        tokens.dedup();
+        let tokens: Vec<&str> = tokens.iter().map(String::as_str).collect();
+        let prefix = (n_tokens % 3 == 0).then_some("w38");
+        let postings = postings(&index, &file, &tokens, prefix);
+        let corpus = postings.count(&masks[0]).expect("counted");
+        let scorer = Scorer::new(&FullText::default(), &vec![1; tokens.len()], &corpus);
+        for rows in &masks {
+            let mut ranking = postings.all(&scorer, rows).expect("searched");
+            ranking.sort_by(|a, b| b.score.total_cmp(&a.score).then(a.row.cmp(&b.row)));
+            for k in [1, 10, 100] {
+                let found = postings.best(&scorer, rows, k, 0.0).expect("searched");
+                assert_eq!(found, ranking[..k], "{tokens:?} {prefix:?} {k}");
+            }
+        }
+    }
+}
+
+#[test]
 fn bm25_with_extreme_k1_still_scores_every_matching_row() {
     let texts = texts(900, 11);
     let (index, file) = made(&texts);
