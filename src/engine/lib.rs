@@ -28,9 +28,7 @@ mod tests;
 pub mod wal;
 mod write;
 
-// `#[boxed]` marks the calls that other crates make. A plain `async fn`, with all that it awaits, is compiled again in each
-// crate that awaits it.
-use async_recursion::async_recursion as boxed;
+use elacsym_macros::boxed;
 
 #[doc(hidden)]
 pub use elacsym_core::{error, filter, format, index, lsm, query, rows, text, types, vector};

@@ -10,6 +10,7 @@ const FILE_LINES_MAX: usize = 600;
 
 /// The root files of the libraries and the binary.
 const CRATE_ROOTS: &[&str] = &[
+    "src/macros/lib.rs",
     "src/types/lib.rs",
     "src/vector/lib.rs",
     "src/store/lib.rs",

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::corrupt;
 use crate::format::path::{self, NameKey};
@@ -45,6 +46,7 @@ pub(crate) enum NameBinding {
 /// Resolves a name: one LIST concurrent with the hint read, then a read of the newest record.
 ///
 /// Errors: `Unavailable`; `Corrupted` if the records are not dense or not readable.
+#[boxed]
 pub(crate) async fn resolve(bucket: &dyn Bucket, name: &NamespaceName) -> Result<NameBinding> {
     let (newest_record, hint) = find_newest_record(bucket, name).await?;
     read_binding(bucket, name, newest_record, hint.map(|hint| hint.namespace)).await

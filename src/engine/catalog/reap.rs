@@ -12,6 +12,7 @@ use super::Catalog;
 use super::lifecycle::drop_unnamed;
 use super::name::{self, NameBinding};
 use super::registry::begin_empty_log;
+use crate::boxed;
 use crate::error::Result;
 use crate::format::path;
 use crate::format::record::{self, Genesis};
@@ -72,6 +73,7 @@ impl Catalog {
     }
 
     /// Runs one pass over the markers, oldest first. With `dry_run`, only counts.
+    #[boxed]
     pub(crate) async fn reap(&self, dry_run: bool) -> Result<ReapReport> {
         let bucket = &self.shared.bucket;
         let grace_ms = i64::try_from(self.shared.options.gc.undelete_grace_ms).unwrap_or(i64::MAX);

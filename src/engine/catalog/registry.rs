@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::Catalog;
 use super::lifecycle::revive_log;
 use super::name::{self, NameBinding};
+use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::format::record::{self, Genesis, Hint, NameRecord};
 use crate::format::{Effects, path, wal as codec};
@@ -216,18 +217,19 @@ impl Catalog {
     ) -> Result<Arc<Namespace>> {
         let (shared, wal) = (Arc::clone(&self.shared), self.shared.wal(id));
         let began_ms = shared.clock.monotonic_ms();
-        let log = open_log(&shared, &wal, None).boxed().await?;
+        let log = open_log(&shared, &wal, None).await?;
         let name_record = (name.clone(), record);
         Ok(Namespace::new(shared, name_record, wal, log, began_ms))
     }
 
     /// Opens the incarnation a name resolves to. The inner `Err` is the number of the record that would create one.
+    #[boxed]
     pub(super) async fn resolve_live<T: Send>(
         &self,
         name: &NamespaceName,
         work: Option<&dyn Speculation<T>>,
     ) -> Result<std::result::Result<NamespaceLookup<T>, u64>> {
-        let lookup = self.resolve(name, work).boxed().await;
+        let lookup = self.resolve(name, work).await;
         self.shared
             .unreadable_namespaces
             .record_outcome(name, &lookup);

@@ -40,6 +40,7 @@ impl Engine {
         self.back_up(name, backup, url, is_full, allowance).await
     }
 
+    #[boxed]
     async fn back_up(
         &self,
         name: &NamespaceName,

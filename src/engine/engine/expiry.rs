@@ -187,6 +187,7 @@ fn may_purge(namespace: &Namespace, purge: Purge) -> bool {
             .any(|chunk| rows::due(chunk.rows(), cutoff).next().is_some())
 }
 
+#[boxed]
 async fn purge(namespace: &Arc<Namespace>, purge: Purge) -> Result<u64> {
     let batch = Arc::new(WriteBatch {
         purge: Some(purge),

@@ -99,6 +99,7 @@ impl Engine {
             .await
     }
 
+    #[boxed]
     async fn undelete_within(&self, name: &NamespaceName, quotas: Quotas) -> Result<()> {
         let (catalog, name) = (Arc::clone(&self.catalog), name.clone());
         let restoration = async move {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::source::{Capture, Source, Transfer, TransferRestarts};
+use crate::boxed;
 use crate::catalog::Catalog;
 use crate::error::Result;
 use crate::format::{frame, path};
@@ -45,6 +46,7 @@ impl CopyReport {
 ///
 /// Errors: `Conflict` if it exists; `NotFound` for the source; `Corrupted`, `Unavailable`, `OutcomeUnknown`. Cancel safe when run
 /// on its own task.
+#[boxed]
 pub(crate) async fn copy_to_new(
     catalog: &Arc<Catalog>,
     target: &NamespaceName,

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future;
 
 use super::check_running;
+use crate::boxed;
 use crate::catalog::name::{self, NameBinding};
 use crate::error::{Error, Fact, Result};
 use crate::format::segment::object_ref;
@@ -84,6 +85,7 @@ pub(super) fn content_id(file: &ObjectRef) -> ContentId {
 
 impl Source {
     /// Takes a checkpoint of all writes acknowledged before this call. Errors: `NotFound`, `Unavailable`, `Corrupted`.
+    #[boxed]
     pub(super) async fn capture(&self, shared: &NodeState) -> Result<Capture> {
         match self {
             Self::Own(namespace) => Ok(Capture {
@@ -151,7 +153,7 @@ async fn capture_remote(
         },
     ));
     let wal = shared.wal(id);
-    let log = Box::pin(open_log(&shared, &wal, None)).await?;
+    let log = open_log(&shared, &wal, None).await?;
     let namespace = Namespace::new(shared, (name.clone(), record), wal, log, 0);
     let view = namespace.view();
     if view.state.life != Lifecycle::Live {

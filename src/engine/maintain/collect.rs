@@ -20,6 +20,7 @@ use super::holders::{borrowed_objects, exclude_snapshots, release_merge_base};
 use super::job::spawn_job;
 use super::manifests::{create_manifest, list_manifests, load_manifest, put_manifest};
 use super::truncate::{finish_log_cleanup, truncate_log};
+use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::format::path;
 use crate::format::references::{Reachability, References};
@@ -143,6 +144,7 @@ async fn collect_step(namespace: &Arc<Namespace>) -> bool {
 /// Claims idle for longer than the grace period are aborted, and the next pass deletes their files. Errors: `NotFound`;
 /// `Unavailable`; `Corrupted` naming an unreadable manifest, whose references are unknown. Cancel safe: live objects
 /// are never deleted.
+#[boxed]
 pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result<GcReport> {
     let mut state = Arc::clone(&namespace.live_view().await?.state);
     if !dry_run && state.parent.is_some() {

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
-
 use super::after_commit;
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
@@ -38,6 +37,17 @@ pub(crate) async fn commit_in_lifecycle(
 pub(crate) async fn commit_with(
     namespace: &Arc<Namespace>,
     decide: impl Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync,
+) -> Result<Option<WalSeq>> {
+    commit_decision(namespace, &decide).await
+}
+
+type Decide<'a> = dyn Fn(&State, Id16) -> Result<Option<Entry>> + Send + Sync + 'a;
+
+/// The body of [`commit_with`], compiled once for all its callers.
+#[boxed]
+async fn commit_decision(
+    namespace: &Arc<Namespace>,
+    decide: &Decide<'_>,
 ) -> Result<Option<WalSeq>> {
     let mut guard = namespace.lock_log().await;
     for _ in 0..limits::LOST_SLOTS_MAX {
@@ -99,7 +109,7 @@ pub(crate) async fn append_plain(
     }
     let effects = Effects::default();
     let body = Body::encode(&entry, &effects)?;
-    let (attempt, due_work) = guard.append(None, entry, effects, body).boxed().await?;
+    let (attempt, due_work) = guard.append(None, entry, effects, body).await?;
     after_commit(namespace, due_work);
     if let Some(append_failpoint) = &append_failpoint
         && append_failpoint.after().await.is_some()

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::FutureExt;
 use tokio::sync::MutexGuard;
 
 use super::claims::{ClaimOutcome, abort_claim, acquire_claim};
@@ -16,6 +15,7 @@ use super::manifests::put_manifest;
 use super::suspects::consider_repair;
 use super::truncate::clean_log;
 use super::upload::{seal_tail, store_deletions, upload_segment};
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::lsm::Entry;
 use crate::lsm::entry::ClaimKind;
@@ -144,13 +144,14 @@ fn flush_after(
             wait_ms = namespace.flusher.backoff.remaining_ms(now);
             if wait_ms == 0 {
                 pending_flag(&namespace.flusher).store(false, Ordering::Release);
-                // Boxed because every dirty namespace has such a task, and it is mostly asleep.
-                return Box::pin(flush_in_background(&namespace)).await;
+                return flush_in_background(&namespace).await;
             }
         }
     });
 }
 
+// Boxed because every dirty namespace has a task that awaits it, and is mostly asleep.
+#[boxed]
 async fn flush_in_background(namespace: &Arc<Namespace>) {
     // A running flush may predate the newest rows, which are scheduled below.
     if let Err(error) = flush_unless_running(namespace).await
@@ -181,11 +182,13 @@ pub(crate) async fn flush_unless_running(namespace: &Arc<Namespace>) -> Result<b
 ///
 /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; no rows are lost. Cancel safe when run on its own task: a
 /// started flush continues.
+#[boxed]
 pub(crate) async fn flush(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
     Ok(flush_and_hold(namespace).await?.0)
 }
 
 /// Flushes as `flush` does; no other flush of this node starts while the guard lives.
+#[boxed]
 pub(crate) async fn flush_and_hold(
     namespace: &Arc<Namespace>,
 ) -> Result<(FlushOutcome, MutexGuard<'_, ()>)> {
@@ -195,11 +198,12 @@ pub(crate) async fn flush_and_hold(
 }
 
 async fn flush_once(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
-    let flush_result = flush_all(namespace).boxed().await;
+    let flush_result = flush_all(namespace).await;
     // Resolving deletions needs the ids in each segment's index file.
     flush_result.inspect_err(|error| consider_repair(namespace, error))
 }
 
+#[boxed]
 async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
     let shared = &namespace.shared;
     let began_ms = shared.clock.monotonic_ms();

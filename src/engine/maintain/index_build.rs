@@ -19,6 +19,7 @@ use super::job::spawn_job;
 use super::manifests::put_manifest;
 use super::suspects::{is_index_damaged, record_repair};
 use super::upload::put_new;
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::format::path;
 use crate::format::segment::{self as codec, RebuiltIndex};
@@ -188,6 +189,7 @@ fn next_target(
     })
 }
 
+#[boxed]
 pub(super) async fn build_index(
     namespace: &Arc<Namespace>,
     target: &BuildTarget,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::boxed;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::format::path;
 use crate::lsm::{State, truncate};
@@ -11,6 +12,7 @@ use crate::store::ListEntry;
 use crate::types::{NamespaceId, Timestamp, WalSeq, limits};
 
 /// Writes a manifest. Failures are only logged, since the log is authoritative.
+#[boxed]
 pub(crate) async fn put_manifest(namespace: &Namespace, state: &State) {
     match manifest::write(
         &*namespace.shared.bucket,

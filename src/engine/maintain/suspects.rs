@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
-
 use super::index_build::{
     BuildOutcome, BuildTarget, build_index, busy_retry_ms, consider_index_build,
 };
@@ -146,7 +144,7 @@ pub(crate) async fn rebuild_if_corrupt(namespace: &Arc<Namespace>, index: &str) 
             segment: Arc::clone(segment),
             is_suspect: true,
         };
-        match build_index(namespace, &target).boxed().await? {
+        match build_index(namespace, &target).await? {
             BuildOutcome::Done(state) => {
                 put_manifest(namespace, &state).await;
                 return Ok(true);

@@ -9,6 +9,7 @@ use super::commit::append_plain;
 use super::manifests::{
     delete_manifests, list_manifests, load_manifest, retained_manifests, skip_unrecognized,
 };
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::path;
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
@@ -64,6 +65,7 @@ pub(crate) async fn finish_log_cleanup(namespace: &Arc<Namespace>, state: &State
 }
 
 /// Like `clean_log`. Releases at least `min_released` manifests at a time, since each truncation costs a slot.
+#[boxed]
 pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize) -> Result<()> {
     let manifests = list_manifests(namespace).await?;
     let mut protected_states = Vec::with_capacity(MANIFESTS_KEPT + 1);

@@ -6,6 +6,7 @@ use futures::FutureExt;
 
 use super::due::DueAfterCommit;
 use super::log::{Log, LogGuard};
+use crate::boxed;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format::wal::Body;
 use crate::format::{Effects, Slot, path};
@@ -33,6 +34,7 @@ impl LogGuard<'_> {
     /// `batch` identifies the entry if the log is truncated concurrently; without it, the outcome is then unknown. Errors:
     /// `Unavailable` if nothing was written (the log stays valid); `OutcomeUnknown` (the log is discarded and reopened on next
     /// use).
+    #[boxed]
     pub(crate) async fn append(
         &mut self,
         batch: Option<Id16>,

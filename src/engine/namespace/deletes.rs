@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 use super::handle::Namespace;
 use super::lost::with_segment_context;
 use super::view::View;
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::format::{deletions, path};
@@ -77,6 +78,7 @@ impl Namespace {
     ///
     /// This resurrects no rows elsewhere: each segment has its own bitmap, and the tail's ids are looked up in each
     /// independently.
+    #[boxed]
     pub(crate) async fn live_rows_without(
         &self,
         view: &View,
@@ -167,6 +169,7 @@ impl Namespace {
         result
     }
 
+    #[boxed]
     async fn resolve(
         &self,
         cache: &mut DeleteCache,

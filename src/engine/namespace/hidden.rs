@@ -10,6 +10,7 @@ use super::lost::with_segment_context;
 use super::node::SEGMENT_CONCURRENCY;
 use super::view::View;
 use super::visibility::Visibility;
+use crate::boxed;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter::RowMask;
 use crate::format::segment::Schedule;
@@ -40,11 +41,12 @@ impl Namespace {
         {
             return Ok(previous_visibility.clone());
         }
-        let visibility = Box::pin(self.hide(view, live_masks, cutoffs)).await?;
+        let visibility = self.hide(view, live_masks, cutoffs).await?;
         Ok(cached_visibility.insert(visibility).clone())
     }
 
     /// Like [`Self::visibility`], among the given `live_masks` rows and without caching.
+    #[boxed]
     pub(crate) async fn hide(
         &self,
         view: &View,

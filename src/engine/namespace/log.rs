@@ -227,7 +227,7 @@ impl Namespace {
 
     /// Reopens the log.
     pub(super) async fn reopen_log(&self) -> Result<Log> {
-        let open_result = open_log(&self.shared, &self.wal, None).boxed().await;
+        let open_result = open_log(&self.shared, &self.wal, None).await;
         let log = open_result.inspect_err(|error| self.record_corrupt_slot(error))?;
         self.resume(&log.state)?;
         Ok(log)

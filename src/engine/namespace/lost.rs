@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::handle::Namespace;
 use super::past::not_retained;
 use super::view::View;
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Segment, SegmentId};
@@ -34,6 +35,7 @@ impl Namespace {
     ///
     /// Objects are created before any state references them and deleted only after none does, so a missing object that a later
     /// state references is lost. Errors: as `refresh`. Cancel safe.
+    #[boxed]
     pub(crate) async fn diagnose_missing(&self, error: Error) -> Result<MissingObject> {
         self.shared.memory_indexes.record_damage(&error);
         let newest_view = self.refresh().await?;

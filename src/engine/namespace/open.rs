@@ -7,6 +7,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::log::Log;
 use super::node::NodeState;
+use crate::boxed;
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::state::Lifecycle;
@@ -26,6 +27,7 @@ const END_OF_LOG: WalSeq = WalSeq(u64::MAX);
 ///
 /// Falls back to a copy or an older manifest if one is corrupt or twice fails to match the log. Errors: `Unavailable`;
 /// `Corrupted` naming the object. Cancel safe: nothing changes.
+#[boxed]
 pub(crate) async fn open_log(
     shared: &Arc<NodeState>,
     wal: &Wal,

@@ -9,6 +9,7 @@ use super::handle::Namespace;
 use super::log::Log;
 use super::open::open_log_at;
 use super::view::View;
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::path;
 use crate::lsm::state::Lifecycle;
@@ -91,6 +92,7 @@ impl PastViews {
 
 impl Namespace {
     /// Returns the view at a point, given a sufficiently fresh `newest_view`. Errors: as `view_as_of`; `NotFound` for a snapshot.
+    #[boxed]
     pub(crate) async fn view_of(
         self: &Arc<Self>,
         point: &Point,
@@ -104,6 +106,7 @@ impl Namespace {
     }
 
     /// Like `view_of`, but position 0 is the empty namespace, so that all documents count as changed since then.
+    #[boxed]
     pub(crate) async fn view_since(
         self: &Arc<Self>,
         point: &Point,

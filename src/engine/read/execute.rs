@@ -1,7 +1,5 @@
 //! Executes the bound subqueries of a request, each with its search box, facets and explanations, and fuses their results.
 
-use std::pin::pin;
-
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
@@ -173,13 +171,8 @@ async fn run_explained(
     )
     .await?;
     if let Some(source) = explaining_source {
-        Box::pin(explain::rows::complete(
-            &source,
-            subquery_index,
-            &subquery.plain,
-            &mut output.result,
-        ))
-        .await?;
+        explain::rows::complete(&source, subquery_index, &subquery.plain, &mut output.result)
+            .await?;
     }
     Ok(output)
 }
@@ -192,15 +185,15 @@ async fn run_subquery(
     let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
     let output = match bound {
         BoundSubquery::Rows(query) => {
-            let output = span.scope(pin!(search::run(source, query))).await?;
+            let output = span.scope(search::run(source, query)).await?;
             if output.stats.is_approximate {
                 sample_recall(namespace, source, query, &output.result);
             }
             output.map(SubqueryResult::Rows)
         }
-        BoundSubquery::Totals(plan) => span.scope(Box::pin(totals::run(source, plan))).await?,
+        BoundSubquery::Totals(plan) => span.scope(totals::run(source, plan)).await?,
         BoundSubquery::Recall(measurement) => {
-            span.scope(Box::pin(recall::measure::run(source, measurement)))
+            span.scope(recall::measure::run(source, measurement))
                 .await?
         }
     };

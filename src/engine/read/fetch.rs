@@ -7,6 +7,7 @@ use arrow_array::RecordBatch;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::source::{RowAddress, Source};
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{Columns, RowMask};
 use crate::namespace::{Namespace, SEGMENT_CONCURRENCY, View, with_segment_context};
@@ -377,6 +378,7 @@ fn included_attributes(
 }
 
 /// Looks up documents by id in the segments of a view, reading `attrs`. Errors: from the readers. Cancel safe.
+#[boxed]
 pub(crate) async fn stored_documents(
     namespace: &Namespace,
     view: &View,
@@ -394,6 +396,7 @@ pub(crate) async fn stored_documents(
 /// null). Ids that are live in no segment are omitted.
 ///
 /// `live_masks` holds the visible rows of each segment. Errors: from the readers. Cancel safe.
+#[boxed]
 pub(super) async fn documents(
     segments: &[SegmentReader],
     live_masks: &[Arc<RowMask>],

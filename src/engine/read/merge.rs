@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::fetch::{self, FetchedRows, Winner, Winners};
 use super::scan::top::{SegmentTop, SortedRow};
 use super::source::{RowAddress, Source};
+use crate::boxed;
 use crate::error::Result;
 use crate::query::bind::BoundQuery;
 use crate::query::order::{BoundOrder, OrderBy, SortKey, cut};
@@ -85,7 +86,7 @@ pub(super) async fn merge_nearest_with_ids(
     let ids_in_memory = attrs.is_empty().then(|| resident_ids(source, &candidates));
     let (ids, fetched_rows) = match ids_in_memory.flatten() {
         Some(ids) => (ids, FetchedRows::default()),
-        None => Box::pin(fetch_ids(source, &candidates, &attrs)).await?,
+        None => fetch_ids(source, &candidates, &attrs).await?,
     };
     let (mut top_rows, segment_rows) = (tail, candidates.into_iter().zip(ids));
     top_rows.extend(
@@ -119,6 +120,7 @@ fn resident_ids(source: &Source, candidates: &[(f64, usize, u32)]) -> Option<Vec
 }
 
 /// Reads the ids and `attrs` of the candidates.
+#[boxed]
 async fn fetch_ids(
     source: &Source,
     candidates: &[(f64, usize, u32)],

@@ -100,7 +100,7 @@ impl QueryRunner<'_> {
             return changes.map_err(|error| since::reword_retention_error(&namespace.name, error));
         }
         if let Some(as_of) = &request.as_of {
-            view = namespace.view_of(as_of, view).boxed().await?;
+            view = namespace.view_of(as_of, view).await?;
         }
         let mut restarts = 0;
         // Segments that a degraded query skips. Each iteration restarts or skips one more.
@@ -128,7 +128,7 @@ impl QueryRunner<'_> {
             let damage = if is_missing(&error) {
                 let message = error.message().to_owned();
                 let last_error = error.duplicate();
-                match Box::pin(namespace.diagnose_missing(error)).await? {
+                match namespace.diagnose_missing(error).await? {
                     MissingObject::Lost(damage) => damage,
                     MissingObject::Replaced(newest_view) if request.as_of.is_some() => {
                         return Err(not_retained(&namespace.name, view.seq, newest_view.seq));

@@ -15,6 +15,7 @@ use super::scan::{segment, tail};
 use super::source::{Part, Source};
 use super::text::postings::with_texts;
 use super::vector::{self, inputs::NearestQuery};
+use crate::boxed;
 use crate::error::Result;
 use crate::filter::Verdict;
 use crate::namespace::SEGMENT_CONCURRENCY;
@@ -23,6 +24,7 @@ use crate::query::reply::Row;
 
 /// Runs a bound query. Errors: `Corrupted` if rows do not fit their schema or an object is corrupt; `Unavailable` from the store,
 /// with code `object_missing` if an object is gone. Cancel safe.
+#[boxed]
 pub(super) async fn run(
     source: &Source,
     query: &Arc<BoundQuery>,

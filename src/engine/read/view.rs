@@ -9,6 +9,7 @@ use super::scan::policy;
 use super::source::Source;
 use super::warmup::spawn_warmup;
 use super::{execute, explain};
+use crate::boxed;
 use crate::error::Result;
 use crate::lsm::SegmentId;
 use crate::lsm::state::Lifecycle;
@@ -20,6 +21,7 @@ use crate::telemetry::Span;
 use crate::types::system::Cutoffs;
 
 /// Runs a request on one view, without the `skipped_segments` segments, unless the result cache has its result.
+#[boxed]
 pub(super) async fn run_view(
     request: &QueryRequest,
     report: ReportDue,
@@ -56,8 +58,8 @@ pub(super) async fn run_view(
     let visibility = if skipped_segments.is_empty() {
         namespace.visibility(view, cutoffs).await?
     } else {
-        let live_masks = Box::pin(namespace.live_rows_without(view, skipped_segments)).await?;
-        Box::pin(namespace.hide(view, live_masks, cutoffs)).await?
+        let live_masks = namespace.live_rows_without(view, skipped_segments).await?;
+        namespace.hide(view, live_masks, cutoffs).await?
     };
     let degraded = degraded(view, skipped_segments);
     let n_skipped = degraded
@@ -69,20 +71,14 @@ pub(super) async fn run_view(
         .with_target_recall(request.target_recall)
         .with_explanations(request.explain_rows);
     if let Some(row_policy) = &request.policy {
-        source = Box::pin(policy::restrict(source, row_policy, schema)).await?;
+        source = policy::restrict(source, row_policy, schema).await?;
     }
     let SubqueryOutput {
         result: (found, reports),
         next: next_page,
         stats,
     } = if request.explain {
-        let plan = Box::pin(explain::plan::describe(
-            &source,
-            view.seq,
-            request,
-            &subqueries,
-        ))
-        .await?;
+        let plan = explain::plan::describe(&source, view.seq, request, &subqueries).await?;
         SubqueryOutput {
             result: (vec![plan], Vec::new()),
             next: None,

@@ -8,6 +8,7 @@ mod name_repair;
 mod salvage;
 
 use self::name_repair::restore_name_record;
+use crate::boxed;
 use crate::catalog::Catalog;
 use crate::error::{Error, Result};
 use crate::format::path::{self, KeyKind};
@@ -21,6 +22,7 @@ use crate::types::NamespaceName;
 pub(crate) use self::salvage::accept_loss;
 
 /// Rebuilds an index file if it is corrupt and still referenced. Returns whether it did.
+#[boxed]
 pub(crate) async fn rebuild_index(
     catalog: &Catalog,
     name: &NamespaceName,

@@ -10,6 +10,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex;
 
 use super::load_trigger::LoadTrigger;
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
 use crate::lsm::Segment;
@@ -469,6 +470,7 @@ impl SegmentReader {
         }
     }
 
+    #[boxed]
     async fn open(&self, lead: u64) -> Result<OpenSegment> {
         let files = match self.open_once(lead, true).await {
             Err(error) if error.kind() == ErrorKind::Corrupted => {

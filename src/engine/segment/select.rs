@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::ids;
 use super::reader::SegmentReader;
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, RowMask};
 use crate::index::{self, Pages, Selection, Sources, Work};
@@ -82,9 +83,7 @@ impl SegmentReader {
         let key = if filter.parts() <= CACHED_FILTER_PARTS_MAX {
             self.filter_key(filter)
         } else {
-            return Box::pin(self.select_uncached(filter, purpose))
-                .await
-                .map(Arc::new);
+            return self.select_uncached(filter, purpose).await.map(Arc::new);
         };
         let cache = self.cache();
         if let Some(entry) = cache.selected::<CachedFilter>(&key)
@@ -92,7 +91,7 @@ impl SegmentReader {
         {
             return Ok(Arc::clone(&entry.selected));
         }
-        let selection = Arc::new(Box::pin(self.select_uncached(filter, purpose)).await?);
+        let selection = Arc::new(self.select_uncached(filter, purpose).await?);
         let entry = CachedFilter {
             filter: filter.clone(),
             selected: Arc::clone(&selection),
@@ -117,6 +116,7 @@ impl SegmentReader {
         format!("{}?{:032x}", self.segment().index.path, hash.0.digest128())
     }
 
+    #[boxed]
     async fn select_uncached(
         &self,
         filter: &BoundFilter,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{bind, submit};
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::namespace::{Namespace, WriteRequest};
 use crate::types::AttributeType;
@@ -13,6 +14,7 @@ use crate::types::filter::Filter;
 ///
 /// Errors: `rejection` for any other request; `InvalidRequest` if the request also writes documents, if the cast exceeds the
 /// patch-by-filter limit, or naming the first document whose value cannot be cast.
+#[boxed]
 pub(super) async fn write_with_casts(
     namespace: &Arc<Namespace>,
     request: WriteRequest,

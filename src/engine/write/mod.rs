@@ -54,7 +54,7 @@ pub(crate) async fn write(
 ) -> Result<WriteOutcome> {
     match submit(namespace, request.clone()).await {
         Err(refusal) if refusal.kind() == ErrorKind::InvalidRequest => {
-            Box::pin(write_with_casts(namespace, request, refusal)).await
+            write_with_casts(namespace, request, refusal).await
         }
         result => result,
     }

@@ -48,8 +48,7 @@ impl Allowance {
         allowance.footprint = Box::pin(namespace.footprint(&view)).await?;
         if !log.state.segments.is_empty() {
             for ids in ids()?.chunks(read::ids_at_once(&view)) {
-                let documents =
-                    Box::pin(read::stored_documents(namespace, &view, ids, &[])).await?;
+                let documents = read::stored_documents(namespace, &view, ids, &[]).await?;
                 allowance
                     .stored_ids
                     .extend(ids.iter().filter(|id| documents.contains_key(*id)).cloned());

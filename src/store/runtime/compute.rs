@@ -13,6 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::fairness::CpuShare;
 use super::scheduler;
+use crate::boxed;
 use crate::error::{Error, Result};
 
 /// Queue capacity per thread: keeps threads busy while bounding memory. Further callers wait asynchronously.
@@ -26,6 +27,8 @@ const INLINE_BYTES_MAX: u64 = 64 << 10;
 const BACKGROUND_NICENESS: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
+type ErasedWork = Box<dyn FnOnce() -> ErasedOutput + Send>;
+type ErasedOutput = Box<dyn Any + Send>;
 
 /// A fixed-size thread pool that runs closures in FIFO order.
 ///
@@ -150,6 +153,14 @@ impl ComputePool {
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
+        let output = self.run_erased(Box::new(move || Box::new(work()))).await?;
+        let output = output.downcast().map_err(|_| wrong_output_error())?;
+        Ok(*output)
+    }
+
+    /// The body of `run`, compiled once for all its callers.
+    #[boxed]
+    async fn run_erased(&self, work: ErasedWork) -> Result<ErasedOutput> {
         if self.is_inline {
             // Let other tasks run first, as they could while a job is queued.
             tokio::task::yield_now().await;
@@ -211,8 +222,7 @@ impl ComputePool {
         F: FnOnce() -> T + Send + 'static,
     {
         if bytes > INLINE_BYTES_MAX || self.demoted_pool(CpuShare::current().as_ref()).is_some() {
-            // Boxed to keep the future small on the inline path.
-            return Box::pin(self.run(work)).await;
+            return self.run(work).await;
         }
         catch_unwind(AssertUnwindSafe(work)).map_err(|panic| panic_error(&*panic))
     }
@@ -296,6 +306,10 @@ fn lower_priority() {
     {
         let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
     }
+}
+
+fn wrong_output_error() -> Error {
+    Error::internal("a computation returned a value of another type")
 }
 
 fn panic_error(panic: &(dyn Any + Send)) -> Error {

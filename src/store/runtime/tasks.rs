@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use futures::future::select;
+use futures::future::{BoxFuture, select};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -16,8 +16,12 @@ pub struct Tasks {
 impl Tasks {
     /// Spawns a task that outlives its caller.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // Boxed, since the wrapper would otherwise reserve room for the task twice.
-        let (task, abort_token) = (Box::pin(task), self.abort_token.clone());
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Not generic, so that Tokio's task is compiled once.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
+        let abort_token = self.abort_token.clone();
         self.tracker.spawn(async move {
             // The token is polled first, so an aborted task takes no further step. `run_until_cancelled` would allow it one.
             select(pin!(abort_token.cancelled()), task).await;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 
 use super::{Attempts, Bucket, CreateOutcome, StoreError, StoreKind};
+use crate::boxed;
 use crate::types::Entropy;
 
 /// Maximum attempts.
@@ -79,6 +80,7 @@ pub const CHECKS: [(&str, Check); 11] = [
 
 /// Runs all checks and returns the first violation. Restarts if a response is lost. Leaves nothing behind unless it is
 /// cancelled or a delete fails.
+#[boxed]
 pub async fn check(bucket: &dyn Bucket, entropy: &dyn Entropy) -> Result<(), Violation> {
     for _ in 1..TRIES_MAX {
         match check_once(bucket, entropy).await {

@@ -8,6 +8,7 @@ use super::local::{LocalBucket, SweepStats};
 use super::object::ObjectBucket;
 pub use super::options::StoreOptions;
 use super::{Bucket, Provider};
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
 
 /// Opens the bucket at `file:///abs/dir`, a plain path, `memory://`, `s3://bucket/prefix`, `gs://bucket/prefix` or
@@ -15,6 +16,7 @@ use crate::error::{Code, Error, ErrorKind, Result};
 ///
 /// Errors: `InvalidRequest` (`invalid_store_url`) for an invalid URL or settings, `Unavailable` for an unusable
 /// directory or missing credentials.
+#[boxed]
 pub async fn open(url: &str, options: &StoreOptions) -> Result<Arc<dyn Bucket>> {
     if let Some(path) = local_path(url)? {
         return Ok(Arc::new(LocalBucket::open(path).await?));
@@ -51,6 +53,7 @@ pub async fn exists(url: &str) -> Result<bool> {
 
 /// Removes temporary files left by crashes in a local directory; `None` for other stores, which have none. Errors: as
 /// [`open`] and [`LocalBucket::sweep`].
+#[boxed]
 pub async fn sweep(url: &str) -> Result<Option<SweepStats>> {
     let Some(path) = local_path(url)? else {
         return Ok(None);

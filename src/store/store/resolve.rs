@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::{Attempts, Bucket, CreateOutcome, GetOutcome, StoreError};
+use crate::boxed;
 use crate::error::{Error, Result};
 
 /// Maximum attempts before the outcome of a create is declared unknown.
@@ -23,6 +24,7 @@ pub enum Ownership {
 /// calling again with the same bytes returns `Ours` if it did.
 ///
 /// Errors: `Unavailable` if definitely nothing was written, otherwise `OutcomeUnknown`.
+#[boxed]
 pub async fn create_once(bucket: &dyn Bucket, key: &str, bytes: Bytes) -> Result<Ownership> {
     let mut unknown_outcome: Option<StoreError> = None;
     let mut attempts = Attempts::default();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{Bucket, GetOutcome, StoreError};
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::types::Timestamp;
 
 /// The outcome of a verified read.
@@ -54,16 +54,16 @@ where
         };
         match decode(bytes) {
             Err(error) if error.kind() == ErrorKind::Corrupted => {
-                tracing::warn!(
-                    object_key = %key,
-                    error = %error.chain(),
-                    "checksum mismatch, rereading object"
-                );
+                log_reread(key, &error);
                 corruption_error = Some(error);
             }
             decode_result => return decode_result.map(VerifiedRead::Found),
         }
     }
+}
+
+fn log_reread(key: &str, error: &Error) {
+    tracing::warn!(object_key = %key, error = %error.chain(), "checksum mismatch, rereading object");
 }
 
 /// Reads an object and decodes it by its key; `None` if it does not exist. Errors and cancel safety: as [`read_verified`].
@@ -84,7 +84,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::error::{Code, Error};
+    use crate::error::Code;
     use crate::store::fault::{FaultLayer, FaultRates, ReadFault};
     use crate::store::object::ObjectBucket;
 

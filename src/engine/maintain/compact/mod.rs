@@ -25,6 +25,7 @@ use super::segment_claims::{
 };
 use super::suspects::consider_repair;
 use super::vector_index::{BuildReason, build_due_indexes};
+use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
@@ -188,6 +189,7 @@ fn record_compaction_failure(namespace: &Namespace, error: &Error) {
 ///
 /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`; `Corrupted` naming the object. No documents are lost. Cancel
 /// safe when run on its own task: a started merge continues.
+#[boxed]
 pub(crate) async fn compact(
     namespace: &Arc<Namespace>,
     if_needed: bool,
@@ -249,6 +251,7 @@ pub(crate) async fn compact(
 }
 
 /// Runs the highest-priority merge.
+#[boxed]
 async fn compact_next(
     namespace: &Arc<Namespace>,
     scope: CompactionScope,

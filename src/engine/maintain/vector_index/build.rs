@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 
 use super::files::{IndexFiles, NO_NUMBER};
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::RowMask;
 use crate::format::vector_index::DirectoryWriter;
@@ -41,6 +42,7 @@ struct Build<'a> {
 }
 
 /// Builds and commits an index, unless `stop` is triggered first. Returns the resulting state, and the live rows that it covers.
+#[boxed]
 pub(super) async fn build_claimed(
     namespace: &Arc<Namespace>,
     claim: WalSeq,

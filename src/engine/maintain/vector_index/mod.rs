@@ -25,6 +25,7 @@ use super::segment_claims::{
     SegmentClaim, claim_segments, exclude_unreadable, unreadable_segments,
 };
 use super::suspects::consider_repair;
+use crate::boxed;
 use crate::error::{Code, Error, Result};
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
@@ -147,7 +148,7 @@ pub(super) async fn build_due_indexes(
     reason: BuildReason,
 ) -> Result<()> {
     for _ in 0..MANUAL_BUILDS_MAX {
-        if !build_next(namespace, reason).boxed().await? {
+        if !build_next(namespace, reason).await? {
             break;
         }
     }
@@ -155,6 +156,7 @@ pub(super) async fn build_due_indexes(
 }
 
 /// Drops obsolete indexes, and builds the next one. Returns whether there was one to build.
+#[boxed]
 async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<bool> {
     let shared = &namespace.shared;
     let Some(sizes) = shared.options.vector_index_sizes() else {
@@ -193,10 +195,7 @@ async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<b
         return Ok(false);
     };
     let (claim, began_ms) = (running_claim.seq, shared.clock.monotonic_ms());
-    let (state, rows) = match build_claimed(namespace, claim, &view, &job, stop)
-        .boxed()
-        .await
-    {
+    let (state, rows) = match build_claimed(namespace, claim, &view, &job, stop).await {
         Ok(outcome) => outcome,
         Err(error) => {
             exclude_unreadable(namespace, &error, &view);
@@ -239,7 +238,7 @@ async fn drop_index(
         Lifecycle::Live => Ok(find(state).map(|directory| Entry::DropVectorIndex { directory })),
         Lifecycle::Dropped | Lifecycle::Reaped => Err(not_found(&namespace.name)),
     };
-    let is_index_dropped = commit_with(namespace, decide).boxed().await?.is_some();
+    let is_index_dropped = commit_with(namespace, decide).await?.is_some();
     if is_index_dropped {
         put_manifest(namespace, &namespace.view().state).await;
         consider_collection(namespace);

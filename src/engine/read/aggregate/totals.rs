@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::Verdict;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
@@ -22,6 +23,7 @@ use crate::segment::SegmentBatch;
 /// Computes aggregates over the visible rows of a source.
 ///
 /// Errors: as for a query, and `InvalidRequest` if the groups take too much memory. Cancel safe.
+#[boxed]
 pub(in crate::read) async fn run(
     source: &Source,
     plan: &Arc<BoundTotals>,

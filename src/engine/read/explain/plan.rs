@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use crate::boxed;
 use crate::error::Result;
 use crate::filter::Verdict;
 use crate::namespace::with_segment_context;
@@ -21,6 +22,7 @@ use crate::types::WalSeq;
 const SEGMENTS_LISTED_MAX: usize = 100;
 
 /// Describes how the subqueries of a request would run on a source. Errors: from reading footers. Cancel safe.
+#[boxed]
 pub(in crate::read) async fn describe(
     source: &Source,
     seq: WalSeq,

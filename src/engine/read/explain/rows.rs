@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::boxed;
 use crate::error::Result;
 use crate::filter::describe::{conditions, describe};
 use crate::query::reply::{ComputedValue, Dist, Profile, Row, SubqueryResult};
@@ -19,6 +20,7 @@ const CONDITIONS_MAX: usize = 32;
 
 /// Completes the explanations of a subquery's rows. A filter takes a count query, and one with `OR` a read of the rows.
 /// Errors: as for a query. Cancel safe.
+#[boxed]
 pub(in crate::read) async fn complete(
     source: &Source,
     subquery_index: usize,

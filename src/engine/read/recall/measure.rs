@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter};
 use crate::query::bind::{BoundQuery, BoundRank, bind_vector};
@@ -105,6 +106,7 @@ impl BoundRecall {
 }
 
 /// Runs the searches sequentially. Errors: as for a query. Cancel safe.
+#[boxed]
 pub(in crate::read) async fn run(
     source: &Source,
     measurement: &BoundRecall,

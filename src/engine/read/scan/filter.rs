@@ -7,6 +7,7 @@ use arrow_array::RecordBatch;
 use futures::future;
 use futures::stream::TryStreamExt;
 
+use crate::boxed;
 use crate::error::Result;
 use crate::filter::{self, BoundFilter, Columns, RowMask, Verdict};
 use crate::query::bind::BoundQuery;
@@ -48,12 +49,13 @@ pub(in crate::read) async fn matching_part(
         return Ok(part);
     };
     if let Some(residual_filter) = narrow(&mut part, filter, &[]).await? {
-        part.live_mask = Arc::new(Box::pin(matching_rows(&part, &residual_filter)).await?);
+        part.live_mask = Arc::new(matching_rows(&part, &residual_filter).await?);
     }
     Ok(part)
 }
 
 /// The live rows that match a filter.
+#[boxed]
 pub(in crate::read) async fn matching_rows(part: &Part, filter: &BoundFilter) -> Result<RowMask> {
     let columns = filter_columns(Some(filter));
     let live_mask = Arc::clone(&part.live_mask);

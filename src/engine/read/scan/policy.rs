@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::chunks::matching_in_chunk;
 use super::filter::{matching_rows, narrow};
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, RowMask, Verdict};
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
@@ -29,6 +30,7 @@ pub(in crate::read) fn visible_schema(
 }
 
 /// Hides the rows that fail the policy's filter, then replaces the schema. Errors: from the readers. Cancel safe.
+#[boxed]
 pub(in crate::read) async fn restrict(
     mut source: Source,
     policy: &RowPolicy,

@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicU64;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
+use crate::boxed;
 use crate::error::Result;
 use crate::index::{Corpus, Postings, Scorer, TextInMemory};
 use crate::lsm::Chunk;
@@ -25,7 +26,7 @@ pub(in crate::read) async fn with_texts(source: &Source, query: &BoundQuery) -> 
     let texts = if query.texts.is_empty() {
         None
     } else {
-        Some(Arc::new(Box::pin(load_texts(source, &query.texts)).await?))
+        Some(Arc::new(load_texts(source, &query.texts).await?))
     };
     Ok(Source {
         texts,
@@ -33,6 +34,7 @@ pub(in crate::read) async fn with_texts(source: &Source, query: &BoundQuery) -> 
     })
 }
 
+#[boxed]
 async fn load_texts(source: &Source, clauses: &[Arc<TextClause>]) -> Result<Texts> {
     // Borrowing futures would not be `Send`.
     let loads: Vec<_> = clauses

@@ -68,7 +68,7 @@ async fn filter_by_ranges(
     let job_bytes = n_tested as u64 * TESTED_ROW_BYTES;
     part.live_mask = part.compute.run_sized(job_bytes, list_matches).await?;
     if let Some(residual) = residual {
-        part.live_mask = Arc::new(Box::pin(matching_rows(&part, &residual)).await?);
+        part.live_mask = Arc::new(matching_rows(&part, &residual).await?);
     }
     Ok(part)
 }

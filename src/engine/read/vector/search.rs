@@ -175,7 +175,7 @@ async fn run_plan(
         if remaining_parts.is_empty() {
             return Ok(Vec::new());
         }
-        Box::pin(segments::search(remaining_parts, nearest)).await
+        segments::search(remaining_parts, nearest).await
     };
     let (index_tops, mut tops) = try_join(try_join_all(probes), in_segments).await?;
     tops.extend(index_tops.into_iter().flatten());

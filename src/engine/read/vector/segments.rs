@@ -9,6 +9,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use super::exact::{CandidateRow, compare_part, rerank};
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use super::plan::{Strategy, codes_spare_reads};
+use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
@@ -41,6 +42,7 @@ struct ClusteredPart {
 }
 
 /// Finds the nearest rows in segments, which are ascending. Errors: from the readers, naming the segment. Cancel safe.
+#[boxed]
 pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
     for (part, clusters) in parts.iter().zip(open_all(&parts, nearest).await?) {

@@ -9,6 +9,7 @@ mod run;
 
 use std::sync::Arc;
 
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::segment::SegmentDraft;
 use crate::lsm::entry::ClaimKind;
@@ -35,6 +36,7 @@ pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Resu
 }
 
 /// Commits a run as one segment. Errors: `Unavailable` if another entry came first; otherwise as for a flush.
+#[boxed]
 pub(crate) async fn commit_run(
     namespace: &Arc<Namespace>,
     run: &Run,

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 
 use super::{Part, PartKey};
+use crate::boxed;
 use crate::runtime::clock::within_ms;
 use crate::store::count;
 use crate::telemetry::metrics::{CacheMetrics, DiskRead};
@@ -141,8 +142,13 @@ impl DiskTier {
     pub(super) async fn get_all(&self, keys: &[PartKey]) -> Vec<Option<Bytes>> {
         match &self.disk {
             None => vec![None; keys.len()],
-            Some(disk) => join_all(keys.iter().map(|key| self.get(disk, key))).await,
+            Some(disk) => self.get_each(disk, keys).await,
         }
+    }
+
+    #[boxed]
+    async fn get_each(&self, disk: &Arc<dyn Disk>, keys: &[PartKey]) -> Vec<Option<Bytes>> {
+        join_all(keys.iter().map(|key| self.get(disk, key))).await
     }
 
     async fn get(&self, disk: &Arc<dyn Disk>, key: &PartKey) -> Option<Bytes> {

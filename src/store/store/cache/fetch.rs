@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::coalesce::{RequestLimits, coalesce};
 use super::{CachedFile, Inner};
+use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::{FailPoint, FairPermit, failpoint};
 use crate::store::StoreKind;
@@ -64,6 +65,7 @@ pub(super) async fn blocks(
 /// Fetches ascending ranges, as one batch from a local store, and otherwise coalesced. Returns unverified slices.
 ///
 /// Errors and cancel safety: as [`blocks`].
+#[boxed]
 pub(super) async fn scattered_ranges(
     inner: &Inner,
     file: &CachedFile,

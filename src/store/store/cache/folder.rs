@@ -17,6 +17,7 @@ use futures::FutureExt;
 use super::PartKey;
 use super::disk::{Disk, StoredPart};
 use super::partition::{Layout, Partition};
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::runtime::tasks::Tasks;
 
@@ -53,6 +54,7 @@ impl CacheFolder {
     /// Opens or creates a cache directory with a capacity of `bytes`, recovering existing entries.
     ///
     /// Errors: `Unavailable` if another server uses it or it is not writable.
+    #[boxed]
     pub async fn open(path: &Path, bytes: u64) -> Result<Self> {
         let lock = lock(path)?;
         let share_bytes = bytes / PARTITION_DIVISOR;

@@ -8,6 +8,7 @@ use futures::future::{join_all, try_join};
 
 use super::coalesce::RequestLimits;
 use super::{Admission, BlockCache, CachedFile, Part, PartKey, assemble, fetch};
+use crate::boxed;
 use crate::error::{Error, Fact, Result};
 use crate::store::count;
 
@@ -66,6 +67,7 @@ impl BlockCache {
     }
 
     /// Reads a piece that failed its checksum again, since corruption may happen in transit.
+    #[boxed]
     async fn refetch(&self, file: &CachedFile, piece: &SummedPiece) -> Result<Bytes> {
         self.0.metrics.refetched_blocks_total.inc();
         let range = std::slice::from_ref(&piece.range);
@@ -104,7 +106,7 @@ impl BlockCache {
                 .iter()
                 .map(|index| ranges[*index].clone())
                 .collect();
-            let fetched_pieces = self.read(file, &missing_ranges, Admission::Bypass).await?;
+            let fetched_pieces = self.read_uncached(file, &missing_ranges).await?;
             for (index, piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 pieces[index] = Some(match admission {
                     Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
@@ -113,6 +115,12 @@ impl BlockCache {
             }
         }
         Ok(pieces.into_iter().flatten().collect())
+    }
+
+    /// Reads ranges without caching their blocks.
+    #[boxed]
+    async fn read_uncached(&self, file: &CachedFile, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        self.read(file, ranges, Admission::Bypass).await
     }
 
     /// Reads and caches ascending ranges that have their own checksums. Fetches only the ranges and small gaps between them.
@@ -156,7 +164,7 @@ impl BlockCache {
             for (index, mut piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 if sums.next() != Some(crc32c::crc32c(&piece)) {
                     let range = std::slice::from_ref(&ranges[index]);
-                    let fetched_pieces = self.read(file, range, Admission::Bypass).await?;
+                    let fetched_pieces = self.read_uncached(file, range).await?;
                     piece = fetched_pieces.into_iter().next().unwrap_or_default();
                 }
                 pieces[index] = Some(self.cache_piece(file, &ranges[index], &piece));

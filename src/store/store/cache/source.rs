@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{Admission, BlockCache, CachedFile, Part, PartKey};
+use crate::boxed;
 use crate::error::{Error, Result};
 
 impl BlockCache {
@@ -24,6 +25,7 @@ impl BlockCache {
     /// Reads a range for decoding from disk. On a miss, uses [`BlockCache::read`] and caches the range on disk.
     ///
     /// Errors and cancel safety: as [`BlockCache::read`].
+    #[boxed]
     pub async fn read_source(&self, file: &CachedFile, range: Range<u64>) -> Result<Bytes> {
         let start = range.start;
         if let Some(cached_source) = self.source(file.hash, start).await {
