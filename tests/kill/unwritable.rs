@@ -21,13 +21,15 @@ const NOBODY: u32 = 65_534;
 /// A row with an id, a value and `bytes` of incompressible text.
 pub(crate) fn large_row(id: u64, value: u64, bytes: usize) -> Value {
     let mut row = json!({"id": id, "v": value, "vector": [id, value, 0.5, -1.0]});
-    let mut random = Random::new(id);
-    let letters = (0..bytes).map(|_| char::from(b' ' + 3 + random.below(88) as u8));
-    row["text"] = json!(
-        letters
-            .map(|letter| if letter == '\\' { '#' } else { letter })
-            .collect::<String>()
-    );
+    // Eight letters a draw: this crate is not optimized, and a bucket takes millions.
+    let (mut random, mut letters) = (Random::new(id), Vec::with_capacity(bytes + 8));
+    while letters.len() < bytes {
+        // Each byte becomes one of the 64 characters from `0` on.
+        let word = (random.next() & 0x3f3f_3f3f_3f3f_3f3f) + 0x3030_3030_3030_3030;
+        letters.extend_from_slice(&word.to_le_bytes());
+    }
+    letters.truncate(bytes);
+    row["text"] = json!(String::from_utf8(letters).expect("ASCII"));
     let schema = json!({"text": {"type": "string", "filterable": false}});
     json!({"upsert_rows": [row], "schema": schema, "distance_metric": "euclidean_squared"})
 }

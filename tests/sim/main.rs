@@ -160,9 +160,11 @@ fn same_seed_gives_the_same_trace_and_different_seeds_differ() {
         let outcome = simulate(seed, StoreDefect::None, false);
         (outcome.trace_hash, outcome.counts)
     };
+    let mut seen = std::collections::BTreeSet::new();
     for seed in 0..8 {
-        assert_eq!(hashes(seed), hashes(seed), "seed {seed}");
-        assert_ne!(hashes(seed).0, hashes(seed + 1).0, "seed {seed}");
+        let first_run = hashes(seed);
+        assert_eq!(first_run, hashes(seed), "seed {seed}");
+        assert!(seen.insert(first_run.0), "seed {seed}");
     }
 }
 
