@@ -121,6 +121,8 @@ struct Corpus {
     vectors: Vec<Vec<u8>>,
     texts: Vec<String>,
     questions: Vec<String>,
+    /// The difference between neighbouring ids. Only consecutive ones need no read.
+    id_step: usize,
 }
 
 const QUERIES: usize = 20;
@@ -158,6 +160,7 @@ impl Corpus {
             vectors,
             texts: (0..n_rows).map(|_| text(30)).collect(),
             questions: (0..QUERIES as u64).map(|at| text(1 + at % 4)).collect(),
+            id_step: 3,
         }
     }
 
@@ -180,6 +183,7 @@ impl Corpus {
                 .map(|document| text(&document["text"]))
                 .collect(),
             questions: (0..QUERIES).map(|at| text(&questions[at])).collect(),
+            id_step: 1,
         }
     }
 
@@ -192,7 +196,7 @@ impl Corpus {
                 rng.below(100_000) as f64 / 100.0,
             );
             let words = Value::from_iter((0..4).map(|_| (format!("w{}", rng.below(300)), 0.5)));
-            json!({"id": id, "vector": self.vectors[id], "text": text, "year": year, "shop": shop, "price": price, "kind": format!("k{}", rng.below(8)), "words": words})
+            json!({"id": id * self.id_step, "vector": self.vectors[id], "text": text, "year": year, "shop": shop, "price": price, "kind": format!("k{}", rng.below(8)), "words": words})
         };
         let rows: Vec<Value> = self.texts.iter().enumerate().map(row).collect();
         let schema = json!({
@@ -263,7 +267,7 @@ impl Corpus {
             ),
             (
                 "by id",
-                json!({"filters": ["id", "Eq", at * 397], "limit": 1, "include_attributes": true}),
+                json!({"filters": ["id", "Eq", at * 397 * self.id_step], "limit": 1, "include_attributes": true}),
             ),
             (
                 "aggregate",

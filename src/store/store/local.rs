@@ -83,6 +83,7 @@ impl LocalBucket {
             root,
             tag,
             n_temps: AtomicU64::new(0),
+            page_cache: page_cache::PageCache::new(),
             durable_dirs: Mutex::new(HashSet::new()),
             unsynced_dirs: Mutex::new(HashSet::new()),
         });
@@ -199,7 +200,9 @@ impl Bucket for LocalBucket {
         if key::check("get_range", key).is_err() || !self.disk.unsynced_dirs.lock().is_empty() {
             return None;
         }
-        page_cache::try_read(&self.disk.root.join(key), ranges)
+        self.disk
+            .page_cache
+            .try_read(&self.disk.root.join(key), ranges)
     }
 
     async fn list(
@@ -237,7 +240,7 @@ impl Bucket for LocalBucket {
     }
 
     async fn load_hint(&self, key: &str, ranges: &[Range<u64>]) -> bool {
-        if key::check("get_range", key).is_err() || !page_cache::is_small_batch(ranges) {
+        if key::check("get_range", key).is_err() || !self.disk.page_cache.accepts(ranges) {
             return false;
         }
         let (name, ranges) = (key.to_owned(), ranges.to_vec());
@@ -265,6 +268,7 @@ struct Disk {
     root: PathBuf,
     tag: u64,
     n_temps: AtomicU64,
+    page_cache: page_cache::PageCache,
     /// Directories whose entry in their parent this process has synced.
     durable_dirs: Mutex<HashSet<PathBuf>>,
     /// Directories in which this process created an entry that may not be durable.

@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -11,11 +12,42 @@ const CALL_BYTES: u64 = 8 << 10;
 /// The cost of a batch that occupies the calling task for about a millisecond.
 const BATCH_BYTES_MAX: u64 = 2 << 20;
 
-/// Whether [`try_read`] takes so many ranges. Only Linux has a read that refuses to wait.
-pub(super) fn is_small_batch(ranges: &[Range<u64>]) -> bool {
-    let cost = |range: &Range<u64>| length(range).saturating_add(CALL_BYTES);
-    cfg!(target_os = "linux")
-        && ranges.iter().map(cost).fold(0, u64::saturating_add) <= BATCH_BYTES_MAX
+/// The reads of one file system that do not wait.
+#[derive(Debug)]
+pub(super) struct PageCache {
+    /// Only Linux has such a read, and only on some file systems.
+    is_supported: AtomicBool,
+}
+
+impl PageCache {
+    pub(super) fn new() -> Self {
+        Self {
+            is_supported: AtomicBool::new(cfg!(target_os = "linux")),
+        }
+    }
+
+    /// Whether [`Self::try_read`] takes so many ranges.
+    pub(super) fn accepts(&self, ranges: &[Range<u64>]) -> bool {
+        let cost = |range: &Range<u64>| length(range).saturating_add(CALL_BYTES);
+        self.is_supported.load(Ordering::Relaxed)
+            && ranges.iter().map(cost).fold(0, u64::saturating_add) <= BATCH_BYTES_MAX
+    }
+
+    /// Reads a small batch of ranges, each into its own allocation. `None` if one is empty or not wholly in the page cache, and on
+    /// any error.
+    pub(super) fn try_read(&self, path: &Path, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
+        if !self.accepts(ranges) {
+            return None;
+        }
+        let pieces = read_without_waiting(path, ranges);
+        if pieces
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::Unsupported)
+        {
+            self.is_supported.store(false, Ordering::Relaxed);
+        }
+        pieces.ok()
+    }
 }
 
 fn length(range: &Range<u64>) -> u64 {
@@ -50,34 +82,31 @@ pub(super) fn load(path: &Path, ranges: &[Range<u64>]) -> io::Result<()> {
     Ok(())
 }
 
-/// Fails: no batch is small enough.
+/// Fails: no batch is accepted.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn load(_path: &Path, _ranges: &[Range<u64>]) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Reads a small batch of ranges, each into its own allocation. `None` if one is empty or not wholly in the page cache, and on any
-/// error.
 #[cfg(target_os = "linux")]
-pub(super) fn try_read(path: &Path, ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
-    use rustix::io::{ReadWriteFlags, preadv2};
-    if !is_small_batch(ranges) {
-        return None;
-    }
-    let file = std::fs::File::open(path).ok()?;
+fn read_without_waiting(path: &Path, ranges: &[Range<u64>]) -> io::Result<Vec<Bytes>> {
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
+    let file = std::fs::File::open(path)?;
     let read = |range: &Range<u64>| {
         let mut bytes = vec![0; length(range) as usize];
         let buffers = &mut [io::IoSliceMut::new(&mut bytes)];
-        let n_read = preadv2(&file, buffers, range.start, ReadWriteFlags::NOWAIT).ok()?;
-        (n_read > 0 && n_read == bytes.len()).then(|| bytes.into())
+        match preadv2(&file, buffers, range.start, ReadWriteFlags::NOWAIT) {
+            Ok(n_read) if n_read > 0 && n_read == bytes.len() => Ok(bytes.into()),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
+            _ => Err(io::ErrorKind::WouldBlock.into()),
+        }
     };
     ranges.iter().map(read).collect()
 }
 
-/// Returns `None`: no batch is small enough.
 #[cfg(not(target_os = "linux"))]
-pub(super) fn try_read(_path: &Path, _ranges: &[Range<u64>]) -> Option<Vec<Bytes>> {
-    None
+fn read_without_waiting(_path: &Path, _ranges: &[Range<u64>]) -> io::Result<Vec<Bytes>> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]
@@ -86,6 +115,15 @@ mod tests {
 
     use crate::store::Bucket;
     use crate::store::local::LocalBucket;
+
+    #[test]
+    fn file_system_that_refuses_reads_without_waiting_gets_no_further_batches() {
+        // The proc file system refuses them.
+        let (cache, ranges) = (super::PageCache::new(), [0..1, 1..2]);
+        assert_eq!(cache.accepts(&ranges), cfg!(target_os = "linux"));
+        assert_eq!(cache.try_read("/proc/self/status".as_ref(), &ranges), None);
+        assert!(!cache.accepts(&ranges));
+    }
 
     #[tokio::test]
     async fn small_range_reads_the_same_inside_and_outside_the_page_cache() {
@@ -111,10 +149,10 @@ mod tests {
         bucket.evict_hint("a/b").await;
         let ranges = [0..10, 5_000..9_000];
         let is_loaded = bucket.load_hint("a/b", &ranges).await;
-        assert_eq!(is_loaded, cfg!(target_os = "linux"));
         assert!(!bucket.load_hint("a/c", &ranges).await);
         // Some file systems have no read that refuses to wait.
         if let Some(pieces) = bucket.try_get_ranges("a/b", &ranges) {
+            assert!(is_loaded);
             assert_eq!(pieces, [object.slice(0..10), object.slice(5_000..9_000)]);
         }
         assert_eq!(bucket.try_get_ranges("a/b", &[0..10, 19_000..21_000]), None);
