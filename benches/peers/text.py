@@ -3,7 +3,8 @@
     PYTHONPATH=benches python benches/peers/text.py SERVER SEARCH FOLDER [--peers tantivy,lancedb,qdrant,bm25s]
 
 SERVER is the release binary, SEARCH that of `benches/engine/text.rs`, which searches the server's bucket without HTTP. FOLDER
-has `paragraphs.ndjson.gz` (`id`, `text`) and `queries.json`. All are loaded first, then asked one query at a time for its
+has `paragraphs.ndjson.gz` (`id`, `text`) and `queries.json`, or `passages.txt` with a passage a line, whose first lines give
+queries of 2 to 20 words and are not loaded. All are loaded first, then asked one query at a time for its
 ten best rows, in rounds that take turns, and again where Elacsym could merge its segments; each peer runs in a
 process of its own. Words are cut at the bounds that each has by default, lower-cased, without stems.
 """
@@ -15,6 +16,7 @@ import importlib
 import importlib.util
 import json
 import pathlib
+import random
 import subprocess
 import tempfile
 import time
@@ -30,6 +32,9 @@ ROUNDS = 5
 BATCH = 5_000
 NAMESPACE = "/v2/namespaces/text"
 STATS = "/v1/namespaces/text/stats"
+QUERY_WORDS = (2, 5, 10, 20)
+QUERIES_PER_LENGTH = 200
+COLD_STARTS = 9
 
 
 class Search:
@@ -229,6 +234,35 @@ def compare(runs, queries):
         )
 
 
+def read_set(folder):
+    """Returns the documents, and the queries in groups that are compared by themselves."""
+    if not (folder / "passages.txt").exists():
+        with gzip.open(folder / "paragraphs.ndjson.gz", "rt", encoding="utf-8") as lines:
+            documents = [(at, json.loads(line)["text"]) for at, line in enumerate(lines)]
+        return documents, [json.loads((folder / "queries.json").read_text())]
+    passages, draw = iter((folder / "passages.txt").read_text().splitlines()), random.Random(1)
+
+    def query(length):
+        words = []
+        while len(words) < length:
+            # tantivy parses apostrophes and hyphens as syntax.
+            words += filter(str.isalpha, next(passages).lower().split())
+        return " ".join(draw.sample(words, length))
+
+    groups = [[query(length) for _ in range(QUERIES_PER_LENGTH)] for length in QUERY_WORDS]
+    return list(enumerate(passages)), groups
+
+
+def first_queries(binary, bucket, queries):
+    """Prints what the first query of a server reads."""
+    costs = []
+    for query in sorted(queries, key=lambda query: len(query.split()))[-COLD_STARTS:]:
+        with Server(binary, bucket) as server:
+            costs.append(server.client.ask("POST", f"{NAMESPACE}/query", body(query))["performance"])
+    size, requests = (np.mean([cost[count] for cost in costs]) for count in ("store_bytes", "store_gets"))
+    print(f"  elacsym's first query, of the longest, reads {size / 1e6:.1f} MB in {requests:.0f} requests", flush=True)
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("server")
@@ -236,15 +270,14 @@ def main():
     parser.add_argument("folder", type=pathlib.Path)
     parser.add_argument("--peers", default=",".join(PEERS), help="separated by commas; none: --peers=")
     arguments = parser.parse_args()
-    with gzip.open(arguments.folder / "paragraphs.ndjson.gz", "rt", encoding="utf-8") as lines:
-        documents = [(at, json.loads(line)["text"]) for at, line in enumerate(lines)]
-    queries = json.loads((arguments.folder / "queries.json").read_text())
+    documents, groups = read_set(arguments.folder)
     with contextlib.ExitStack() as stack:
         bucket = stack.enter_context(tempfile.TemporaryDirectory())
         server = Server(arguments.server, bucket)
         stack.callback(server.stop)
         index_alone(arguments.search, documents)
-        fill(server, documents, queries)
+        fill(server, documents, groups[0])
+        first_queries(arguments.server, bucket, groups[-1])
         search = Search(arguments.search, bucket)
         stack.callback(search.stop)
         runs = [("elacsym over HTTP", partial(over_http, server)), ("elacsym in process", search.ask)]
@@ -255,11 +288,14 @@ def main():
                 runs.append((name, peer.ask))
             else:
                 print(f"missing: {name}", flush=True)
-        compare(runs, queries)
+        for queries in groups:
+            compare(runs, queries)
+        server.client.reconnect()
         merged = server.client.ask("POST", "/v1/namespaces/text/compact")
         if merged["triggered"]:
             print("  elacsym has merged its segments", flush=True)
-            compare(runs, queries)
+            for queries in groups:
+                compare(runs, queries)
 
 
 # The processes of the peers import this file.
