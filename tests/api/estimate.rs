@@ -385,7 +385,10 @@ async fn estimates_are_within_a_factor_of_two_on_a_remote_store() {
 
 #[tokio::test(start_paused = true)]
 async fn estimates_are_within_a_factor_of_two_with_a_vector_index() {
-    let corpus = Corpus::synthetic(10_000);
+    let corpus = Corpus {
+        id_step: 1,
+        ..Corpus::synthetic(10_000)
+    };
     let mut rig = loaded(&corpus, 1, true).await;
     rig.compact_into_vector_index().await;
     check_accuracy(&corpus, rig).await;

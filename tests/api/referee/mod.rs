@@ -31,7 +31,7 @@ use seed::Seed;
 use server::Server;
 
 /// Comparisons in a default run.
-const COMPARISONS: u64 = 10_000;
+const COMPARISONS: u64 = 20_000;
 /// Steps (writes, flushes and so on) per history.
 const STEPS: usize = 40;
 /// Queries after each step.
