@@ -13,7 +13,7 @@ use crate::store::{Bucket, Ownership, create_once};
 /// States that a change may lose to other requests.
 const ATTEMPTS_MAX: usize = 50;
 /// States that are kept, so that a listing during a change still finds a newer one than any that was deleted.
-const RETAINED_STATES: usize = 3;
+const CREATOR_STATES_RETAINED: usize = 3;
 
 /// The store of creators' records.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl Creators {
                 continue;
             }
             if is_changed {
-                for old_seq in &seqs[..seqs.len().saturating_sub(RETAINED_STATES)] {
+                for old_seq in &seqs[..seqs.len().saturating_sub(CREATOR_STATES_RETAINED)] {
                     // The next change tries again.
                     let _ = self.0.delete(&access::key(&prefix, *old_seq)).await;
                 }

@@ -9,7 +9,7 @@ use super::bind::{self, BoundWrite};
 use super::gather::{DocumentLookup, GroupInputs};
 use super::operations;
 use super::quota::Growth;
-use super::stage::{Changes, NewestVersion, Stage};
+use super::stage::{Changes, NewestVersion, RequestStager};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::Effects;
 use crate::format::wal::Body;
@@ -276,7 +276,8 @@ impl<'a> Draft<'a> {
             .filter_matches
             .as_ref()
             .filter(|_| position == 0);
-        let changes = Stage::new(self, &bound_write, batch).run(position, filter_matches)?;
+        let changes =
+            RequestStager::new(self, &bound_write, batch).run(position, filter_matches)?;
         if self.overwrites_another_key(&changes) {
             return Ok(None);
         }

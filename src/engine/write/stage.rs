@@ -36,8 +36,8 @@ pub(super) struct Changes {
 /// A patch of one document: its id, its row among the patches, the document as the request has it.
 type DocumentPatch<'a> = (DocId, u32, Option<&'a Document>);
 
-/// A request being staged.
-pub(super) struct Stage<'a> {
+/// The staging of one request.
+pub(super) struct RequestStager<'a> {
     draft: &'a Draft<'a>,
     bound_write: &'a BoundWrite,
     request: &'a WriteBatch,
@@ -47,7 +47,7 @@ pub(super) struct Stage<'a> {
     changes: Changes,
 }
 
-impl<'a> Stage<'a> {
+impl<'a> RequestStager<'a> {
     pub(super) fn new(
         draft: &'a Draft<'a>,
         bound_write: &'a BoundWrite,

@@ -18,7 +18,7 @@ const CLUSTER_EXTENT_SPREADS: f32 = 0.35;
 const CENTROID_ERROR_DEVIATIONS: f32 = 0.6;
 
 /// Number of centroid blocks scanned in order of distance.
-const BLOCKS_SORTED: usize = 32;
+const SORTED_CENTROID_BLOCKS: usize = 32;
 
 /// Maximum error of a centroid's estimated distance, relative to that of its row codes, for skipping the exact distance.
 const CENTROID_ERROR_RATIO_MAX: f32 = 0.3;
@@ -151,7 +151,7 @@ impl Ranking {
         let has_unselected =
             |block: &SortKey| self.selected_bitmap[block.number() as usize] != u64::MAX;
         let mut blocks: Vec<SortKey> = blocks.filter(has_unselected).collect();
-        let n_sorted = blocks.len().min(BLOCKS_SORTED);
+        let n_sorted = blocks.len().min(SORTED_CENTROID_BLOCKS);
         if n_sorted < blocks.len() {
             blocks.select_nth_unstable(n_sorted);
         }

@@ -84,7 +84,7 @@ impl Repository {
             .iter()
             .filter_map(|object| Some(object.key.strip_prefix(&prefix)?.to_owned()))
             .collect();
-        let read_record = |name: String| async move { (self.record(&name).await, name) };
+        let read_record = |name: String| async move { (self.read_record(&name).await, name) };
         let mut records = stream::iter(names)
             .map(read_record)
             .buffered(REQUEST_CONCURRENCY);
@@ -120,7 +120,7 @@ impl Repository {
         }
     }
 
-    async fn record(&self, name: &str) -> Result<Option<Backup>> {
+    async fn read_record(&self, name: &str) -> Result<Option<Backup>> {
         read_decoded(&*self.bucket, &self.keys.record(name), record::decode).await
     }
 
@@ -135,7 +135,7 @@ impl Repository {
     /// Opens a backup for a restore. Errors: `NotFound`; `Corrupted`; `Unavailable`.
     pub(crate) async fn open(&self, name: &str) -> Result<(Backup, Capture)> {
         let backup = self
-            .record(name)
+            .read_record(name)
             .await?
             .ok_or_else(|| self.not_found(name))?;
         let key = self.keys.manifest(backup.manifest);
@@ -386,7 +386,7 @@ impl Repository {
 
     /// Deletes a backup, also a damaged one, and the files that no other needs. Errors: `NotFound`; `Unavailable`.
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        let manifest = match self.record(name).await {
+        let manifest = match self.read_record(name).await {
             Ok(Some(backup)) => Some(backup.manifest),
             Ok(None) => {
                 // An earlier attempt may have stopped halfway.
