@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{PIECE_ROWS, PieceBuffer};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// The unparsed documents of a piece.
 #[derive(Debug, Default)]
@@ -23,6 +23,8 @@ pub struct Splitter {
     layout: Option<Layout>,
     /// Lines consumed so far.
     lines: u64,
+    /// Arrays around the documents that have been opened and not closed.
+    n_open_arrays: u64,
 }
 
 /// The layout of documents in a file.
@@ -45,7 +47,8 @@ impl Splitter {
         self.buffer.text.len()
     }
 
-    /// Returns the next piece; `is_eof` marks the end of input. Errors: `InvalidRequest` for an oversized document.
+    /// Returns the next piece; `is_eof` marks the end of input. Errors: `InvalidRequest` for an oversized document, or an array
+    /// that is never closed.
     pub fn piece(&mut self, is_eof: bool) -> Result<Option<RawDocuments>> {
         let (layout, mut ranges) = (&mut self.layout, Vec::new());
         let piece_text = self.buffer.cut(is_eof, |text, is_last_window| {
@@ -67,7 +70,16 @@ impl Splitter {
             }
             Ok(ranges.last().map_or(0, |range| range.end))
         });
-        let Some(text) = piece_text? else {
+        let piece_text = piece_text?;
+        if let Some(text) = &piece_text {
+            self.count_open_arrays(text, &ranges);
+        }
+        if is_eof && self.buffer.text.is_empty() && self.n_open_arrays > 0 {
+            return Err(Error::invalid(
+                "the file is cut off: expected `]` after its last document, found its end",
+            ));
+        }
+        let Some(text) = piece_text else {
             return Ok(None);
         };
         let mut texts = RawDocuments {
@@ -90,6 +102,31 @@ impl Splitter {
         texts.list.push(b']');
         self.lines += count_newlines(&text);
         Ok(Some(texts))
+    }
+
+    /// Counts the brackets between the `documents` of a piece.
+    fn count_open_arrays(&mut self, text: &[u8], documents: &[Range<usize>]) {
+        let starts = [0]
+            .into_iter()
+            .chain(documents.iter().map(|range| range.end));
+        let ends = documents
+            .iter()
+            .map(|range| range.start)
+            .chain([text.len()]);
+        for byte in starts.zip(ends).flat_map(|(start, end)| &text[start..end]) {
+            match byte {
+                b'[' => self.n_open_arrays += 1,
+                b']' => self.n_open_arrays = self.n_open_arrays.saturating_sub(1),
+                _ => {}
+            }
+        }
+        // A document that is cut off fails by itself, with its line.
+        if documents
+            .last()
+            .is_some_and(|last| value_end(text, last.start).is_none())
+        {
+            self.n_open_arrays = 0;
+        }
     }
 }
 
@@ -240,6 +277,23 @@ mod tests {
         );
         assert_eq!(split(""), []);
         assert_eq!(split("[]"), []);
+    }
+
+    #[test]
+    fn json_array_cut_at_any_byte_is_refused_or_ends_in_an_invalid_document() {
+        let text = r#"[{"id":1,"t":"]"}, {"id":2,"v":[1]} ]"#;
+        for length in 1..text.len() {
+            let mut splitter = Splitter::default();
+            splitter.push(&text.as_bytes()[..length]);
+            let is_reported = match splitter.piece(true) {
+                Ok(texts) => {
+                    let list = texts.expect("a piece").list;
+                    serde_json::from_slice::<serde_json::Value>(&list).is_err()
+                }
+                Err(error) => error.message().contains("cut off"),
+            };
+            assert!(is_reported, "{}", &text[..length]);
+        }
     }
 
     #[test]

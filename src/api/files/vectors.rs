@@ -27,8 +27,8 @@ struct Layout {
     float_type: FloatType,
     /// Size of the dimension count that precedes each row, in bytes.
     row_prefix_bytes: usize,
-    /// The row count that the header declares; 0 without a header.
-    rows: u64,
+    /// The row count that the header declares, if there is one.
+    rows: Option<u64>,
 }
 
 impl Layout {
@@ -94,21 +94,31 @@ impl Vectors {
     }
 
     /// Returns the next piece and its source bytes; `is_eof` marks the end of input. Errors: `InvalidRequest` for a truncated
-    /// file or another format.
+    /// or overlong file, or another format.
     pub fn piece(&mut self, is_eof: bool) -> Result<Option<(Piece, Vec<u8>)>> {
         let Some(layout) = self.read_header(is_eof)? else {
             return Ok(None);
         };
         let (row_bytes, n_full) = (layout.row_bytes(), layout.piece_rows());
+        let declared_rows = layout.rows.unwrap_or(0);
+        let bytes_left = declared_rows
+            .saturating_sub(self.rows)
+            .saturating_mul(row_bytes as u64);
+        if layout.rows.is_some() && self.buffer.len() as u64 > bytes_left {
+            return Err(Error::invalid(format!(
+                "the .npy file is too long: expected its end after {declared_rows} vectors, found more bytes; save each array to a \
+                 file of its own"
+            )));
+        }
         let n_rows = n_full.min(self.buffer.len() / row_bytes);
         if n_rows < n_full && !is_eof {
             return Ok(None);
         }
         if n_rows == 0 {
             return match self.buffer.len() {
-                0 if self.rows < layout.rows => Err(Error::invalid(format!(
-                    "the file is truncated: expected {} vectors, found {}",
-                    layout.rows, self.rows
+                0 if self.rows < declared_rows => Err(Error::invalid(format!(
+                    "the file is truncated: expected {declared_rows} vectors, found {}",
+                    self.rows
                 ))),
                 0 => Ok(None),
                 found_bytes => Err(Error::invalid(format!(
@@ -190,7 +200,7 @@ impl Vectors {
                 dims: u32::from_le_bytes(array(&self.buffer[..4])) as usize,
                 float_type: FloatType::F32,
                 row_prefix_bytes: 4,
-                rows: 0,
+                rows: None,
             }
         };
         if !(1..=limits::VECTOR_DIMS_MAX).contains(&layout.dims) {
@@ -239,7 +249,7 @@ fn parse_npy_header(header: &str) -> Result<Layout> {
             dims: *dims,
             float_type,
             row_prefix_bytes: 0,
-            rows: *rows as u64,
+            rows: Some(*rows as u64),
         }),
         _ => Err(Error::invalid(format!(
             "shape of the .npy file: expected two axes in row-major order, found {shape:?}: save `numpy.ascontiguousarray(...)`"
@@ -294,6 +304,17 @@ mod tests {
         }
         let empty = npy_file("<f4", "(0, 2)", &[]);
         assert_eq!(read(&empty, 7).expect("an empty array"), []);
+    }
+
+    #[test]
+    fn npy_file_with_any_bytes_after_its_array_is_refused() {
+        for shape in ["(0, 2)", "(3, 2)"] {
+            let file = npy_file("<f4", shape, &vec![0; 24 * usize::from(shape == "(3, 2)")]);
+            for n_more in 1..=file.len() {
+                let error = read(&[&file, &file[..n_more]].concat(), 7).expect_err(shape);
+                assert!(error.message().contains("too long"), "{error}");
+            }
+        }
     }
 
     #[test]
