@@ -1,17 +1,19 @@
 //! Converts Arrow and Parquet columns to documents.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
-use arrow_array::{Array, ArrayRef, RecordBatch, StructArray};
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use arrow_buffer::NullBuffer;
 use arrow_schema::DataType;
 
-use super::arrays::values;
+use super::arrays::{Conversion, UUID_BYTES, Unreadable, ValueReader, attribute_type};
 use super::{Names, Piece, excerpt};
 use crate::error::{Error, Result};
 use crate::format::segment::restore_unsigned;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
-use crate::types::{AttributeType, ScalarType};
+use crate::types::{AttributeType, IdKind, ScalarType};
 
 /// Converter from record batches to documents.
 #[derive(Debug)]
@@ -21,6 +23,9 @@ pub struct Columns {
     numbers_rows: bool,
     rows: u64,
     schema: SchemaSpec,
+    /// The types that the namespace and the load declare.
+    declared_types: BTreeMap<String, AttributeType>,
+    noted_conversions: BTreeSet<(Arc<str>, Conversion)>,
 }
 
 impl Columns {
@@ -31,7 +36,15 @@ impl Columns {
             numbers_rows,
             rows: 0,
             schema: SchemaSpec::default(),
+            declared_types: BTreeMap::new(),
+            noted_conversions: BTreeSet::new(),
         }
+    }
+
+    /// Reads decimals as the types that their attributes have.
+    pub(crate) fn with_types(mut self, types: BTreeMap<String, AttributeType>) -> Self {
+        self.declared_types = types;
+        self
     }
 
     /// Column types that cannot be inferred from values. Available after the first batch.
@@ -39,7 +52,8 @@ impl Columns {
         &self.schema
     }
 
-    /// Converts a batch to documents. Errors: `InvalidRequest` for an unsupported column type or a missing id column.
+    /// Converts a batch to documents. Errors: `InvalidRequest` for an unsupported type, too large an integer or a missing id
+    /// column.
     pub fn piece(&mut self, batch: &RecordBatch) -> Result<Piece> {
         let fields = batch.schema();
         let names: Vec<&str> = fields
@@ -67,68 +81,104 @@ impl Columns {
         for (column_index, column) in batch.columns().iter().enumerate() {
             let column = &restore_unsigned(column, fields.field(column_index));
             if Some(column_index) == ids {
-                let values = values(column)
-                    .map_err(|kind| unsupported_type_error(names[column_index], &kind))?;
+                if *column.data_type() == DataType::FixedSizeBinary(UUID_BYTES) {
+                    self.schema.id_kind = Some(IdKind::Uuid);
+                }
+                let mut reader = ValueReader {
+                    decimal_type: Some(ScalarType::Uint),
+                    ..ValueReader::default()
+                };
+                let values = reader.values(column);
+                let values =
+                    values.map_err(|cause| unreadable_ids_error(names[column_index], &cause))?;
                 for (document, id) in piece.documents.iter_mut().zip(values) {
                     document.id = id;
                 }
             } else {
                 let name = self.names.of(&Arc::from(names[column_index]));
-                self.push(&name, column, &mut piece.documents)?;
+                self.push(&name, column, None, &mut piece)?;
             }
         }
         Ok(piece)
     }
 
+    /// Adds a column to the documents. A struct gives an attribute for each field, with no value where one of its `parent_nulls` is.
     fn push(
         &mut self,
         name: &Arc<str>,
         column: &ArrayRef,
-        documents: &mut [Document],
+        parent_nulls: Option<&NullBuffer>,
+        piece: &mut Piece,
     ) -> Result<()> {
-        if let DataType::Struct(_) = column.data_type() {
-            let struct_array: &StructArray = column.as_struct();
-            for (field, child_column) in struct_array.fields().iter().zip(struct_array.columns()) {
+        if let Some(parent) = column.as_struct_opt() {
+            let nulls = NullBuffer::union(parent_nulls, parent.nulls());
+            for (field, child) in parent.fields().iter().zip(parent.columns()) {
                 let child_name = Arc::from(format!("{name}.{}", field.name()));
-                self.push(&child_name, child_column, documents)?;
+                self.push(&child_name, child, nulls.as_ref(), piece)?;
             }
             return Ok(());
         }
-        let scalar = match column.data_type() {
-            DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => {
-                Some(ScalarType::Datetime)
-            }
-            DataType::Float16
-            | DataType::Float32
-            | DataType::Float64
-            | DataType::Decimal128(..) => Some(ScalarType::Float),
-            DataType::UInt64 => Some(ScalarType::Uint),
-            _ => None,
-        };
-        let kind = match (scalar, column.data_type()) {
-            (Some(scalar), _) => Some(AttributeType::Scalar(scalar)),
-            (None, DataType::Binary | DataType::LargeBinary | DataType::BinaryView) => {
-                Some(AttributeType::Bytes)
-            }
-            _ => None,
-        };
-        if let Some(kind) = kind {
+        if let Some(kind) = attribute_type(column.data_type()) {
             let spec = AttributeSpec::plain(kind);
             self.schema.attributes.insert(name.to_string(), spec);
         }
-        let values = values(column).map_err(|kind| unsupported_type_error(name, &kind))?;
-        for (document, value) in documents.iter_mut().zip(values) {
-            if value != RawValue::Null {
+        let mut reader = ValueReader::default();
+        if let Some(AttributeType::Scalar(kind) | AttributeType::Array(kind)) =
+            self.declared_types.get(&**name)
+        {
+            reader.decimal_type = Some(*kind);
+        }
+        let values = reader.values(column);
+        let values = values.map_err(|cause| unreadable_error(name, &cause))?;
+        for (row, (document, value)) in piece.documents.iter_mut().zip(values).enumerate() {
+            if value != RawValue::Null && parent_nulls.is_none_or(|nulls| nulls.is_valid(row)) {
                 document.attributes.push((Arc::clone(name), value));
+            }
+        }
+        for conversion in reader.conversions {
+            if self
+                .noted_conversions
+                .insert((Arc::clone(name), conversion))
+            {
+                piece.notes.push(conversion_note(name, conversion));
             }
         }
         Ok(())
     }
 }
 
-fn unsupported_type_error(name: &str, kind: &DataType) -> Error {
+fn conversion_note(name: &str, conversion: Conversion) -> String {
+    let explanation = match conversion {
+        Conversion::DroppedListNulls => "has nulls inside lists, which were left out",
+        Conversion::RoundedDecimals => {
+            "has decimals that were rounded to floats: declare it as `string` (`schema`) to keep all digits"
+        }
+        Conversion::TruncatedTimes => "has times that were cut to whole milliseconds",
+        Conversion::DurationsInSeconds => "has durations, which were read as seconds",
+    };
+    format!("`{name}` {explanation}")
+}
+
+fn unreadable_error(name: &str, cause: &Unreadable) -> Error {
+    Error::invalid(match cause {
+        Unreadable::Type(kind) => format!(
+            "column `{name}`: expected numbers, text, bytes, booleans, times, or lists, structs and maps of them, found {}; \
+             convert the column, or write the file without it",
+            excerpt(&kind.to_string())
+        ),
+        Unreadable::LargeInteger(number) => format!(
+            "column `{name}`: expected an integer of 64 bits, found {number}; declare it as `uint`, `string` or `float` (`schema`)"
+        ),
+    })
+}
+
+fn unreadable_ids_error(name: &str, cause: &Unreadable) -> Error {
+    let found = match cause {
+        Unreadable::Type(kind) => excerpt(&kind.to_string()),
+        Unreadable::LargeInteger(number) => number.clone(),
+    };
     Error::invalid(format!(
-        "column `{name}`: expected numbers, text, booleans, dates, or lists and structs of them, found {}",
-        excerpt(&kind.to_string())
+        "column `{name}`: expected ids, which are integers below 2^64, UUIDs or text, found {found}; convert the column, or name \
+         another (`id`)"
     ))
 }

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use arrow_schema::{DataType, FieldRef, Fields, Schema};
+use arrow_schema::{DataType, FieldRef, Fields, Schema, TimeUnit};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use parquet::arrow::ARROW_SCHEMA_META_KEY;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
+use parquet::basic::Type;
 use parquet::file::metadata::{
-    ParquetMetaDataOptions, ParquetMetaDataReader, ParquetStatisticsPolicy,
+    FileMetaData, ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader,
+    ParquetStatisticsPolicy,
 };
 
 use super::size::SchemaSize;
@@ -116,7 +118,7 @@ pub(crate) fn decode(footer: &[u8]) -> Result<ArrowReaderMetadata> {
         .with_encoding_stats_policy(ParquetStatisticsPolicy::SkipAll)
         .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
     let metadata = ParquetMetaDataReader::decode_metadata_with_options(footer, Some(&options));
-    let metadata = Arc::new(metadata.map_err(not_parquet)?);
+    let metadata = Arc::new(with_counted_rows(metadata.map_err(not_parquet)?));
     if metadata.file_metadata().schema_descr().num_columns() == 0 {
         return Err(Error::invalid(
             "the file has no columns: expected at least one",
@@ -138,39 +140,62 @@ pub(crate) fn decode(footer: &[u8]) -> Result<ArrowReaderMetadata> {
     let hinted_metadata =
         ArrowReaderMetadata::try_new(Arc::clone(&metadata), ArrowReaderOptions::new());
     let hinted_metadata = hinted_metadata.map_err(not_parquet)?;
-    let fields: Fields = hinted_metadata
-        .schema()
-        .fields()
-        .iter()
-        .map(compact)
+    let columns = metadata.file_metadata().schema_descr().columns().iter();
+    let mut leaves = columns.map(|column| column.physical_type());
+    let fields = hinted_metadata.schema().fields().iter();
+    let fields: Fields = fields
+        .map(|field| field_to_read(field, &mut leaves))
         .collect();
     let options = ArrowReaderOptions::new().with_schema(Arc::new(Schema::new(fields)));
     ArrowReaderMetadata::try_new(metadata, options).map_err(not_parquet)
 }
 
-/// The field with types that the library reads without expanding: a view does not repeat the entry of a dictionary, and a list
-/// of any length does not pad its nulls.
-fn compact(field: &FieldRef) -> FieldRef {
-    Arc::new(
-        field
-            .as_ref()
-            .clone()
-            .with_data_type(compact_type(field.data_type())),
-    )
+/// Takes the file's number of rows from its row groups. Some programs declare 0, and the library would then read none.
+fn with_counted_rows(metadata: ParquetMetaData) -> ParquetMetaData {
+    let (file, groups) = (metadata.file_metadata(), metadata.row_groups().iter());
+    let counted_file = FileMetaData::new(
+        file.version(),
+        groups.fold(0, |n_rows, group| {
+            group.num_rows().max(0).saturating_add(n_rows)
+        }),
+        file.created_by().map(str::to_owned),
+        file.key_value_metadata().cloned(),
+        file.schema_descr_ptr(),
+        file.column_orders().cloned(),
+    );
+    ParquetMetaData::new(counted_file, metadata.into_builder().take_row_groups())
 }
 
-fn compact_type(kind: &DataType) -> DataType {
+/// The field with types that the library reads without expanding: a view does not repeat the entry of a dictionary, and a list
+/// of any length does not pad its nulls. `leaves` has the stored types of this field's columns, and of the later ones.
+fn field_to_read(field: &FieldRef, leaves: &mut dyn Iterator<Item = Type>) -> FieldRef {
+    let kind = type_to_read(field.data_type(), leaves);
+    Arc::new(field.as_ref().clone().with_data_type(kind))
+}
+
+fn type_to_read(kind: &DataType, leaves: &mut dyn Iterator<Item = Type>) -> DataType {
     match kind {
-        DataType::Utf8 | DataType::LargeUtf8 => DataType::Utf8View,
-        DataType::Binary | DataType::LargeBinary => DataType::BinaryView,
-        DataType::Dictionary(_, entries) => compact_type(entries),
+        DataType::Dictionary(_, entries) => type_to_read(entries, leaves),
         DataType::List(item)
         | DataType::LargeList(item)
         | DataType::ListView(item)
         | DataType::LargeListView(item)
-        | DataType::FixedSizeList(item, _) => DataType::List(compact(item)),
-        DataType::Map(entries, is_sorted) => DataType::Map(compact(entries), *is_sorted),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(compact).collect()),
-        other => other.clone(),
+        | DataType::FixedSizeList(item, _) => DataType::List(field_to_read(item, leaves)),
+        DataType::Map(entries, is_sorted) => {
+            DataType::Map(field_to_read(entries, leaves), *is_sorted)
+        }
+        DataType::Struct(fields) => DataType::Struct(
+            fields
+                .iter()
+                .map(|field| field_to_read(field, leaves))
+                .collect(),
+        ),
+        leaf => match (leaf, leaves.next()) {
+            (DataType::Utf8 | DataType::LargeUtf8, _) => DataType::Utf8View,
+            (DataType::Binary | DataType::LargeBinary, _) => DataType::BinaryView,
+            // Spark's timestamps. In nanoseconds, those outside 1677 to 2262 would wrap around.
+            (_, Some(Type::INT96)) => DataType::Timestamp(TimeUnit::Microsecond, None),
+            _ => leaf.clone(),
+        },
     }
 }

@@ -1,13 +1,14 @@
 //! Decodes the messages of Arrow streams and files, after checking what their metadata declares.
 
 use std::collections::{BTreeMap, HashMap};
+use std::io::{BufReader, Read};
 use std::sync::Arc;
 
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_buffer::Buffer;
 use arrow_ipc::convert::try_fb_to_schema;
 use arrow_ipc::reader::{read_dictionary, read_record_batch};
-use arrow_ipc::{Block, Message, MessageHeader, MetadataVersion};
+use arrow_ipc::{Block, CompressionType, Message, MessageHeader, MetadataVersion};
 use arrow_schema::{DataType, SchemaRef, UnionMode};
 use flatbuffers::VerifierOptions;
 
@@ -22,6 +23,8 @@ const FREE_VALUES_MAX: u64 = 1 << 20;
 /// Text that a batch's views may repeat, bytes: the library validates each view by itself.
 const REPEATED_BYTES_MAX: u64 = 4 << 30;
 const VIEW_BYTES: usize = 16;
+/// Bytes that the buffers of a batch may expand to, which bounds the work of measuring them.
+const EXPANDED_BYTES_MAX: u64 = 4 << 30;
 
 /// The advice for a batch that is too large.
 pub(crate) const SMALLER_BATCHES_ADVICE: &str =
@@ -98,6 +101,16 @@ impl Decoder {
             return Ok(0);
         };
         let (buffers, copied_bytes) = buffers(&batch, body)?;
+        let codec = batch.compression().map(|compression| compression.codec());
+        if codec.is_some() && copied_bytes > EXPANDED_BYTES_MAX {
+            return Err(too_large(
+                "a batch",
+                EXPANDED_BYTES_MAX,
+                copied_bytes,
+                "bytes",
+                SMALLER_BATCHES_ADVICE,
+            ));
+        }
         let bytes = (body.len() as u64).saturating_add(copied_bytes);
         let limit = bytes.saturating_mul(8).saturating_add(FREE_VALUES_MAX);
         let lengths = batch
@@ -119,6 +132,7 @@ impl Decoder {
             buffers: buffers.into_iter(),
             variadic_counts: batch.variadicBufferCounts().into_iter().flatten(),
             version: message.version(),
+            codec,
             view_bytes: 0,
         };
         if let Some(dictionary) = dictionary {
@@ -208,13 +222,13 @@ impl Decoder {
     }
 }
 
-/// The buffers of a batch, empty if compressed, and the bytes that the library allocates to decompress and align them.
+/// The buffers of a batch as stored, and the bytes that the library allocates to decompress and align them.
 fn buffers<'a>(batch: &arrow_ipc::RecordBatch<'_>, body: &'a [u8]) -> Result<(Vec<&'a [u8]>, u64)> {
     let (mut buffers, mut total, mut copied_bytes) = (Vec::new(), 0, 0_u64);
     for buffer in batch.buffers().into_iter().flatten() {
         let (start, length) = (buffer.offset() as usize, buffer.length() as usize);
         let bytes = body.get(start..).and_then(|tail| tail.get(..length));
-        let mut bytes = bytes.ok_or_else(|| not_arrow("a buffer lies outside its batch"))?;
+        let bytes = bytes.ok_or_else(|| not_arrow("a buffer lies outside its batch"))?;
         total += length;
         if total > body.len() {
             return Err(not_arrow("buffers overlap"));
@@ -223,8 +237,9 @@ fn buffers<'a>(batch: &arrow_ipc::RecordBatch<'_>, body: &'a [u8]) -> Result<(Ve
             let declared_length = bytes
                 .first_chunk()
                 .map_or(0, |length| i64::from_le_bytes(*length));
-            copied_bytes = copied_bytes.saturating_add(declared_length.max(0) as u64);
-            bytes = &[];
+            // A negative length marks a buffer that is stored as it is, and may need aligning.
+            copied_bytes = copied_bytes
+                .saturating_add(u64::try_from(declared_length).unwrap_or(length as u64));
         } else if !start.is_multiple_of(8) {
             copied_bytes += length as u64;
         }
@@ -233,12 +248,36 @@ fn buffers<'a>(batch: &arrow_ipc::RecordBatch<'_>, body: &'a [u8]) -> Result<(Ve
     Ok((buffers, copied_bytes))
 }
 
+/// Sums the lengths in a stored buffer of views. Invalid compression is left to the library.
+fn sum_view_lengths(buffer: &[u8], codec: Option<CompressionType>) -> u64 {
+    let views: Box<dyn Read> = match codec.zip(buffer.split_first_chunk()) {
+        None => Box::new(buffer),
+        Some((codec, (length, stored))) => match u64::try_from(i64::from_le_bytes(*length)) {
+            Err(_) => Box::new(stored),
+            Ok(length) if codec == CompressionType::LZ4_FRAME => {
+                Box::new(lz4_flex::frame::FrameDecoder::new(stored).take(length))
+            }
+            Ok(length) => match zstd::Decoder::with_buffer(stored) {
+                Ok(decoder) => Box::new(decoder.take(length)),
+                Err(_) => return 0,
+            },
+        },
+    };
+    let (mut views, mut view, mut sum) = (BufReader::new(views), [0; VIEW_BYTES], 0_u64);
+    while views.read_exact(&mut view).is_ok() {
+        let [a, b, c, d, ..] = view;
+        sum = sum.saturating_add(u32::from_le_bytes([a, b, c, d]).into());
+    }
+    sum
+}
+
 /// A walk over the buffers of a batch, which sums the lengths of its text views.
 struct Layout<B, C> {
     buffers: B,
     /// The number of data buffers of each column of views.
     variadic_counts: C,
     version: MetadataVersion,
+    codec: Option<CompressionType>,
     view_bytes: u64,
 }
 
@@ -259,10 +298,8 @@ impl<'a, B: Iterator<Item = &'a [u8]>, C: Iterator<Item = i64>> Layout<B, C> {
             }
             DataType::Utf8View | DataType::BinaryView => {
                 let views = self.buffers.nth(1).filter(|_| *kind == DataType::Utf8View);
-                let views = views.unwrap_or_default().chunks_exact(VIEW_BYTES);
-                let lengths = views.filter_map(|view| view.first_chunk().copied());
-                let lengths = lengths.map(|length| u64::from(u32::from_le_bytes(length)));
-                self.view_bytes = lengths.fold(self.view_bytes, u64::saturating_add);
+                let text_bytes = sum_view_lengths(views.unwrap_or_default(), self.codec);
+                self.view_bytes = self.view_bytes.saturating_add(text_bytes);
                 self.variadic_counts.next().unwrap_or(0) as usize
             }
             _ => 2,

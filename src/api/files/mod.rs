@@ -2,13 +2,14 @@
 //!
 //! Readers consume bytes incrementally and yield pieces of bounded size. Piece boundaries depend only on the file's content. Must
 //! not know: files on a disk, sockets, namespaces. Read `table/mod.rs` for CSV and `json.rs` for JSON; `text.rs` decodes the
-//! input of both. `columns.rs` handles Arrow and Parquet, `vectors.rs` NumPy.
+//! input of both. `columns.rs` and `arrays.rs` handle Arrow and Parquet, `vectors.rs` NumPy.
 //!
 //! The libraries for Arrow and Parquet allocate what a file declares. So `ipc.rs`, `footer.rs` and `pages.rs` measure their input
 //! first, and `size.rs` their output before it becomes documents.
 
 mod arrays;
 pub mod columns;
+mod decimals;
 pub mod declared;
 pub(crate) mod footer;
 pub(crate) mod ipc;

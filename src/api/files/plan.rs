@@ -11,9 +11,9 @@ use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
 use crate::types::{AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement, system};
 
 /// Minimum length of an inferred vector. Shorter lists are more likely prices or coordinates.
-const VECTOR_DIMS_MIN: usize = 8;
+pub(super) const VECTOR_DIMS_MIN: usize = 8;
 /// Maximum value size for a full-text attribute to be filterable too: a quarter of the hard limit.
-const FILTERED_BYTES_MAX: usize = 1_024;
+const FILTERABLE_TEXT_BYTES_MAX: usize = 1_024;
 /// Minimum words for a value to count as prose.
 const SENTENCE_WORDS_MIN: usize = 3;
 /// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
@@ -199,7 +199,7 @@ impl ValueStats {
         let is_text = self.n_texts == self.n_values && 2 * self.n_sentences > self.n_values;
         is_text.then(|| AttributeSpec {
             full_text: Some(Some(FullTextChange::default())),
-            filterable: Some(self.max_text_bytes <= FILTERED_BYTES_MAX),
+            filterable: Some(self.max_text_bytes <= FILTERABLE_TEXT_BYTES_MAX),
             ..plain_spec(ScalarType::String)
         })
     }

@@ -98,7 +98,11 @@ impl Size {
             ),
             DataType::Utf8View => self.text(n_rows, view_bytes(column.as_string_view().views())),
             DataType::BinaryView => self.text(n_rows, view_bytes(column.as_binary_view().views())),
-            DataType::Date32 | DataType::Date64 | DataType::Timestamp(..) => {
+            DataType::Date32
+            | DataType::Date64
+            | DataType::Timestamp(..)
+            | DataType::Time32(_)
+            | DataType::Time64(_) => {
                 self.charge(n_rows, 8, 2 * STRING_BYTES);
             }
             DataType::List(_) => {
@@ -120,6 +124,15 @@ impl Size {
                 for child_column in column.as_struct().columns() {
                     self.add(child_column, rows.clone());
                 }
+            }
+            DataType::Map(..) => {
+                let map = column.as_map();
+                let entries = span(map.offsets(), rows);
+                self.add(map.keys(), entries.clone());
+                self.add(map.values(), entries);
+            }
+            DataType::FixedSizeBinary(width) => {
+                self.text(n_rows, n_rows.saturating_mul(*width as usize))
             }
             DataType::Dictionary(..) => {
                 let entries = column.as_any_dictionary().values();
@@ -147,9 +160,19 @@ impl Size {
             let width = kind.primitive_width().unwrap_or(0);
             self.charge(range.len(), width as u64, size_of::<f64>() as u64);
         } else {
+            // An object in a list is stored as text, with the names of its fields.
+            self.charge(range.len(), 0, 2 * name_bytes(kind));
             self.add(items, range);
         }
     }
+}
+
+/// The bytes of the names of a struct's fields, at any depth.
+fn name_bytes(kind: &DataType) -> u64 {
+    let fields = children(kind).into_iter();
+    fields
+        .map(|field| field.name().len() as u64 + name_bytes(field.data_type()))
+        .sum()
 }
 
 fn span<T: OffsetSizeTrait>(offsets: &[T], rows: Range<usize>) -> Range<usize> {

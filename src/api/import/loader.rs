@@ -1,6 +1,6 @@
 //! Writes the pieces of an upload, and counts what became of their rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
@@ -169,12 +169,17 @@ impl Loader<'_> {
         let existing_types: BTreeMap<_, _> = attributes
             .map(|(name, attribute)| (name.clone(), attribute.kind))
             .collect();
-        let inferred_plan = plan(
+        let file_schema = source.schema();
+        let file_id_kind = file_schema
+            .id_kind
+            .filter(|_| self.schema.id_kind.is_none());
+        let mut inferred_plan = plan(
             &first_piece.documents,
             &existing_types,
-            source.schema(),
+            file_schema,
             &self.options.schema,
         );
+        inferred_plan.schema.id_kind = inferred_plan.schema.id_kind.or(file_id_kind);
         first_piece.notes.extend(inferred_plan.notes);
         let needs_metric = self.schema.metric.is_none() && inferred_plan.has_vectors;
         let metric = self.options.metric;
@@ -200,15 +205,19 @@ impl Loader<'_> {
         }
         self.report.rows_replaced += piece.drop_replaced();
         let (mut n_rejected, mut rows_max) = (0, self.batch_sizer.max_batch_rows(&piece.documents));
-        while !piece.documents.is_empty() {
-            let n_rows = rows_max.min(piece.documents.len());
+        // Queues, so that a rejected row moves only those of its batch.
+        let (mut documents, mut lines) =
+            (VecDeque::from(piece.documents), VecDeque::from(piece.lines));
+        while !documents.is_empty() {
+            let n_rows = rows_max.min(documents.len());
+            let batch_lines: Vec<u64> = lines.range(..n_rows).copied().collect();
             let key = self.key.as_ref().map(|text| IdempotencyKey {
-                key: self.batch_key(text, &piece.lines[..n_rows], digest),
+                key: self.batch_key(text, &batch_lines, digest),
                 body: digest,
             });
             match self
                 .submit(
-                    &mut piece.documents,
+                    &mut documents,
                     n_rows,
                     parsed_piece.bytes,
                     key,
@@ -217,7 +226,7 @@ impl Loader<'_> {
                 .await
             {
                 Ok(()) => {
-                    piece.lines.drain(..n_rows);
+                    lines.drain(..n_rows);
                 }
                 Err(error)
                     if error.kind() == ErrorKind::TooLarge && n_rows > limits::WIDE_BATCH_ROWS =>
@@ -233,8 +242,9 @@ impl Loader<'_> {
                     if n_rejected > SMALL_BATCH_AFTER_REJECTIONS {
                         rows_max = SMALL_BATCH_ROWS;
                     }
-                    piece.documents.remove(row);
-                    self.reject_row(row_failure(&error, row, piece.lines.remove(row)))?;
+                    documents.remove(row);
+                    lines.remove(row);
+                    self.reject_row(row_failure(&error, row, batch_lines[row]))?;
                 }
             }
         }
@@ -287,7 +297,7 @@ impl Loader<'_> {
     /// Submits the first `n_rows` documents to the writer. On failure they stay in `documents`.
     async fn submit(
         &mut self,
-        documents: &mut Vec<Document>,
+        documents: &mut VecDeque<Document>,
         n_rows: usize,
         bytes: usize,
         key: Option<IdempotencyKey>,
@@ -304,7 +314,9 @@ impl Loader<'_> {
         let outcome = self.widener.write(&mut self.writer, &batch, key).await;
         self.count_commits();
         if outcome.is_err() {
-            documents.splice(..0, Arc::unwrap_or_clone(batch).upserts);
+            for document in Arc::unwrap_or_clone(batch).upserts.into_iter().rev() {
+                documents.push_front(document);
+            }
         }
         outcome
     }

@@ -131,7 +131,8 @@ impl Source {
                 }))),
                 Format::Vectors => Reader::Vectors(Vectors::default()),
                 Format::Columns => {
-                    let columns = Columns::new(options.names.clone(), options.numbers_rows);
+                    let columns = Columns::new(options.names.clone(), options.numbers_rows)
+                        .with_types(types.clone());
                     Reader::Spooled(Box::new(Spool::new(
                         columns,
                         file,

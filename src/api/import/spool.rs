@@ -145,6 +145,7 @@ impl Spool {
         let mut batch_piece = self.columns.piece(&batch.slice(0, n_rows))?;
         self.piece.documents.append(&mut batch_piece.documents);
         self.piece.lines.append(&mut batch_piece.lines);
+        self.piece.notes.append(&mut batch_piece.notes);
         let (added_memory, n_left) = (size.memory - self.size.memory, batch.num_rows() - n_rows);
         (self.size, self.remaining_rows) =
             (size, (n_left > 0).then(|| batch.slice(n_rows, n_left)));
@@ -207,9 +208,13 @@ impl Spool {
 }
 
 fn is_utf8(value: &RawValue) -> bool {
+    let is_valid = |text: &str| std::str::from_utf8(text.as_bytes()).is_ok();
     match value {
-        RawValue::String(text) => std::str::from_utf8(text.as_bytes()).is_ok(),
+        RawValue::String(text) => is_valid(text),
         RawValue::Array(items) => items.iter().all(is_utf8),
+        RawValue::Object(entries) => entries
+            .iter()
+            .all(|(name, value)| is_valid(name) && is_utf8(value)),
         _ => true,
     }
 }

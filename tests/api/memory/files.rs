@@ -6,7 +6,8 @@ use std::sync::Arc;
 use arrow_array::builder::StringViewBuilder;
 use arrow_array::*;
 use arrow_buffer::OffsetBuffer;
-use arrow_ipc::writer::StreamWriter;
+use arrow_ipc::CompressionType;
+use arrow_ipc::writer::{IpcWriteOptions, StreamWriter};
 use arrow_schema::Field;
 use flatbuffers::FlatBufferBuilder;
 
@@ -42,8 +43,15 @@ pub(super) fn zstd_run(start: &[u8], byte: u8, mib: usize) -> Vec<u8> {
 }
 
 pub(super) fn stream(columns: Vec<(&str, ArrayRef)>) -> Vec<u8> {
+    compressed_stream(columns, None)
+}
+
+fn compressed_stream(columns: Vec<(&str, ArrayRef)>, codec: Option<CompressionType>) -> Vec<u8> {
     let batch = RecordBatch::try_from_iter(columns).expect("a batch");
-    let mut stream = StreamWriter::try_new(Vec::new(), &batch.schema()).expect("a stream");
+    let options = IpcWriteOptions::default().try_with_compression(codec);
+    let stream =
+        StreamWriter::try_new_with_options(Vec::new(), &batch.schema(), options.expect("a codec"));
+    let mut stream = stream.expect("a stream");
     stream.write(&batch).expect("written");
     stream.into_inner().expect("whole")
 }
@@ -54,13 +62,17 @@ fn column(column: impl Array + 'static) -> Vec<u8> {
 
 /// A column that repeats one text of 1 MiB through its views.
 pub(super) fn views(n_rows: usize) -> Vec<u8> {
+    compressed_views(n_rows, None)
+}
+
+fn compressed_views(n_rows: usize, codec: impl Into<Option<CompressionType>>) -> Vec<u8> {
     let mut views = StringViewBuilder::new();
     let block = views.append_block(vec![b'x'; MIB].into());
     views.try_append_view(block, 0, MIB as u32).expect("a view");
     let (view, buffers, _) = views.finish().into_parts();
     // Built as bytes, because text is validated view by view.
     let views = BinaryViewArray::new(vec![view[0]; n_rows].into(), buffers, None);
-    let mut stream = column(views);
+    let mut stream = compressed_stream(vec![("t", Arc::new(views))], codec.into());
     let text = column(StringViewArray::from_iter_values(["x"]));
     let schema_end = schema_end(&text);
     stream[..schema_end].copy_from_slice(&text[..schema_end]);
@@ -71,6 +83,15 @@ pub(super) fn views(n_rows: usize) -> Vec<u8> {
 pub(super) fn dictionary(n_rows: usize) -> Int8DictionaryArray {
     let entries = Arc::new(StringArray::from_iter_values(["x".repeat(MIB)]));
     Int8DictionaryArray::new(vec![0; n_rows].into(), entries)
+}
+
+fn long_named_structs(n_rows: usize) -> StructArray {
+    let field = Field::new("x".repeat(2_000), arrow_schema::DataType::Null, true);
+    StructArray::new(
+        vec![field].into(),
+        vec![Arc::new(NullArray::new(n_rows))],
+        None,
+    )
 }
 
 fn one_list(items: impl Array + 'static) -> ListArray {
@@ -376,6 +397,9 @@ pub(super) fn all() -> Vec<Upload> {
         upload("one entry in 4,000 rows", "arrow", column(dictionary(4_000)), 400, UNFILTERABLE),
         upload("one entry 4,000 times in a row", "arrow", column(one_list(dictionary(4_000))), 413, "a row is"),
         upload("one view in 100,000 rows", "arrow", views(100_000), 413, "the text of a batch"),
+        upload("the same with LZ4", "arrow", compressed_views(100_000, CompressionType::LZ4_FRAME), 413, "the text of a batch"),
+        upload("the same with zstd", "arrow", compressed_views(100_000, CompressionType::ZSTD), 413, "the text of a batch"),
+        upload("a long name in each of many objects", "arrow", column(one_list(long_named_structs(500_000))), 413, "a row is"),
         upload("buffers that overlap", "arrow", [declared(8, &[(0, 8), (0, 8)], false), vec![1; 8]].concat(), 400, "not Arrow"),
         upload("a buffer that expands to 1 TB", "arrow", [&declared(16, &[(0, 0), (0, 16)], true)[..], &(1_u128 << 40).to_le_bytes()].concat(), 413, "a batch"),
         upload("metadata of 2 GiB", "arrow", b"\xff\xff\xff\xff\xff\xff\xff\x7f".to_vec(), 400, "not Arrow"),
