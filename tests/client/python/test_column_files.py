@@ -21,8 +21,9 @@ import polars
 import pyarrow
 import pyarrow.feather
 import pyarrow.parquet
-from server import Server
 from suite import equal, main
+
+from server import Server
 
 TABLES = 12
 ROWS = 30
