@@ -19,7 +19,7 @@ from pathlib import Path
 from . import datasets, remote
 from .peers import PEERS, Library, Peer
 from .report import LEGEND, build_table, query_table
-from .states import BASE, HISTORIES, STATES, Options, Run
+from .states import BASE, OPTIONAL_STATES, STATES, Options, Run
 from .yardstick import Yardstick
 
 ROTATED_DIMENSIONS = 1536
@@ -44,8 +44,8 @@ def parse() -> argparse.Namespace:
     add = parser.add_argument
     add("server", metavar="SERVER", help="the release binary")
     add("folders", metavar="FOLDER", nargs="+", type=Path)
-    states = f"some of {','.join(STATES)} (default) and {','.join(HISTORIES)}; load and warm always run"
-    add("--states", type=partial(names, STATES + HISTORIES), default=list(STATES), help=states)
+    states = f"some of {','.join(STATES)} (default) and {','.join(OPTIONAL_STATES)}; load and warm always run"
+    add("--states", type=partial(names, STATES + OPTIONAL_STATES), default=list(STATES), help=states)
     add("--peers", type=partial(names, PEERS), default=list(PEERS), help=f"some of {','.join(PEERS)}; none: --peers=")
     program = (
         "a contender in process, which speaks the protocol of benches/support/pipe.rs and gets a bucket and a "
@@ -53,6 +53,7 @@ def parse() -> argparse.Namespace:
     )
     add("--program", metavar="NAME=COMMAND", type=pair, action="append", default=[], help=program)
     add("--set", metavar="KEY=VALUE", type=pair, action="append", default=[], help="a setting for every server")
+    add("--buckets", metavar="FOLDER", type=Path, help="keeps each set's bucket there, or skips the load if it is")
     add("--rotate", action="store_true", help=f"take half of the rows, rotated into {ROTATED_DIMENSIONS} dimensions")
     add("--queries", type=int, default=1000, help="the most of each kind (%(default)s)")
     add("--rounds", type=int, default=3, help="turns in each state (%(default)s)")
@@ -104,6 +105,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     options = Options(
         binary=given.server,
+        buckets=given.buckets,
         settings=dict(given.set),
         programs={name: shlex.split(command) for name, command in given.program},
         states=given.states,

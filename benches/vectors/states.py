@@ -26,11 +26,13 @@ from .yardstick import Yardstick
 
 # The load and the warm state are always measured: the others need the index, and are compared with warm.
 STATES = ("cold", "cold-filter", "small-cache", "restart", "warm", "filters", "writes", "unflushed")
-# Measured only on request: each loads the set again, and builds its index ten times.
-HISTORIES = ("churn", "growth")
+# Measured only on request. The first differs from warm only in a set larger than the cache. The others load the set
+# again, and build its index ten times.
+OPTIONAL_STATES = ("new-queries", "churn", "growth")
 HISTORY_STEPS = 10
 FIRST_QUERIES = 200
 BURST = 100
+WARMUP_QUERIES = 5_000
 SHARES = (0.5, 0.1, 0.01, 0.001)
 COLD_SHARE = 0.1
 # Queries differ severalfold in what they read, so each round starts several servers.
@@ -46,6 +48,7 @@ BASE = "{base}"
 @dataclass(frozen=True)
 class Options:
     binary: str
+    buckets: Path | None
     settings: Mapping[str, str]
     programs: Mapping[str, Sequence[str]]
     states: Collection[str]
@@ -75,7 +78,7 @@ class Run:
 
     def __init__(self, options: Options, dataset: Dataset, yardsticks: Sequence[Yardstick], folder: Path) -> None:
         self.options, self.dataset, self.yardsticks, self.folder = options, dataset, yardsticks, folder
-        self.store = str(folder / "store")
+        self.store = str((options.buckets or folder).resolve() / dataset.name.replace(", ", "-"))
         self.random = np.random.default_rng(3)
         self.rows: dict[tuple[str, str], Row] = {}
         self.builds: list[Build] = []
@@ -83,7 +86,8 @@ class Run:
 
     def measure(self) -> None:
         wanted = self.options.states
-        self.load()
+        if not Path(self.store).exists():
+            self.load()
         if "cold" in wanted or "cold-filter" in wanted:
             with remote_copy(self.store, self.options.delay_seconds) as remote:
                 if "cold" in wanted:
@@ -92,6 +96,8 @@ class Run:
                     self.cold(remote, f"the same, {100 * COLD_SHARE:g} % filter and attributes", COLD_SHARE)
         if "small-cache" in wanted:
             self.small_cache()
+        if "new-queries" in wanted:
+            self.new_queries()
         if "restart" in wanted:
             for number in range(self.options.rounds):
                 with self.serve() as server:
@@ -225,6 +231,19 @@ class Run:
                 for queries in self.dataset.kinds:
                     sample = over_http(server, queries[number::parts])
                     self.record(state, queries.kind, server.process, sample)
+
+    def new_queries(self) -> None:
+        """Warms a server with rows of the set, then asks each query once: none finds its own reads in the cache."""
+        rows = self.random.integers(len(self.dataset.base), size=WARMUP_QUERIES)
+        with self.serve() as server:
+            for some in np.array_split(rows, WARMUP_QUERIES // BURST):
+                server.client.reconnect()
+                over_http(server, Queries("rows", self.dataset.base[some], some[:, None]))
+                wait_idle(server.process, server.claimed)
+            for number in self.rounds(server):
+                for queries in self.dataset.kinds:
+                    sample = over_http(server, queries[number :: self.options.rounds])
+                    self.record("warm, each query for the first time", queries.kind, server.process, sample)
 
     def start(self, name: str, command: Sequence[str], stack: contextlib.ExitStack) -> Program:
         """Starts a program, and waits for its index."""

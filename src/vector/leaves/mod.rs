@@ -6,7 +6,7 @@
 //!
 //! Owns: the layout of the directory and the leaves, their construction from a stream of rows, and the search.
 //! Must not know: files, caches, threads, documents; bytes of leaves are handed in. Read first: `directory.rs`, then
-//! [`Search`], then [`Builder`].
+//! [`JointSearch`], then [`Builder`].
 
 mod block;
 mod build;
@@ -21,4 +21,4 @@ mod tests;
 
 pub use build::{BuildOptions, Builder, Progress};
 pub use directory::Directory;
-pub use search::Search;
+pub use search::{JointSearch, Search};

@@ -3,6 +3,8 @@
 //! Of the best few dozen rows so far, those first seen in the last three quarters of the probes are *late*. A search probes
 //! `patience * (1 + late)` leaves. This evens out the gain of the last probe across queries, which is the cheapest way to a mean
 //! recall. The rule needs no model of distances, so it holds for every metric, under filters, and for queries unlike the rows.
+//!
+//! In a search of several indexes, the best rows are those of all, and each index counts its own late ones.
 
 /// The number of neighbours that the patience is calibrated for.
 pub(super) const CALIBRATED_K: usize = 10;
@@ -15,6 +17,9 @@ const PILOT_MISS_SHARE: f64 = 0.5;
 const GROWTH_PER_HALVING: f64 = 2.5;
 /// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
 const NEIGHBOUR_EXPONENT: f32 = 0.4;
+/// The patience grows with this power of the inverse share of the best rows that an index holds, down to the least share.
+const SHARE_EXPONENT: f32 = 0.5;
+const MIN_SHARE: f32 = 0.1;
 
 /// Maximum leaves of a round, which a caller holds at once.
 const MAX_ROUND_LEAVES: usize = 512;
@@ -53,10 +58,10 @@ pub(super) fn share(n_late: u32, n_rows: u32) -> f32 {
     }
 }
 
-/// The largest patience that stops after `n_probed` leaves; 0 while most rows are late, since the search has then not passed the
-/// region of the query.
-pub(super) fn max_patience(n_probed: usize, late_share: f32) -> f32 {
-    if late_share > 0.5 {
+/// The largest patience that stops in an index after `n_probed` leaves, given the share of the best rows that are late in it and in
+/// any index. It is 0 while most are late, since the search has then not passed the region of the query.
+pub(super) fn max_patience(n_probed: usize, late_share: f32, joint_late_share: f32) -> f32 {
+    if joint_late_share > 0.5 {
         return 0.0;
     }
     n_probed as f32 / (1.0 + late_share * witnesses(CALIBRATED_K) as f32)
@@ -86,6 +91,12 @@ impl Patience {
 pub(super) fn typical_probes(patience: f32, neighbours: f32) -> f32 {
     let growth = (neighbours / CALIBRATED_K as f32).max(1.0);
     TYPICAL_PROBES_PER_PATIENCE * patience * growth.powf(TYPICAL_PROBES_EXPONENT)
+}
+
+/// The factor on the patience of an index that holds a share of the best rows. Fewer of them can be late in it, and the misses of
+/// all indexes add up.
+pub(super) fn share_factor(share: f32) -> f32 {
+    share.max(MIN_SHARE).powf(-SHARE_EXPONENT)
 }
 
 /// The factor on the patience for another number of `neighbours`, which includes the nearer rows that a filter rejects.

@@ -98,10 +98,10 @@ impl VectorPages {
 
     /// Returns the number of a row's vector; `None` if the row has none, or there is no such row.
     pub fn value_of(&self, row: u32) -> Option<u32> {
-        let (page, _) = self.find_page(row)?;
         let Some(words) = &self.presence_bitmap else {
-            return Some(row);
+            return (row < self.rows).then_some(row);
         };
+        let (page, _) = self.find_page(row)?;
         let has_vector = count_ones(words, row, row + 1) == 1;
         has_vector.then(|| page.first_value + count_ones(words, page.first_row, row))
     }

@@ -263,9 +263,7 @@ impl Replay {
             |position: usize| matching_rows[position / sample_step(view)] as usize;
         let plan = VectorPlan::predicted(&indexes, nearest.k, segment_matches);
         for probe in &plan.probes {
-            let work = self
-                .index_reads
-                .probe(indexes[probe.index], probe.neighbours);
+            let work = self.index_reads.probe(indexes[probe.index], probe);
             self.work.add(work);
         }
         plan

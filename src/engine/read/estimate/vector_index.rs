@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::trace::Stage;
 use crate::lsm::RowNumbers;
-use crate::read::vector::leaves::{READ_AHEAD_BYTES_MAX, read_ahead_leaves};
+use crate::read::vector::leaves::{read_ahead_bytes_max, read_ahead_leaves};
+use crate::read::vector::plan::IndexProbe;
 use crate::segment::{REMOTE_GAP_BYTES, VectorIndexReader};
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
@@ -40,8 +41,8 @@ impl IndexReads {
         }
     }
 
-    /// Adds a search that passes `neighbours` rows, and returns its work.
-    pub(super) fn probe(&mut self, reader: &VectorIndexReader, neighbours: f64) -> SearchWork {
+    /// Adds the search of an index, and returns its work.
+    pub(super) fn probe(&mut self, reader: &VectorIndexReader, probe: &IndexProbe) -> SearchWork {
         let (index, open_index) = (reader.index(), reader.cached());
         if (self.is_cold || open_index.is_none()) && self.opened_keys.insert(index.key().to_owned())
         {
@@ -57,11 +58,11 @@ impl IndexReads {
         let (n_leaves, n_probes) = match leaves.as_ref().map(|leaves| leaves.directory()) {
             Some(directory) => (
                 directory.leaves() as f64,
-                directory.typical_probes(neighbours, DEFAULT_MISS_RATE) as f64,
+                probe.typical_probes(directory, DEFAULT_MISS_RATE) as f64,
             ),
             None => {
                 let n_leaves = (index.live_rows as f64 / LEAF_ROWS).max(1.0);
-                let growth = (neighbours / 10.0).max(1.0).powf(PROBES_EXPONENT);
+                let growth = (probe.neighbours / 10.0).max(1.0).powf(PROBES_EXPONENT) * probe.depth;
                 (n_leaves, (n_leaves.sqrt() * growth).min(n_leaves))
             }
         };
@@ -83,7 +84,7 @@ impl IndexReads {
         let n_wanted = if self.is_remote {
             let n_read_ahead = read_ahead_leaves(n_probes.ceil() as usize) as f64;
             n_read_ahead
-                .min(READ_AHEAD_BYTES_MAX as f64 / leaf_bytes)
+                .min(read_ahead_bytes_max(probe) as f64 / leaf_bytes)
                 .max(n_probes)
         } else {
             n_probes

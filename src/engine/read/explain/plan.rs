@@ -175,9 +175,7 @@ async fn describe_vector_indexes(
             Ok(None) => "no row has a vector".to_owned(),
             Ok(Some(leaves)) => format!(
                 "about {} of {} leaves are probed if all rows match",
-                leaves
-                    .directory()
-                    .typical_probes(probe.neighbours, source.miss_rate),
+                probe.typical_probes(leaves.directory(), source.miss_rate),
                 leaves.directory().leaves()
             ),
             Err(error) if reader.is_damaged_by(&error) => {

@@ -1,13 +1,15 @@
-//! The search of one vector index: scans its leaves from wherever they are, and re-ranks the candidates.
+//! The search of vector indexes: scans their leaves from wherever they are, and re-ranks the candidates.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::{join_all, try_join_all};
 
 use super::exact::{CandidateRow, rerank};
 use super::inputs::NearestQuery;
+use super::plan::IndexProbe;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::read::scan::INLINE_SCAN_BYTES;
@@ -17,10 +19,10 @@ use crate::read::warmup::WarmupJob;
 use crate::segment::{Addresses, Leaves, OpenVectorIndex, ResidentLeaves};
 use crate::store::cache::Admission;
 use crate::telemetry::Span;
-use crate::vector::leaves::Search;
+use crate::vector::leaves::JointSearch;
 
-/// Maximum bytes of leaves that are read ahead at a time.
-pub(in crate::read) const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
+/// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
+const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
 
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
@@ -31,9 +33,19 @@ pub(in crate::read) fn read_ahead_leaves(n_probes: usize) -> usize {
     n_probes + n_probes.div_ceil(2)
 }
 
+/// Maximum bytes of an index's leaves that are read ahead at a time.
+pub(in crate::read) fn read_ahead_bytes_max(probe: &IndexProbe) -> u64 {
+    (READ_AHEAD_BYTES_MAX as f64 * probe.depth) as u64
+}
+
 /// A search in progress.
 struct LeafScan {
-    search: Search,
+    search: JointSearch,
+    indexes: Vec<ScannedIndex>,
+}
+
+/// An index that a search scans.
+struct ScannedIndex {
     leaves: Arc<Leaves>,
     resident_leaves: Option<Arc<ResidentLeaves>>,
     /// Leaves that have been read and not scanned yet. They are held here, since the cache may be too small for them.
@@ -41,6 +53,8 @@ struct LeafScan {
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
+    typical_probes: usize,
+    read_ahead_bytes_max: u64,
     scanned_bytes: u64,
     /// Bytes of the leaves that were in memory.
     memory_hit_bytes: u64,
@@ -76,110 +90,129 @@ enum Pause {
     Complete,
     /// The next round would exceed the bytes that the scan was given.
     OverBudget,
-    /// The next round needs these leaves, which are not in memory.
-    Missing(Vec<u32>),
+    /// The next round needs these leaves of each index, which are not in memory.
+    Missing(Vec<Vec<u32>>),
 }
 
-/// Finds the nearest rows that an index covers. `neighbours` is the plan's estimate of how far the search must go.
+/// The indexes that are probed and have vectors, with their leaves.
+fn probed_indexes<'a>(
+    indexes: &'a [OpenVectorIndex],
+    probes: &'a [IndexProbe],
+) -> Vec<(&'a OpenVectorIndex, &'a Arc<Leaves>, &'a IndexProbe)> {
+    let with_leaves = |probe: &'a IndexProbe| {
+        let index = &indexes[probe.index];
+        Some((index, index.leaves.as_ref()?, probe))
+    };
+    probes.iter().filter_map(with_leaves).collect()
+}
+
+/// Finds the nearest rows that the probed indexes cover.
 ///
 /// Errors: from the readers, naming the file of the index or the segment. Cancel safe.
 pub(super) async fn search(
-    index: &OpenVectorIndex,
+    indexes: &[OpenVectorIndex],
+    probes: &[IndexProbe],
     parts: &[Part],
-    neighbours: f64,
     nearest: NearestQuery<'_>,
 ) -> Result<Vec<SegmentTop>> {
-    let members = index.reader.members().iter();
-    let members: Vec<Option<&Part>> = members
-        .map(|member| find_part(parts, member.position))
-        .collect();
-    let (Some(leaves), Some(first_part)) = (&index.leaves, members.iter().find_map(|part| *part))
-    else {
+    let probed = probed_indexes(indexes, probes);
+    let members = probed.iter().flat_map(|(index, ..)| index.reader.members());
+    let member_parts = members.filter_map(|member| find_part(parts, member.position));
+    let member_parts: Vec<&Part> = member_parts.collect();
+    let Some(first_part) = member_parts.first() else {
         return Ok(Vec::new());
     };
     let span = Span::child("search.clusters");
-    span.number("elacsym.segments", members.len());
-    let miss_rate = members
+    span.number("elacsym.segments", member_parts.len());
+    let miss_rate = member_parts
         .iter()
-        .flatten()
         .map(|part| part.miss_rate(nearest.attribute))
         .fold(1.0, f64::min);
-    let directory = leaves.directory();
+    let (mut directories, mut scanned_indexes) = (Vec::new(), Vec::new());
+    for (index, leaves, probe) in &probed {
+        directories.push(Arc::clone(leaves.directory()));
+        scanned_indexes.push(ScannedIndex::new(index, leaves, probe, parts, miss_rate));
+    }
     let scan = LeafScan {
-        search: Search::new(Arc::clone(directory), nearest.vector, nearest.k, miss_rate),
-        leaves: Arc::clone(leaves),
-        resident_leaves: index.reader.resident_leaves(),
-        pending_leaves: BTreeMap::new(),
-        addresses: Arc::clone(&index.addresses),
-        filters: members
-            .iter()
-            .map(|part| part.map(MemberFilter::new))
-            .collect(),
-        scanned_bytes: 0,
-        memory_hit_bytes: 0,
+        search: JointSearch::new(directories, nearest.vector, nearest.k, miss_rate),
+        indexes: scanned_indexes,
     };
-    let typical_probes = directory.typical_probes(neighbours, miss_rate);
-    let scan = span
-        .scope(pin!(complete(scan, first_part, typical_probes)))
-        .await?;
-    first_part.count_work(scan.search.work());
-    if scan.memory_hit_bytes > 0 {
-        first_part.reader.count_codes(scan.memory_hit_bytes);
-    }
-    if scan.resident_leaves.is_none()
-        && let Some(load) = index.reader.record_leaf_reads(scan.scanned_bytes)
-    {
-        let job = WarmupJob::Leaves(index.reader.clone(), load);
-        first_part.warmup.schedule(job);
-    }
-    let mut candidates = Vec::new();
-    for row_number in scan.search.finish() {
-        if let Some((member, row)) = index.addresses.get(row_number) {
-            let segment = index.reader.members()[member].position;
-            candidates.push(CandidateRow { segment, row });
+    let scan = span.scope(pin!(complete(scan, first_part))).await?;
+    for (position, ((index, ..), scanned)) in probed.iter().zip(&scan.indexes).enumerate() {
+        first_part.count_work(scan.search.work(position));
+        if scanned.memory_hit_bytes > 0 {
+            first_part.reader.count_codes(scanned.memory_hit_bytes);
+        }
+        if scanned.resident_leaves.is_none()
+            && let Some(load) = index.reader.record_leaf_reads(scanned.scanned_bytes)
+        {
+            let job = WarmupJob::Leaves(index.reader.clone(), load);
+            first_part.warmup.schedule(job);
         }
     }
+    let locate = |(position, row_number): (usize, u32)| {
+        let (index, ..) = probed[position];
+        let (member, row) = index.addresses.get(row_number)?;
+        let segment = index.reader.members()[member].position;
+        Some(CandidateRow { segment, row })
+    };
+    let candidates = scan
+        .search
+        .finish()
+        .into_iter()
+        .filter_map(locate)
+        .collect();
     span.scope(pin!(rerank(parts, candidates, nearest))).await
 }
 
-/// Fetches the leaves that a search will probe into the cache, while its filter is still being evaluated. Does nothing if the
-/// nearest ones are at hand, or if all would not stay in memory. Errors are left to the search. Cancel safe.
+/// Fetches the leaves that a search will probe into the cache, while its filter is still being evaluated. Skips an index whose
+/// nearest ones are at hand, and does nothing if all would not stay in memory. Errors are left to the search. Cancel safe.
 pub(super) async fn prefetch(
     source: &Source,
-    index: &OpenVectorIndex,
-    neighbours: f64,
+    indexes: &[OpenVectorIndex],
+    probes: &[IndexProbe],
     nearest: NearestQuery<'_>,
 ) {
-    let Some(leaves) = &index.leaves else { return };
-    let directory = leaves.directory();
-    let n_probes = directory.typical_probes(neighbours, source.miss_rate);
-    let (vector, k) = (nearest.vector, nearest.k);
-    let mut search = Search::new(Arc::clone(directory), vector, k, source.miss_rate);
-    let certain_leaves = search.upcoming(n_probes.div_ceil(CERTAIN_PROBES_DIVISOR));
-    let mut certain_leaves = certain_leaves.into_iter();
-    if source.scan_bytes >= READ_AHEAD_BYTES_MAX
-        && certain_leaves.any(|leaf| leaves.needs_round_trip(leaf))
-    {
-        let upcoming_leaves = search.upcoming(read_ahead_leaves(n_probes));
-        let remote_leaves = to_read_ahead(leaves, upcoming_leaves.into_iter());
-        drop(leaves.read(remote_leaves, Admission::Keep).await);
+    if source.scan_bytes < probes.iter().map(read_ahead_bytes_max).sum() {
+        return;
     }
+    let probed = probed_indexes(indexes, probes);
+    let directories = probed.iter().map(|(_, leaves, _)| leaves.directory());
+    let (directories, miss_rate) = (directories.cloned().collect(), source.miss_rate);
+    let mut search = JointSearch::new(directories, nearest.vector, nearest.k, miss_rate);
+    let mut reads = Vec::new();
+    for (position, (_, leaves, probe)) in probed.into_iter().enumerate() {
+        let n_probes = probe.typical_probes(leaves.directory(), miss_rate);
+        let certain_leaves = search.upcoming(position, n_probes.div_ceil(CERTAIN_PROBES_DIVISOR));
+        if needs_round_trip(leaves, &certain_leaves) {
+            let upcoming_leaves = search.upcoming(position, read_ahead_leaves(n_probes));
+            let remote_leaves = to_read_ahead(leaves, upcoming_leaves, read_ahead_bytes_max(probe));
+            reads.push(leaves.read(remote_leaves, Admission::Keep));
+        }
+    }
+    drop(join_all(reads).await);
 }
 
-/// The first of `upcoming_leaves` that need a round trip, within the limit of a read-ahead.
-fn to_read_ahead(leaves: &Leaves, upcoming_leaves: impl Iterator<Item = u32>) -> Vec<u32> {
+fn needs_round_trip(leaves: &Leaves, wanted_leaves: &[u32]) -> bool {
+    let mut wanted_leaves = wanted_leaves.iter();
+    wanted_leaves.any(|leaf| leaves.needs_round_trip(*leaf))
+}
+
+/// The first of `upcoming_leaves` that need a round trip, within `max_bytes`.
+fn to_read_ahead(leaves: &Leaves, mut upcoming_leaves: Vec<u32>, max_bytes: u64) -> Vec<u32> {
     let mut total_bytes = 0;
-    let fits = |leaf: &u32| {
-        let range = leaves.directory().range(*leaf);
-        total_bytes += range.end - range.start;
-        total_bytes <= READ_AHEAD_BYTES_MAX
-    };
-    let remote_leaves = upcoming_leaves.filter(|leaf| leaves.needs_round_trip(*leaf));
-    remote_leaves.take_while(fits).collect()
+    upcoming_leaves.retain(|leaf| {
+        let is_remote = total_bytes <= max_bytes && leaves.needs_round_trip(*leaf);
+        if is_remote {
+            total_bytes += leaves.total_bytes(&[*leaf]);
+        }
+        is_remote && total_bytes <= max_bytes
+    });
+    upcoming_leaves
 }
 
 /// Runs a scan to its end: on the calling task while it is short, then on the compute pool.
-async fn complete(mut scan: LeafScan, part: &Part, typical_probes: usize) -> Result<LeafScan> {
+async fn complete(mut scan: LeafScan, part: &Part) -> Result<LeafScan> {
     let mut is_inline = true;
     loop {
         let max_bytes = if is_inline {
@@ -194,7 +227,7 @@ async fn complete(mut scan: LeafScan, part: &Part, typical_probes: usize) -> Res
         match pause {
             Pause::Complete => return Ok(scan),
             Pause::OverBudget => is_inline = false,
-            Pause::Missing(leaves) => Box::pin(scan.fetch(leaves, typical_probes)).await?,
+            Pause::Missing(leaves) => Box::pin(scan.fetch(leaves)).await?,
         }
     }
 }
@@ -202,67 +235,119 @@ async fn complete(mut scan: LeafScan, part: &Part, typical_probes: usize) -> Res
 impl LeafScan {
     /// Scans round after round, as long as their leaves are in memory and the total stays within `max_bytes`.
     fn advance(&mut self, max_bytes: u64) -> Pause {
-        let directory = self.leaves.directory();
+        while let Some(round) = self.search.next_round() {
+            let bytes_after_round = (self.indexes.iter().zip(&round))
+                .map(|(index, leaves)| index.scanned_bytes + index.leaves.total_bytes(leaves));
+            if bytes_after_round.sum::<u64>() > max_bytes {
+                return Pause::OverBudget;
+            }
+            let missing_leaves: Vec<Vec<u32>> = (self.indexes.iter_mut().zip(&round))
+                .map(|(index, leaves)| index.take_from_memory(leaves))
+                .collect();
+            if !missing_leaves.iter().all(Vec::is_empty) {
+                return Pause::Missing(missing_leaves);
+            }
+            for (position, (index, leaves)) in self.indexes.iter_mut().zip(&round).enumerate() {
+                index.scan(&mut self.search, position, leaves);
+            }
+        }
+        Pause::Complete
+    }
+
+    /// Reads leaves of each index, and with them its next ones if that saves a round trip.
+    async fn fetch(&mut self, missing_leaves: Vec<Vec<u32>>) -> Result<()> {
+        let mut reads = Vec::new();
+        for (position, (index, mut leaves)) in
+            self.indexes.iter_mut().zip(missing_leaves).enumerate()
+        {
+            if needs_round_trip(&index.leaves, &leaves) {
+                leaves.extend(index.leaves_ahead(&mut self.search, position));
+                leaves.sort_unstable();
+                leaves.dedup();
+            }
+            if !leaves.is_empty() {
+                reads.push(index.read(leaves));
+            }
+        }
+        try_join_all(reads).await.map(drop)
+    }
+}
+
+impl ScannedIndex {
+    fn new(
+        index: &OpenVectorIndex,
+        leaves: &Arc<Leaves>,
+        probe: &IndexProbe,
+        parts: &[Part],
+        miss_rate: f64,
+    ) -> Self {
+        let members = index.reader.members().iter();
+        Self {
+            leaves: Arc::clone(leaves),
+            resident_leaves: index.reader.resident_leaves(),
+            pending_leaves: BTreeMap::new(),
+            addresses: Arc::clone(&index.addresses),
+            filters: members
+                .map(|member| find_part(parts, member.position).map(MemberFilter::new))
+                .collect(),
+            typical_probes: probe.typical_probes(leaves.directory(), miss_rate),
+            read_ahead_bytes_max: read_ahead_bytes_max(probe),
+            scanned_bytes: 0,
+            memory_hit_bytes: 0,
+        }
+    }
+
+    /// Holds the leaves of a round that are in memory, and returns the others.
+    fn take_from_memory(&mut self, round: &[u32]) -> Vec<u32> {
+        let mut missing_leaves = Vec::new();
+        for leaf in round.iter().filter(|_| self.resident_leaves.is_none()) {
+            if self.pending_leaves.contains_key(leaf) {
+                continue;
+            }
+            match self.leaves.in_memory(*leaf) {
+                Some(bytes) => {
+                    self.memory_hit_bytes += bytes.len() as u64;
+                    self.pending_leaves.insert(*leaf, bytes);
+                }
+                None => missing_leaves.push(*leaf),
+            }
+        }
+        missing_leaves
+    }
+
+    /// Scans the leaves of a round, which are at hand. `position` is that of the index in the search.
+    fn scan(&mut self, search: &mut JointSearch, position: usize, round: &[u32]) {
+        let (directory, round_bytes) = (self.leaves.directory(), self.leaves.total_bytes(round));
         let is_match = |row_number| {
             self.addresses.get(row_number).is_some_and(|(member, row)| {
                 let filter = self.filters[member].as_ref();
                 filter.is_some_and(|filter| filter.matches(row))
             })
         };
-        while let Some(round) = self.search.next_round() {
-            let ranges = round.iter().map(|leaf| directory.range(*leaf));
-            let round_bytes: u64 = ranges.map(|range| range.end - range.start).sum();
-            if self.scanned_bytes + round_bytes > max_bytes {
-                return Pause::OverBudget;
+        if let Some(resident_leaves) = &self.resident_leaves {
+            let leaf_bytes = |leaf| resident_leaves.get(directory.range(leaf));
+            search.scan(position, leaf_bytes, is_match);
+            self.memory_hit_bytes += round_bytes;
+        } else {
+            search.scan(position, |leaf| &self.pending_leaves[&leaf][..], is_match);
+            for leaf in round {
+                self.pending_leaves.remove(leaf);
             }
-            if let Some(resident_leaves) = &self.resident_leaves {
-                let leaf_bytes = |leaf| resident_leaves.get(directory.range(leaf));
-                self.search.scan(leaf_bytes, is_match);
-                self.memory_hit_bytes += round_bytes;
-            } else {
-                let mut missing_leaves = Vec::new();
-                for leaf in &round {
-                    if self.pending_leaves.contains_key(leaf) {
-                        continue;
-                    }
-                    match self.leaves.in_memory(*leaf) {
-                        Some(bytes) => {
-                            self.memory_hit_bytes += bytes.len() as u64;
-                            self.pending_leaves.insert(*leaf, bytes);
-                        }
-                        None => missing_leaves.push(*leaf),
-                    }
-                }
-                if !missing_leaves.is_empty() {
-                    return Pause::Missing(missing_leaves);
-                }
-                let pending_leaves = &self.pending_leaves;
-                self.search
-                    .scan(|leaf| &pending_leaves[&leaf][..], is_match);
-                for leaf in &round {
-                    self.pending_leaves.remove(leaf);
-                }
-            }
-            self.scanned_bytes += round_bytes;
         }
-        Pause::Complete
+        self.scanned_bytes += round_bytes;
     }
 
-    /// Reads leaves, and with them the next ones if that saves a round trip.
-    async fn fetch(&mut self, mut leaves: Vec<u32>, typical_probes: usize) -> Result<()> {
-        if leaves
-            .iter()
-            .any(|leaf| self.leaves.needs_round_trip(*leaf))
-        {
-            let n_probes = typical_probes.max(self.search.work().clusters as usize);
-            let upcoming_leaves = self.search.upcoming(read_ahead_leaves(n_probes));
-            let unread_leaves = upcoming_leaves
-                .into_iter()
-                .filter(|leaf| !self.pending_leaves.contains_key(leaf));
-            leaves.extend(to_read_ahead(&self.leaves, unread_leaves));
-            leaves.sort_unstable();
-            leaves.dedup();
-        }
+    /// The leaves to fetch in a round trip that is made anyway.
+    fn leaves_ahead(&self, search: &mut JointSearch, position: usize) -> Vec<u32> {
+        let n_probes = self
+            .typical_probes
+            .max(search.work(position).clusters as usize);
+        let mut upcoming_leaves = search.upcoming(position, read_ahead_leaves(n_probes));
+        upcoming_leaves.retain(|leaf| !self.pending_leaves.contains_key(leaf));
+        to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead_bytes_max)
+    }
+
+    async fn read(&mut self, leaves: Vec<u32>) -> Result<()> {
         let leaf_bytes = self.leaves.read(leaves, Admission::Keep).await?;
         self.pending_leaves.extend(leaf_bytes);
         Ok(())

@@ -8,9 +8,12 @@ use crate::format::segment::VectorClusters;
 use crate::namespace::PROBED_SELECTIVITY_DIVISOR;
 use crate::segment::VectorIndexReader;
 use crate::vector::ivf::{Clusters, DEFAULT_MISS_RATE};
+use crate::vector::leaves::Directory;
 
 /// Codes are worth scoring if the matches are at least this many times the wanted rows.
 const CODED_MATCHES_PER_RESULT: usize = 4;
+/// The least depth of an index. The stop rule probes about so much of it even if it yields no near row.
+const DEPTH_MIN: f64 = 0.15;
 
 /// The vector indexes to probe, and the rows that they spare the segments.
 #[derive(Debug, Default)]
@@ -25,8 +28,18 @@ pub(in crate::read) struct VectorPlan {
 pub(in crate::read) struct IndexProbe {
     /// The position among the indexes that the plan was given.
     pub(in crate::read) index: usize,
-    /// The expected number of its rows up to the k-th nearest match, matching or not.
+    /// The expected number of rows of all probed indexes up to the k-th nearest match, matching or not.
     pub(in crate::read) neighbours: f64,
+    /// The share of a search's probes that it needs beside the other indexes, which hold some of those rows.
+    pub(in crate::read) depth: f64,
+}
+
+impl IndexProbe {
+    /// Estimates the leaves that a search probes.
+    pub(in crate::read) fn typical_probes(&self, directory: &Directory, miss_rate: f64) -> usize {
+        let probes_alone = directory.typical_probes(self.neighbours, miss_rate);
+        (probes_alone as f64 * self.depth).ceil() as usize
+    }
 }
 
 /// The indexes that can answer a search.
@@ -49,6 +62,7 @@ impl VectorPlan {
         count_matches: impl Fn(usize, usize) -> usize,
     ) -> Self {
         let mut plan = Self::default();
+        let (mut probed, mut total_rows, mut total_matching) = (Vec::new(), 0, 0);
         for (index, reader) in indexes.iter().enumerate() {
             let members = 0..reader.members().len();
             let counts: Vec<usize> = members.map(|member| count_matches(index, member)).collect();
@@ -58,8 +72,8 @@ impl VectorPlan {
             {
                 continue;
             }
-            let neighbours = k as f64 * rows as f64 / matching as f64;
-            plan.probes.push(IndexProbe { index, neighbours });
+            probed.push((index, rows));
+            (total_rows, total_matching) = (total_rows + rows, total_matching + matching);
             for (member, count) in reader.members().iter().zip(counts) {
                 if plan.indexed_matches.len() <= member.position {
                     plan.indexed_matches.resize(member.position + 1, 0);
@@ -67,6 +81,13 @@ impl VectorPlan {
                 plan.indexed_matches[member.position] += count;
             }
         }
+        let probe = |(index, rows): (usize, u64)| IndexProbe {
+            index,
+            neighbours: k as f64 * total_rows as f64 / total_matching as f64,
+            // Probes grow with the square root of the neighbours.
+            depth: (rows as f64 / total_rows as f64).sqrt().max(DEPTH_MIN),
+        };
+        plan.probes = probed.into_iter().map(probe).collect();
         plan
     }
 

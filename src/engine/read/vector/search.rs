@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::future::{join_all, try_join, try_join_all};
+use futures::future::{try_join, try_join_all};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::filter::filter_part;
@@ -76,12 +76,7 @@ async fn prefetch_leaves(
         let selectivity = predicted_selectivity(source.segments[position].segment(), filter);
         (selectivity * source.live_masks[position].count() as f64) as usize
     });
-    let mut fetches = Vec::new();
-    for probe in &plan.probes {
-        let index = &indexes[probe.index];
-        fetches.push(leaves::prefetch(source, index, probe.neighbours, nearest));
-    }
-    join_all(fetches).await;
+    leaves::prefetch(source, indexes, &plan.probes, nearest).await;
 }
 
 /// Narrows each segment to its matching rows, preserving order. Only a vector index can test deferred ranges cheaply.
@@ -165,20 +160,16 @@ async fn run_plan(
         .iter()
         .filter_map(|part| without_probed_rows(part, &plan, indexes))
         .collect();
-    let mut probes = Vec::with_capacity(plan.probes.len());
-    for probe in &plan.probes {
-        // Boxed: these futures are large and would be moved with every search.
-        let search = leaves::search(&indexes[probe.index], parts, probe.neighbours, nearest);
-        probes.push(Box::pin(search));
-    }
+    // Boxed: this future is large and would be moved with every search.
+    let in_indexes = Box::pin(leaves::search(indexes, &plan.probes, parts, nearest));
     let in_segments = async {
         if remaining_parts.is_empty() {
             return Ok(Vec::new());
         }
         segments::search(remaining_parts, nearest).await
     };
-    let (index_tops, mut tops) = try_join(try_join_all(probes), in_segments).await?;
-    tops.extend(index_tops.into_iter().flatten());
+    let (index_tops, mut tops) = try_join(in_indexes, in_segments).await?;
+    tops.extend(index_tops);
     Ok(tops)
 }
 

@@ -70,6 +70,12 @@ impl Leaves {
         &self.directory.directory
     }
 
+    /// The total size of some leaves.
+    pub fn total_bytes(&self, leaves: &[u32]) -> u64 {
+        let ranges = leaves.iter().map(|leaf| self.directory().range(*leaf));
+        ranges.map(|range| range.end - range.start).sum()
+    }
+
     /// The bytes of a leaf, if they are in memory.
     pub fn in_memory(&self, leaf: u32) -> Option<Bytes> {
         match self.directory.locate(leaf) {

@@ -62,7 +62,14 @@ pub(super) async fn blocks(
     Ok(verified_blocks)
 }
 
-/// Fetches ascending ranges, as one batch from a local store, and otherwise coalesced. Returns unverified slices.
+/// Unverified ranges of a file.
+pub(super) struct ScatteredRanges {
+    pub(super) pieces: Vec<Bytes>,
+    /// Whether the page cache holds them. Each then has an allocation of its own; otherwise they are slices of responses.
+    pub(super) is_in_page_cache: bool,
+}
+
+/// Fetches ascending ranges, as one batch from a local store, and otherwise coalesced.
 ///
 /// Errors and cancel safety: as [`blocks`].
 #[boxed]
@@ -71,19 +78,25 @@ pub(super) async fn scattered_ranges(
     file: &CachedFile,
     wanted_ranges: &[Range<u64>],
     limits: RequestLimits,
-) -> Result<Vec<Bytes>> {
+) -> Result<ScatteredRanges> {
     if inner.bucket.kind() == StoreKind::Local
         && !wanted_ranges.is_empty()
         && let Some(pieces) = through_page_cache(inner, file, wanted_ranges).await?
     {
         let n_bytes: usize = pieces.iter().map(Bytes::len).sum();
         inner.metrics.fetched_bytes_total.inc_by(n_bytes as u64);
-        return Ok(pieces);
+        return Ok(ScatteredRanges {
+            pieces,
+            is_in_page_cache: true,
+        });
     }
     let requests = coalesce(wanted_ranges, limits).into_iter();
     let requests = requests.map(|request| ranges(inner, file, &wanted_ranges[request]));
     let responses = try_join_all(requests).await?;
-    Ok(responses.into_iter().flatten().collect())
+    Ok(ScatteredRanges {
+        pieces: responses.into_iter().flatten().collect(),
+        is_in_page_cache: false,
+    })
 }
 
 /// Reads ranges with at most one thread switch; `None` if the store does not read them so.

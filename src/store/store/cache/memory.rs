@@ -84,6 +84,12 @@ impl MemoryTier {
         self.blocks.capacity() as u64
     }
 
+    /// Whether an insertion may evict something. Shards fill unevenly.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        let capacity = self.capacity.saturating_sub(*self.lent_bytes.lock());
+        self.blocks.usage() >= capacity - capacity / 8
+    }
+
     pub(super) fn used_bytes(&self) -> u64 {
         self.blocks.usage() as u64
     }

@@ -49,20 +49,22 @@ impl BlockCache {
             gap_bytes,
             ..RequestLimits::CACHE
         };
-        let fetched_pieces =
-            fetch::scattered_ranges(&self.0, file, &missing_ranges, limits).await?;
-        for (index, mut piece) in misses.into_iter().zip(fetched_pieces) {
+        let fetched = fetch::scattered_ranges(&self.0, file, &missing_ranges, limits).await?;
+        for (index, mut piece) in misses.into_iter().zip(fetched.pieces) {
             if crc32c::crc32c(&piece) != summed_pieces[index].checksum {
                 piece = self.refetch(file, &summed_pieces[index]).await?;
             }
+            let key = key(file, &ranges[index]);
             pieces[index] = Some(match admission {
-                Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
+                Admission::Keep if fetched.is_in_page_cache => self.cache_piece(key, piece),
+                Admission::Keep => self.cache_copy(key, &piece),
                 Admission::Bypass => {
-                    self.0.disk.put(key(file, &ranges[index]), &piece);
+                    self.0.disk.put(key, &piece);
                     piece
                 }
             });
         }
+        self.observe_used_bytes();
         Ok(pieces.into_iter().flatten().collect())
     }
 
@@ -109,10 +111,11 @@ impl BlockCache {
             let fetched_pieces = self.read_uncached(file, &missing_ranges).await?;
             for (index, piece) in missing_indexes.into_iter().zip(fetched_pieces) {
                 pieces[index] = Some(match admission {
-                    Admission::Keep => self.cache_piece(file, &ranges[index], &piece),
+                    Admission::Keep => self.cache_copy(key(file, &ranges[index]), &piece),
                     Admission::Bypass => piece,
                 });
             }
+            self.observe_used_bytes();
         }
         Ok(pieces.into_iter().flatten().collect())
     }
@@ -124,6 +127,7 @@ impl BlockCache {
     }
 
     /// Reads and caches ascending ranges that have their own checksums. Fetches only the ranges and small gaps between them.
+    /// Ranges that the page cache holds evict nothing from memory: few are read twice, and caching one costs more than reading it.
     ///
     /// `sums` returns the crc32c of the uncached ranges, given their indexes in `ranges`, and runs concurrently with
     /// the fetch. A mismatch falls back to [`BlockCache::read`], which detects corruption.
@@ -139,7 +143,13 @@ impl BlockCache {
         F: Future<Output = Result<Vec<u32>>>,
     {
         let (mut pieces, mut missing_indexes) = self.cached_pieces(file, ranges).await;
-        for indexes in missing_indexes.chunks(EXTRACT_CONCURRENCY) {
+        let is_in_blocks = |index: &usize| self.may_hold_first_block(file, &ranges[*index]);
+        let in_blocks: Vec<usize> = missing_indexes
+            .iter()
+            .copied()
+            .filter(is_in_blocks)
+            .collect();
+        for indexes in in_blocks.chunks(EXTRACT_CONCURRENCY) {
             let extractions = indexes
                 .iter()
                 .map(|index| self.extract_cached(file, &ranges[*index]));
@@ -159,15 +169,23 @@ impl BlockCache {
                 .collect();
             let requests =
                 fetch::scattered_ranges(&self.0, file, &missing_ranges, RequestLimits::CACHE);
-            let (sums, fetched_pieces) = try_join(sums(missing_indexes.clone()), requests).await?;
+            let (sums, fetched) = try_join(sums(missing_indexes.clone()), requests).await?;
             let mut sums = sums.into_iter();
-            for (index, mut piece) in missing_indexes.into_iter().zip(fetched_pieces) {
+            let should_cache = !(fetched.is_in_page_cache && self.0.memory.is_nearly_full());
+            for (index, mut piece) in missing_indexes.into_iter().zip(fetched.pieces) {
                 if sums.next() != Some(crc32c::crc32c(&piece)) {
                     let range = std::slice::from_ref(&ranges[index]);
                     let fetched_pieces = self.read_uncached(file, range).await?;
                     piece = fetched_pieces.into_iter().next().unwrap_or_default();
                 }
-                pieces[index] = Some(self.cache_piece(file, &ranges[index], &piece));
+                match should_cache {
+                    true => piece = self.cache_copy(key(file, &ranges[index]), &piece),
+                    false => self.0.disk.put(key(file, &ranges[index]), &piece),
+                }
+                pieces[index] = Some(piece);
+            }
+            if should_cache {
+                self.observe_used_bytes();
             }
         }
         Ok(pieces.into_iter().flatten().collect())
@@ -197,6 +215,12 @@ impl BlockCache {
         (pieces, missing_indexes)
     }
 
+    /// Whether [`Self::extract_cached`] is worth trying.
+    fn may_hold_first_block(&self, file: &CachedFile, range: &Range<u64>) -> bool {
+        let key = file.key(assemble::block_range(range).start);
+        self.0.memory.contains(&key) || self.0.disk.may_have(&key)
+    }
+
     /// Extracts a piece from blocks cached in memory or on disk.
     async fn extract_cached(&self, file: &CachedFile, range: &Range<u64>) -> Option<Bytes> {
         assemble::check_range(file, range).ok()?;
@@ -217,14 +241,21 @@ impl BlockCache {
             .pop()
     }
 
-    /// Caches a copy of a piece, since it may be a slice of a larger buffer.
-    fn cache_piece(&self, file: &CachedFile, range: &Range<u64>, piece: &[u8]) -> Bytes {
-        let (key, copy) = (key(file, range), Bytes::copy_from_slice(piece));
-        self.0.disk.put(key, &copy);
-        self.0.memory.insert(key, copy.clone());
+    /// Caches a copy of a piece that may be a slice of a larger buffer.
+    fn cache_copy(&self, key: PartKey, piece: &[u8]) -> Bytes {
+        self.cache_piece(key, Bytes::copy_from_slice(piece))
+    }
+
+    fn cache_piece(&self, key: PartKey, piece: Bytes) -> Bytes {
+        self.0.disk.put(key, &piece);
+        self.0.memory.insert(key, piece.clone());
+        piece
+    }
+
+    /// Updates the gauge, which locks every shard.
+    fn observe_used_bytes(&self) {
         let used_bytes = self.0.memory.used_bytes();
         self.0.metrics.used_bytes.set(used_bytes as i64);
-        copy
     }
 }
 

@@ -41,12 +41,10 @@ impl Replays {
                     .copied()
                     .filter(is_probed_rank)
                     .take(stop::witnesses(CALIBRATED_K));
+                let late_share = stop::late_share(witnesses, n_probed);
                 Round {
                     n_probed,
-                    max_patience: stop::max_patience(
-                        n_probed,
-                        stop::late_share(witnesses, n_probed),
-                    ),
+                    max_patience: stop::max_patience(n_probed, late_share, late_share),
                     n_missed: ranks
                         .iter()
                         .take(CALIBRATED_K)

@@ -22,6 +22,8 @@ const MAX_EXTRA_GROWTH: f64 = 16.0;
 /// A row that passed the scan.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Hit {
+    /// The position of its index among those of the search.
+    pub(super) index: u32,
     pub(super) row: u32,
     /// The estimated distance.
     pub(super) distance: f32,
@@ -32,13 +34,24 @@ pub(super) struct Hit {
 }
 
 impl Hit {
-    fn order(&self) -> SortKey {
-        SortKey::new(self.distance, self.row)
+    fn key(&self) -> u64 {
+        u64::from(self.index) << 32 | u64::from(self.row)
+    }
+
+    fn order(&self) -> (SortKey, u32) {
+        (SortKey::new(self.distance, self.row), self.index)
     }
 
     fn is_within(&self, threshold: f32) -> bool {
         self.distance - self.margin <= threshold
     }
+}
+
+/// The shares of all witnesses that one index holds, and that are late in it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct WitnessShares {
+    pub(super) own: f32,
+    pub(super) late: f32,
 }
 
 /// Distinct rows, each with the lowest of its estimates.
@@ -49,10 +62,13 @@ pub(super) struct Shortlist {
     witnesses: Cutoff,
     hits: Vec<Hit>,
     /// The position of each row in `hits`.
-    positions: HashMap<u32, u32, FixedState>,
+    positions: HashMap<u64, u32, FixedState>,
     max_candidates: usize,
     /// Once the list has overflowed, the smallest estimate that it dropped.
     overflow_distance: f32,
+    /// Hits that the filter tested, and that it let pass.
+    n_tested: usize,
+    n_matched: usize,
 }
 
 impl Shortlist {
@@ -70,6 +86,8 @@ impl Shortlist {
             positions: HashMap::with_capacity_and_hasher(capacity, FixedState::default()),
             max_candidates: CANDIDATES_PER_ROW * k + (growth * EXTRA_CANDIDATES) as usize,
             overflow_distance: f32::INFINITY,
+            n_tested: 0,
+            n_matched: 0,
         }
     }
 
@@ -89,28 +107,43 @@ impl Shortlist {
         self.witnesses.value().min(f32::MAX)
     }
 
-    /// The share of the witnesses that are late after `n_probed` leaves.
-    pub(super) fn late_share(&self, n_probed: usize) -> f32 {
-        let limit = self.witness_distance();
-        let (mut n_late, mut n_witnesses) = (0, 0);
-        // Without a branch, which would be mispredicted for every witness.
-        for hit in &self.hits {
-            let is_witness = hit.distance <= limit;
-            n_witnesses += u32::from(is_witness);
-            n_late += u32::from(is_witness & stop::is_late(hit.rank, n_probed));
+    /// Estimates the rows up to the k-th nearest match, matching or not.
+    pub(super) fn neighbours(&self) -> f32 {
+        self.k() as f32 * self.n_tested as f32 / self.n_matched as f32
+    }
+
+    /// The witnesses of each index, given the leaves that are probed in each.
+    pub(super) fn witness_shares(&self, n_probed: &[usize]) -> Vec<WitnessShares> {
+        let (limit, mut counts) = (self.witness_distance(), vec![(0, 0); n_probed.len()]);
+        for hit in self.hits.iter().filter(|hit| hit.distance <= limit) {
+            let (n_own, n_late) = &mut counts[hit.index as usize];
+            *n_own += 1;
+            *n_late += u32::from(stop::is_late(hit.rank, n_probed[hit.index as usize]));
         }
-        stop::share(n_late, n_witnesses)
+        let n_witnesses = counts.iter().map(|(n_own, _)| n_own).sum();
+        let shares = |(n_own, n_late)| WitnessShares {
+            own: stop::share(n_own, n_witnesses),
+            late: stop::share(n_late, n_witnesses),
+        };
+        counts.into_iter().map(shares).collect()
     }
 
-    /// Whether a hit would be a candidate or a witness.
+    /// Keeps a hit if it would be a candidate or a witness, and its row matches.
     #[inline]
-    pub(super) fn accepts(&self, hit: &Hit) -> bool {
-        hit.distance < self.overflow_distance
+    pub(super) fn offer(&mut self, hit: Hit, is_match: &mut dyn FnMut(u32) -> bool) {
+        if hit.distance < self.overflow_distance
             && (hit.is_within(self.threshold()) || hit.distance <= self.witnesses.value())
+        {
+            self.n_tested += 1;
+            if is_match(hit.row) {
+                self.n_matched += 1;
+                self.push(hit);
+            }
+        }
     }
 
-    pub(super) fn push(&mut self, hit: Hit) {
-        match self.positions.entry(hit.row) {
+    fn push(&mut self, hit: Hit) {
+        match self.positions.entry(hit.key()) {
             Entry::Occupied(position) => {
                 let existing_hit = &mut self.hits[*position.get() as usize];
                 if hit.distance < existing_hit.distance {
@@ -139,7 +172,7 @@ impl Shortlist {
             self.truncate();
             self.positions.clear();
             self.positions
-                .extend(self.hits.iter().map(|hit| hit.row).zip(0..));
+                .extend(self.hits.iter().map(Hit::key).zip(0..));
         }
     }
 
@@ -153,13 +186,14 @@ impl Shortlist {
         }
     }
 
-    /// The rows whose lower bound is within the threshold, nearest first.
-    pub(super) fn into_candidates(mut self) -> Vec<u32> {
+    /// The index and the number of the rows whose lower bound is within the threshold, nearest first.
+    pub(super) fn into_candidates(mut self) -> Vec<(usize, u32)> {
         let threshold = self.threshold();
         self.hits.retain(|hit| hit.is_within(threshold));
         self.truncate();
-        let mut keys: Vec<SortKey> = self.hits.iter().map(Hit::order).collect();
+        let mut keys: Vec<(SortKey, u32)> = self.hits.iter().map(Hit::order).collect();
         keys.sort_unstable();
-        keys.into_iter().map(SortKey::number).collect()
+        let candidate = |(key, index): (SortKey, u32)| (index as usize, key.number());
+        keys.into_iter().map(candidate).collect()
     }
 }

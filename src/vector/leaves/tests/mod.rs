@@ -2,6 +2,7 @@
 
 mod build;
 mod damage;
+mod joint;
 mod search;
 
 use std::ops::Range;

@@ -1,0 +1,149 @@
+//! The scan of one index within a search.
+
+use std::sync::Arc;
+
+use super::shortlist::{Hit, Shortlist};
+use crate::ivf::{SearchWork, deviations};
+use crate::kernel::{self, prefetch};
+use crate::leaves::block::{self, block_bytes};
+use crate::leaves::directory::Directory;
+use crate::leaves::probes::Probes;
+use crate::leaves::ranking::Probe;
+use crate::leaves::stop;
+use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, scan_error};
+
+/// The progress of a search in one index.
+#[derive(Debug)]
+pub(super) struct IndexScan {
+    /// The position among the indexes of the search.
+    index: u32,
+    directory: Arc<Directory>,
+    query: CodeQuery,
+    pub(super) patience: f32,
+    probes: Probes,
+    /// The number of probes that are scanned, and that will be after this round.
+    pub(super) n_scanned: usize,
+    round_end: usize,
+    n_blocks: usize,
+}
+
+/// A block to scan, with the probe of its leaf.
+struct ProbedBlock<'a> {
+    bytes: &'a [u8],
+    rank: u32,
+    centroid_distance: f32,
+}
+
+impl IndexScan {
+    /// Starts a scan. Under dot product, `vector` is already scaled.
+    pub(super) fn new(
+        index: u32,
+        directory: Arc<Directory>,
+        vector: &[f32],
+        miss_rate: f64,
+    ) -> Self {
+        // A row with several codes passes with its lowest estimate, so a narrower error bound loses as few.
+        let deviations = deviations(miss_rate) / directory.entries_per_row().sqrt().sqrt();
+        let query = CodeQuery::new(&directory.space, vector).with_deviations(deviations);
+        Self {
+            index,
+            patience: directory.patience.for_miss_rate(miss_rate),
+            probes: Probes::new(&directory, &query),
+            directory,
+            query,
+            n_scanned: 0,
+            round_end: 0,
+            n_blocks: 0,
+        }
+    }
+
+    /// Returns the leaves of the next round; none if the stop rule holds or all are scanned.
+    pub(super) fn start_round(&mut self, should_stop: bool) -> Vec<u32> {
+        let end = match should_stop {
+            true => self.n_scanned,
+            false => stop::next_round_end(self.n_scanned),
+        };
+        let round = self.upcoming(end - self.n_scanned);
+        self.round_end = self.n_scanned + round.len();
+        round
+    }
+
+    pub(super) fn upcoming(&mut self, count: usize) -> Vec<u32> {
+        let end = self.n_scanned.saturating_add(count);
+        let probes = self.probes.first(&self.directory, &self.query, end);
+        let leaf = |probe: &Probe| probe.leaf;
+        probes[self.n_scanned..].iter().map(leaf).collect()
+    }
+
+    pub(super) fn scan_round<'a>(
+        &mut self,
+        shortlist: &mut Shortlist,
+        leaf_bytes: impl Fn(u32) -> &'a [u8],
+        is_match: &mut dyn FnMut(u32) -> bool,
+    ) {
+        let size = block_bytes(self.directory.centroids.dims);
+        let mut blocks = Vec::with_capacity(4 * (self.round_end - self.n_scanned));
+        for rank in self.n_scanned..self.round_end {
+            let probe = self.probes.ranked()[rank];
+            blocks.extend(
+                leaf_bytes(probe.leaf)
+                    .chunks_exact(size)
+                    .map(|bytes| ProbedBlock {
+                        bytes,
+                        rank: rank as u32,
+                        centroid_distance: probe.centroid_distance,
+                    }),
+            );
+        }
+        self.scan_blocks(&blocks, shortlist, is_match);
+        self.n_blocks += blocks.len();
+        self.n_scanned = self.round_end;
+    }
+
+    fn scan_blocks(
+        &self,
+        blocks: &[ProbedBlock<'_>],
+        shortlist: &mut Shortlist,
+        is_match: &mut dyn FnMut(u32) -> bool,
+    ) {
+        let query = &self.query;
+        let mut estimates = [0.0; BLOCK_ROWS];
+        for (block_index, probed_block) in blocks.iter().enumerate() {
+            if let Some(next_block) = blocks.get(block_index + 1) {
+                prefetch(next_block.bytes);
+            }
+            let ((codes, rows), centroid_distance) = (
+                block::split(probed_block.bytes),
+                probed_block.centroid_distance,
+            );
+            let survivors = query.scan(
+                codes,
+                centroid_distance,
+                shortlist.threshold(),
+                &mut estimates,
+            );
+            let witnesses =
+                kernel::at_most(&estimates, shortlist.witness_distance() - centroid_distance);
+            let margin_scale = query.deviations() * query.error_scale(centroid_distance);
+            for position in kernel::ones(survivors | witnesses) {
+                let hit = Hit {
+                    index: self.index,
+                    row: u32::from_le_bytes(rows[position]),
+                    distance: estimates[position] + centroid_distance,
+                    margin: margin_scale * scan_error(codes, position)
+                        + 2.0 * ROUNDING * centroid_distance,
+                    rank: probed_block.rank,
+                };
+                shortlist.offer(hit, is_match);
+            }
+        }
+    }
+
+    pub(super) fn work(&self) -> SearchWork {
+        SearchWork {
+            clusters: self.n_scanned as u64,
+            codes: (BLOCK_ROWS * self.n_blocks) as u64,
+            vectors: 0,
+        }
+    }
+}
