@@ -13,7 +13,7 @@ use super::score::{BoundScore, TextClause};
 use crate::error::{Error, Result};
 use crate::filter::Columns;
 use crate::rows;
-use crate::text::HighlightOptions;
+use crate::text::{HighlightOptions, QueryTokens};
 use crate::types::schema::validate_attribute_name;
 use crate::types::{Analysis, AttrId, DistanceMetric, NamespaceSchema, limits};
 use crate::vector::PreparedQuery;
@@ -40,6 +40,8 @@ pub enum BoundCompute {
         analysis: Analysis,
         /// The score columns of the text clauses that rank the fragments.
         clauses: Vec<AttrId>,
+        /// More such clauses, whose terms count only where they form the phrase.
+        phrases: Vec<(AttrId, QueryTokens)>,
         /// Fragment selection and output options.
         form: HighlightOptions,
     },
@@ -101,17 +103,26 @@ fn bind_highlight(
         RankBy::Score(score) => Some(score),
         _ => None,
     };
-    let text_clauses = rank_by.or(query_score).map(|score| score.texts_of(name));
     let attribute = schema.get(name).ok_or_else(|| not_found(name))?;
-    let mut clauses = Vec::new();
-    for text in text_clauses.unwrap_or_default() {
-        clauses.push(TextClause::bind(name, text, schema, texts)?);
+    let (mut clauses, mut phrases) = (Vec::new(), Vec::new());
+    for addend in rank_by.or(query_score).map_or(&[][..], ScoreExpr::addends) {
+        for text in addend.texts_of(name) {
+            let column = TextClause::bind(name, text, schema, texts)?;
+            match addend.phrase() {
+                Some(phrase) => phrases.push((column, phrase.clone())),
+                None => clauses.push(column),
+            }
+        }
     }
-    match (attribute.full_text, clauses.is_empty()) {
+    match (
+        attribute.full_text,
+        clauses.is_empty() && phrases.is_empty(),
+    ) {
         (Some(text), false) => Ok(BoundCompute::Highlight {
             attribute: attribute.id,
             analysis: text.analysis,
             clauses,
+            phrases,
             form,
         }),
         _ => Err(Error::invalid(format!(

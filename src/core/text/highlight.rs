@@ -1,9 +1,11 @@
 //! Highlighting: selects the fragments of a text that best match a query.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::analyzer::Analyzer;
 use crate::types::Analysis;
+use crate::types::tokens::QueryTokens;
 
 /// The unit of fragmentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -128,6 +130,8 @@ pub struct HighlightTerms<'a> {
     pub tokens: &'a [Box<str>],
     /// The prefix term, if any.
     pub prefix: Option<&'a str>,
+    /// The phrase of these terms, if they match only within it.
+    pub phrase: Option<&'a QueryTokens>,
 }
 
 /// A candidate fragment.
@@ -232,10 +236,21 @@ fn candidates(
         })
         .collect();
     let mut fragment_index = 0;
+    let phrase_positions: Vec<Option<BTreeSet<usize>>> = clauses
+        .iter()
+        .map(|clause| Some(positions_in_phrase(analyzer, text, clause.phrase?)))
+        .collect();
     analyzer.each(text, |token| {
         let mut counts = zero_counts();
         let mut is_match = false;
-        for (clause, counts) in clauses.iter().zip(&mut counts) {
+        for ((clause, counts), positions) in clauses.iter().zip(&mut counts).zip(&phrase_positions)
+        {
+            if positions
+                .as_ref()
+                .is_some_and(|positions| !positions.contains(&token.position))
+            {
+                continue;
+            }
             if let Ok(index) = clause
                 .tokens
                 .binary_search_by(|term| (**term).cmp(token.text))
@@ -287,6 +302,41 @@ fn candidates(
         true
     });
     fragments
+}
+
+/// The positions of the tokens of a text that are part of an occurrence of a phrase.
+fn positions_in_phrase(
+    analyzer: &mut Analyzer,
+    text: &str,
+    phrase: &QueryTokens,
+) -> BTreeSet<usize> {
+    let terms = || phrase.tokens.iter().chain(&phrase.prefix);
+    // For each token, where the phrase would start, and which of its terms the token would be.
+    let mut matches: BTreeSet<(usize, usize)> = BTreeSet::new();
+    analyzer.each(text, |token| {
+        for (index, (offset, term)) in terms().enumerate() {
+            let is_prefix = index == phrase.tokens.len();
+            if **term == *token.text || (is_prefix && token.text.starts_with(&**term)) {
+                matches.extend(
+                    token
+                        .position
+                        .checked_sub(*offset)
+                        .map(|start| (start, index)),
+                );
+            }
+        }
+        true
+    });
+    let is_complete =
+        |start: &usize| (0..terms().count()).all(|index| matches.contains(&(*start, index)));
+    let starts = matches
+        .iter()
+        .filter(|(_, index)| *index == 0)
+        .map(|(start, _)| *start);
+    let starts = starts.filter(is_complete);
+    starts
+        .flat_map(|start| terms().map(move |(offset, _)| start + offset))
+        .collect()
 }
 
 /// The trimmed byte ranges of a text's fragments; empty for word fragments, which are found during tokenization.
@@ -341,6 +391,7 @@ mod tests {
         let marked = HighlightTerms {
             tokens: &tokens,
             prefix: Some("bi"),
+            phrase: None,
         };
         let options = HighlightOptions {
             by,

@@ -7,6 +7,7 @@
 
 mod analyzer;
 mod char_filter;
+mod folding;
 mod grams;
 mod highlight;
 mod pieces;
@@ -17,6 +18,7 @@ mod tests;
 pub use crate::types::tokens::QueryTokens;
 pub use analyzer::{Analyzer, Token};
 pub use char_filter::is_unspaced;
+pub use folding::{accented_forms, has_other_spelling, push_folded};
 pub use highlight::{
     Fragment, FragmentBy, FragmentOffsets, HighlightOptions, HighlightTerms, OffsetUnit, highlight,
 };

@@ -10,8 +10,7 @@ use crate::lsm::indexing;
 use crate::namespace::View;
 use crate::query::order::OrderBy;
 use crate::query::request::{QueryRequest, Subquery};
-use crate::query::search::Translation;
-use crate::query::search::typos::Correction;
+use crate::query::search::{StoredSpellings, Translation};
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::types::{NamespaceSchema, limits};
 
@@ -26,18 +25,18 @@ pub(super) struct PreparedSubquery<'a> {
 }
 
 impl<'a> PreparedSubquery<'a> {
-    /// Binds a subquery, with `corrections` for the words of its search box. Errors: `InvalidRequest`.
+    /// Binds a subquery, with the stored `spellings` of the words of its search box. Errors: `InvalidRequest`.
     pub(super) fn bind(
         subquery: &'a Subquery,
         schema: &NamespaceSchema,
-        corrections: &[Correction],
+        spellings: &StoredSpellings,
     ) -> Result<Self> {
         let (search, facets) = match subquery {
             Subquery::Search(query) => (query.search.as_ref(), query.facets.as_ref()),
             _ => (None, None),
         };
         let translation = search
-            .map(|search| search.translate(schema, corrections).map(Box::new))
+            .map(|search| search.translate_with(schema, spellings).map(Box::new))
             .transpose()?;
         let plain = match &translation {
             Some(translation) => Cow::Owned(translation.apply(subquery.base())),
@@ -201,7 +200,7 @@ pub(super) fn bind_all<'a>(
         ));
     }
     let bound = request.asks.iter().enumerate().map(|(index, subquery)| {
-        let bound = PreparedSubquery::bind(subquery, schema, &[]);
+        let bound = PreparedSubquery::bind(subquery, schema, &StoredSpellings::default());
         bound.map_err(|error| match request.asks.len() {
             1 => error,
             _ => error.within(&format!("queries[{index}]")),

@@ -8,8 +8,7 @@ use super::bind::{BoundSubquery, PreparedSubquery};
 use super::output::{ScanStats, SubqueryOutput};
 use super::recall::sample::sample_recall;
 use super::source::Source;
-use super::text::typos;
-use super::{explain, recall, search};
+use super::{explain, recall, search, search_box};
 use crate::error::Result;
 use crate::namespace::Namespace;
 use crate::query::facets::{self, Facet, FacetCounts};
@@ -106,12 +105,15 @@ async fn run_search<'a>(
     mut prepared: PreparedSubquery<'a>,
 ) -> Result<ReportedOutput> {
     if let Some(translation) = &prepared.translation {
-        let corrections = Span::child("spell")
-            .scope(typos::correct(source, &translation.words))
+        let spellings = Span::child("spell")
+            .scope(search_box::find_spellings(source, translation))
             .await?;
-        if !corrections.is_empty() {
-            prepared = PreparedSubquery::bind(subquery, &source.schema, &corrections)?;
+        if !spellings.is_empty() {
+            prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
         }
+    }
+    if let Some(bound) = search_box::bind_with_tiers(source, &search.base, &prepared).await? {
+        prepared.bound = bound;
     }
     let facets = count_facets(source, search.facets.as_deref(), &prepared);
     let (output, facets) =

@@ -22,6 +22,7 @@ mod output;
 mod recall;
 mod scan;
 mod search;
+mod search_box;
 mod source;
 #[cfg(test)]
 mod tests;

@@ -28,7 +28,7 @@ pub use reader::{SegmentReader, missing};
 pub use resident::{Codes, ResidentCodes, ResidentIds};
 pub use resident_vectors::ResidentVectors;
 pub use select::FilterResult;
-pub use text::{TextQuery, is_indexed_token_leaf};
+pub use text::{TermTest, TextQuery, is_indexed_token_leaf};
 pub use vector_index::{
     Addresses, IndexStorage, IndexedSegment, Leaves, MemberRows, OpenVectorIndex, REMOTE_GAP_BYTES,
     ResidentLeaves, VectorIndexReader,

@@ -14,13 +14,18 @@ use crate::format::segment::Footer;
 use crate::index::{Postings, TextInMemory};
 use crate::lsm::Segment;
 use crate::store::cache::{Admission, Purpose};
-use crate::text::Analyzer;
+use crate::text::{Analyzer, has_other_spelling};
 use crate::types::{Analysis, AttrId};
 
 /// Maximum leaves looked up, as each needs a bitmap. Larger filters are evaluated row by row.
-const LEAVES_MAX: usize = 64;
+const LEAVES_MAX: usize = 160;
 /// Leaves whose postings are loaded concurrently.
 const LEAF_CONCURRENCY: usize = 8;
+/// Memory of a cached term beside its text, bytes.
+const TERM_OVERHEAD_BYTES: u64 = 32;
+
+/// A test of terms, which runs on the compute pool.
+pub type TermTest = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// The terms to look up in a text attribute.
 #[derive(Debug, Clone, Copy)]
@@ -133,24 +138,51 @@ impl SegmentReader {
             .postings(query.tokens, query.prefix)
     }
 
-    /// Lists the terms of a text attribute that start with `prefix` and pass `keep`. Errors: as `postings`. Cancel safe.
+    /// Lists the terms of a text attribute that pass `keep` and start with one of `prefixes`, which are ascending and no prefixes
+    /// of each other. Errors: as `postings`. Cancel safe.
     pub async fn terms(
         &self,
         attr: AttrId,
-        prefix: String,
-        keep: impl Fn(&str) -> bool + Send + 'static,
+        prefixes: Arc<[String]>,
+        keep: TermTest,
     ) -> Result<Vec<Box<str>>> {
         let files = self.open_cached().await?;
         let Some(index) = files.footer.text(attr).cloned() else {
             return Ok(Vec::new());
         };
-        let ranges = index.blocks(&[], Some(&prefix));
+        let ranges = index.blocks_with_prefixes(&prefixes);
         let index_pieces = self.index_pieces(&files, &ranges, Admission::Keep).await?;
         let blocks: Vec<(Range<u64>, Bytes)> = ranges.into_iter().zip(index_pieces).collect();
         let terms = self
-            .run(move || index.terms(&prefix, &blocks, keep))
+            .run(move || index.terms(&prefixes, &blocks, &*keep))
             .await?;
         terms.map_err(|error| self.with_index_context(error))
+    }
+
+    /// Lists the terms with accents or punctuation that pass `keep`. The first call reads the whole dictionary, and caches all such
+    /// terms. Errors: as `postings`. Cancel safe.
+    pub async fn terms_with_other_spellings(
+        &self,
+        attr: AttrId,
+        keep: TermTest,
+    ) -> Result<Vec<Box<str>>> {
+        let key: Arc<str> = format!("{}#{}/spellings", self.path(), attr.0).into();
+        let terms = match self.cache().decoded::<Vec<Box<str>>>(&key) {
+            Some(terms) => terms,
+            None => {
+                let (all, test) = (Arc::new([String::new()]), Arc::new(has_other_spelling));
+                let terms = Arc::new(Box::pin(self.terms(attr, all, test)).await?);
+                let n_bytes = terms
+                    .iter()
+                    .map(|term| term.len() as u64 + TERM_OVERHEAD_BYTES);
+                self.cache()
+                    .keep_decoded(&key, Arc::clone(&terms), n_bytes.sum());
+                terms
+            }
+        };
+        let n_bytes = terms.len() as u64 * TERM_OVERHEAD_BYTES;
+        let select = move || terms.iter().filter(|term| keep(term)).cloned().collect();
+        self.run_sized(n_bytes, select).await
     }
 
     /// Builds a text index from the documents, and caches it. Errors: as `columns`. Cancel safe.

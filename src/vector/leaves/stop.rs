@@ -17,9 +17,9 @@ const PILOT_MISS_SHARE: f64 = 0.5;
 const GROWTH_PER_HALVING: f64 = 2.5;
 /// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
 const NEIGHBOUR_EXPONENT: f32 = 0.4;
-/// The patience grows with this power of the inverse share of the best rows that an index holds, down to the least share.
-const SHARE_EXPONENT: f32 = 0.5;
-const MIN_SHARE: f32 = 0.1;
+/// An index counts as holding at least this part of an even share of the best rows, and this part of all.
+const MIN_PART_OF_EVEN_SHARE: f32 = 0.5;
+const MIN_SHARE: f32 = 0.05;
 
 /// Maximum leaves of a round, which a caller holds at once.
 const MAX_ROUND_LEAVES: usize = 512;
@@ -93,10 +93,11 @@ pub(super) fn typical_probes(patience: f32, neighbours: f32) -> f32 {
     TYPICAL_PROBES_PER_PATIENCE * patience * growth.powf(TYPICAL_PROBES_EXPONENT)
 }
 
-/// The factor on the patience of an index that holds a share of the best rows. Fewer of them can be late in it, and the misses of
-/// all indexes add up.
-pub(super) fn share_factor(share: f32) -> f32 {
-    share.max(MIN_SHARE).powf(-SHARE_EXPONENT)
+/// The factor on the patience of one of `n_indexes` that holds a share of the best rows. Fewer of them can be late in it, and the
+/// misses of all indexes add up. Measured on text embeddings, in up to 32 indexes.
+pub(super) fn share_factor(share: f32, n_indexes: usize) -> f32 {
+    let min_share = MIN_SHARE.max(MIN_PART_OF_EVEN_SHARE / n_indexes as f32);
+    share.max(min_share).sqrt().recip()
 }
 
 /// The factor on the patience for another number of `neighbours`, which includes the nearer rows that a filter rejects.

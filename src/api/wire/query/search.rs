@@ -34,6 +34,8 @@ object! {
         last_as_prefix: Option<bool>,
         /// Whether words that no document contains are corrected. Defaults to true.
         typos: Option<bool>,
+        /// Whether quotes, signs and operators have a meaning. Defaults to true; with false, all of the text is words.
+        syntax: Option<bool>,
     }
 }
 
@@ -87,12 +89,17 @@ impl FromJson<'_> for SearchExpr {
             .into_iter()
             .flatten()
             .map(|field| parse_field(&format!("{path}.fields"), field));
+        let text = required(options.query, path, "query")?;
+        let defaults = match options.syntax.unwrap_or(true) {
+            true => SearchBox::new(text),
+            false => SearchBox::plain(text),
+        };
         Ok(Self(SearchBox {
-            text: required(options.query, path, "query")?.to_owned(),
             fields: fields.collect::<Result<_>>()?,
             requires_all: options.operator == Some(Operator::And),
             last_as_prefix: options.last_as_prefix.unwrap_or(false),
             corrects_typos: options.typos.unwrap_or(true),
+            ..defaults
         }))
     }
 }

@@ -54,11 +54,11 @@ impl TextInMemory {
         search().map_err(unreadable_error)
     }
 
-    /// Lists the terms that start with `prefix` and pass `keep`. Errors: as `postings`.
-    pub fn terms(&self, prefix: &str, keep: impl Fn(&str) -> bool) -> Result<Vec<Box<str>>> {
-        let blocks = self.read_ranges(self.index.blocks(&[], Some(prefix)));
+    /// Lists the terms that start with one of `prefixes` and pass `keep`. Errors: as `postings`.
+    pub fn terms(&self, prefixes: &[String], keep: impl Fn(&str) -> bool) -> Result<Vec<Box<str>>> {
+        let blocks = self.read_ranges(self.index.blocks_with_prefixes(prefixes));
         self.index
-            .terms(prefix, &blocks, keep)
+            .terms(prefixes, &blocks, keep)
             .map_err(unreadable_error)
     }
 

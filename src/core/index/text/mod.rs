@@ -168,22 +168,42 @@ impl TextIndex {
         Ok(term_infos)
     }
 
-    /// Lists the terms that start with `prefix` and pass `keep`. `blocks` is as for [`Self::find`]. Errors: `Corrupted`.
+    /// The distinct dictionary blocks that may contain a token with one of the ascending `prefixes`.
+    pub fn blocks_with_prefixes(&self, prefixes: &[String]) -> Vec<Range<u64>> {
+        let blocks = self.block_numbers(prefixes).into_iter();
+        blocks.map(|block| self.dictionary.range(block)).collect()
+    }
+
+    fn block_numbers(&self, prefixes: &[String]) -> Vec<usize> {
+        let keys = prefixes
+            .iter()
+            .map(|prefix| KeyRange::prefix(prefix.as_bytes()));
+        let mut blocks: Vec<usize> = keys
+            .flat_map(|keys| self.dictionary.blocks(&keys))
+            .collect();
+        blocks.sort_unstable();
+        blocks.dedup();
+        blocks
+    }
+
+    /// Lists the tokens that pass `keep` and start with one of `prefixes`, which are ascending and no prefixes of each other.
+    /// `blocks` holds the ranges from [`Self::blocks_with_prefixes`] with their bytes. Errors: `Corrupted`.
     pub fn terms(
         &self,
-        prefix: &str,
+        prefixes: &[String],
         blocks: &[(Range<u64>, Bytes)],
         keep: impl Fn(&str) -> bool,
     ) -> Result<Vec<Box<str>>> {
-        let (keys, mut terms) = (KeyRange::prefix(prefix.as_bytes()), Vec::new());
-        for block in self.dictionary.blocks(&keys) {
-            self.walk(block, &keys, blocks, |key, _| {
-                terms.extend(
-                    str::from_utf8(key)
-                        .ok()
-                        .filter(|term| keep(term))
-                        .map(Box::from),
-                )
+        let has_prefix = |term: &&str| {
+            let n_before = prefixes.partition_point(|prefix| prefix.as_str() <= *term);
+            let last_before = n_before.checked_sub(1).and_then(|last| prefixes.get(last));
+            last_before.is_some_and(|prefix| term.starts_with(prefix))
+        };
+        let (all_keys, mut terms) = (KeyRange::all(), Vec::new());
+        for block in self.block_numbers(prefixes) {
+            self.walk(block, &all_keys, blocks, |key, _| {
+                let term = str::from_utf8(key).ok().filter(has_prefix);
+                terms.extend(term.filter(|term| keep(term)).map(Box::from));
             })?;
         }
         Ok(terms)

@@ -1,7 +1,7 @@
 //! Scoring expressions, before binding to a schema.
 
 use crate::types::document::RawValue;
-use crate::types::filter::Filter;
+use crate::types::filter::{Filter, TokenOp};
 use crate::types::tokens::QueryTokens;
 
 /// A scoring expression. Scores are never negative.
@@ -106,6 +106,31 @@ impl ScoreExpr {
             | Self::When { clause, .. }
             | Self::Saturate { clause, .. }
             | Self::Decay { clause, .. } => std::slice::from_ref(clause),
+        }
+    }
+
+    /// The clauses of a sum, or else this one.
+    pub(in crate::query) fn addends(&self) -> &[Self] {
+        match self {
+            Self::Sum(clauses) => clauses,
+            other => std::slice::from_ref(other),
+        }
+    }
+
+    /// The phrase that a row must have for this clause to score, if it allows no gaps.
+    pub(in crate::query) fn phrase(&self) -> Option<&QueryTokens> {
+        match self {
+            Self::When {
+                filter:
+                    Filter::Terms {
+                        op: TokenOp::Sequence,
+                        terms,
+                        slop: 0,
+                        ..
+                    },
+                ..
+            } => Some(terms),
+            _ => None,
         }
     }
 

@@ -20,7 +20,18 @@ pub(super) enum Clause {
         filter: Filter,
     },
     Boost(f64, Box<Clause>),
+    /// A correction or a variant of a word. The terms of a phrase score even where they lie apart, which saves reading texts.
+    Inexact(Box<Clause>),
     Group(Group),
+}
+
+/// Terms that a clause looks for.
+pub(super) struct TextLeaf<'a> {
+    pub(super) attribute: &'a str,
+    pub(super) terms: &'a QueryTokens,
+    pub(super) slop: Option<u32>,
+    /// Whether they are as typed.
+    pub(super) is_exact: bool,
 }
 
 /// Operands by their occurrence, as in Lucene's boolean query.
@@ -92,10 +103,37 @@ impl Clause {
         }
     }
 
+    /// The terms that count towards its score.
+    pub(super) fn leaves(&self) -> Vec<TextLeaf<'_>> {
+        match self {
+            Self::Text {
+                attribute,
+                terms,
+                slop,
+            } => vec![TextLeaf {
+                attribute,
+                terms,
+                slop: *slop,
+                is_exact: true,
+            }],
+            Self::Condition { .. } => Vec::new(),
+            Self::Boost(_, clause) => clause.leaves(),
+            Self::Inexact(clause) => {
+                let mut leaves = clause.leaves();
+                leaves.iter_mut().for_each(|leaf| leaf.is_exact = false);
+                leaves
+            }
+            Self::Group(group) => {
+                let clauses = group.must.iter().chain(&group.should);
+                clauses.flat_map(Self::leaves).collect()
+            }
+        }
+    }
+
     /// Whether matches can differ in relevance: the clause asks for text, or has a boost.
     pub(super) fn is_ranked(&self) -> bool {
         match self {
-            Self::Text { .. } | Self::Boost(..) => true,
+            Self::Text { .. } | Self::Boost(..) | Self::Inexact(_) => true,
             Self::Condition { .. } => false,
             Self::Group(group) => group.must.iter().chain(&group.should).any(Self::is_ranked),
         }
@@ -106,7 +144,7 @@ impl Clause {
         match self {
             Self::Text { slop, .. } => slop.is_none(),
             Self::Condition { .. } => false,
-            Self::Boost(_, clause) => clause.is_any_term(),
+            Self::Boost(_, clause) | Self::Inexact(clause) => clause.is_any_term(),
             Self::Group(group) => {
                 group.is_disjunction() && group.should.iter().all(Self::is_any_term)
             }
@@ -152,6 +190,7 @@ impl fmt::Display for Clause {
                 write!(f, "({clause})^{weight}")
             }
             Self::Boost(weight, clause) => write!(f, "{clause}^{weight}"),
+            Self::Inexact(clause) => clause.fmt(f),
             Self::Group(_) => write!(f, "({})", self.to_query_string()),
         }
     }

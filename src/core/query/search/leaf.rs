@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use tantivy_query_grammar::{
-    Delimiter, UserInputAst, UserInputBound, UserInputLeaf, UserInputLiteral,
+    Delimiter, Occur, UserInputAst, UserInputBound, UserInputLeaf, UserInputLiteral,
 };
 
 use crate::types::filter::TermRange;
@@ -76,6 +76,19 @@ pub(super) fn leaf_field(leaf: &UserInputLeaf) -> Option<&str> {
         | UserInputLeaf::Regex { field, .. } => field.as_deref(),
         UserInputLeaf::Exists { field } => Some(field),
         UserInputLeaf::All => None,
+    }
+}
+
+/// The word of an operand that has no quotes, attribute or boost, and is neither excluded nor one of several alternatives.
+pub(super) fn plain_word(sign: Option<Occur>, ast: &UserInputAst) -> Option<Literal<'_>> {
+    let (None | Some(Occur::Must), UserInputAst::Leaf(leaf)) = (sign, ast) else {
+        return None;
+    };
+    match &**leaf {
+        UserInputLeaf::Literal(literal) if literal.field_name.is_none() => {
+            Some(Literal::from_input(literal)).filter(|word| word.slop.is_none())
+        }
+        _ => None,
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) fn filter(clause: &Clause) -> Filter {
             slop: slop.unwrap_or(0),
         },
         Clause::Condition { filter, .. } => filter.clone(),
-        Clause::Boost(_, clause) => filter(clause),
+        Clause::Boost(_, clause) | Clause::Inexact(clause) => filter(clause),
         Clause::Group(group) => {
             let mut conjuncts: Vec<Filter> =
                 group.must.iter().chain(&group.filter).map(filter).collect();
@@ -37,7 +37,7 @@ pub(super) fn filter(clause: &Clause) -> Filter {
     }
 }
 
-fn unwrap_or_join<T>(items: Vec<T>, join: fn(Vec<T>) -> T) -> T {
+pub(super) fn unwrap_or_join<T>(items: Vec<T>, join: fn(Vec<T>) -> T) -> T {
     <[T; 1]>::try_from(items).map_or_else(join, |[only]| only)
 }
 
@@ -83,13 +83,25 @@ pub(super) fn score(clause: &Clause) -> ScoreExpr {
     sum.finish()
 }
 
-/// The terms that a highlight of `attribute` marks: all that count towards a score.
+/// The terms that a highlight of `attribute` marks: all that count towards a score. Those of a phrase are under its filter.
 pub(super) fn highlights(clause: &Clause, attribute: &str) -> ScoreExpr {
-    let empty_terms = ScoreExpr::Terms {
-        attribute: attribute.to_owned(),
-        terms: QueryTokens::default(),
-    };
-    ScoreExpr::Sum(vec![score(clause), empty_terms])
+    let mut sum = Sum::default();
+    sum.add_terms(attribute, &QueryTokens::default(), 1.0);
+    for leaf in clause.leaves() {
+        match leaf.slop {
+            _ if leaf.attribute != attribute => {}
+            Some(0) => {
+                let phrase = Clause::Text {
+                    attribute: attribute.to_owned(),
+                    terms: leaf.terms.clone(),
+                    slop: leaf.slop,
+                };
+                sum.add(&phrase, 1.0, false);
+            }
+            _ => sum.add_terms(attribute, leaf.terms, 1.0),
+        }
+    }
+    sum.finish()
 }
 
 /// Weighted summands. Terms of equal attribute and weight share one, as a single BM25 clause can skip most of its postings.
@@ -101,6 +113,7 @@ impl Sum {
     fn add(&mut self, clause: &Clause, weight: f64, is_matched: bool) {
         match clause {
             Clause::Boost(boost, clause) => self.add(clause, weight * boost, is_matched),
+            Clause::Inexact(clause) => self.add(clause, weight, true),
             Clause::Condition { filter, .. } => {
                 self.0.push((weight, ScoreExpr::Filter(filter.clone())))
             }

@@ -1,7 +1,7 @@
 //! The search box: text as people type it, translated to a filter and a score. No text is an error.
 //!
-//! Must not know: stored data; the caller looks up the terms that typo correction needs. Read `syntax.rs`, `resolve.rs` and
-//! `lower.rs` in this order, then `typos.rs`. The language: `docs/api/search.md`.
+//! Must not know: stored data; the caller looks up the terms and rows that it needs. Read `syntax.rs`, `resolve/` and
+//! `lower.rs` in this order, then `variants.rs`, `typos.rs` and `tiers.rs`. The language: `docs/api/search.md`.
 
 mod clause;
 mod condition;
@@ -9,7 +9,9 @@ mod leaf;
 mod lower;
 mod resolve;
 mod syntax;
+pub mod tiers;
 pub mod typos;
+pub mod variants;
 
 use super::facets::Facet;
 use super::request::{Compute, RankBy, Subquery};
@@ -18,7 +20,9 @@ use crate::types::NamespaceSchema;
 use crate::types::filter::Filter;
 
 use self::clause::Clause;
+use self::tiers::Tiers;
 use self::typos::{Correction, Word};
+use self::variants::{TypedWord, Variant};
 
 /// A subquery with a search box, facets or both.
 #[derive(Debug, Clone, PartialEq)]
@@ -74,8 +78,28 @@ pub struct Translation {
     root: Clause,
     /// The words that typo correction may replace.
     pub words: Vec<Word>,
+    /// The words that may have variants.
+    pub typed_words: Vec<TypedWord>,
+    /// The order of the rows that have all words, if scores alone do not give it.
+    pub tiers: Option<Tiers>,
     /// The summary for the response.
     pub interpretation: Interpretation,
+}
+
+/// The ways in which documents write the words of a search, other than as typed.
+#[derive(Debug, Clone, Default)]
+pub struct StoredSpellings {
+    /// The replacements of misspelled words.
+    pub corrections: Vec<Correction>,
+    /// The variants of words.
+    pub variants: Vec<Variant>,
+}
+
+impl StoredSpellings {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        self.corrections.is_empty() && self.variants.is_empty()
+    }
 }
 
 impl SearchBox {
@@ -90,13 +114,31 @@ impl SearchBox {
         }
     }
 
+    /// Creates a search box for text that is no query: all of it is searched as words, whatever signs it has.
+    pub fn plain(text: &str) -> Self {
+        Self::new(syntax::escape(text))
+    }
+
     /// Translates the text, replacing words by their `corrections`. Errors: `InvalidRequest` for an unknown attribute in `fields`.
     pub fn translate(
         &self,
         schema: &NamespaceSchema,
         corrections: &[Correction],
     ) -> Result<Translation> {
-        resolve::resolve(self, schema, corrections)
+        let spellings = StoredSpellings {
+            corrections: corrections.to_vec(),
+            variants: Vec::new(),
+        };
+        self.translate_with(schema, &spellings)
+    }
+
+    /// Like [`Self::translate`], and adds the variants of words.
+    pub fn translate_with(
+        &self,
+        schema: &NamespaceSchema,
+        spellings: &StoredSpellings,
+    ) -> Result<Translation> {
+        resolve::resolve(self, schema, spellings)
     }
 }
 

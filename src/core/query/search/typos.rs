@@ -107,7 +107,7 @@ impl Word {
     }
 
     /// A test of whether a dictionary term is close enough to `term`.
-    pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + 'static {
+    pub fn is_near(&self, term: &Term) -> impl Fn(&str) -> bool + Clone + Send + Sync + 'static {
         let (token, max_edits) = (term.token.clone(), self.edits_max());
         let n_letters = token.chars().count();
         move |other| {

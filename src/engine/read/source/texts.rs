@@ -99,20 +99,28 @@ impl Texts {
             attribute,
             analysis,
             clauses,
+            phrases,
             form,
         } = compute
         else {
             return vec![None; batch.num_rows()];
         };
-        let clauses = self
-            .0
-            .iter()
-            .filter(|candidate| clauses.contains(&candidate.column));
+        let clauses = self.0.iter().flat_map(|clause| {
+            let own_phrases = phrases
+                .iter()
+                .filter(|(column, _)| *column == clause.column);
+            let whole_clause = clauses.contains(&clause.column).then_some(None);
+            let phrases = own_phrases
+                .map(|(_, phrase)| Some(phrase))
+                .chain(whole_clause);
+            phrases.map(move |phrase| (clause, phrase))
+        });
         let (terms, scorers): (Vec<HighlightTerms<'_>>, Vec<&Scorer>) = clauses
-            .map(|clause| {
+            .map(|(clause, phrase)| {
                 let terms = HighlightTerms {
                     tokens: &clause.text.tokens,
                     prefix: clause.text.prefix.as_deref(),
+                    phrase,
                 };
                 (terms, &clause.scorer)
             })

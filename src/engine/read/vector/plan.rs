@@ -12,8 +12,10 @@ use crate::vector::leaves::Directory;
 
 /// Codes are worth scoring if the matches are at least this many times the wanted rows.
 const CODED_MATCHES_PER_RESULT: usize = 4;
+/// The depth of an index grows with this power of its share of the rows.
+const DEPTH_EXPONENT: f64 = 0.25;
 /// The least depth of an index. The stop rule probes about so much of it even if it yields no near row.
-const DEPTH_MIN: f64 = 0.15;
+const DEPTH_MIN: f64 = 0.5;
 
 /// The vector indexes to probe, and the rows that they spare the segments.
 #[derive(Debug, Default)]
@@ -84,8 +86,9 @@ impl VectorPlan {
         let probe = |(index, rows): (usize, u64)| IndexProbe {
             index,
             neighbours: k as f64 * total_rows as f64 / total_matching as f64,
-            // Probes grow with the square root of the neighbours.
-            depth: (rows as f64 / total_rows as f64).sqrt().max(DEPTH_MIN),
+            depth: (rows as f64 / total_rows as f64)
+                .powf(DEPTH_EXPONENT)
+                .max(DEPTH_MIN),
         };
         plan.probes = probed.into_iter().map(probe).collect();
         plan

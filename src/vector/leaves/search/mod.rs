@@ -75,7 +75,7 @@ impl JointSearch {
         let shares = shortlist.witness_shares(&n_probed);
         let joint_late_share = shares.iter().map(|shares| shares.late).sum();
         let should_stop = |(scan, shares): (&IndexScan, WitnessShares)| {
-            scan.patience * factor * stop::share_factor(shares.own)
+            scan.patience * factor * stop::share_factor(shares.own, self.scans.len())
                 <= stop::max_patience(scan.n_scanned, shares.late, joint_late_share)
         };
         self.scans.iter().zip(shares).map(should_stop).collect()

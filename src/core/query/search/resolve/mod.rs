@@ -1,18 +1,24 @@
 //! Resolves a syntax tree against a schema. Whatever does not fit is searched as words or matches nothing, with a warning.
 
+mod words;
+
 use std::collections::BTreeMap;
 
 use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 
 use super::clause::{Clause, Group};
 use super::condition::Column;
-use super::leaf::{Literal, bound, equality_attribute, format_range, is_unqualified, leaf_field};
+use super::leaf::{
+    Literal, bound, equality_attribute, format_range, is_unqualified, leaf_field, plain_word,
+};
+use super::tiers::{PlainWord, Tiers};
 use super::typos::{Correction, Word};
-use super::{Interpretation, SearchBox, SearchField, Translation, syntax};
+use super::variants::{Compound, TypedWord};
+use super::{Interpretation, SearchBox, SearchField, StoredSpellings, Translation, syntax};
 use crate::error::Result;
 use crate::filter;
 use crate::query::order::not_found;
-use crate::text::{QueryTokens, analyze_query, is_unspaced};
+use crate::text::analyze_query;
 use crate::types::filter::{Filter, TermRange};
 use crate::types::{Analysis, NamespaceSchema, system};
 
@@ -30,39 +36,53 @@ const WARNINGS_MAX: usize = 16;
 struct Context {
     is_optional: bool,
     is_negated: bool,
+    is_root: bool,
 }
 
 struct Resolver<'a> {
     schema: &'a NamespaceSchema,
     search: &'a SearchBox,
     fields: &'a [SearchField],
-    corrections: &'a [Correction],
+    spellings: &'a StoredSpellings,
     budget: usize,
     words: Vec<Word>,
+    typed_words: Vec<TypedWord>,
+    /// The next word, written together with its neighbours.
+    compounds: Vec<Compound>,
+    /// The words of the root; `None` if it has other operands that score.
+    plain_words: Option<Vec<PlainWord>>,
     warnings: Vec<String>,
 }
 
 pub(super) fn resolve(
     search: &SearchBox,
     schema: &NamespaceSchema,
-    corrections: &[Correction],
+    spellings: &StoredSpellings,
 ) -> Result<Translation> {
     let fields = &default_fields(search, schema)?;
-    let mut warnings = Vec::new();
-    let ast = syntax::parse(&search.text, search.last_as_prefix, &mut warnings);
     let mut resolver = Resolver {
         schema,
         search,
         fields,
-        corrections,
+        spellings,
         budget: TERM_BUDGET,
         words: Vec::new(),
-        warnings,
+        typed_words: Vec::new(),
+        compounds: Vec::new(),
+        plain_words: Some(Vec::new()),
+        warnings: Vec::new(),
     };
-    let root = match ast {
+    let is_attribute = |name: &str| resolver.attribute(name).is_some();
+    let (operands, warnings) = syntax::parse(&search.text, search.last_as_prefix, &is_attribute);
+    resolver.warnings = warnings;
+    let context = Context {
+        is_root: true,
+        ..Context::default()
+    };
+    let root = match operands {
         None => Clause::match_all(),
-        Some(ast) => resolver
-            .operands(&[(None, ast)], Context::default())
+        Some(operands) => resolver
+            .operands(&operands, context)
             .unwrap_or_else(|| resolver.warn_no_match("the text has no searchable word")),
     };
     let mut warnings: Vec<String> = Vec::new();
@@ -71,7 +91,7 @@ pub(super) fn resolve(
             warnings.push(warning);
         }
     }
-    let spellings = |correction: &Correction| {
+    let replacements = |correction: &Correction| {
         correction
             .suggestions
             .iter()
@@ -81,15 +101,18 @@ pub(super) fn resolve(
     let interpretation = Interpretation {
         query: root.to_query_string(),
         fields: fields.iter().map(|field| field.attribute.clone()).collect(),
-        corrections: corrections
+        corrections: spellings
+            .corrections
             .iter()
-            .map(|correction| (correction.word.text.clone(), spellings(correction)))
+            .map(|correction| (correction.word.text.clone(), replacements(correction)))
             .collect(),
         warnings,
     };
     Ok(Translation {
         root,
         words: resolver.words,
+        typed_words: resolver.typed_words,
+        tiers: (resolver.plain_words).and_then(|words| Tiers::new(words, fields.len())),
         interpretation,
     })
 }
@@ -117,6 +140,20 @@ fn default_fields(search: &SearchBox, schema: &NamespaceSchema) -> Result<Vec<Se
         .collect())
 }
 
+/// The operand at `position` written together with the one before and the one after it, as far as they are plain words.
+fn compounds(operands: &[(Option<Occur>, UserInputAst)], position: usize) -> Vec<Compound> {
+    let neighbours = &operands[position.saturating_sub(1)..operands.len().min(position + 2)];
+    let compound = |pair: &[(Option<Occur>, UserInputAst)]| {
+        let [first, second] = [&pair[0], &pair[1]].map(|(sign, ast)| plain_word(*sign, ast));
+        let (first, second) = (first.filter(|word| !word.is_prefix)?, second?);
+        Some(Compound {
+            text: format!("{}{}", first.text, second.text),
+            is_prefix: second.is_prefix,
+        })
+    };
+    neighbours.windows(2).filter_map(compound).collect()
+}
+
 impl Resolver<'_> {
     /// Resolves a node; `None` if it has nothing to search for, like a stop word.
     fn node(&mut self, ast: &UserInputAst, context: Context) -> Option<Clause> {
@@ -141,19 +178,34 @@ impl Resolver<'_> {
         let mut group = Group::default();
         // Values of one attribute are alternatives: `colour:red colour:blue`.
         let mut values: BTreeMap<String, Vec<Clause>> = BTreeMap::new();
-        for (sign, ast) in operands {
-            let occur = sign.unwrap_or(if self.search.requires_all {
+        for (position, (sign, ast)) in operands.iter().enumerate() {
+            let word = plain_word(*sign, ast);
+            let is_dispensable = operands.len() > 1
+                && sign.is_none()
+                && word.is_some_and(|word| self.may_become_stop_word(word));
+            let occur = sign.unwrap_or(if self.search.requires_all && !is_dispensable {
                 Occur::Must
             } else {
                 Occur::Should
             });
-            let context = Context {
+            let operand_context = Context {
                 is_optional: occur == Occur::Should,
                 is_negated: context.is_negated ^ (occur == Occur::MustNot),
+                is_root: false,
             };
-            let Some(clause) = self.node(ast, context) else {
+            self.compounds = compounds(operands, position);
+            let Some(clause) = self.node(ast, operand_context) else {
                 continue;
             };
+            if context.is_root && occur != Occur::MustNot && clause.is_ranked() && !is_dispensable {
+                match (word, &mut self.plain_words) {
+                    (Some(word), Some(words)) => words.push(PlainWord {
+                        text: word.text.to_owned(),
+                        clause: clause.clone(),
+                    }),
+                    _ => self.plain_words = None,
+                }
+            }
             // A condition beside words narrows them: `laptop price:<500`.
             if sign.is_none()
                 && !clause.is_ranked()
@@ -299,122 +351,6 @@ impl Resolver<'_> {
             .find(|field| field.attribute == attribute)
             .map_or(1.0, |field| field.weight);
         self.literal(&[SearchField { attribute, weight }], literal, context)
-    }
-
-    /// Resolves a word or phrase that may occur in any of `fields`.
-    fn literal(
-        &mut self,
-        fields: &[SearchField],
-        literal: Literal<'_>,
-        context: Context,
-    ) -> Option<Clause> {
-        if fields.is_empty() {
-            self.warnings.push(
-                "words cannot be searched: no attribute has `full_text_search` in the schema"
-                    .to_owned(),
-            );
-            return Some(Clause::match_none());
-        }
-        let (mut clauses, mut analyses) = (Vec::new(), Vec::new());
-        for SearchField { attribute, weight } in fields {
-            let clause = match self.analysis(attribute) {
-                Some(analysis) => {
-                    analyses.push((attribute.clone(), analysis));
-                    self.text(attribute, &analysis, literal, context)
-                }
-                None => self.spend_budget(PASS_COST).map(|()| {
-                    let filter = Column::find(attribute, self.schema)
-                        .and_then(|column| column.equals(literal.text, literal.is_prefix));
-                    let filter = filter.filter(|filter| filter::bind(filter, self.schema).is_ok());
-                    filter.map_or_else(Clause::match_none, |filter| Clause::Condition {
-                        label: literal.label(attribute),
-                        filter,
-                    })
-                }),
-            };
-            clauses.extend(clause.map(|clause| clause.boosted(*weight)));
-        }
-        if self.search.corrects_typos
-            && literal.slop.is_none()
-            && !context.is_negated
-            && !clauses.is_empty()
-            && let Some(word) = Word::new(literal.text, literal.is_prefix, &analyses)
-        {
-            clauses.extend(self.replacements(&word, fields));
-            if !self.words.contains(&word) {
-                self.words.push(word);
-            }
-        }
-        Clause::any(clauses)
-    }
-
-    /// The terms that replace a misspelled word. Each suggestion weighs half as much as the one before.
-    fn replacements(&self, word: &Word, fields: &[SearchField]) -> Vec<Clause> {
-        let correction = self
-            .corrections
-            .iter()
-            .find(|correction| correction.word == *word);
-        let (mut clauses, mut weight) = (Vec::new(), 1.0);
-        for suggestion in correction
-            .iter()
-            .flat_map(|correction| &correction.suggestions)
-        {
-            for (attribute, term) in &suggestion.terms {
-                let field = fields.iter().find(|field| field.attribute == *attribute);
-                let text = Clause::Text {
-                    attribute: attribute.clone(),
-                    terms: QueryTokens::of([term.clone()]),
-                    slop: None,
-                };
-                clauses.push(text.boosted(weight * field.map_or(1.0, |field| field.weight)));
-            }
-            weight /= 2.0;
-        }
-        clauses
-    }
-
-    fn text(
-        &mut self,
-        attribute: &str,
-        analysis: &Analysis,
-        literal: Literal<'_>,
-        context: Context,
-    ) -> Option<Clause> {
-        let complete_tokens = analyze_query(analysis, &[literal.text], false);
-        let prefix_tokens = literal
-            .is_prefix
-            .then(|| analyze_query(analysis, &[literal.text], true))
-            .filter(|prefix_tokens| prefix_tokens.prefix.is_some());
-        let n_terms = prefix_tokens
-            .as_ref()
-            .map_or(complete_tokens.tokens.len(), |prefix_tokens| {
-                prefix_tokens.tokens.len() + 1
-            });
-        // `wi-fi` is a phrase where it decides a match. A sentence without spaces is not.
-        let is_compound = !context.is_optional && !literal.text.chars().any(is_unspaced);
-        let slop = literal
-            .slop
-            .or(is_compound.then_some(0))
-            .filter(|_| n_terms > 1);
-        let is_costly = slop.is_some() || prefix_tokens.is_some() || !context.is_optional;
-        self.spend_budget(n_terms + if is_costly { PASS_COST } else { 0 })?;
-        let clause = |terms: QueryTokens| Clause::Text {
-            attribute: attribute.to_owned(),
-            terms,
-            slop,
-        };
-        match prefix_tokens {
-            None => (!complete_tokens.is_empty()).then(|| clause(complete_tokens)),
-            // A finished word is longer than its stem, so the prefix alone would miss it.
-            Some(prefix_tokens) if slop.is_none() => Some(clause(QueryTokens {
-                prefix: prefix_tokens.prefix,
-                ..complete_tokens
-            })),
-            Some(prefix_tokens) if analysis.stemming && complete_tokens.tokens.len() == n_terms => {
-                Clause::any(vec![clause(prefix_tokens), clause(complete_tokens)])
-            }
-            Some(prefix_tokens) => Some(clause(prefix_tokens)),
-        }
     }
 
     fn exists(&mut self, name: &str) -> Clause {

@@ -1,0 +1,217 @@
+//! Resolves words and phrases to terms, with their variants and corrections.
+
+use super::{Context, PASS_COST, Resolver};
+use crate::filter;
+use crate::query::search::SearchField;
+use crate::query::search::clause::Clause;
+use crate::query::search::condition::Column;
+use crate::query::search::leaf::Literal;
+use crate::query::search::typos::Word;
+use crate::query::search::variants::{Compound, TypedWord};
+use crate::text::{QueryTokens, analyze_query, is_unspaced};
+use crate::types::Analysis;
+
+/// Letters of the longest text that is completed to find a stop word.
+const STOP_WORD_LETTERS_MAX: usize = 10;
+
+impl Resolver<'_> {
+    /// Resolves a word or phrase that may occur in any of `fields`.
+    pub(super) fn literal(
+        &mut self,
+        fields: &[SearchField],
+        literal: Literal<'_>,
+        context: Context,
+    ) -> Option<Clause> {
+        if fields.is_empty() {
+            self.warnings.push(
+                "words cannot be searched: no attribute has `full_text_search` in the schema"
+                    .to_owned(),
+            );
+            return Some(Clause::match_none());
+        }
+        let (mut clauses, mut analyses) = (Vec::new(), Vec::new());
+        for SearchField { attribute, weight } in fields {
+            let clause = match self.analysis(attribute) {
+                Some(analysis) => {
+                    analyses.push((attribute.clone(), analysis));
+                    self.text(attribute, &analysis, literal, context)
+                }
+                None => self.spend_budget(PASS_COST).map(|()| {
+                    let filter = Column::find(attribute, self.schema)
+                        .and_then(|column| column.equals(literal.text, literal.is_prefix));
+                    let filter = filter.filter(|filter| filter::bind(filter, self.schema).is_ok());
+                    filter.map_or_else(Clause::match_none, |filter| Clause::Condition {
+                        label: literal.label(attribute),
+                        filter,
+                    })
+                }),
+            };
+            clauses.extend(clause.map(|clause| clause.boosted(*weight)));
+        }
+        let compounds = std::mem::take(&mut self.compounds);
+        if literal.slop.is_none() && !context.is_negated && !clauses.is_empty() {
+            for field in fields {
+                clauses.extend(self.variants(field, literal, &compounds));
+            }
+        }
+        if self.search.corrects_typos
+            && literal.slop.is_none()
+            && !context.is_negated
+            && !clauses.is_empty()
+            && let Some(word) = Word::new(literal.text, literal.is_prefix, &analyses)
+        {
+            clauses.extend(self.replacements(&word, fields));
+            if !self.words.contains(&word) {
+                self.words.push(word);
+            }
+        }
+        Clause::any(clauses)
+    }
+
+    /// The variants of a word that documents have in one attribute.
+    fn variants(
+        &mut self,
+        field: &SearchField,
+        literal: Literal<'_>,
+        compounds: &[Compound],
+    ) -> Vec<Clause> {
+        let attribute = field.attribute.as_str();
+        let Some(word) = self.analysis(attribute).and_then(|analysis| {
+            TypedWord::new(
+                literal.text,
+                literal.is_prefix,
+                (attribute, analysis),
+                compounds,
+            )
+        }) else {
+            return Vec::new();
+        };
+        let variants = self.spellings.variants.iter();
+        let clauses = variants
+            .filter(|variant| variant.word == word)
+            .map(|variant| {
+                let text = Clause::Text {
+                    attribute: field.attribute.clone(),
+                    terms: variant.terms.clone(),
+                    slop: variant.is_phrase().then_some(0),
+                };
+                Clause::Inexact(Box::new(text.boosted(variant.weight * field.weight)))
+            });
+        let clauses = clauses.collect();
+        if !self.typed_words.contains(&word) {
+            self.typed_words.push(word);
+        }
+        clauses
+    }
+
+    /// Whether an unfinished word may become one that some default attribute does not index.
+    pub(super) fn may_become_stop_word(&self, literal: Literal<'_>) -> bool {
+        let analyses = self
+            .fields
+            .iter()
+            .filter_map(|field| self.analysis(&field.attribute));
+        let mut analyses: Vec<Analysis> = analyses
+            .filter(|analysis| analysis.remove_stopwords)
+            .collect();
+        analyses.dedup();
+        literal.is_prefix
+            && analyses
+                .iter()
+                .any(|analysis| begins_stop_word(analysis, literal.text))
+    }
+
+    /// The terms that replace a misspelled word. Each suggestion weighs half as much as the one before.
+    fn replacements(&self, word: &Word, fields: &[SearchField]) -> Vec<Clause> {
+        let correction = self
+            .spellings
+            .corrections
+            .iter()
+            .find(|correction| correction.word == *word);
+        let (mut clauses, mut weight) = (Vec::new(), 1.0);
+        for suggestion in correction
+            .iter()
+            .flat_map(|correction| &correction.suggestions)
+        {
+            for (attribute, term) in &suggestion.terms {
+                let field = fields.iter().find(|field| field.attribute == *attribute);
+                let text = Clause::Text {
+                    attribute: attribute.clone(),
+                    terms: QueryTokens::of([term.clone()]),
+                    slop: None,
+                };
+                let weight = weight * field.map_or(1.0, |field| field.weight);
+                clauses.push(Clause::Inexact(Box::new(text.boosted(weight))));
+            }
+            weight /= 2.0;
+        }
+        clauses
+    }
+
+    fn text(
+        &mut self,
+        attribute: &str,
+        analysis: &Analysis,
+        literal: Literal<'_>,
+        context: Context,
+    ) -> Option<Clause> {
+        let complete_tokens = analyze_query(analysis, &[literal.text], false);
+        let prefix_tokens = literal
+            .is_prefix
+            .then(|| analyze_query(analysis, &[literal.text], true))
+            .filter(|prefix_tokens| prefix_tokens.prefix.is_some());
+        let n_terms = prefix_tokens
+            .as_ref()
+            .map_or(complete_tokens.tokens.len(), |prefix_tokens| {
+                prefix_tokens.tokens.len() + 1
+            });
+        // `wi-fi` is a phrase where it decides a match. A sentence without spaces is not.
+        let is_compound = !context.is_optional && !literal.text.chars().any(is_unspaced);
+        let slop = literal
+            .slop
+            .or(is_compound.then_some(0))
+            .filter(|_| n_terms > 1);
+        let is_costly = slop.is_some() || prefix_tokens.is_some() || !context.is_optional;
+        self.spend_budget(n_terms + if is_costly { PASS_COST } else { 0 })?;
+        let clause = |terms: QueryTokens| Clause::Text {
+            attribute: attribute.to_owned(),
+            terms,
+            slop,
+        };
+        match prefix_tokens {
+            None => (!complete_tokens.is_empty()).then(|| clause(complete_tokens)),
+            // A finished word is longer than its stem, so the prefix alone would miss it.
+            Some(prefix_tokens) if slop.is_none() => Some(clause(QueryTokens {
+                prefix: prefix_tokens.prefix,
+                ..complete_tokens
+            })),
+            Some(prefix_tokens) if analysis.stemming && complete_tokens.tokens.len() == n_terms => {
+                Clause::any(vec![clause(prefix_tokens), clause(complete_tokens)])
+            }
+            Some(prefix_tokens) => Some(clause(prefix_tokens)),
+        }
+    }
+}
+
+/// Whether a text is a single letter, a stop word, or one or two letters short of one. The analyzer does not list them.
+fn begins_stop_word(analysis: &Analysis, text: &str) -> bool {
+    let n_letters = text.chars().count();
+    if n_letters > STOP_WORD_LETTERS_MAX
+        || !text.chars().all(char::is_alphabetic)
+        || text.contains(is_unspaced)
+    {
+        return false;
+    }
+    let endings = || ('a'..='z').map(String::from).chain([String::new()]);
+    let completions =
+        endings().flat_map(|first| endings().map(move |second| format!("{text}{first}{second}")));
+    let completions: Vec<String> = completions.collect();
+    let unstemmed = Analysis {
+        stemming: false,
+        ..*analysis
+    };
+    n_letters == 1
+        || analyze_query(&unstemmed, &[&completions.join(" ")], false)
+            .tokens
+            .len()
+            < completions.len()
+}

@@ -1,0 +1,318 @@
+//! Variants of a word: the other ways in which documents write it, with accents, with punctuation, apart or together.
+//!
+//! Tokenizers keep these apart, so the search asks for all that occur. The caller finds out which do.
+
+use crate::text::{
+    QueryTokens, accented_forms, analyze_query, has_other_spelling, is_unspaced, push_folded,
+};
+use crate::types::{Analysis, Tokenizer};
+
+/// Letters of the longest word that has variants.
+const LETTERS_MAX: usize = 32;
+/// Stored terms that are tried for one word, the shortest first.
+const STORED_TERMS_MAX: usize = 24;
+/// Letters from which a word is looked for inside a longer term, and an unfinished one.
+const PART_LETTERS_MIN: usize = 2;
+const UNFINISHED_PART_LETTERS_MIN: usize = 3;
+/// Punctuation that tokenizers keep between letters.
+const INNER_PUNCTUATION: [char; 4] = ['\'', '.', '_', '\u{2019}'];
+/// The weights of the variants of a word that occurs as typed. They are powers of two, so that many share a clause.
+const WEIGHT_MAX: f64 = 0.5;
+const WEIGHT_MIN: f64 = 1.0 / 64.0;
+
+/// A word of a search, in one full-text attribute.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TypedWord {
+    /// The word as typed.
+    pub text: String,
+    /// The attribute.
+    pub attribute: String,
+    /// The analyzed word, with a prefix if it is unfinished.
+    pub terms: QueryTokens,
+    analysis: Analysis,
+    /// Its runs of letters and digits, without accents.
+    parts: Vec<String>,
+    /// The parts joined, and the term of that.
+    key: String,
+    key_term: Option<Box<str>>,
+    /// The word written together with the one before it and the one after it.
+    compounds: Vec<Compound>,
+}
+
+/// Two neighbouring words of a search, written together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Compound {
+    pub(super) text: String,
+    pub(super) is_prefix: bool,
+}
+
+/// A variant that documents have.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Variant {
+    /// The word that it stands for.
+    pub word: TypedWord,
+    /// One term or prefix, or a phrase.
+    pub terms: QueryTokens,
+    /// The factor on its score.
+    pub weight: f64,
+}
+
+impl Variant {
+    /// Whether it is a single term that writes a word, given without the punctuation around it.
+    pub fn spells(&self, word: &str) -> bool {
+        let text = self
+            .word
+            .text
+            .trim_matches(|letter: char| !letter.is_alphanumeric());
+        text == word && !self.is_phrase()
+    }
+
+    pub(super) fn is_phrase(&self) -> bool {
+        n_terms(&self.terms) > 1
+    }
+}
+
+impl TypedWord {
+    /// Analyzes a word; `None` if it cannot have variants.
+    pub(super) fn new(
+        text: &str,
+        is_prefix: bool,
+        (attribute, analysis): (&str, Analysis),
+        compounds: &[Compound],
+    ) -> Option<Self> {
+        if analysis.tokenizer == Tokenizer::PreTokenizedArray
+            || text.chars().count() > LETTERS_MAX
+            || text.contains(is_unspaced)
+        {
+            return None;
+        }
+        let unstemmed = Analysis {
+            stemming: false,
+            remove_stopwords: false,
+            ..analysis
+        };
+        let tokens = analyze_query(&unstemmed, &[text], false).tokens;
+        let folded: Vec<String> = tokens.iter().map(|(_, token)| fold(token)).collect();
+        let parts = folded.iter().flat_map(|token| split_parts(token));
+        let parts: Vec<String> = parts.map(str::to_owned).collect();
+        let key = parts.concat();
+        let mut terms = analyze_query(&analysis, &[text], false);
+        if is_prefix {
+            terms.prefix = analyze_query(&analysis, &[text], true).prefix;
+        }
+        (!key.is_empty() && !terms.is_empty()).then(|| Self {
+            text: text.to_owned(),
+            attribute: attribute.to_owned(),
+            key_term: only_term(&analysis, &key),
+            compounds: compounds.to_vec(),
+            terms,
+            analysis,
+            parts,
+            key,
+        })
+    }
+
+    fn is_prefix(&self) -> bool {
+        self.terms.prefix.is_some()
+    }
+
+    /// The beginnings of the terms that write this word with accents or punctuation. Terms that hold it as a later part may begin
+    /// with anything.
+    pub fn dictionary_prefixes(&self) -> Vec<String> {
+        let mut prefixes = Vec::new();
+        let offsets = self
+            .key
+            .char_indices()
+            .map(|(offset, letter)| (offset, Some(letter)));
+        for (offset, letter) in offsets.chain([(self.key.len(), None)]) {
+            let accented = letter.into_iter().flat_map(accented_forms);
+            let punctuation = INNER_PUNCTUATION.into_iter().filter(|_| offset > 0);
+            let head = &self.key[..offset];
+            prefixes.extend(
+                accented
+                    .chain(punctuation)
+                    .map(|next| format!("{head}{next}")),
+            );
+        }
+        prefixes
+    }
+
+    /// The variants to look up: single terms and prefixes. `stored_terms` are those of the dictionary that pass [`may_write_any`].
+    pub fn candidates(&self, stored_terms: &[Box<str>]) -> Vec<QueryTokens> {
+        let mut candidates: Vec<QueryTokens> = Vec::new();
+        let mut add = |candidate: Option<QueryTokens>| {
+            let is_new = |terms: &QueryTokens| !self.covers(terms) && !candidates.contains(terms);
+            let candidate = candidate.filter(is_new);
+            candidates.extend(candidate);
+            candidates.len()
+        };
+        for term in stored_terms {
+            if add(self.as_variant(term)) == STORED_TERMS_MAX {
+                break;
+            }
+        }
+        // Without its point, `3.5` is another number.
+        if self.parts.len() == 1 || self.key.contains(char::is_alphabetic) {
+            add(self.analyzed(&self.key, self.is_prefix()));
+        }
+        if let [owner, ending] = &self.parts[..]
+            && ending == "s"
+        {
+            add(self.analyzed(owner, false));
+        }
+        for compound in &self.compounds {
+            add(self.analyzed(&compound.text, compound.is_prefix));
+        }
+        candidates
+    }
+
+    /// The phrases that write this word apart. It is cut anywhere if `is_unknown`, and else only between letters and digits.
+    pub fn splits(&self, is_unknown: bool) -> Vec<QueryTokens> {
+        let phrase = |parts: &[&str]| analyze_query(&self.analysis, parts, self.is_prefix());
+        let mut splits = Vec::new();
+        if self.parts.len() > 1 && self.terms.tokens.len() == 1 && is_unknown {
+            splits.push(phrase(&Vec::from_iter(
+                self.parts.iter().map(String::as_str),
+            )));
+        }
+        let ends_with_digit = |text: &str| text.ends_with(char::is_numeric);
+        for (offset, letter) in self.key.char_indices().skip(1) {
+            let (head, tail) = self.key.split_at(offset);
+            let is_long = |half: &str| half.chars().nth(PART_LETTERS_MIN - 1).is_some();
+            let is_within_letters = !ends_with_digit(head) && !letter.is_numeric();
+            let may_split = ends_with_digit(head) != letter.is_numeric()
+                || (is_unknown
+                    && is_within_letters
+                    && is_long(head)
+                    && (is_long(tail) || self.is_prefix()));
+            if may_split && self.parts.len() == 1 {
+                splits.push(phrase(&[head, tail]));
+            }
+        }
+        splits.retain(|split| n_terms(split) > 1);
+        splits
+    }
+
+    /// Whether the word as typed already matches a single term or prefix.
+    fn covers(&self, candidate: &QueryTokens) -> bool {
+        let own_prefix = self.terms.prefix.as_ref().map(|(_, prefix)| &**prefix);
+        let is_completion = |text: &str| own_prefix.is_some_and(|prefix| text.starts_with(prefix));
+        match (&candidate.tokens[..], &candidate.prefix) {
+            ([(_, term)], _) => {
+                is_completion(term) || self.terms.tokens.iter().any(|(_, own)| own == term)
+            }
+            (_, prefix) => prefix
+                .as_ref()
+                .is_none_or(|(_, prefix)| is_completion(prefix)),
+        }
+    }
+
+    /// A text as one term or prefix; `None` if it is none, or several.
+    fn analyzed(&self, text: &str, is_prefix: bool) -> Option<QueryTokens> {
+        let terms = analyze_query(&self.analysis, &[text], is_prefix);
+        (n_terms(&terms) == 1).then_some(terms)
+    }
+
+    /// The query for a stored term, if it writes this word or holds it as a part.
+    fn as_variant(&self, term: &str) -> Option<QueryTokens> {
+        let folded = fold(term);
+        if !self.may_be_in(&folded) {
+            return None;
+        }
+        if self.is_prefix()
+            && let Some(prefix) = beginning_that_spells(term, &self.key)
+        {
+            return Some(QueryTokens {
+                tokens: Vec::new(),
+                prefix: Some((0, prefix.into())),
+            });
+        }
+        let is_word = |part: &str| {
+            part == self.key
+                || self.key_term.as_deref() == Some(part)
+                || (self.analysis.stemming
+                    && self.key_term.is_some()
+                    && only_term(&self.analysis, part) == self.key_term)
+        };
+        let n_letters = self.key.chars().count();
+        let holds_word = |part: &str| {
+            (n_letters >= PART_LETTERS_MIN && is_word(part))
+                || (n_letters >= UNFINISHED_PART_LETTERS_MIN
+                    && self.is_prefix()
+                    && part.starts_with(&self.key))
+        };
+        (is_word(&split_parts(&folded).collect::<String>()) || split_parts(&folded).any(holds_word))
+            .then(|| QueryTokens::of([term.into()]))
+    }
+
+    /// A quick test that every term of a variant passes, once it is folded.
+    fn may_be_in(&self, folded_term: &str) -> bool {
+        let key_term = self.key_term.as_deref().unwrap_or(&self.key);
+        let shared_letters = self.key.chars().zip(key_term.chars());
+        let shared_letters = shared_letters
+            .take_while(|(a, b)| a == b)
+            .map(|(a, _)| a.len_utf8());
+        let head = &self.key[..shared_letters.sum()];
+        let mut letters = folded_term
+            .chars()
+            .filter(|letter| letter.is_alphanumeric());
+        head.chars().all(|letter| letters.next() == Some(letter))
+            || split_parts(folded_term).any(|part| part.starts_with(head))
+    }
+}
+
+/// Whether a stored term may be a variant of one of the words.
+pub fn may_write_any(words: &[TypedWord], term: &str) -> bool {
+    let is_in_any = |folded_term: &str| words.iter().any(|word| word.may_be_in(folded_term));
+    has_other_spelling(term)
+        && match term.is_ascii() {
+            true => is_in_any(term),
+            false => is_in_any(&fold(term)),
+        }
+}
+
+/// The factor on the score of a variant, given the documents that have it, that have the word as typed, and that have any text. A
+/// rare variant must not outweigh the word.
+pub fn variant_weight(n_with_variant: u64, n_with_word: u64, n_texts: u64) -> f64 {
+    let rarity = |count: u64| ((n_texts as f64 + 1.0) / (count as f64 + 0.5)).ln();
+    let weight = WEIGHT_MAX * rarity(n_with_word) / rarity(n_with_variant);
+    weight.log2().floor().exp2().clamp(WEIGHT_MIN, WEIGHT_MAX)
+}
+
+fn n_terms(query: &QueryTokens) -> usize {
+    query.tokens.len() + usize::from(query.prefix.is_some())
+}
+
+fn fold(term: &str) -> String {
+    let mut folded = String::with_capacity(term.len());
+    term.chars()
+        .for_each(|letter| push_folded(letter, &mut folded));
+    folded
+}
+
+fn split_parts(term: &str) -> impl Iterator<Item = &str> {
+    let parts = term.split(|letter: char| !letter.is_alphanumeric());
+    parts.filter(|part| !part.is_empty())
+}
+
+/// The shortest beginning of a term whose letters spell `key`.
+fn beginning_that_spells<'a>(term: &'a str, key: &str) -> Option<&'a str> {
+    let mut letters = String::new();
+    for (offset, letter) in term
+        .char_indices()
+        .filter(|(_, letter)| letter.is_alphanumeric())
+    {
+        push_folded(letter, &mut letters);
+        if letters.len() >= key.len() {
+            return letters
+                .starts_with(key)
+                .then(|| &term[..offset + letter.len_utf8()]);
+        }
+    }
+    None
+}
+
+fn only_term(analysis: &Analysis, text: &str) -> Option<Box<str>> {
+    let tokens = analyze_query(analysis, &[text], false).tokens;
+    <[_; 1]>::try_from(tokens).ok().map(|[(_, term)]| term)
+}
