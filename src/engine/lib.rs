@@ -52,7 +52,7 @@ pub use self::{
     query::facets::{FacetCounts, FacetValues},
     query::reply::{Change, Coverage, QueryResponse, Total},
     query::request::{AsOf, Consistency, OrderKey, Point, QueryRequest},
-    query::search::{Interpretation, SearchBox, SearchField},
+    query::search::{Interpretation, SearchBox, SearchField, synonyms::SynonymRule},
     types::document::WriteOutcome,
     types::operation::OperationFailure,
     types::settings::{

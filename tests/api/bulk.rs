@@ -111,7 +111,8 @@ async fn ambiguous_numbers_and_dates_get_a_note_and_load_as_the_declared_type() 
         let app = app(&[]).await;
         let (status, preview) = load(&app, "?dry_run=true", headers, body).await;
         assert_eq!(status, 200, "{preview}");
-        let notes = preview["notes"].as_array().expect("notes");
+        let mut notes = preview["notes"].as_array().expect("notes").clone();
+        notes.retain(|note| note != "`price` is indexed for full-text search");
         assert_eq!(notes.len(), doubtful.len(), "{notes:?}");
         for (note, name) in notes.iter().zip(doubtful) {
             let note = note.as_str().expect("text");

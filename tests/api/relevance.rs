@@ -57,8 +57,12 @@ fn long_words(text: &str) -> String {
     long.join(" ")
 }
 
-/// Mean nDCG@10 and recall@100, with queries preprocessed by `worded`.
-async fn relevance(app: &Router, folder: &Path, worded: fn(&str) -> String) -> (f64, f64) {
+fn by_bm25(question: &str) -> Value {
+    json!({"rank_by": ["x", "BM25", question], "limit": 100})
+}
+
+/// Mean nDCG@10 and recall@100 of the queries that `ask` makes.
+async fn relevance(app: &Router, folder: &Path, ask: impl Fn(&str) -> Value) -> (f64, f64) {
     let judged = std::fs::read_to_string(folder.join("qrels.tsv")).expect("judgments");
     let mut relevant: BTreeMap<u64, BTreeMap<u64, f64>> = BTreeMap::new();
     for line in judged.lines().skip(1) {
@@ -84,9 +88,7 @@ async fn relevance(app: &Router, folder: &Path, worded: fn(&str) -> String) -> (
     let (mut gained, mut recalled) = (0.0, 0.0);
     for query in &queries {
         let known = &relevant[&number(&query["id"])];
-        let question = worded(query["text"].as_str().expect("text"));
-        let asked = json!({"rank_by": ["x", "BM25", question], "limit": 100});
-        let found = ranked(app, asked).await;
+        let found = ranked(app, ask(query["text"].as_str().expect("text"))).await;
         let gain = |(id, _): &(u64, f64)| known.get(id).copied().unwrap_or(0.0);
         let mut best: Vec<f64> = known.values().copied().collect();
         best.sort_by(|a, b| b.total_cmp(a));
@@ -101,8 +103,13 @@ async fn relevance(app: &Router, folder: &Path, worded: fn(&str) -> String) -> (
     (gained / count, recalled / count)
 }
 
-/// The same on the Cranfield collection, with documents also preprocessed by `worded`.
-async fn cranfield(folder: &Path, search: &Value, worded: fn(&str) -> String) -> (f64, f64) {
+/// The same on the Cranfield collection, with documents and questions preprocessed by `worded`.
+async fn cranfield(
+    folder: &Path,
+    search: &Value,
+    worded: fn(&str) -> String,
+    ask: fn(&str) -> Value,
+) -> (f64, f64) {
     let app = app(&[]).await;
     let text = |field: &Value| field.as_str().unwrap_or_default().to_owned();
     let row = |document: &Value| {
@@ -113,7 +120,7 @@ async fn cranfield(folder: &Path, search: &Value, worded: fn(&str) -> String) ->
     let rows: Vec<Value> = documents.iter().map(row).collect();
     let schema = json!({"x": {"type": "string", "full_text_search": search}});
     fill(&app, &rows, &schema).await;
-    let (gain, recall) = relevance(&app, folder, worded).await;
+    let (gain, recall) = relevance(&app, folder, |question| ask(&worded(question))).await;
     println!("{search}: nDCG@10 {gain:.5}, recall@100 {recall:.5}");
     (gain, recall)
 }
@@ -132,11 +139,26 @@ async fn cranfield_queries_meet_ndcg_and_recall_thresholds() {
         (json!(true), 0.359, 0.69),
         (json!({"tokenizer": "word_v4"}), 0.359, 0.69),
     ] {
-        let (gain, recall) = cranfield(&folder, &search, str::to_owned).await;
+        let (gain, recall) = cranfield(&folder, &search, str::to_owned, by_bm25).await;
         assert!(
             gain >= least_gain && recall >= least_recall,
             "{search}: {gain} {recall}"
         );
+    }
+}
+
+#[tokio::test]
+async fn cranfield_queries_meet_ndcg_thresholds_through_the_search_box() {
+    let test = "cranfield_queries_meet_ndcg_thresholds_through_the_search_box";
+    let Some(folder) = data(test, "ELACSYM_DATA_CRANFIELD") else {
+        return;
+    };
+    let english = json!({"language": "english", "stemming": true, "remove_stopwords": true});
+    let by_box = |question: &str| json!({"search": question, "limit": 100});
+    // The scores of a box without variants and tiers.
+    for (search, least_gain) in [(english, 0.3828), (json!(true), 0.358)] {
+        let (gain, _) = cranfield(&folder, &search, str::to_owned, by_box).await;
+        assert!(gain >= least_gain, "{search}: {gain}");
     }
 }
 
@@ -150,7 +172,7 @@ async fn cranfield_scores_match_the_reference_under_its_tokenization() {
     // earlier) its formula scores 0.38512 and 0.73387; its own 0.3848 comes from later stems.
     let search =
         json!({"language": "english", "stemming": true, "remove_stopwords": true, "k3": 1e9});
-    let (gain, recall) = cranfield(&folder, &search, long_words).await;
+    let (gain, recall) = cranfield(&folder, &search, long_words, by_bm25).await;
     assert!(
         (gain - 0.38512).abs() < 1e-5 && (recall - 0.73387).abs() < 1e-5,
         "{gain} {recall}"

@@ -6,6 +6,9 @@ use super::relevance::{data, lines};
 use super::rig::{QUERY, Rig, assert_includes, ids};
 use super::text::Rng;
 
+mod spellings;
+mod synonyms;
+
 async fn shelf() -> Rig {
     let rig = Rig::new();
     let rows = json!([

@@ -3,7 +3,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { alerts, audit, choose, click, drop, hitCount, serve, settled, tick, type, visit } from "./browser.mjs";
+import {
+  alerts,
+  audit,
+  call,
+  choose,
+  click,
+  documents,
+  drop,
+  hitCount,
+  serve,
+  settled,
+  tick,
+  type,
+  visit,
+} from "./browser.mjs";
 
 const SCREENS = {
   light: {},
@@ -15,7 +29,9 @@ const SCREENS = {
 
 for (const [screen, options] of Object.entries(SCREENS)) {
   test(`every page and dialog passes the accessibility audit: ${screen}`, async (t) => {
-    const page = await visit(t, await serve(t), "/", options);
+    const server = await serve(t);
+    const [{ id }] = await documents(server, "tate");
+    const page = await visit(t, server, "/", options);
     async function check(name, ...steps) {
       for (const step of steps) await click(page, step);
       assert.equal(await alerts(page), "", name);
@@ -39,6 +55,22 @@ for (const [screen, options] of Object.entries(SCREENS)) {
     await drop(page, "books.csv", "id,title,year\n1,The Old Man and the Sea,1952\n2,To the Lighthouse,1927\n");
     await check("import", "More options");
     await click(page, "Close");
+    const card = (name) => page.getByRole("region", { name, exact: true });
+    await click(page, "History");
+    await type(card("Snapshots"), "Name", "monday");
+    await click(page, "Take snapshot");
+    await click(page, "Create branch");
+    await call(server, "POST", "/v2/namespaces/tate.draft", { patch_rows: [{ id, title: "Retitled" }] });
+    await check("restore", "Restore");
+    await click(page, "Close");
+    await click(page, "Open tate.draft");
+    await type(page, "Document id", id);
+    await check("history", "Show versions", "Preview merge");
+    await check("changes", "Changes");
+    await click(page, "Close");
+    await click(page, "Access");
+    await type(page, "Name", "reader");
+    await check("access", "Row-level security", "Create key");
     await click(page, "Health");
     await tick(page, "Live");
     await check("health", "Measure recall");

@@ -97,10 +97,10 @@ export async function click(scope, name) {
 }
 
 export async function type(scope, name, text) {
-  const [box, search, slider] = ["textbox", "searchbox", "slider"].map((role) =>
+  const [box, search, slider, number] = ["textbox", "searchbox", "slider", "spinbutton"].map((role) =>
     scope.getByRole(role, { name, exact: true }),
   );
-  await box.or(search).or(slider).fill(text);
+  await box.or(search).or(slider).or(number).fill(text);
   await settled(pageOf(scope));
 }
 

@@ -89,19 +89,15 @@ test("copied requests reproduce searches, counts, facets, explanations and the m
   await checkResults();
   await choose(page, "Sort", "width_mm, descending");
   await checkResults();
-  await runCopies(page, "Count", async (reply) => assert.equal(reply.aggregations.count, await hitCount(page)));
-  for (const [name, key] of [
-    ["classification", "classification"],
-    ["subject_groups", "value"],
-  ]) {
+  await runCopies(page, "Results", async (reply) => assert.equal(reply.total, await hitCount(page)));
+  for (const name of ["classification", "subject_groups"]) {
     const shown = await texts(page, `[aria-label="${name}"] label`);
-    await runCopies(page, `Filter ${name}`, (reply) => {
-      const groups = reply.aggregation_groups.filter((group) => group[key]).sort((a, b) => b.count - a.count);
+    await runCopies(page, `Filter ${name}`, (reply) =>
       assert.deepEqual(
-        groups.slice(0, 7).map((group) => `${group[key]} ${group.count}`),
+        reply.facets[name].values.slice(0, 7).map(({ value, count }) => `${value} ${count}`),
         shown,
-      );
-    });
+      ),
+    );
   }
   const earliest = await page.getByLabel("acquisition_year from").inputValue();
   await runCopies(page, "Filter acquisition_year", (reply) => assert.equal(String(reply.aggregations.min), earliest));
@@ -169,6 +165,40 @@ test("copied requests reproduce imports and changes to documents and namespaces"
     await remove();
     await runCopies(page, action, remove);
   }
+});
+
+test("copied requests reproduce the lists, previews and changes of history and access", async (t) => {
+  const server = await serve(t, LOCKED, []);
+  const write = (name, body) => call(server, "POST", `/v2/namespaces/${name}`, body);
+  await write("shop", { upsert_rows: [{ id: QUOTES, price: 1 }] });
+  await write("sale", { branch_from_namespace: "shop" });
+  await write("sale", { patch_rows: [{ id: QUOTES, price: 2 }] });
+  const page = await visit(t, server, `/console#/history?${new URLSearchParams({ ns: "sale", id: QUOTES })}`);
+  await signIn(page, "secret");
+  await runCopies(page, "Snapshots", (reply) => assert.equal(reply.snapshots[0].name, "merge-base"));
+  await runCopies(page, "Backups", (reply) => assert.deepEqual(reply.backups, []));
+  await runCopies(page, "Source of the branch", (reply) => assert.equal(reply.source, "shop"));
+  await runCopies(page, "Changes", (reply) => assert.equal(reply.rows[0].price, 2));
+  await runCopies(page, "Earlier values", (reply) => assert.equal(reply.rows[0].price, 1));
+  await runCopies(page, "Versions of a document", (reply) => assert.equal(reply.versions[0].document.price, 2));
+  await choose(page, "Writes after", "merge-base");
+  for (const action of ["Preview merge", "Preview undo"]) {
+    await click(page, action);
+    await runCopies(page, action, (reply) => assert.equal(reply.rows_upserted, 1));
+  }
+  await click(page, "Access");
+  await type(page, "Name", "reader");
+  await click(page, "Create key");
+  const revoke = () => call(server, "DELETE", "/v1/admin/keys/reader");
+  await runCopies(page, "Keys", (reply) => assert.deepEqual(reply.keys[0].namespaces, ["sale"]));
+  await runCopies(page, "Audit log", (reply) => assert.equal(reply.entries[0].target, "reader"));
+  await runCopies(page, "Usage", (reply) => assert.equal(reply.active_count, 1));
+  await revoke();
+  await runCopies(page, "Create key", revoke);
+  await type(page, "Documents", "5");
+  await click(page, "Save quotas");
+  for (const label of ["Quotas", "Save quotas"])
+    await runCopies(page, label, (reply) => assert.equal(reply.quotas.max_vectors, 5));
 });
 
 test("copied requests reproduce health, maintenance and API reference calls", async (t) => {

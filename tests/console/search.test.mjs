@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import {
   alerts,
+  audit,
   call,
   choose,
   click,
@@ -49,6 +50,31 @@ test("search as you type shows the same demo results before and after flush and 
     await settled(page);
     assert.deepEqual(await shown(), inLog, job);
   }
+});
+
+test("typos are corrected and named, and synonyms apply once they are saved", async (t) => {
+  const server = await serve(t);
+  const page = await visit(t, server);
+  await type(page, "Search", "landscpe with rivr");
+  assert.match((await texts(page, ".hits h3"))[0], /Landscape.*River|River.*Landscape/);
+  assert.match(String(await texts(page, ".notice")), /landscpe.*landscape.*rivr.*river/);
+  await audit(page, "corrections");
+  await click(page, "Data");
+  await type(page, "One rule on each line", "# Boats\nskiff");
+  await click(page, "Save synonyms");
+  assert.match(await alerts(page), /^Line 2: expected/);
+  const rules = "zzyzx, 1\\,000 => fishing boats\nsofa, couch";
+  await type(page, "One rule on each line", `# Boats\n\n${rules}`);
+  await click(page, "Save synonyms");
+  assert.deepEqual((await call(server, "GET", "/v1/namespaces/tate/config/synonyms")).synonyms, [
+    { from: ["zzyzx", "1,000"], to: ["fishing boats"] },
+    ["sofa", "couch"],
+  ]);
+  await page.reload();
+  assert.equal(await page.getByLabel("One rule on each line").inputValue(), rules);
+  await click(page, "Search");
+  await type(page, "Search", "zzyzx");
+  assert.deepEqual(await texts(page, ".hits li:first-child h3 mark"), ["Fishing", "Boats"]);
 });
 
 test("no search input causes an error", async (t) => {

@@ -22,6 +22,7 @@ pub struct Columns {
     /// Whether to number rows from 1 if there is no id column.
     numbers_rows: bool,
     rows: u64,
+    row_offset: u64,
     schema: SchemaSpec,
     /// The types that the namespace and the load declare.
     declared_types: BTreeMap<String, AttributeType>,
@@ -35,10 +36,17 @@ impl Columns {
             names,
             numbers_rows,
             rows: 0,
+            row_offset: 0,
             schema: SchemaSpec::default(),
             declared_types: BTreeMap::new(),
             noted_conversions: BTreeSet::new(),
         }
+    }
+
+    /// Numbers the rows after those of earlier files.
+    pub(crate) fn with_row_offset(mut self, row_offset: u64) -> Self {
+        self.row_offset = row_offset;
+        self
     }
 
     /// Reads decimals as the types that their attributes have.
@@ -70,13 +78,16 @@ impl Columns {
             documents: row_numbers
                 .clone()
                 .map(|row_number| Document {
-                    id: RawValue::Uint(row_number),
+                    id: RawValue::Uint(self.row_offset + row_number),
                     attributes: Vec::with_capacity(names.len()),
                 })
                 .collect(),
             lines: row_numbers.collect(),
             ..Piece::default()
         };
+        if self.rows == 0 {
+            piece.notes = self.names.unknown_exclusions(&names);
+        }
         self.rows += batch.num_rows() as u64;
         for (column_index, column) in batch.columns().iter().enumerate() {
             let column = &restore_unsigned(column, fields.field(column_index));
@@ -94,7 +105,7 @@ impl Columns {
                 for (document, id) in piece.documents.iter_mut().zip(values) {
                     document.id = id;
                 }
-            } else {
+            } else if !self.names.is_excluded(names[column_index]) {
                 let name = self.names.of(&Arc::from(names[column_index]));
                 self.push(&name, column, None, &mut piece)?;
             }
@@ -114,7 +125,9 @@ impl Columns {
             let nulls = NullBuffer::union(parent_nulls, parent.nulls());
             for (field, child) in parent.fields().iter().zip(parent.columns()) {
                 let child_name = Arc::from(format!("{name}.{}", field.name()));
-                self.push(&child_name, child, nulls.as_ref(), piece)?;
+                if !self.names.is_excluded(&child_name) {
+                    self.push(&child_name, child, nulls.as_ref(), piece)?;
+                }
             }
             return Ok(());
         }
@@ -163,7 +176,7 @@ fn unreadable_error(name: &str, cause: &Unreadable) -> Error {
     Error::invalid(match cause {
         Unreadable::Type(kind) => format!(
             "column `{name}`: expected numbers, text, bytes, booleans, times, or lists, structs and maps of them, found {}; \
-             convert the column, or write the file without it",
+             convert the column, or leave it out (`exclude`)",
             excerpt(&kind.to_string())
         ),
         Unreadable::LargeInteger(number) => format!(

@@ -76,7 +76,9 @@ pub(crate) fn measure(footer: &[u8]) -> Result<u64> {
         ([_] | [_, _], Event::StructEnd) => memory += STRUCT_BYTES,
         _ => {}
     };
-    walk(footer, FILE_METADATA, visit).ok_or_else(|| not_parquet("invalid footer"))?;
+    let cause = "invalid footer: it is cut off, or a field has another type than the format gives it; if another program \
+                 reads the file, save it again from there";
+    walk(footer, FILE_METADATA, visit).ok_or_else(|| not_parquet(cause))?;
     check_outcome.map(|()| memory + tree.size.memory)
 }
 

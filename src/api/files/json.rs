@@ -194,7 +194,7 @@ fn document_ranges(text: &[u8], is_last_window: bool) -> Vec<Range<usize>> {
 }
 
 /// End of the value at `start`; `None` if it is incomplete.
-fn value_end(text: &[u8], start: usize) -> Option<usize> {
+pub(super) fn value_end(text: &[u8], start: usize) -> Option<usize> {
     let mut depth = 0_usize;
     let mut offset = start;
     loop {

@@ -14,21 +14,24 @@ pub mod declared;
 pub(crate) mod footer;
 pub(crate) mod ipc;
 pub mod json;
+pub(crate) mod json_path;
 pub(crate) mod numbers;
 pub(crate) mod pages;
 pub mod plan;
+pub(crate) mod planner;
 pub(crate) mod size;
 pub mod table;
 pub mod text;
 mod thrift;
 pub mod vectors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::rows::raw;
 use crate::types::document::Document;
+use crate::types::nesting::is_below;
 use crate::types::{RowSet, limits};
 
 /// Input bytes per piece, the unit of writing.
@@ -143,12 +146,48 @@ pub struct Names {
     pub id: Option<String>,
     /// New names, keyed by old name.
     pub renamed: BTreeMap<String, Arc<str>>,
+    /// The columns that are left out.
+    pub excluded: BTreeSet<String>,
 }
 
 impl Names {
     /// Returns the attribute name for a column name.
     pub fn of(&self, name: &Arc<str>) -> Arc<str> {
         self.renamed.get(&**name).unwrap_or(name).clone()
+    }
+
+    /// Whether a column, or an object that holds it, is left out.
+    pub(crate) fn is_excluded(&self, name: &str) -> bool {
+        let mut excluded = self.excluded.iter();
+        excluded.any(|excluded| name == excluded || is_below(name, excluded))
+    }
+
+    /// A note for each column to leave out that is not among `columns`.
+    fn unknown_exclusions(&self, columns: &[&str]) -> Vec<String> {
+        let is_unknown = |name: &&String| {
+            !columns
+                .iter()
+                .any(|column| column == name || is_below(name, column) || is_below(column, name))
+        };
+        let names = self.excluded.iter().filter(is_unknown);
+        names
+            .map(|name| format!("the file has no column `{}` to leave out", excerpt(name)))
+            .collect()
+    }
+
+    /// The position of the id among the names of columns or fields.
+    pub(crate) fn id_position(&self, columns: &[&str]) -> Option<usize> {
+        let find_exact = |name: &str| columns.iter().position(|column| *column == name);
+        let find_ignoring_case = |name: &str| {
+            let mut columns = columns.iter();
+            columns.position(|column| column.eq_ignore_ascii_case(name))
+        };
+        match self.id.as_deref() {
+            Some(name) => find_exact(name).or_else(|| find_ignoring_case(name)),
+            None => find_exact("id")
+                .or_else(|| find_ignoring_case("id"))
+                .or_else(|| find_exact("_id")),
+        }
     }
 
     /// Index of the id column; `None` if there is none and rows are numbered instead.
@@ -160,17 +199,7 @@ impl Names {
         numbers_rows: bool,
         location: &str,
     ) -> Result<Option<usize>> {
-        let find_exact = |name: &str| columns.iter().position(|column| *column == name);
-        let find_ignoring_case = |name: &str| {
-            let mut columns = columns.iter();
-            columns.position(|column| column.eq_ignore_ascii_case(name))
-        };
-        let id_index = match self.id.as_deref() {
-            Some(name) => find_exact(name).or_else(|| find_ignoring_case(name)),
-            None => find_exact("id")
-                .or_else(|| find_ignoring_case("id"))
-                .or_else(|| find_exact("_id")),
-        };
+        let id_index = self.id_position(columns);
         if id_index.is_some() || (numbers_rows && self.id.is_none()) {
             return Ok(id_index);
         }
@@ -187,7 +216,7 @@ impl Names {
 /// Maximum characters of input quoted in a message.
 const QUOTED_CHARS_MAX: usize = 60;
 
-fn excerpt(text: &str) -> String {
+pub(crate) fn excerpt(text: &str) -> String {
     text.chars().take(QUOTED_CHARS_MAX).collect()
 }
 
@@ -232,7 +261,8 @@ impl PieceBuffer {
             }
             if self.window > limits::DOCUMENT_BYTES_MAX {
                 return Err(Error::invalid(format!(
-                    "a document is larger than {} bytes, or is not closed: expected one on each line, or a list of them",
+                    "a document is larger than {} bytes, or is not closed: expected one on each line, or a list of them; name a \
+                     list that is inside a document (`path`)",
                     limits::DOCUMENT_BYTES_MAX
                 )));
             }

@@ -1,4 +1,4 @@
-//! The ids that `number_rows` makes up. Every file counts from 1, so they may belong to other documents.
+//! The ids that `number_rows` makes up. Every load counts from 1 unless it is given an offset, so they may belong to other documents.
 
 use std::sync::Arc;
 
@@ -13,6 +13,8 @@ use crate::types::{DocId, NamespaceSchema, Value};
 /// The numbers that the rows of a file have been given so far.
 #[derive(Debug, Default)]
 pub(crate) struct RowNumbers {
+    /// The rows of earlier files.
+    row_offset: u64,
     /// A bit for each row.
     assigned_bits: Vec<u64>,
     /// The greatest numeric id that the file itself has had.
@@ -28,6 +30,13 @@ pub(crate) fn row_number(document: &Document) -> Option<u64> {
 }
 
 impl RowNumbers {
+    pub(crate) fn new(row_offset: u64) -> Self {
+        Self {
+            row_offset,
+            ..Self::default()
+        }
+    }
+
     /// Whether an earlier piece may have had one of this piece's numbers as an id.
     pub(crate) fn may_collide(&self, piece: &Piece) -> bool {
         let first_row_number = piece.documents.iter().find_map(row_number);
@@ -37,10 +46,11 @@ impl RowNumbers {
     /// Notes the numbers of a piece. Errors: `InvalidRequest` if one of its ids is the number of a row.
     pub(crate) fn add(&mut self, piece: &Piece) -> Result<()> {
         for row_id in piece.documents.iter().filter_map(row_number) {
-            let word_index = (row_id / 64) as usize;
+            let row = row_id.saturating_sub(self.row_offset);
+            let word_index = (row / 64) as usize;
             self.assigned_bits
                 .resize(self.assigned_bits.len().max(word_index + 1), 0);
-            self.assigned_bits[word_index] |= 1 << (row_id % 64);
+            self.assigned_bits[word_index] |= 1 << (row % 64);
         }
         for (document, line) in piece.documents.iter().zip(&piece.lines) {
             let (None, Ok(DocId::Uint(id))) =
@@ -49,8 +59,9 @@ impl RowNumbers {
                 continue;
             };
             self.max_explicit_id = self.max_explicit_id.max(id);
-            let bitmap_word = self.assigned_bits.get((id / 64) as usize);
-            if bitmap_word.is_some_and(|bits| bits >> (id % 64) & 1 == 1) {
+            let row = id.saturating_sub(self.row_offset);
+            let bitmap_word = self.assigned_bits.get((row / 64) as usize);
+            if bitmap_word.is_some_and(|bits| bits >> (row % 64) & 1 == 1) {
                 return Err(collision_error(
                     *line,
                     format!(

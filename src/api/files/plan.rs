@@ -8,18 +8,24 @@ use super::declared::number_to_date;
 use super::{excerpt, table};
 use crate::rows::raw;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
-use crate::types::{AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement, system};
+use crate::types::{
+    AttributeType, FullTextChange, ScalarType, Timestamp, VectorElement, limits, system,
+};
 
 /// Minimum length of an inferred vector. Shorter lists are more likely prices or coordinates.
 pub(super) const VECTOR_DIMS_MIN: usize = 8;
-/// Maximum value size for a full-text attribute to be filterable too: a quarter of the hard limit.
+/// Maximum value size for prose to be filterable too: a quarter of the hard limit.
 const FILTERABLE_TEXT_BYTES_MAX: usize = 1_024;
 /// Minimum words for a value to count as prose.
 const SENTENCE_WORDS_MIN: usize = 3;
+/// Bytes of the longest text without spaces that people may look for. Longer ones are digests or encoded data.
+const SEARCHED_WORD_BYTES_MAX: usize = 64;
+/// The largest component of a list that is rounded to a vector. Embeddings have smaller ones; prices and coordinates do not.
+const ROUNDED_COMPONENT_MAX: f64 = 10.0;
 /// Range in which a number is a plausible date: 1990 to 2050. Narrow, since most numbers are not dates.
 const LIKELY_DATES: Range<Timestamp> = Timestamp(631_152_000_000)..Timestamp(2_524_608_000_000);
 /// The attribute that is implicitly a vector.
-const VECTOR_ATTRIBUTE: &str = "vector";
+pub(super) const VECTOR_ATTRIBUTE: &str = "vector";
 
 /// Statistics on the values of an attribute.
 #[derive(Debug, Default)]
@@ -31,7 +37,14 @@ struct ValueStats {
     n_sentences: usize,
     max_text_bytes: usize,
     n_texts: usize,
+    /// Lists of strings, empty ones included.
+    n_text_lists: usize,
+    /// Strings, and lists of them, that people may look for.
+    n_searched: usize,
     n_lists: usize,
+    /// Whether a number of a list would lose digits in a vector, and whether such a one is large.
+    is_rounded: bool,
+    has_large_rounded: bool,
     /// Whether any list contains a fraction. A single vector may be all zeros and ones, but not all of them.
     has_fractions: bool,
     /// The common length of the lists, if any.
@@ -73,16 +86,26 @@ pub fn plan(
     merged_schema.drops.clone_from(&declared_schema.drops);
     let mut stats_by_name: BTreeMap<Arc<str>, ValueStats> = BTreeMap::new();
     for (name, value) in documents.iter().flat_map(|document| &document.attributes) {
-        if !existing_types.contains_key(&**name)
-            && !system::is_expiry_field(name)
-            && *value != RawValue::Null
-        {
-            if !stats_by_name.contains_key(name) {
-                stats_by_name.insert(Arc::clone(name), ValueStats::default());
+        let is_new =
+            |name: &str| !existing_types.contains_key(name) && !system::is_expiry_field(name);
+        let mut add = |name: &Arc<str>, value: &RawValue| {
+            // The write refuses more attributes.
+            let has_room = stats_by_name.len() <= limits::ATTRIBUTES_MAX;
+            match stats_by_name.get_mut(name) {
+                Some(stats) => stats.add(value),
+                None if has_room && is_new(name) => stats_by_name
+                    .entry(Arc::clone(name))
+                    .or_default()
+                    .add(value),
+                None => {}
             }
-            if let Some(stats) = stats_by_name.get_mut(name) {
-                stats.add(value);
-            }
+        };
+        match value {
+            RawValue::Null => {}
+            RawValue::Object(_)
+                if !is_new(name) || declared_schema.attributes.contains_key(&**name) => {}
+            RawValue::Object(entries) => for_each_leaf(name, entries, &mut add),
+            _ => add(name, value),
         }
     }
     let mut plan = Plan {
@@ -102,26 +125,82 @@ pub fn plan(
             .get(&*name)
             .is_none_or(|spec| *spec == text);
         plan.has_vectors |= &*name == VECTOR_ATTRIBUTE;
-        if !declared_schema.attributes.contains_key(&*name) {
+        let is_declared = declared_schema.attributes.contains_key(&*name);
+        if !is_declared {
             plan.notes.extend(stats.type_hint(&name));
         }
         if &*name != VECTOR_ATTRIBUTE
             && has_default_options
-            && let Some(spec) = stats.spec(documents.len())
+            && let Some(spec) = stats.spec(documents.len(), is_declared)
         {
             if let AttributeType::Vector { dims, .. } = spec.kind {
                 plan.has_vectors = true;
-                plan.notes
-                    .push(format!("`{name}` is a vector of {dims} dimensions"));
+                let rounding = if stats.is_rounded {
+                    ", rounded to 32 bits"
+                } else {
+                    ""
+                };
+                plan.notes.push(format!(
+                    "`{name}` is a vector of {dims} dimensions{rounding}"
+                ));
             }
             if spec.full_text.is_some() {
                 plan.notes
                     .push(format!("`{name}` is indexed for full-text search"));
             }
+            if spec.filterable == Some(false) {
+                plan.notes.push(format!(
+                    "`{name}` is not filterable, since it has long texts"
+                ));
+            }
             plan.schema.attributes.insert(name.to_string(), spec);
+        } else if has_default_options
+            && &*name != VECTOR_ATTRIBUTE
+            && stats.has_large_rounded
+            && stats.vector_dims(documents.len()).is_some()
+        {
+            plan.notes.push(format!(
+                "`{name}` is a list of floats, since a vector would round them: name it to make it one (`vector`, `schema`)"
+            ));
         }
     }
     plan
+}
+
+/// Visits the values of a nested object by their paths. Lists of numbers are never vectors there. The parser bounds the depth.
+fn for_each_leaf(
+    path: &str,
+    entries: &[(Arc<str>, RawValue)],
+    visit: &mut dyn FnMut(&Arc<str>, &RawValue),
+) {
+    // Each entry repeats the path. The write refuses one that is too long.
+    if path.len() > limits::ATTRIBUTE_NAME_BYTES_MAX {
+        return;
+    }
+    for (key, value) in entries {
+        match value {
+            RawValue::Null | RawValue::Numbers { .. } => {}
+            RawValue::Object(entries) => for_each_leaf(&format!("{path}.{key}"), entries, visit),
+            _ => visit(&format!("{path}.{key}").into(), value),
+        }
+    }
+}
+
+/// Whether people may look for a text: it is a name or a code, rather than an address, a date or a digest.
+fn is_searched(text: &str) -> bool {
+    text.contains(char::is_alphanumeric)
+        && !text.starts_with("http://")
+        && !text.starts_with("https://")
+        && (text.len() <= SEARCHED_WORD_BYTES_MAX || !text.is_ascii() || text.contains(' '))
+        && !(text.starts_with(|first: char| first.is_ascii_digit())
+            && text.contains('-')
+            && raw::datetime(text).is_some())
+}
+
+/// Whether a number is neither a 32-bit float nor printed like one.
+fn is_rounded_in_vector(number: f64) -> bool {
+    let narrow = number as f32;
+    f64::from(narrow) != number && narrow.to_string().parse() != Ok(number)
 }
 
 impl ValueStats {
@@ -136,6 +215,7 @@ impl ValueStats {
                     self.n_text_numbers += usize::from(table::number(text.trim()).is_some());
                 }
                 self.n_texts += 1;
+                self.n_searched += usize::from(is_searched(text));
                 self.max_text_bytes = self.max_text_bytes.max(text.len());
                 let mut words = text.split_whitespace();
                 self.n_sentences += usize::from(words.nth(SENTENCE_WORDS_MIN - 1).is_some());
@@ -146,6 +226,29 @@ impl ValueStats {
                 self.dims = has_same_dims.then_some(values.len());
                 self.n_lists += 1;
                 self.has_fractions |= !integers;
+                // Printing a number is slow, so small ones are tested in the first list only.
+                let is_large = |number: &f64| number.abs() > ROUNDED_COMPONENT_MAX;
+                self.is_rounded |=
+                    is_first_list && values.iter().copied().any(is_rounded_in_vector);
+                self.has_large_rounded = self.has_large_rounded
+                    || (!integers
+                        && values
+                            .iter()
+                            .copied()
+                            .filter(is_large)
+                            .any(is_rounded_in_vector));
+            }
+            RawValue::Array(items) => {
+                let texts = items.iter().map_while(|item| match item {
+                    RawValue::String(text) => Some(text),
+                    _ => None,
+                });
+                self.n_text_lists += usize::from(texts.clone().count() == items.len());
+                self.n_searched +=
+                    usize::from(items.is_empty() || texts.clone().any(|text| is_searched(text)));
+                self.max_text_bytes = texts
+                    .map(|text| text.len())
+                    .fold(self.max_text_bytes, usize::max);
             }
             _ => {}
         }
@@ -179,28 +282,48 @@ impl ValueStats {
         }
     }
 
-    /// The attribute's spec; `None` if default inference suffices.
-    fn spec(&self, n_documents: usize) -> Option<AttributeSpec> {
-        let plain_spec = |kind: ScalarType| AttributeSpec::plain(AttributeType::Scalar(kind));
-        if let Some(dims) = self.dims
-            && dims >= VECTOR_DIMS_MIN
-            && self.has_fractions
-            && self.n_lists == n_documents
+    /// The length of the lists, if every document has one that may be a vector.
+    fn vector_dims(&self, n_documents: usize) -> Option<u32> {
+        let is_vector = |dims: &usize| {
+            *dims >= VECTOR_DIMS_MIN && self.has_fractions && self.n_lists == n_documents
+        };
+        u32::try_from(self.dims.filter(is_vector)?).ok()
+    }
+
+    /// The attribute's spec; `None` if default inference suffices. A declared string is indexed only if it is prose.
+    fn spec(&self, n_documents: usize, is_declared: bool) -> Option<AttributeSpec> {
+        if let Some(dims) = self
+            .vector_dims(n_documents)
+            .filter(|_| !self.has_large_rounded)
         {
-            let kind = AttributeType::Vector {
-                dims: u32::try_from(dims).ok()?,
-                element: VectorElement::F32,
-            };
-            return Some(AttributeSpec::plain(kind));
+            let element = VectorElement::F32;
+            return Some(AttributeSpec::plain(AttributeType::Vector {
+                dims,
+                element,
+            }));
         }
         if self.n_floats > 0 && self.n_floats + self.n_integers == self.n_values {
-            return Some(plain_spec(ScalarType::Float));
+            return Some(AttributeSpec::plain(AttributeType::Scalar(
+                ScalarType::Float,
+            )));
         }
-        let is_text = self.n_texts == self.n_values && 2 * self.n_sentences > self.n_values;
-        is_text.then(|| AttributeSpec {
+        let kind = match self.n_values {
+            n_values if self.n_texts == n_values => AttributeType::Scalar(ScalarType::String),
+            n_values if self.n_text_lists == n_values && self.max_text_bytes > 0 => {
+                AttributeType::Array(ScalarType::String)
+            }
+            _ => return None,
+        };
+        let is_prose = 2 * self.n_sentences > self.n_values;
+        let filterable_bytes_max = if is_prose {
+            FILTERABLE_TEXT_BYTES_MAX
+        } else {
+            limits::FILTERABLE_VALUE_BYTES_MAX
+        };
+        (is_prose || (!is_declared && 2 * self.n_searched > self.n_values)).then(|| AttributeSpec {
             full_text: Some(Some(FullTextChange::default())),
-            filterable: Some(self.max_text_bytes <= FILTERABLE_TEXT_BYTES_MAX),
-            ..plain_spec(ScalarType::String)
+            filterable: Some(self.max_text_bytes <= filterable_bytes_max),
+            ..AttributeSpec::plain(kind)
         })
     }
 }

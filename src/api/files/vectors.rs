@@ -18,6 +18,8 @@ pub struct Vectors {
     buffer: Vec<u8>,
     layout: Option<Layout>,
     rows: u64,
+    /// The rows of earlier files, which the ids follow.
+    row_offset: u64,
 }
 
 /// The binary layout of a file.
@@ -73,6 +75,14 @@ fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
 }
 
 impl Vectors {
+    /// Creates a reader whose first row has the id `row_offset`.
+    pub(crate) fn with_row_offset(row_offset: u64) -> Self {
+        Self {
+            row_offset,
+            ..Self::default()
+        }
+    }
+
     /// Appends input.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
@@ -146,7 +156,7 @@ impl Vectors {
                 integers: false,
             };
             piece.documents.push(Document {
-                id: RawValue::Int(i64::try_from(self.rows).unwrap_or(i64::MAX)),
+                id: RawValue::Int(i64::try_from(self.row_offset + self.rows).unwrap_or(i64::MAX)),
                 attributes: vec![(Arc::clone(&name), vector)],
             });
             self.rows += 1;

@@ -1,6 +1,6 @@
 //! Writes the pieces of an upload, and counts what became of their rows.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
@@ -17,10 +17,10 @@ use super::{numbers, preview};
 use crate::engine::{BulkLoad, IdempotencyKey, Widener};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::files::numbers::RowNumbers;
-use crate::files::plan::plan;
+use crate::files::plan::Plan;
 use crate::files::{Failure, Piece};
 use crate::tenancy::existing;
-use crate::types::document::{Document, WriteBatch};
+use crate::types::document::{Document, SchemaSpec, WriteBatch};
 use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
 use crate::wire::byte_stream::ByteStream;
 use crate::wire::idempotency::{check_key, short_digest};
@@ -67,8 +67,9 @@ pub(crate) async fn load(
         schema,
         start_seq: seq,
         key: upload.idempotency_key,
-        numbers: RowNumbers::default(),
+        numbers: RowNumbers::new(options.row_offset),
         n_pieces: 0,
+        n_accepted_rows: 0,
         report: LoadReport {
             seq,
             status: "OK",
@@ -113,6 +114,8 @@ struct Loader<'a> {
     numbers: RowNumbers,
     batch_sizer: BatchSizer,
     n_pieces: u64,
+    /// Rows that the writer has taken, committed or not.
+    n_accepted_rows: usize,
     report: LoadReport,
 }
 
@@ -120,15 +123,13 @@ impl Loader<'_> {
     async fn run(&mut self, source: Source, frames: &mut ByteStream) -> Result<()> {
         let target = self.target;
         let (mut source, mut current_piece) = read_piece(target, source, frames).await?;
+        let (mut declarations, mut rows_before) = (WriteBatch::default(), 0);
         while let Some(mut parsed_piece) = current_piece {
-            // The schema goes with the first documents that are written.
-            let declarations = match self.report.rows_upserted + self.report.rows_repeated {
-                0 => self.declarations(&source, &mut parsed_piece.piece),
-                _ => WriteBatch {
-                    distance_metric: self.options.metric,
-                    ..WriteBatch::default()
-                },
-            };
+            // Declarations go with the first documents that are written after them.
+            if std::mem::replace(&mut rows_before, self.n_accepted_rows) < self.n_accepted_rows {
+                declarations = WriteBatch::default();
+            }
+            self.declare(&mut declarations, std::mem::take(&mut parsed_piece.plan));
             source.prefer_small_pieces(self.writer.is_buffering());
             let (read_signal, read_done) = oneshot::channel::<()>();
             let write_piece = async {
@@ -147,12 +148,16 @@ impl Loader<'_> {
     async fn preview(&mut self, source: Source, frames: &mut ByteStream) -> Result<LoadPreview> {
         let first_piece = read_piece(self.target, source, frames).await;
         discard_rest(frames).await;
-        let (source, mut first_piece) = first_piece?;
-        let mut piece = first_piece
-            .as_mut()
-            .map(|parsed_piece| std::mem::take(&mut parsed_piece.piece))
-            .unwrap_or_default();
-        let declarations = self.declarations(&source, &mut piece);
+        let (mut source, mut first_piece) = first_piece?;
+        let (mut piece, plan) = match &mut first_piece {
+            Some(parsed) => (
+                std::mem::take(&mut parsed.piece),
+                std::mem::take(&mut parsed.plan),
+            ),
+            None => (Piece::default(), source.plan(&[])),
+        };
+        let mut declarations = WriteBatch::default();
+        self.declare(&mut declarations, plan);
         let n_rows = self.batch_sizer.max_batch_rows(&piece.documents);
         piece.documents.truncate(n_rows);
         piece.lines.truncate(n_rows);
@@ -163,31 +168,30 @@ impl Loader<'_> {
         self.target.compute().run(validate_piece).await?
     }
 
-    /// Builds the schema and metric to send with the first documents.
-    fn declarations(&self, source: &Source, first_piece: &mut Piece) -> WriteBatch {
-        let attributes = self.schema.attributes.iter();
-        let existing_types: BTreeMap<_, _> = attributes
-            .map(|(name, attribute)| (name.clone(), attribute.kind))
-            .collect();
-        let file_schema = source.schema();
-        let file_id_kind = file_schema
-            .id_kind
-            .filter(|_| self.schema.id_kind.is_none());
-        let mut inferred_plan = plan(
-            &first_piece.documents,
-            &existing_types,
-            file_schema,
-            &self.options.schema,
-        );
-        inferred_plan.schema.id_kind = inferred_plan.schema.id_kind.or(file_id_kind);
-        first_piece.notes.extend(inferred_plan.notes);
-        let needs_metric = self.schema.metric.is_none() && inferred_plan.has_vectors;
-        let metric = self.options.metric;
-        WriteBatch {
-            distance_metric: metric.or(needs_metric.then_some(DistanceMetric::Cosine)),
-            schema: Some(inferred_plan.schema),
-            ..WriteBatch::default()
+    /// Adds a piece's plan to the schema and the metric that are sent with its documents.
+    fn declare(&self, declarations: &mut WriteBatch, plan: Plan) {
+        let needs_metric = self.schema.metric.is_none() && plan.has_vectors;
+        let metric = self
+            .options
+            .metric
+            .or(declarations.distance_metric)
+            .or_else(|| self.declared_metric());
+        declarations.distance_metric = metric.or(needs_metric.then_some(DistanceMetric::Cosine));
+        if plan.schema != SchemaSpec::default() {
+            let schema = declarations.schema.get_or_insert_default();
+            schema.attributes.extend(plan.schema.attributes);
+            schema.drops.extend(plan.schema.drops);
+            schema.id_kind = schema.id_kind.or(plan.schema.id_kind);
         }
+    }
+
+    /// The metric that the load's schema gives a vector.
+    fn declared_metric(&self) -> Option<DistanceMetric> {
+        self.options
+            .schema
+            .attributes
+            .values()
+            .find_map(|spec| spec.metric)
     }
 
     async fn write(&mut self, parsed_piece: ParsedPiece, declarations: &WriteBatch) -> Result<()> {
@@ -227,6 +231,7 @@ impl Loader<'_> {
             {
                 Ok(()) => {
                     lines.drain(..n_rows);
+                    self.n_accepted_rows += n_rows;
                 }
                 Err(error)
                     if error.kind() == ErrorKind::TooLarge && n_rows > limits::WIDE_BATCH_ROWS =>

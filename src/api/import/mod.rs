@@ -9,6 +9,7 @@ mod disk;
 mod failures;
 mod format;
 mod input;
+mod json_reader;
 mod library;
 mod loader;
 mod messages;
@@ -16,9 +17,11 @@ mod numbers;
 mod options;
 mod preview;
 mod reader;
+mod reshape;
 mod row_groups;
 mod source;
 mod spool;
+mod survey;
 mod target;
 #[cfg(test)]
 mod tests;
@@ -29,9 +32,12 @@ pub use format::format_of_path;
 pub use library::Import;
 pub(crate) use loader::load;
 pub use options::ImportOptions;
+pub use survey::{Findings, Survey};
 pub(crate) use target::Target;
 pub use upload::Upload;
 
+#[doc(inline)]
+pub use crate::files::table::QuoteStyle;
 #[doc(inline)]
 pub use crate::wire::byte_stream::ByteStream;
 #[doc(inline)]

@@ -1,17 +1,20 @@
 //! The options of an import.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::files::Names;
+use crate::files::table::{ColumnType, QuoteStyle, TableOptions};
+use crate::files::text::Text;
 use crate::runtime::{MemoryBudget, Meter};
-use crate::types::DistanceMetric;
-use crate::types::document::SchemaSpec;
+use crate::types::document::{RawValue, SchemaSpec};
+use crate::types::{AttributeType, DistanceMetric, IdKind, NamespaceSchema};
 use crate::wire::namespace::schema::parse_schema_body;
 use crate::wire::parameters::Parameters;
 
 /// The accepted parameter names.
-const PARAMETER_NAMES: [&str; 14] = [
+const PARAMETER_NAMES: [&str; 24] = [
     "ttl_seconds",
     "nested",
     "on_error",
@@ -26,7 +29,20 @@ const PARAMETER_NAMES: [&str; 14] = [
     "distance_metric",
     "dry_run",
     "format",
+    "header",
+    "quoting",
+    "column",
+    "exclude",
+    "path",
+    "set",
+    "json",
+    "object",
+    "row_offset",
+    "long_text",
 ];
+/// The largest `row_offset`. Numbers stay far below the largest id.
+const ROW_OFFSET_MAX: u64 = 1 << 53;
+const COLUMN_SYNTAX: &str = "NAME=TYPE, with string, int, uint, float, int_comma, uint_comma, float_comma, bool, ymd, dmy, mdy or list";
 /// Memory limit for parsing a schema, bytes.
 const SCHEMA_MEMORY_BYTES_MAX: u64 = 1 << 20;
 
@@ -48,6 +64,19 @@ pub struct ImportOptions {
     pub(super) is_dry_run: bool,
     /// The format; overrides the content type.
     pub(super) format: Option<String>,
+    lacks_header: bool,
+    pub(super) quoting: Option<QuoteStyle>,
+    column_types: BTreeMap<String, ColumnType>,
+    /// The path of the rows in a JSON document.
+    pub(super) path: Option<String>,
+    /// Attributes that every document gets.
+    pub(super) constants: Vec<(Arc<str>, RawValue)>,
+    /// The columns that hold JSON text, and the objects that columns with dotted names make up.
+    pub(super) json_columns: BTreeSet<String>,
+    pub(super) objects: BTreeSet<String>,
+    pub(super) row_offset: u64,
+    /// Whether a long text makes an attribute of the namespace unfilterable, as it does a new one.
+    pub(super) unfilters_long_text: bool,
 }
 
 impl ImportOptions {
@@ -122,6 +151,36 @@ impl ImportOptions {
         self
     }
 
+    /// Says whether the first row of a table names its columns. Without a header they are `column_1`, `column_2` and so on.
+    pub fn header(mut self, has_header: bool) -> Self {
+        self.lacks_header = !has_header;
+        self
+    }
+
+    /// Says how a table quotes its cells.
+    pub fn quoting(mut self, quoting: QuoteStyle) -> Self {
+        self.quoting = Some(quoting);
+        self
+    }
+
+    /// Leaves out a column or field, with all that it holds.
+    pub fn exclude(mut self, name: &str) -> Self {
+        self.names.excluded.insert(name.to_owned());
+        self
+    }
+
+    /// Names the list of the rows inside a JSON document, such as `data.products`.
+    pub fn path(mut self, path: &str) -> Self {
+        self.path = Some(path.to_owned());
+        self
+    }
+
+    /// Numbers rows, and bare vectors, after so many rows of earlier files.
+    pub fn row_offset(mut self, n_rows: u64) -> Self {
+        self.row_offset = n_rows.min(ROW_OFFSET_MAX);
+        self
+    }
+
     /// Declares attributes in the JSON of a write's `schema`, such as `{"year": "int"}`. Errors: as for such a write.
     pub fn schema(mut self, json: &str) -> Result<Self> {
         // The limit of the meter is the only bound.
@@ -149,6 +208,43 @@ impl ImportOptions {
         self
     }
 
+    /// The types of the attributes that the namespace has and the load declares.
+    pub(super) fn types(&self, schema: &NamespaceSchema) -> BTreeMap<String, AttributeType> {
+        let existing_types = schema
+            .attributes
+            .iter()
+            .map(|(name, attribute)| (name.clone(), attribute.kind));
+        let declared_types = self
+            .schema
+            .attributes
+            .iter()
+            .map(|(name, spec)| (name.clone(), spec.kind));
+        existing_types.chain(declared_types).collect()
+    }
+
+    pub(super) fn for_table(&self, schema: &NamespaceSchema) -> TableOptions {
+        let id_kind = self.schema.id_kind.or(schema.id_kind);
+        TableOptions {
+            names: self.names.clone(),
+            types: self.types(schema),
+            columns: self.column_types.clone(),
+            text_ids: id_kind.map(|kind| kind != IdKind::Uint),
+            numbered: self.numbers_rows,
+            row_offset: self.row_offset,
+            decimal: self.decimal,
+            day_first: self.day_first,
+            lacks_header: self.lacks_header,
+            quoting: self.quoting,
+        }
+    }
+
+    /// Errors: `InvalidRequest` for an unknown encoding.
+    pub(super) fn text_decoder(&self) -> Result<Text> {
+        self.encoding
+            .as_deref()
+            .map_or_else(|| Ok(Text::default()), Text::in_encoding)
+    }
+
     /// Applies a single parameter. Their order matters, since `vector` and `map` may name the same column.
     fn with_parameter(mut self, name: &str, value: &str) -> Result<Self> {
         let parameter = Parameters::from_iter([(name, value)]);
@@ -158,6 +254,42 @@ impl ImportOptions {
             "encoding" => return Ok(self.encoding(value)),
             "format" => return Ok(self.format(value)),
             "schema" => return self.schema(value),
+            "exclude" => return Ok(self.exclude(value)),
+            "path" => return Ok(self.path(value)),
+            "header" => return Ok(self.header(parameter.flag(name)?)),
+            "json" => self.json_columns.extend([value.to_owned()]),
+            "object" => self.objects.extend([value.to_owned()]),
+            "column" => {
+                self.column_types
+                    .extend(parameter.parse(name, COLUMN_SYNTAX, parse_column)?)
+            }
+            "set" => self
+                .constants
+                .extend(parameter.parse(name, "NAME=VALUE", parse_constant)?),
+            "quoting" => {
+                let find = |text: &str| {
+                    QuoteStyle::ALL
+                        .into_iter()
+                        .find(|quoting| quoting.name() == text)
+                };
+                self.quoting = parameter.parse(name, "double, backslash or none", find)?;
+            }
+            "row_offset" => {
+                let parse =
+                    |text: &str| text.parse().ok().filter(|offset| *offset <= ROW_OFFSET_MAX);
+                self.row_offset = parameter
+                    .parse(name, "a number of rows", parse)?
+                    .unwrap_or_default();
+            }
+            "long_text" => {
+                let unfilters =
+                    parameter.parse(name, "refuse or unfilter", |action| match action {
+                        "refuse" => Some(false),
+                        "unfilter" => Some(true),
+                        _ => None,
+                    })?;
+                self.unfilters_long_text = unfilters.unwrap_or_default();
+            }
             "map" => self
                 .names
                 .renamed
@@ -194,6 +326,25 @@ impl ImportOptions {
         }
         Ok(self)
     }
+}
+
+fn parse_column(text: &str) -> Option<(String, ColumnType)> {
+    let (column, type_name) = text.rsplit_once('=')?;
+    Some((column.to_owned(), ColumnType::parse(type_name)?))
+}
+
+/// A value is text, unless it is an integer or a string in JSON.
+fn parse_constant(text: &str) -> Option<(Arc<str>, RawValue)> {
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.is_empty())?;
+    let value = match serde_json::from_str(value) {
+        Ok(integer) => RawValue::Int(integer),
+        Err(_) => RawValue::String(
+            serde_json::from_str(value)
+                .unwrap_or_else(|_| value.to_owned())
+                .into(),
+        ),
+    };
+    Some((name.into(), value))
 }
 
 fn parse_rename(text: &str) -> Option<(String, Arc<str>)> {

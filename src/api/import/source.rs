@@ -1,29 +1,31 @@
 //! Decodes the body of a bulk load into documents.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use super::decompress::Decompressor;
 use super::disk::SpoolFile;
 use super::format::Format;
+use super::json_reader::JsonReader;
 use super::options::ImportOptions;
 use super::reader::{ReadOutcome, reserve, reserve_piece};
+use super::reshape::Reshaper;
 use super::spool::Spool;
 use super::upload::Upload;
 use crate::error::{Error, ErrorKind, Result};
+use crate::files::Piece;
 use crate::files::columns::Columns;
 use crate::files::declared::TypeCoercion;
-use crate::files::json::{RawDocuments, Splitter};
-use crate::files::table::{Table, TableOptions};
+use crate::files::plan::Plan;
+use crate::files::planner::Planner;
+use crate::files::table::Table;
 use crate::files::text::Text;
 use crate::files::vectors::Vectors;
-use crate::files::{Names, Piece};
 use crate::runtime::{Lease, MemoryBudget, Meter, Permit};
-use crate::types::document::SchemaSpec;
-use crate::types::{AttributeType, IdKind, NamespaceSchema};
+use crate::types::document::{Document, SchemaSpec};
+use crate::types::{AttributeType, NamespaceSchema};
 use crate::wire::idempotency::short_digest;
-use crate::wire::write::bulk::parse_texts;
 
 /// Memory limit for the documents of a piece of JSON.
 const PARSED_BYTES_MAX: u64 = 512 << 20;
@@ -45,8 +47,9 @@ pub(super) struct Source {
     /// Memory of the input that is in no piece yet, and of the next piece.
     input_lease: Lease,
     piece_lease: Lease,
-    types: BTreeMap<String, AttributeType>,
+    reshaper: Reshaper,
     coercion: TypeCoercion,
+    planner: Planner,
     is_keyed: bool,
     has_small_pieces: bool,
     n_notes: usize,
@@ -54,16 +57,7 @@ pub(super) struct Source {
 }
 
 enum Reader {
-    Json {
-        splitter: Splitter,
-        /// Documents waiting for memory to be parsed.
-        texts: Option<RawDocuments>,
-        names: Names,
-        /// The number of the next document, if documents without an id are numbered.
-        next_row_number: Option<u64>,
-        /// Whether objects are kept instead of flattened.
-        is_nested: bool,
-    },
+    Json(Box<JsonReader>),
     Table(Box<Table>),
     Vectors(Vectors),
     /// Arrow and Parquet.
@@ -73,10 +67,12 @@ enum Reader {
 /// A parsed piece and its memory permits.
 pub(super) struct ParsedPiece {
     pub(super) piece: Piece,
+    /// The declarations that it needs beyond those of earlier pieces. Its notes have moved to the piece.
+    pub(super) plan: Plan,
     /// Digest of the input, if the load has an idempotency key.
     pub(super) digest: u128,
     pub(super) bytes: usize,
-    pub(super) _permits: Vec<Permit>,
+    pub(super) permits: Vec<Permit>,
 }
 
 /// The outcome of a decoding step.
@@ -103,35 +99,21 @@ impl Source {
         file: SpoolFile,
     ) -> Result<Self> {
         let is_keyed = upload.idempotency_key.is_some();
-        let mut types: BTreeMap<String, AttributeType> = schema
-            .attributes
-            .iter()
-            .map(|(name, attribute)| (name.clone(), attribute.kind))
-            .collect();
-        let declared_attributes = options.schema.attributes.iter();
-        types.extend(declared_attributes.map(|(name, spec)| (name.clone(), spec.kind)));
-        let id_kind = options.schema.id_kind.or(schema.id_kind);
+        let types = options.types(schema);
         let reader =
             match Format::detect(options.format.as_deref(), upload.content_type.as_deref())? {
-                Format::Json => Reader::Json {
-                    splitter: Splitter::default(),
-                    texts: None,
-                    names: options.names.clone(),
-                    next_row_number: (options.numbers_rows && options.names.id.is_none())
-                        .then_some(1),
-                    is_nested: options.is_nested,
-                },
-                Format::Table => Reader::Table(Box::new(Table::new(TableOptions {
-                    names: options.names.clone(),
-                    types: types.clone(),
-                    text_ids: id_kind.map(|kind| kind != IdKind::Uint),
-                    numbered: options.numbers_rows,
-                    decimal: options.decimal,
-                    day_first: options.day_first,
-                }))),
-                Format::Vectors => Reader::Vectors(Vectors::default()),
+                Format::Json => {
+                    let sparse_vectors = types
+                        .iter()
+                        .filter(|(_, kind)| **kind == AttributeType::Sparse);
+                    let sparse_vectors = sparse_vectors.map(|(name, _)| name.clone());
+                    Reader::Json(Box::new(JsonReader::new(options, sparse_vectors)))
+                }
+                Format::Table => Reader::Table(Box::new(Table::new(options.for_table(schema)))),
+                Format::Vectors => Reader::Vectors(Vectors::with_row_offset(options.row_offset)),
                 Format::Columns => {
                     let columns = Columns::new(options.names.clone(), options.numbers_rows)
+                        .with_row_offset(options.row_offset)
                         .with_types(types.clone());
                     Reader::Spooled(Box::new(Spool::new(
                         columns,
@@ -146,16 +128,14 @@ impl Source {
             has_ended: false,
             is_input_consumed: false,
             decompressor: Decompressor::new(upload.content_encoding.as_deref())?,
-            text: match &options.encoding {
-                Some(name) => Text::in_encoding(name)?,
-                None => Text::default(),
-            },
+            text: options.text_decoder()?,
             reader,
             input_lease: Lease::new(budget.clone()),
             piece_lease: Lease::new(budget.clone()),
             budget,
             coercion: TypeCoercion::new(&types),
-            types,
+            reshaper: Reshaper::new(options),
+            planner: Planner::new(schema, &options.schema, options.unfilters_long_text),
             is_keyed,
             has_small_pieces: false,
             n_notes: 0,
@@ -184,7 +164,9 @@ impl Source {
         let mut work_bytes = 0;
         while work_bytes < STEP_WORK_BYTES {
             let bytes = match self.next_piece() {
-                Ok(ReadOutcome::Ready(parsed_piece)) => return Ok(Step::Piece(parsed_piece)),
+                Ok(ReadOutcome::Ready(parsed_piece)) => {
+                    return self.complete(parsed_piece).map(Step::Piece);
+                }
                 Ok(ReadOutcome::Busy(bytes)) => bytes,
                 Ok(ReadOutcome::NeedInput) if self.is_input_consumed => return Ok(Step::End),
                 Ok(ReadOutcome::NeedInput) if self.frames.is_empty() && !self.has_ended => {
@@ -230,12 +212,12 @@ impl Source {
                 }
                 return Ok(());
             }
-            Reader::Json { .. } | Reader::Table(_) => {}
+            Reader::Json(_) | Reader::Table(_) => {}
         }
         let mut text = Vec::with_capacity(plain_bytes.len());
         self.text.push(plain_bytes, is_last, &mut text)?;
         match &mut self.reader {
-            Reader::Json { splitter, .. } => splitter.push(&text),
+            Reader::Json(json) => json.push(text, is_last)?,
             Reader::Table(table) => table.push(&text),
             Reader::Vectors(_) | Reader::Spooled(_) => {}
         }
@@ -245,14 +227,28 @@ impl Source {
     /// Memory of the input that is in no piece yet, bytes.
     fn buffered_memory(&self) -> u64 {
         let pending_bytes = match &self.reader {
-            Reader::Json {
-                splitter, texts, ..
-            } => splitter.buffered_bytes() + texts.as_ref().map_or(0, |texts| texts.list.len()),
+            Reader::Json(json) => json.buffered_bytes(),
             Reader::Table(table) => table.buffered_bytes(),
             Reader::Vectors(vectors) => vectors.buffered_bytes(),
             Reader::Spooled(_) => 0,
         };
         (pending_bytes + self.decompressor.memory()) as u64
+    }
+
+    /// Reshapes a piece and plans its schema. It has left its reader, so this cannot wait for memory and be repeated.
+    fn complete(&mut self, mut parsed: ParsedPiece) -> Result<ParsedPiece> {
+        let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
+        self.reshaper.apply(&mut parsed.piece, &meter)?;
+        parsed.permits.extend(meter.into_permits());
+        parsed.plan = self.plan(&parsed.piece.documents);
+        parsed.piece.notes.append(&mut parsed.plan.notes);
+        Ok(parsed)
+    }
+
+    /// The declarations that the next documents need.
+    pub(super) fn plan(&mut self, documents: &[Document]) -> Plan {
+        let file_schema = || self.reshaper.schema(self.reader.schema());
+        self.planner.next(documents, file_schema)
     }
 
     fn next_piece(&mut self) -> Result<ReadOutcome<ParsedPiece>> {
@@ -265,29 +261,15 @@ impl Source {
         )?;
         let meter = Meter::new(self.budget.clone(), 0, PARSED_BYTES_MAX);
         let (mut piece, digest, bytes) = match &mut self.reader {
-            Reader::Json {
-                splitter,
-                texts,
-                names,
-                next_row_number,
-                is_nested,
-            } => {
-                if texts.is_none() {
-                    *texts = splitter.piece(self.is_input_consumed)?;
-                }
-                let Some(documents) = texts.as_ref() else {
+            Reader::Json(json) => {
+                let Some((piece, text)) = json.piece(self.is_input_consumed, &meter)? else {
                     return Ok(ReadOutcome::NeedInput);
                 };
-                let types = &self.types;
-                let keeps_object =
-                    |name: &str| *is_nested || types.get(name) == Some(&AttributeType::Sparse);
-                let piece = parse_texts(documents, names, *next_row_number, &keeps_object, &meter)?;
-                *next_row_number =
-                    next_row_number.map(|row_number| row_number + documents.lines.len() as u64);
-                let digest = self.is_keyed.then(|| short_digest(&documents.list));
-                let bytes = documents.list.len();
-                *texts = None;
-                (piece, digest, bytes)
+                (
+                    piece,
+                    self.is_keyed.then(|| short_digest(&text)),
+                    text.len(),
+                )
             }
             Reader::Table(table) => {
                 reserve_piece(
@@ -336,18 +318,21 @@ impl Source {
         permits.extend(self.piece_lease.take());
         Ok(ReadOutcome::Ready(ParsedPiece {
             piece,
+            plan: Plan::default(),
             digest: digest.unwrap_or_default(),
             bytes,
-            _permits: permits,
+            permits,
         }))
     }
+}
 
+impl Reader {
     /// The attribute types derived from the file's columns.
-    pub(super) fn schema(&self) -> SchemaSpec {
-        match &self.reader {
-            Reader::Json { .. } | Reader::Vectors(_) => SchemaSpec::default(),
-            Reader::Table(table) => table.schema(),
-            Reader::Spooled(spool) => spool.schema(),
+    fn schema(&self) -> SchemaSpec {
+        match self {
+            Self::Json(_) | Self::Vectors(_) => SchemaSpec::default(),
+            Self::Table(table) => table.schema(),
+            Self::Spooled(spool) => spool.schema(),
         }
     }
 }

@@ -46,6 +46,15 @@ impl Tenant {
         })
     }
 
+    /// Names the source of a branch, if the caller may read it. Needs [`Action::Inspect`].
+    pub fn branch_source(&self) -> Call<'_, Option<NamespaceName>> {
+        self.perform(Action::Inspect, async move {
+            let source = self.engine().branch_source(self.name()).await?;
+            let principal = self.caller().principal();
+            Ok(source.filter(|source| Action::Read.check(principal, Some(source)).is_ok()))
+        })
+    }
+
     /// Lists the snapshots, oldest first. Needs [`Action::Inspect`].
     pub fn snapshots(&self) -> Call<'_, Vec<(String, Snapshot)>> {
         self.perform(Action::Inspect, self.engine().snapshots(self.name()))

@@ -10,6 +10,7 @@ use crate::engine::{Operation, WarmProgress, after_commit};
 use crate::error::Result;
 use crate::query::reply::SubqueryResult;
 use crate::query::request::{Aggregate, QueryRequest, Subquery};
+use crate::query::search::synonyms::SynonymRule;
 use crate::types::settings::SettingsChange;
 
 impl Tenant {
@@ -48,6 +49,19 @@ impl Tenant {
             Action::Manage,
             self.configure(change, self.engine().stats(self.name())),
         )
+    }
+
+    /// Returns the synonyms. Needs [`Action::Inspect`].
+    pub fn synonyms(&self) -> Call<'_, Vec<SynonymRule>> {
+        self.perform(Action::Inspect, self.engine().synonyms(self.name()))
+    }
+
+    /// Replaces the synonyms. Needs [`Action::Manage`].
+    pub fn set_synonyms<'a>(&'a self, rules: &'a [SynonymRule]) -> Call<'a, ()> {
+        self.perform(Action::Manage, async move {
+            let commit = self.engine().set_synonyms(self.name(), rules);
+            commit.await.map(drop)
+        })
     }
 
     /// Starts warming the cache, and reports the progress. Needs [`Action::Inspect`].

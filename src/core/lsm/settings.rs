@@ -15,6 +15,8 @@ const MAX_SEGMENTS: &str = "compaction.max_segments";
 const DEAD_ROWS: &str = "compaction.dead_rows";
 const DEAD_PERCENT: &str = "compaction.dead_percent";
 const PURGE_SOFT_DELETED: &str = "compaction.purge_soft_deleted";
+/// The key of the search box's synonyms.
+pub const SYNONYMS: &str = "synonyms";
 /// The prefix of the keys that merges of a branch keep. They are no settings.
 const MERGE_KEY_PREFIX: &str = "merge.";
 /// The prefix of the key, in a branch, of a merge base's [`Lineage`](crate::rows::lineage::Lineage). Its position follows.

@@ -5,6 +5,7 @@ use super::validate::check_range;
 use crate::engine::describe::{Description, Stats};
 use crate::engine::{CompactionReport, WarmProgress};
 use crate::error::Result;
+use crate::query::search::synonyms::SynonymRule;
 use crate::types::limits::{MERGE_DEAD_PERCENTS, MERGE_SEGMENT_COUNTS};
 use crate::types::settings::SettingsChange;
 
@@ -38,6 +39,18 @@ impl Namespace {
             ..SettingsChange::default()
         };
         self.configure(change).await
+    }
+
+    /// Returns the synonyms that [searches](crate::search) apply.
+    pub async fn synonyms(&self) -> Result<Vec<SynonymRule>> {
+        let (engine, name) = self.target()?;
+        engine.synonyms(&name).await
+    }
+
+    /// Replaces the synonyms. They apply to the next search; nothing is indexed again.
+    pub async fn set_synonyms(&self, rules: &[SynonymRule]) -> Result<()> {
+        let (engine, name) = self.target()?;
+        engine.set_synonyms(&name, rules).await.map(drop)
     }
 
     /// Permanently deletes the expired documents, ahead of background maintenance, and returns their number.

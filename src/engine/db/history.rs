@@ -54,6 +54,13 @@ impl Namespace {
         engine.create_snapshot(&name, snapshot).await
     }
 
+    /// Returns the name of the namespace that this one was branched from, if any.
+    pub async fn branch_source(&self) -> Result<Option<String>> {
+        let (engine, name) = self.target()?;
+        let source = engine.branch_source(&name).await?;
+        Ok(source.map(|source| source.as_str().to_owned()))
+    }
+
     /// Lists the snapshots with their names, oldest first.
     pub async fn snapshots(&self) -> Result<Vec<(String, Snapshot)>> {
         let (engine, name) = self.target()?;

@@ -104,6 +104,18 @@ impl Engine {
         )
     }
 
+    /// Returns the name that the source of a branch had; `None` for any other namespace. Errors: `NotFound`, `Unavailable`.
+    #[boxed]
+    pub async fn branch_source(&self, name: &NamespaceName) -> Result<Option<NamespaceName>> {
+        let view = self
+            .with_namespace(name, |namespace| async move { namespace.live_view().await })
+            .await?;
+        let parent = view.state.parent.as_ref();
+        parent
+            .map(|parent| NamespaceName::parse(&parent.name))
+            .transpose()
+    }
+
     /// Lists the snapshots of a namespace, oldest first. Errors: `NotFound`, `Unavailable`.
     #[boxed]
     pub async fn snapshots(&self, name: &NamespaceName) -> Result<Vec<(String, Snapshot)>> {

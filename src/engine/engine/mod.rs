@@ -14,6 +14,7 @@ mod history;
 mod lifecycle;
 mod operations;
 mod requests;
+mod settings;
 mod stats;
 mod tenancy;
 mod watch;
@@ -30,9 +31,7 @@ use crate::maintain;
 use crate::namespace::NodeState;
 use crate::read;
 use crate::types::document::{SchemaSpec, WriteBatch};
-use crate::types::settings::SettingsChange;
-use crate::types::{NamespaceName, NamespaceSchema, WalSeq};
-use crate::write;
+use crate::types::{NamespaceName, NamespaceSchema};
 
 pub use self::bulk::BulkLoad;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
@@ -114,21 +113,6 @@ impl Engine {
         };
         self.write(name, batch, None).await?;
         Ok(self.describe(name).await.map_err(after_commit)?.schema)
-    }
-
-    /// Changes settings and returns the seq at which they take effect. Every write acknowledged at a later seq was
-    /// evaluated under them.
-    ///
-    /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: the change may still happen.
-    #[boxed]
-    pub async fn configure(&self, name: &NamespaceName, change: SettingsChange) -> Result<WalSeq> {
-        let attempt = || async {
-            let namespace = self.catalog.require(name).await?;
-            let handle = Arc::clone(&namespace);
-            let commit = async move { write::configure(&handle, change).await };
-            Attempt::from_outcome(namespace, self.shared.run_detached(commit).await)
-        };
-        self.catalog.retry(name, attempt).await
     }
 
     /// Lists live namespaces in order, `limit` of them after `start_after`. Errors: `Unavailable`. Cancel safe.

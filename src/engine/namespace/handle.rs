@@ -15,6 +15,7 @@ use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
 use super::queue::CommitQueue;
+use super::thesaurus::CachedThesaurus;
 use super::usage::Activity;
 use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Fact};
@@ -38,6 +39,7 @@ pub(crate) struct Namespace {
     pub(super) queue: CommitQueue,
     pub(super) probe: ProbeRounds,
     pub(super) deletes: DeletedRows,
+    pub(super) thesaurus: CachedThesaurus,
     pub(crate) flusher: Flusher,
     pub(crate) builder: Builder,
     pub(crate) vector_builder: VectorBuilder,
@@ -72,6 +74,7 @@ impl Namespace {
             queue: CommitQueue::default(),
             probe: ProbeRounds::default(),
             deletes: DeletedRows::default(),
+            thesaurus: CachedThesaurus::default(),
             flusher: Flusher::default(),
             builder: Builder::default(),
             vector_builder: VectorBuilder::default(),

@@ -22,6 +22,7 @@ mod prefetch;
 mod queue;
 mod results;
 mod speculate;
+mod thesaurus;
 mod usage;
 mod view;
 mod visibility;

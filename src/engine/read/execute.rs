@@ -102,16 +102,10 @@ async fn run_search<'a>(
     namespace: &Namespace,
     source: &Source,
     (at, subquery, search): (usize, &'a Subquery, &SearchQuery),
-    mut prepared: PreparedSubquery<'a>,
+    prepared: PreparedSubquery<'a>,
 ) -> Result<ReportedOutput> {
-    if let Some(translation) = &prepared.translation {
-        let spellings = Span::child("spell")
-            .scope(search_box::find_spellings(source, translation))
-            .await?;
-        if !spellings.is_empty() {
-            prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
-        }
-    }
+    let prepared = search_box::bind_with_spellings(source, subquery, prepared);
+    let mut prepared = Span::child("spell").scope(prepared).await?;
     if let Some(bound) = search_box::bind_with_tiers(source, &search.base, &prepared).await? {
         prepared.bound = bound;
     }

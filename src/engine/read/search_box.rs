@@ -1,4 +1,4 @@
-//! The lookups that complete a search box before it runs: the variants and corrections of its words, and the tiers of its rows.
+//! The lookups that complete a search box before it runs: the other spellings of its words, and the tiers of its rows.
 
 use std::sync::Arc;
 
@@ -13,23 +13,35 @@ use crate::error::Result;
 use crate::query;
 use crate::query::reply::Row;
 use crate::query::request::{Query, RankBy, Subquery};
-use crate::query::search::tiers::Tiers;
-use crate::query::search::{StoredSpellings, Translation};
+use crate::query::search::StoredSpellings;
+use crate::query::search::tiers::{Tiers, Windows};
 
-/// Looks up the other ways in which documents write the words of a search. Errors: as for a query. Cancel safe.
-#[boxed]
-pub(super) async fn find_spellings(
+/// Binds a search again, with the synonyms, variants and corrections of its words. Errors: as for a query. Cancel safe.
+pub(super) async fn bind_with_spellings<'a>(
     source: &Source,
-    translation: &Translation,
-) -> Result<StoredSpellings> {
-    let variants = variants::find(source, &translation.typed_words).await?;
+    subquery: &'a Subquery,
+    mut prepared: PreparedSubquery<'a>,
+) -> Result<PreparedSubquery<'a>> {
+    let mut spellings = StoredSpellings {
+        thesaurus: source.thesaurus.clone(),
+        ..StoredSpellings::default()
+    };
+    // The synonyms decide which words may be typos.
+    if spellings.thesaurus.is_some() {
+        prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
+    }
+    let Some(translation) = &prepared.translation else {
+        return Ok(prepared);
+    };
+    spellings.variants = variants::find(source, &translation.typed_words).await?;
     let mut words = translation.words.clone();
     // A word that is stored with accents or punctuation is no typo.
-    words.retain(|word| !variants.iter().any(|variant| variant.spells(&word.text)));
-    Ok(StoredSpellings {
-        corrections: typos::correct(source, &words).await?,
-        variants,
-    })
+    words.retain(|word| !(spellings.variants.iter()).any(|variant| variant.spells(&word.text)));
+    spellings.corrections = typos::correct(source, &words).await?;
+    if spellings.variants.is_empty() && spellings.corrections.is_empty() {
+        return Ok(prepared);
+    }
+    PreparedSubquery::bind(subquery, &source.schema, &spellings)
 }
 
 /// Binds a search with the tiers of its rows; `None` if it needs none. `base` is the subquery before its search box was applied.
@@ -50,21 +62,30 @@ pub(super) async fn bind_with_tiers(
     if base.rank_by != RankBy::Id || !matches!(query.rank_by, RankBy::Score(_)) {
         return Ok(None);
     }
-    let mut searches = Vec::new();
-    for window in tiers.windows(query) {
-        searches.push(find_rows(source, window));
+    let mut windows = Windows {
+        exact: find_rows(source, tiers.exact_window(query)).await?,
+        ..Windows::default()
+    };
+    if let Some(window) = tiers.inexact_window(query, &windows.exact) {
+        windows.inexact = find_rows(source, window).await?;
     }
-    let window: Vec<Row> = try_join_all(searches)
-        .await?
-        .into_iter()
-        .flatten()
-        .collect();
-    if window.is_empty() {
+    if windows.is_empty() {
         return Ok(None);
     }
-    let best_rows = find_rows(source, Tiers::without_tiers(query)).await?;
+    let mut reads = Vec::new();
+    for text_query in tiers.text_queries(query) {
+        reads.push(find_rows(source, text_query));
+    }
+    windows.read = try_join_all(reads).await?.into_iter().flatten().collect();
+    if let Some(text_query) = tiers.spread_text_query(query, &windows) {
+        windows.read = find_rows(source, text_query).await?;
+    }
+    let best_rows = match windows.can_fill(query) {
+        true => Vec::new(),
+        false => find_rows(source, Tiers::without_tiers(query)).await?,
+    };
     let (tiers, query, schema) = (tiers.clone(), query.clone(), Arc::clone(&source.schema));
-    let bind = move || query::bind(&tiers.apply(&query, &schema, &window, &best_rows), &schema);
+    let bind = move || query::bind(&tiers.apply(&query, &schema, &windows, &best_rows), &schema);
     let bound = source.compute.run(bind).await??;
     Ok(Some(BoundSubquery::Rows(Arc::new(bound))))
 }

@@ -70,6 +70,9 @@ pub(super) async fn run_view(
         .with_plan(request.plan)
         .with_target_recall(request.target_recall)
         .with_explanations(request.explain_rows);
+    if subqueries.iter().any(|query| query.translation.is_some()) {
+        source.thesaurus = namespace.thesaurus(view).await?;
+    }
     if let Some(row_policy) = &request.policy {
         source = policy::restrict(source, row_policy, schema).await?;
     }

@@ -22,6 +22,7 @@ mod stage;
 mod tests;
 pub(crate) mod widen;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
@@ -30,15 +31,14 @@ use self::cast::write_with_casts;
 use self::commit::{commit_group, observe_commit};
 use self::pressure::apply_backpressure;
 use crate::error::{Error, ErrorKind, Result};
+use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
-use crate::lsm::{Entry, settings};
 use crate::maintain;
 use crate::namespace::{Namespace, WriteReply, WriteRequest};
 use crate::runtime::CpuShare;
 use crate::telemetry::Span;
 use crate::types::WalSeq;
 use crate::types::document::WriteOutcome;
-use crate::types::settings::SettingsChange;
 
 pub(crate) use self::authors::Selection;
 pub(crate) use self::bulk::{Run, RunBuffer, commit_run, draft_segment, needs_log};
@@ -126,12 +126,11 @@ async fn drain_queue(namespace: Arc<Namespace>) {
     }
 }
 
-/// Changes settings. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
+/// Changes settings, given in their stored form. Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`.
 pub(crate) async fn configure(
     namespace: &Arc<Namespace>,
-    change: SettingsChange,
+    settings: BTreeMap<String, Option<String>>,
 ) -> Result<WalSeq> {
-    let settings = settings::to_config(change);
     let entry = |batch| Entry::Configure {
         batch,
         settings: settings.clone(),

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::response::IntoResponse;
 use elacsym_api::wire::history::copy::{Fork, parse_copy};
 use elacsym_api::wire::history::requests::{
-    Backups, CheckpointView, RestoreReply, Snapshots, encode_versions, parse_backup,
+    Backups, BranchReply, CheckpointView, RestoreReply, Snapshots, encode_versions, parse_backup,
     parse_backup_restore, parse_merge, parse_snapshot, parse_snapshot_restore, parse_undo,
 };
 use elacsym_api::wire::operation::{OperationHandle, OperationState};
@@ -73,6 +73,13 @@ pub(super) async fn create_snapshot(
 /// `GET /v1/namespaces/{ns}/snapshots`.
 pub(super) async fn snapshots(tenant: Tenant) -> Reply<Json<Snapshots>> {
     Ok(Json(tenant.snapshots().await?.into()))
+}
+
+/// `GET /v1/namespaces/{ns}/branch`.
+pub(super) async fn branch(tenant: Tenant) -> Reply<Json<BranchReply>> {
+    let source = tenant.branch_source().await?;
+    let source = source.map(|source| source.as_str().to_owned());
+    Ok(Json(BranchReply { source }))
 }
 
 /// `DELETE /v1/namespaces/{ns}/snapshots/{name}`.

@@ -1,10 +1,11 @@
-//! Elacsym's own operations on a namespace: flushes, compactions, undeletes and statistics.
+//! Elacsym's own operations on a namespace: flushes, compactions, undeletes, synonyms and statistics.
 
 use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use elacsym_api::wire::namespace::compaction::{CompactionConfig, FlushReply, parse_compaction};
 use elacsym_api::wire::namespace::stats::StatsReply;
+use elacsym_api::wire::namespace::synonyms::{Synonyms, parse_synonyms};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::status::Status;
 use elacsym_api::{Payload, Tenant};
@@ -69,6 +70,19 @@ pub(super) async fn update_compaction(
         &stats.compaction,
         stats.purges_soft_deleted,
     )))
+}
+
+/// `GET /v1/namespaces/{ns}/config/synonyms`.
+pub(super) async fn synonyms(tenant: Tenant) -> Reply<Json<Synonyms>> {
+    let synonyms = tenant.synonyms().await?;
+    Ok(Json(Synonyms { synonyms }))
+}
+
+/// `PUT /v1/namespaces/{ns}/config/synonyms`: replaces the synonyms and returns them.
+pub(super) async fn set_synonyms(tenant: Tenant, payload: Payload) -> Reply<Json<Synonyms>> {
+    let (synonyms, _reservation) = payload.parse(parse_synonyms).await?;
+    tenant.set_synonyms(&synonyms).await?;
+    Ok(Json(Synonyms { synonyms }))
 }
 
 /// `GET /v1/namespaces/{ns}/stats`: storage statistics.

@@ -18,8 +18,8 @@ use elacsym_api::wire::{
     },
     history::copy::CopySource,
     history::requests::{
-        BackupReply, BackupRestore, Backups, CheckpointView, MergeReply, MergeRequest, NewBackup,
-        NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest,
+        BackupReply, BackupRestore, Backups, BranchReply, CheckpointView, MergeReply, MergeRequest,
+        NewBackup, NewSnapshot, RestoreReply, SnapshotRestore, Snapshots, UndoReply, UndoRequest,
         VersionsReply,
     },
     namespace::compaction::{CompactionConfig, CompactionReply, CompactionUpdate, FlushReply},
@@ -27,6 +27,7 @@ use elacsym_api::wire::{
     namespace::schema::SchemaUpdate,
     namespace::settings::MetadataUpdate,
     namespace::stats::StatsReply,
+    namespace::synonyms::{Synonyms, SynonymsUpdate},
     operation::{OperationHandle, OperationStatus},
     query::estimate::EstimateReply,
     query::export::Export,
@@ -255,6 +256,12 @@ fn table() -> Table {
         PUT COMPACTION, InPath(Manage), maintenance::update_compaction, "updateCompaction", "Updates the compaction settings (extension)." {
             .body::<CompactionUpdate>().reply::<CompactionConfig>(200)
         }
+        GET SYNONYMS, InPath(Inspect), maintenance::synonyms, "synonyms", "Returns the synonyms of the search box (extension)." {
+            .reply::<Synonyms>(200)
+        }
+        PUT SYNONYMS, InPath(Manage), maintenance::set_synonyms, "setSynonyms", "Replaces the synonyms of the search box (extension)." {
+            .body::<SynonymsUpdate>().reply::<Synonyms>(200)
+        }
         GET STATS, InPath(Inspect), maintenance::stats, "stats", "Returns storage statistics (extension)." {
             .reply::<StatsReply>(200)
         }
@@ -264,6 +271,9 @@ fn table() -> Table {
             .query("decimal", &one_of(&[".", ","])).query("dates", &one_of(&["dmy", "mdy"])).query("schema", &text())
             .query("distance_metric", &metric()).query("ttl_seconds", &at_least(1)).query("nested", &flag())
             .query("format", &one_of(&["ndjson", "json", "csv", "tsv", "parquet", "arrow", "feather", "npy", "fvecs"]))
+            .query("header", &flag()).query("quoting", &one_of(&["double", "backslash", "none"])).query("column", &text())
+            .query("exclude", &text()).query("path", &text()).query("set", &text()).query("json", &text()).query("object", &text())
+            .query("row_offset", &at_least(0)).query("long_text", &one_of(&["refuse", "unfilter"]))
             .query("dry_run", &flag()).idempotent().file("application/x-ndjson").file("application/json").file("text/csv")
             .file("application/vnd.apache.parquet").file("application/vnd.apache.arrow.stream").reply::<LoadReply>(200)
         }
@@ -325,6 +335,9 @@ fn table() -> Table {
         }
         GET BACKUP_VERIFY, InPath(Maintain), history::verify_backup, "verifyBackup", "Compares the files of a backup with their hashes (extension)." {
             .query("destination_url", &text()).reply::<BackupReply>(200).reply::<OperationHandle>(202)
+        }
+        GET BRANCH, InPath(Inspect), history::branch, "branch", "Names the source of a branch (extension)." {
+            .reply::<BranchReply>(200)
         }
         POST MERGE, InPath(Write), history::merge, "merge", "Applies the changes of a branch to its source (extension)." {
             .body::<MergeRequest>().reply::<MergeReply>(200).reply::<OperationHandle>(202)

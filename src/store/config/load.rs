@@ -223,10 +223,11 @@ fn read_file(file: Option<&Path>) -> Result<Option<String>> {
     Ok(Some(text))
 }
 
+/// Returns the variables of the process.
 #[allow(
     clippy::disallowed_methods,
     reason = "the one place that reads the environment"
 )]
-fn environment() -> impl Iterator<Item = (OsString, OsString)> {
+pub fn environment() -> impl Iterator<Item = (OsString, OsString)> {
     std::env::vars_os()
 }

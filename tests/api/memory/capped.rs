@@ -172,8 +172,11 @@ const ZSTD: &str = "Content-Encoding: zstd\r\n";
 
 #[test]
 fn decompression_bomb_is_refused_or_loads_in_bounded_memory() {
-    let server = Server::start();
+    let shared_server = Server::start();
     for (at, upload) in all().into_iter().enumerate() {
+        // A load that fills its quota leaves rows in memory, which would count against later uploads.
+        let own_server = (upload.status == 429).then(Server::start);
+        let server = own_server.as_ref().unwrap_or(&shared_server);
         let mut headers = server.tenant(&format!("t{at}"), "write");
         headers.extend(upload.is_zstd.then_some(ZSTD));
         let path = format!(

@@ -361,7 +361,7 @@ pub(super) fn parquet_nested(depth: usize) -> Vec<u8> {
 #[rustfmt::skip]
 pub(super) fn all() -> Vec<Upload> {
     const MOST: usize = i32::MAX as usize;
-    const UNFILTERABLE: &str = "filterable";
+    const QUOTA_IS_FULL: &str = "max_storage_bytes";
     let upload = |what, format, body, status, says| Upload { what, format, is_zstd: false, body, status, says };
     let zstd = |upload: Upload| Upload { is_zstd: true, ..upload };
     let plain = |leaf, pages: &[Vec<u8>]| chunk(leaf, UNCOMPRESSED, pages);
@@ -377,9 +377,9 @@ pub(super) fn all() -> Vec<Upload> {
         upload("a field of another type", "parquet", parquet(vec![disguised], vec![], &[]), 400, "not Parquet"),
         upload("rows without columns", "parquet", parquet(vec![group(0)], vec![fields([(1, list(vec![])), (2, int(0)), (3, int(1 << 60))])], &[]), 400, "no columns"),
         upload("a footer of 4 GiB", "parquet", b"PAR1\0\xff\xff\xff\xffPAR1".to_vec(), 400, "not Parquet"),
-        upload("one text in 2,000 rows", "parquet", parquet_dictionary(2_000), 400, UNFILTERABLE),
+        upload("one text in 2,000 rows", "parquet", parquet_dictionary(2_000), 429, QUOTA_IS_FULL),
         upload("one text 4,000 times in a row", "parquet", plain(text_leaf(REPEATED), &repeating(4_000, &one_row(4_000))), 413, "a row is"),
-        upload("one prefix in 4,000 rows", "parquet", parquet_prefixes(4_000), 400, UNFILTERABLE),
+        upload("one prefix in 4,000 rows", "parquet", parquet_prefixes(4_000), 429, QUOTA_IS_FULL),
         upload("one prefix 4,000 times in a row", "parquet", plain(text_leaf(REPEATED), &[data(4_000, DELTA_BYTE_ARRAY, &[one_row(4_000), prefixes(4_000)].concat())]), 413, "a row group"),
         upload("one long decimal in 4,000 rows", "parquet", plain(leaf(BYTE_ARRAY, REQUIRED, &[(6, int(5)), (7, int(0)), (8, int(9))]), &repeating(4_000, &[])), 400, "Parquet"),
         upload("a list of 2^31 values", "parquet", plain(leaf(INT32, REPEATED, &[]), &[data(MOST, PLAIN, &one_row(MOST))]), 413, "a row group"),
@@ -394,7 +394,7 @@ pub(super) fn all() -> Vec<Upload> {
         upload("text that is not UTF-8", "parquet", plain(leaf(BYTE_ARRAY, REQUIRED, &[(6, int(19))]), &[data(1, PLAIN, &prefixed(b"\xff"))]), 400, "UTF-8"),
         upload("a list of 2^31 nulls", "arrow", column(one_list(NullArray::new(MOST))), 413, "values"),
         upload("2^60 rows of nulls", "arrow", column(NullArray::new(1 << 60)), 413, "values"),
-        upload("one entry in 4,000 rows", "arrow", column(dictionary(4_000)), 400, UNFILTERABLE),
+        upload("one entry in 4,000 rows", "arrow", column(dictionary(4_000)), 429, QUOTA_IS_FULL),
         upload("one entry 4,000 times in a row", "arrow", column(one_list(dictionary(4_000))), 413, "a row is"),
         upload("one view in 100,000 rows", "arrow", views(100_000), 413, "the text of a batch"),
         upload("the same with LZ4", "arrow", compressed_views(100_000, CompressionType::LZ4_FRAME), 413, "the text of a batch"),

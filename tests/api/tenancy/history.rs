@@ -277,3 +277,21 @@ async fn recreated_tenant_cannot_access_the_backups_of_its_predecessor() {
         assert_eq!(restored.await.ok()["rows"], 1);
     }
 }
+
+#[tokio::test]
+async fn source_of_a_branch_is_named_only_to_a_key_that_may_read_it() {
+    let server = Server::new().await;
+    server.write(upsert(0..3)).await.ok();
+    let branch = json!({"branch_from_namespace": "t"});
+    server.admin("POST", "/v2/namespaces/b", branch).await;
+    let narrow_key = server.scoped("narrow", "read", &["b"]).await;
+    for (key, name, source) in [
+        (OPERATOR, "b", json!("t")),
+        (OPERATOR, "t", Value::Null),
+        (&narrow_key, "b", Value::Null),
+    ] {
+        let path = format!("/v1/namespaces/{name}/branch");
+        let reply = server.call(key, "GET", &path, Value::Null).await;
+        assert_eq!(reply.ok(), json!({"source": source}), "{name}");
+    }
+}

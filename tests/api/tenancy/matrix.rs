@@ -58,6 +58,8 @@ fn rule(route: &Route) -> (Level, bool) {
             "GET",
             "NS/stats"
             | "NS/config/compaction"
+            | "NS/config/synonyms"
+            | "NS/branch"
             | "NS/snapshots"
             | "NS/documents/{id}/history"
             | "/v1/stats",
@@ -81,7 +83,7 @@ fn rule(route: &Route) -> (Level, bool) {
         | ("DELETE", "/v1/delete/{id}" | "/v1/vectors/{ns}") => (Writer, true),
         ("DELETE", "NS" | "NS/snapshots/{name}" | "NS/backups/{name}")
         | ("PATCH", "NS/metadata")
-        | ("PUT", "NS/config/compaction") => (Admin, true),
+        | ("PUT", "NS/config/compaction" | "NS/config/synonyms") => (Admin, true),
         (
             "POST",
             "NS/undelete" | "NS/undo" | "NS/snapshots/{name}/restore" | "NS/backups/{name}/restore",

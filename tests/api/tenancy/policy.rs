@@ -60,6 +60,11 @@ impl Twins {
         }
         let deletes: Value = hidden.iter().map(|row| row["id"].clone()).collect();
         self.part.write(json!({"upsert_rows": visible, "deletes": deletes, "distance_metric": "euclidean_squared", "schema": {"text": text}})).await.ok();
+        let synonyms = json!({"synonyms": [["port", "harbour", "merger"]]});
+        for server in [&self.whole, &self.part] {
+            let path = "/v1/namespaces/t/config/synonyms";
+            server.admin("PUT", path, synonyms.clone()).await;
+        }
     }
 
     async fn both(&self, path: &str, body: Value) {
@@ -146,6 +151,7 @@ fn requests(namespace: &str, has_snapshot: bool) -> Vec<(&'static str, String, V
         json!({"rank_by": ["id", "asc"], "limit": 100, "filters": ["Or", [["id", "In", [1, 2, 3]], ["n", "Eq", 0]]]}),
         json!({"search": "merger", "limit": 5}),
         json!({"search": "mergre", "limit": 5}),
+        json!({"search": "report port", "limit": 5}),
         json!({"search": "gardens", "limit": 5, "facets": ["tags", "n"]}),
         json!({"aggregate_by": {"all": ["Count"], "sum": ["Sum", "n"], "most": ["Max", "n"]}}),
         json!({"aggregate_by": {"all": ["Count"]}, "group_by": ["owner.city"], "limit": 10}),

@@ -1,4 +1,5 @@
-"""Parquet and Arrow files, as pyarrow, Polars and DuckDB write them, load with the values that those libraries hold.
+"""Parquet and Arrow files, as pyarrow, pandas, Polars and DuckDB write them, load with the values that those libraries
+hold, and come back from an export in every format.
 
 Run through `tests/client/run`.
 """
@@ -9,16 +10,20 @@ import decimal
 import io
 import itertools
 import json
+import os
 import pathlib
 import random
+import subprocess
 import urllib.error
 import urllib.parse
 import urllib.request
 import uuid
 
 import duckdb
+import pandas
 import polars
 import pyarrow
+import pyarrow.csv
 import pyarrow.feather
 import pyarrow.parquet
 from suite import equal, main
@@ -56,6 +61,15 @@ class Fixture:
         rows = self.send(f"/v2/namespaces/{self.name}/query", json.dumps(body).encode())["rows"]
         return [{name: value for name, value in row.items() if value is not None} for row in rows]
 
+    def command(self, *arguments):
+        environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder)}
+        command = [os.environ["ELACSYM_BIN"], *arguments, "--url", self.server.url]
+        done = subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True)
+        assert done.returncode == 0, f"{arguments}: {done.stderr}"
+
+    def contents(self):
+        return self.send(f"/v2/namespaces/{self.name}/metadata")["schema"], self.query()
+
     def types(self):
         schema = self.send(f"/v1/namespaces/{self.name}/schema")
         return {name: attribute["type"] for name, attribute in schema.items()}
@@ -89,6 +103,10 @@ def files_of(fixture, table):
     yield "pyarrow, Parquet", parquet(table)
     yield "pyarrow, Feather", feather(table)
     yield "pyarrow, Feather with zstd", feather(table, compression="zstd", chunksize=7)
+    # With NumPy's types, pandas would itself turn integers beside a null into floats.
+    arrow_frame = table.to_pandas(types_mapper=pandas.ArrowDtype)
+    yield "pandas, Parquet", written(pandas.DataFrame.to_parquet, arrow_frame)
+    yield "pandas, Feather", written(pandas.DataFrame.to_feather, arrow_frame)
     yield "Polars, Parquet", written(polars.DataFrame.write_parquet, frame)
     yield "Polars, Arrow with LZ4", written(polars.DataFrame.write_ipc, frame, compression="lz4")
     yield "DuckDB, Parquet", by_duckdb(fixture, "FROM t", table)
@@ -196,6 +214,51 @@ def tables_of_random_types_load_equal_value_by_value(fixture):
                 equal(row, expected_row, f"seed {seed}, {writer}")
 
 
+def exports_of_random_tables_import_as_the_same_namespace(fixture):
+    for seed in range(TABLES):
+        chance, arrays = random.Random(seed), {"id": range(ROWS)}
+        for name in "abcdefgh":
+            arrays[name], _ = draw_column(chance, name)
+        arrays["vector"] = [[chance.random() for _ in range(3)] for _ in range(ROWS)]
+        metric = ["euclidean_squared", "cosine_distance"][seed % 2]
+        fixture.load(parquet(pyarrow.table(arrays)), distance_metric=metric)
+        if seed % 3 == 0:
+            row = {"id": ROWS, "vector": [1, 2, 3], "later": [0.5, 1], "when": "=1+1", "none": []}
+            write = {"upsert_rows": [row], "schema": {"later": {"type": "[2]f16", "ann": True}, "none": "[]int"}}
+            equal(fixture.send(f"/v2/namespaces/{fixture.name}", json.dumps(write).encode()).get("error"), None)
+        source, (schema, rows) = fixture.name, fixture.contents()
+        for extension in ("ndjson", "json", "csv", "tsv", "parquet"):
+            fixture.name = f"{source}-{extension}"
+            fixture.command("export", source, "-o", f"export.{extension}")
+            fixture.command("import", fixture.name, f"export.{extension}")
+            copied_schema, copied_rows = fixture.contents()
+            equal(copied_schema, schema, f"seed {seed}, {extension}")
+            for copied_row, row in zip(copied_rows, rows, strict=True):
+                equal(copied_row, row, f"seed {seed}, {extension}")
+
+
+def frames_with_the_default_types_load_from_each_format_of_each_library(fixture):
+    times = [datetime.datetime(2024, 2, 29, 1, 2, 3), datetime.datetime(1999, 12, 31)]
+    values = {"id": [7, 9], "n": [-1, 2**60], "x": [0.1, None], "ok": [True, False], "text": ['a,"b"\nc', "東京"]}
+    values |= {"kind": ["u", "v"], "at": times}
+    expected = [{name: cells[row] for name, cells in values.items() if cells[row] is not None} for row in (0, 1)]
+    expected = [row | {"at": shown(row["at"])} for row in expected]
+    frame, other_frame = pandas.DataFrame(values).astype({"kind": "category"}), polars.DataFrame(values)
+    writers = {
+        "pandas.parquet": frame.to_parquet,
+        "indexed.parquet": frame.set_index("id").to_parquet,
+        "pandas.feather": frame.to_feather,
+        "pandas.csv": frame.set_index("id").to_csv,
+        "polars.csv": other_frame.write_csv,
+        "pyarrow.csv": lambda path: pyarrow.csv.write_csv(pyarrow.table(values), path),
+        "duckdb.csv": lambda path: duckdb.from_arrow(pyarrow.table(values)).write_csv(path),
+    }
+    for fixture.name, write in writers.items():
+        write(str(fixture.folder / fixture.name))
+        fixture.command("import", "--namespace", fixture.name, fixture.name)
+        equal(fixture.query(), expected, fixture.name)
+
+
 def spark_timestamps_keep_dates_far_from_today(fixture):
     times = [datetime.datetime(9999, 12, 31), datetime.datetime(1, 1, 1), datetime.datetime(2024, 2, 29, 1, 2, 3, 4000)]
     table = pyarrow.table({"id": range(3), "n": [{"a": 1}] * 3, "at": times, "all": [[time] for time in times]})
@@ -267,6 +330,8 @@ def values_that_cannot_be_kept_are_refused_with_the_cause(fixture):
 
 TESTS = [
     tables_of_random_types_load_equal_value_by_value,
+    exports_of_random_tables_import_as_the_same_namespace,
+    frames_with_the_default_types_load_from_each_format_of_each_library,
     spark_timestamps_keep_dates_far_from_today,
     parquet_loads_all_rows_whatever_count_its_footer_declares,
     uuids_of_duckdb_load_as_ids_and_attributes,

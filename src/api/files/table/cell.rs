@@ -87,8 +87,9 @@ fn strip_grouping(integer_part: &str, group: char) -> Option<String> {
     is_grouped.then(|| integer_part.replace(group, ""))
 }
 
+pub(super) const BOOLEAN_PAIRS: usize = 10;
 /// Pairs of localized boolean literals that spreadsheets write.
-const BOOLEAN_LITERALS: [(&str, &str); 10] = [
+const BOOLEAN_LITERALS: [(&str, &str); BOOLEAN_PAIRS] = [
     ("true", "false"),
     ("yes", "no"),
     ("wahr", "falsch"),
@@ -110,11 +111,6 @@ pub(super) fn boolean(text: &str, pair: usize) -> Option<bool> {
         .or_else(|| (text == *false_literal).then_some(false))
 }
 
-/// The number of literal pairs.
-pub(super) fn boolean_pair_count() -> usize {
-    BOOLEAN_LITERALS.len()
-}
-
 /// Order of day, month and year.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DateOrder {
@@ -124,6 +120,10 @@ pub(super) enum DateOrder {
     DayMonthYear,
     /// 3/31/2024.
     MonthDayYear,
+}
+
+impl DateOrder {
+    pub(super) const ALL: [Self; 3] = [Self::YearMonthDay, Self::DayMonthYear, Self::MonthDayYear];
 }
 
 /// Converts a date with an optional time to ISO 8601.

@@ -1,11 +1,13 @@
 //! Finds the end of a piece before parsing it. A cell of one byte becomes a value of dozens, so the size of the text is no bound.
 
+use super::quotes::QuoteStyle;
+use super::rows::Dialect;
 use crate::error::Result;
 use crate::files::{PIECE_MEMORY_BYTES, ROW_BYTES, check_row};
 
 /// Memory for a cell without its text, bytes.
 const CELL_BYTES: u64 = 72;
-/// Memory for a number in a list and for half a string in one, bytes. Charged to every comma and quote, as any cell may be a list.
+/// Memory for a number in a list and for half a string in one, bytes. Charged to every comma and quote, and to spaces in brackets.
 const COMMA_BYTES: u64 = 8;
 const QUOTE_BYTES: u64 = 32;
 /// Cells of a piece, counting those that short rows leave out: inference visits them, and the write stores them as nulls.
@@ -24,7 +26,7 @@ struct RowExtent {
 /// columns, unknown in the first piece. Errors: `TooLarge` for a row.
 pub(super) fn piece_end(
     text: &[u8],
-    separator: u8,
+    dialect: Dialect,
     width: Option<usize>,
     is_last_window: bool,
 ) -> Result<(usize, u64)> {
@@ -37,7 +39,7 @@ pub(super) fn piece_end(
             end += 1;
             continue;
         }
-        let Some(row) = row_at(text, end, separator, is_last_window) else {
+        let Some(row) = row_at(text, end, dialect, is_last_window) else {
             break;
         };
         (width, n_rows) = (width.max(row.n_cells), n_rows + 1);
@@ -51,20 +53,25 @@ pub(super) fn piece_end(
 }
 
 /// Measures the row at `start`; `None` if it is incomplete. A quoted line break does not end a row.
-fn row_at(text: &[u8], start: usize, separator: u8, is_last_window: bool) -> Option<RowExtent> {
+fn row_at(text: &[u8], start: usize, dialect: Dialect, is_last_window: bool) -> Option<RowExtent> {
+    let Dialect { separator, quoting } = dialect;
     let has_mark = start == 0 && text.starts_with(BYTE_ORDER_MARK);
     let mut offset = if has_mark {
         BYTE_ORDER_MARK.len()
     } else {
         start
     };
-    let (mut n_cells, mut list_bytes) = (1, 0);
+    let (mut n_cells, mut list_bytes, mut is_in_brackets) = (1, 0, false);
     // `may_open` holds at the start of a cell, and after a closing quote: a doubled quote is an escape.
     let (mut is_quoted, mut may_open) = (false, true);
     while offset < text.len() {
         let byte = text[offset];
         offset += 1;
         match byte {
+            b'\\' if is_quoted && quoting == QuoteStyle::Backslash => {
+                offset = text.len().min(offset + 1)
+            }
+            b'"' if quoting == QuoteStyle::None => list_bytes += QUOTE_BYTES,
             b'"' => {
                 list_bytes += QUOTE_BYTES;
                 (is_quoted, may_open) = (!is_quoted && may_open, is_quoted);
@@ -72,6 +79,12 @@ fn row_at(text: &[u8], start: usize, separator: u8, is_last_window: bool) -> Opt
             b'\n' | b'\r' if !is_quoted => return Some(extent(start, offset, n_cells, list_bytes)),
             _ if byte == separator && !is_quoted => (n_cells, may_open) = (n_cells + 1, true),
             b',' => (list_bytes, may_open) = (list_bytes + COMMA_BYTES, false),
+            b' ' | b'\n' if is_in_brackets => {
+                (list_bytes, may_open) = (list_bytes + COMMA_BYTES, false)
+            }
+            b'[' | b'{' | b']' | b'}' => {
+                (is_in_brackets, may_open) = (matches!(byte, b'[' | b'{'), false)
+            }
             _ => may_open = false,
         }
     }

@@ -1,25 +1,42 @@
 //! CSV and TSV, in the dialects that spreadsheets and other programs write.
 //!
-//! The first piece determines the layout: separator, header row, number and date formats, and column types. Read `sniff.rs` for
-//! the first two, `column.rs` for the types, `cell.rs` for the formats, `cut.rs` for the end of a piece.
+//! The first piece determines the layout: separator, quoting, header row, number and date formats, and column types. Read `sniff.rs`,
+//! `quotes.rs` and `header.rs` for the first three, `evidence.rs` and `infer.rs` for the others, `cut.rs` for the end of a piece.
 
 mod cell;
 mod column;
 mod cut;
+mod evidence;
+mod header;
+mod infer;
+mod lists;
+mod options;
+mod quotes;
+mod rows;
 mod sniff;
+mod survey;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use csv::{ByteRecord, ReaderBuilder};
-
-use super::{Failure, Names, Piece, PieceBuffer, check_columns, excerpt};
-use crate::error::{Error, Result};
+use self::cell::Style;
+use self::evidence::Evidence;
+use self::header::Header;
+use self::infer::Decision;
+use self::quotes::QuoteFault;
+use self::rows::{Dialect, Row, count_lines, parse_rows};
+use self::survey::SurveyedColumn;
+use super::{Failure, Piece, PieceBuffer, excerpt};
+use crate::error::{Error, Fact, Result};
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec};
-use crate::types::schema::validate_attribute_name;
-use crate::types::{AttributeType, limits};
-use column::Column;
+
+pub use self::column::ColumnType;
+pub use self::options::TableOptions;
+pub use self::quotes::QuoteStyle;
+pub(crate) use self::survey::{SurveyedTable, retype};
+
+const QUOTING_ADVICE: &str =
+    "double the quotes within a cell, or say how the file quotes (`quoting`)";
 
 /// Escapes text so that it round-trips and spreadsheets do not evaluate it as a formula.
 pub fn cell_text(text: &str) -> Cow<'_, str> {
@@ -32,24 +49,7 @@ pub fn cell_text(text: &str) -> Cow<'_, str> {
 
 /// Parses a number with a decimal point; `None` for codes such as `007`.
 pub(super) fn number(text: &str) -> Option<RawValue> {
-    cell::number(text, cell::Style::Point)
-}
-
-/// Options for reading a table. Anything unspecified is inferred.
-#[derive(Debug, Clone, Default)]
-pub struct TableOptions {
-    /// Column renames and the id column.
-    pub names: Names,
-    /// Known types, by attribute name.
-    pub types: BTreeMap<String, AttributeType>,
-    /// Whether ids are strings; `None` if the namespace has no ids yet.
-    pub text_ids: Option<bool>,
-    /// Whether to number rows from 1 if there is no id column.
-    pub numbered: bool,
-    /// The decimal separator.
-    pub decimal: Option<char>,
-    /// Whether dates such as 3/4/2024 begin with the day.
-    pub day_first: Option<bool>,
+    cell::number(text, Style::Point)
 }
 
 /// Incremental table reader. Expects UTF-8.
@@ -57,48 +57,34 @@ pub struct TableOptions {
 pub struct Table {
     options: TableOptions,
     buffer: PieceBuffer,
-    /// The next piece, if it has been cut off already.
-    next_piece: Option<RawPiece>,
-    layout: Option<Layout>,
+    /// The next piece, if it has been cut off already, with the memory for its documents in bytes.
+    next_piece: Option<(Vec<u8>, u64)>,
+    dialect: Option<Dialect>,
+    header: Option<Header>,
+    /// For each heading, what its cells have shown, and its type by the first piece.
+    evidence: Vec<Evidence>,
+    decisions: Vec<Decision>,
     /// Lines consumed so far.
     lines: u64,
     rows: u64,
+    has_quote_faults: bool,
     notes: Vec<String>,
-}
-
-/// A column's attribute name and whether it is the id column; `None` if it is unnamed and blank.
-type Heading = Option<(Arc<str>, bool)>;
-
-/// The unparsed rows of a piece.
-#[derive(Debug)]
-struct RawPiece {
-    text: Vec<u8>,
-    separator: u8,
-    /// Memory for its documents, bytes.
-    memory: u64,
-}
-
-#[derive(Debug)]
-struct Layout {
-    /// Index of the id column.
-    id_index: Option<usize>,
-    separator: u8,
-    columns: Vec<Column>,
-    style: cell::Style,
-    /// Whether each separator is followed by a padding space.
-    has_space_after_separator: bool,
 }
 
 impl Table {
     /// Creates a reader.
     pub fn new(options: TableOptions) -> Self {
         Self {
+            rows: options.row_offset,
             options,
             buffer: PieceBuffer::default(),
             next_piece: None,
-            layout: None,
+            dialect: None,
+            header: None,
+            evidence: Vec::new(),
+            decisions: Vec::new(),
             lines: 0,
-            rows: 0,
+            has_quote_faults: false,
             notes: Vec::new(),
         }
     }
@@ -116,11 +102,11 @@ impl Table {
     /// The column types. Available after the first piece.
     pub fn schema(&self) -> SchemaSpec {
         let mut schema = SchemaSpec::default();
-        let columns = self.layout.iter().flat_map(|layout| &layout.columns);
-        for column in columns.filter(|column| !column.is_id && !column.is_empty) {
-            if let Some(kind) = column.kind.attribute() {
+        let headings = self.header.iter().flat_map(|header| &header.headings);
+        for (heading, decision) in headings.zip(&self.decisions) {
+            if let Some(kind) = decision.kind.attribute().filter(|_| !heading.is_id) {
                 let spec = AttributeSpec::plain(kind);
-                schema.attributes.insert(column.name.to_string(), spec);
+                schema.attributes.insert(heading.name.to_string(), spec);
             }
         }
         schema
@@ -128,141 +114,52 @@ impl Table {
 
     /// Bytes of input that wait for their piece.
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.buffer.text.len() + self.next_piece.as_ref().map_or(0, |piece| piece.text.len())
+        self.buffer.text.len() + self.next_piece.as_ref().map_or(0, |(text, _)| text.len())
     }
 
     /// Cuts off the next piece, and returns the memory for its documents in bytes. Errors: as [`Self::piece`].
     pub(crate) fn next_piece_memory(&mut self, is_eof: bool) -> Result<u64> {
         if self.next_piece.is_none() {
-            let mut known_separator = self.layout.as_ref().map(|layout| layout.separator);
-            let width = self.layout.as_ref().map(|layout| layout.columns.len());
-            let mut memory = 0;
+            let (width, mut memory) = (self.header.as_ref().map(|header| header.width), 0);
             let piece_text = self.buffer.cut(is_eof, |text, is_last_window| {
-                let separator = *known_separator.get_or_insert_with(|| sniff::separator(text));
+                let dialect = *self.dialect.get_or_insert_with(|| {
+                    let separator = sniff::separator(text, self.options.quoting);
+                    let detect = || QuoteStyle::detect(text, separator, is_last_window);
+                    let quoting = self.options.quoting.unwrap_or_else(detect);
+                    Dialect { separator, quoting }
+                });
                 let end;
-                (end, memory) = cut::piece_end(text, separator, width, is_last_window)?;
+                (end, memory) = cut::piece_end(text, dialect, width, is_last_window)?;
                 Ok(end)
             })?;
-            self.next_piece = piece_text
-                .zip(known_separator)
-                .map(|(text, separator)| RawPiece {
-                    text,
-                    separator,
-                    memory,
-                });
+            self.next_piece = piece_text.map(|text| (text, memory));
         }
-        Ok(self.next_piece.as_ref().map_or(0, |piece| piece.memory))
+        Ok(self.next_piece.as_ref().map_or(0, |(_, memory)| *memory))
     }
 
     /// Returns the next piece and its source text; `is_eof` marks the end of input.
     ///
-    /// Errors: `InvalidRequest` if the layout cannot be inferred; the message names the option to set. `TooLarge` for a row.
+    /// Errors: `InvalidRequest` if the layout cannot be inferred, naming the option to set, or if a quote is never closed.
+    /// `TooLarge` for a row.
     pub fn piece(&mut self, is_eof: bool) -> Result<Option<(Piece, Vec<u8>)>> {
-        self.next_piece_memory(is_eof)?;
-        let Some(RawPiece {
-            text, separator, ..
-        }) = self.next_piece.take()
-        else {
+        let is_first = self.header.is_none();
+        let Some((rows, text)) = self.next_rows(is_eof)? else {
             return Ok(None);
         };
-        let mut rows = parse_rows(&text, separator, self.lines);
-        self.lines += text.iter().filter(|byte| **byte == b'\n').count() as u64;
-        let layout = match self.layout.take() {
-            Some(layout) => layout,
-            None => self.infer_layout(separator, &mut rows)?,
-        };
-        let piece = self.read(&layout, &rows);
-        self.layout = Some(layout);
-        Ok(Some((piece, text)))
-    }
-
-    /// Infers the layout, and removes the header and the rows above it.
-    fn infer_layout(&mut self, separator: u8, rows: &mut Vec<Row>) -> Result<Layout> {
-        let Some(header_at) = sniff::header(rows) else {
-            return Err(Error::invalid("the table is empty: expected a header row"));
-        };
-        check_columns(rows[header_at].record.len() as u64)?;
-        let header = rows[header_at].clone();
-        if rows[..header_at].iter().any(|row| !row.is_empty()) {
-            let note = format!("the header is on line {}", header.line);
-            self.notes
-                .push(format!("{note}: earlier lines were skipped"));
+        if is_first {
+            self.add_evidence(&rows);
+            self.decisions = self.decide()?;
+            self.evidence = Vec::new();
+            let notes = self
+                .decisions
+                .iter()
+                .filter_map(|decision| decision.note.clone());
+            self.notes.extend(notes);
         }
-        rows.drain(..=header_at);
-        let names = self.headings(&header, rows)?;
-        let (columns, style) =
-            column::infer_columns(&names, rows, separator, &self.options, &mut self.notes)?;
-        let mut names = header.record.iter().skip(1).peekable();
-        Ok(Layout {
-            id_index: columns.iter().position(|column| column.is_id),
-            separator,
-            columns,
-            style,
-            has_space_after_separator: names.peek().is_some()
-                && names.all(|name| name.starts_with(b" ")),
-        })
-    }
-
-    /// The names of the columns.
-    fn headings(&self, header: &Row, rows: &[Row]) -> Result<Vec<Heading>> {
-        let trimmed_cell = |index: usize| cell::text(header.cell(index).trim());
-        let n_columns = header.record.len();
-        let header_cells: Vec<&str> = (0..n_columns).map(trimmed_cell).collect();
-        let location = format!("line {}", header.line);
-        let ids =
-            self.options
-                .names
-                .find_id_column(&header_cells, self.options.numbered, &location)?;
-        let mut used_names = BTreeSet::new();
-        let mut names = Vec::with_capacity(n_columns);
-        for index in 0..n_columns {
-            if Some(index) == ids {
-                names.push(Some((Arc::from("id"), true)));
-                continue;
-            }
-            let name = match trimmed_cell(index) {
-                "" if rows.iter().all(|row| row.cell(index).trim().is_empty()) => {
-                    names.push(None);
-                    continue;
-                }
-                "" => format!("column_{}", index + 1).into(),
-                name => self.resolve_attribute_name(self.options.names.of(&Arc::from(name))),
-            };
-            // The write would refuse it too, but only after every row had repeated it.
-            if name.len() > limits::ATTRIBUTE_NAME_BYTES_MAX {
-                validate_attribute_name(&name).map_err(|error| error.within(&location))?;
-            }
-            if !used_names.insert(Arc::clone(&name)) {
-                return Err(Error::invalid(format!(
-                    "two columns on line {} are named `{name}`: rename one (`map`)",
-                    header.line
-                )));
-            }
-            names.push(Some((name, false)));
-        }
-        Ok(names)
-    }
-
-    /// Resolves a column name to an existing attribute, ignoring case if the match is unique.
-    fn resolve_attribute_name(&self, name: Arc<str>) -> Arc<str> {
-        let types = &self.options.types;
-        if types.contains_key(&*name) {
-            return name;
-        }
-        let mut candidates = types
-            .keys()
-            .filter(|candidate| candidate.eq_ignore_ascii_case(&name));
-        match (candidates.next(), candidates.next()) {
-            (Some(candidate), None) => Arc::from(candidate.as_str()),
-            _ => name,
-        }
-    }
-
-    fn read(&mut self, layout: &Layout, rows: &[Row]) -> Piece {
         let mut piece = Piece::default();
         for row in rows.iter().filter(|row| !row.is_empty()) {
             self.rows += 1;
-            match parse_row(layout, row, self.rows) {
+            match self.parse_row(row) {
                 Ok(document) => {
                     piece.documents.push(document);
                     piece.lines.push(row.line);
@@ -273,99 +170,184 @@ impl Table {
                 }),
             }
         }
-        piece
+        Ok(Some((piece, text)))
     }
-}
 
-fn parse_row(layout: &Layout, row: &Row, row_number: u64) -> std::result::Result<Document, String> {
-    let columns = &layout.columns;
-    let surplus_cell_index =
-        (columns.len()..row.record.len()).find(|index| !row.cell(*index).trim().is_empty());
-    if let Some(index) = surplus_cell_index {
-        return Err(format!(
-            "expected {} columns, found {}: quote values that contain the separator",
-            columns.len(),
-            index + 1
-        ));
-    }
-    let columns = &columns[..columns.len().min(row.record.len())];
-    let mut id = layout
-        .id_index
-        .map_or(RawValue::Uint(row_number), |_| RawValue::Null);
-    let mut attributes = Vec::with_capacity(columns.len());
-    for (index, column) in columns.iter().enumerate() {
-        if column.is_empty {
-            continue;
+    /// Looks at the cells of all pieces that are complete, in place of [`Self::piece`]. Errors: as that, but for ambiguous numbers.
+    pub(crate) fn survey(&mut self, is_eof: bool) -> Result<()> {
+        loop {
+            let is_first = self.header.is_none();
+            let Some((rows, _)) = self.next_rows(is_eof)? else {
+                return Ok(());
+            };
+            self.add_evidence(&rows);
+            if is_first {
+                self.decisions = self.decide().unwrap_or_default();
+            }
         }
-        let text = if layout.has_space_after_separator {
-            row.cell(index).trim_start()
-        } else {
-            row.cell(index)
+    }
+
+    /// The other quotings to try, if a quoted cell has not ended as it must.
+    pub(crate) fn other_quotings(&self) -> Vec<QuoteStyle> {
+        let dialect = self
+            .dialect
+            .filter(|_| self.has_quote_faults && self.options.quoting.is_none());
+        let others = |dialect: Dialect| {
+            let guesses = QuoteStyle::guesses(dialect.separator).iter().copied();
+            guesses.filter(move |quoting| *quoting != dialect.quoting)
         };
-        let value = column.kind.read(text, layout.style);
-        let value = value.or_else(|| column.fraction(text, layout.style, layout.separator));
-        let value = value.ok_or_else(|| {
-            format!(
-                "column `{}`: expected {}, found `{}`",
-                excerpt(&column.name),
-                column.kind.expected(),
-                excerpt(text.trim())
-            )
-        })?;
-        match (column.is_id, value) {
-            (true, value) => id = value,
-            (false, RawValue::Null) => {}
-            (false, value) => attributes.push((Arc::clone(&column.name), value)),
+        dialect.into_iter().flat_map(others).collect()
+    }
+
+    /// Whether a quoted cell has not ended as it must.
+    pub(crate) fn has_quote_faults(&self) -> bool {
+        self.has_quote_faults
+    }
+
+    /// The columns as [`Self::survey`] has seen them; none if their numbers are ambiguous.
+    pub(crate) fn surveyed(&self) -> SurveyedTable {
+        let headings = self.header.iter().flat_map(|header| &header.headings);
+        let columns = headings
+            .zip(&self.evidence)
+            .zip(self.decide().unwrap_or_default());
+        let columns = columns
+            .enumerate()
+            .map(|(position, ((heading, evidence), decision))| {
+                let numbers = evidence.numbers(decision.kind.style().unwrap_or_default());
+                SurveyedColumn {
+                    label: heading.label.clone(),
+                    name: Arc::clone(&heading.name),
+                    first_kind: self.decisions.get(position).map(|first| first.kind),
+                    is_blank: evidence.n_values == 0,
+                    has_ambiguous_dates: decision.kind == column::Kind::Text
+                        && evidence.date_orders().len() == 2,
+                    has_large_integers: numbers.large_integer.is_some() && decision.is_guess,
+                    has_negatives: numbers.has_negative && decision.is_guess,
+                    decision,
+                }
+            });
+        SurveyedTable(columns.collect())
+    }
+
+    /// The rows of the next piece, below the header, and its text.
+    fn next_rows(&mut self, is_eof: bool) -> Result<Option<(Vec<Row>, Vec<u8>)>> {
+        self.next_piece_memory(is_eof)?;
+        let Some(((text, _), dialect)) = self.next_piece.take().zip(self.dialect) else {
+            return Ok(None);
+        };
+        let mut rows = parse_rows(&text, dialect, self.lines);
+        self.lines += count_lines(&text);
+        for (fault, line) in rows.iter().filter_map(|row| row.fault) {
+            self.has_quote_faults = true;
+            if fault == QuoteFault::Unclosed {
+                let message = format!("the quote on line {line} is never closed: {QUOTING_ADVICE}");
+                return Err(Error::invalid(message).with_fact(Fact::Line(line)));
+            }
+        }
+        if self.header.is_none() {
+            if dialect.quoting == QuoteStyle::Backslash && self.options.quoting.is_none() {
+                self.notes
+                    .push("a backslash within quotes was read as an escape (`quoting`)".to_owned());
+            }
+            self.header = Some(header::take(&mut rows, &self.options, &mut self.notes)?);
+        }
+        Ok(Some((rows, text)))
+    }
+
+    fn add_evidence(&mut self, rows: &[Row]) {
+        let Some(header) = &self.header else { return };
+        self.evidence
+            .resize_with(header.headings.len(), Evidence::default);
+        for row in rows.iter().filter(|row| row.fault.is_none()) {
+            let columns = header.headings.iter().zip(&mut self.evidence);
+            for (heading, evidence) in
+                columns.take_while(|(heading, _)| heading.index < row.record.len())
+            {
+                evidence.add(row.cell(heading.index), row.line);
+            }
         }
     }
-    if id == RawValue::Null {
-        return Err("the row has no id".to_owned());
+
+    fn decide(&self) -> Result<Vec<Decision>> {
+        let headings = self.header.iter().flat_map(|header| &header.headings);
+        let columns: Vec<_> = headings.zip(&self.evidence).collect();
+        infer::decide(&columns, self.separator(), &self.options)
     }
-    Ok(Document { id, attributes })
+
+    fn separator(&self) -> u8 {
+        self.dialect.map_or(b',', |dialect| dialect.separator)
+    }
+
+    fn parse_row(&self, row: &Row) -> std::result::Result<Document, String> {
+        let header = self.header.as_ref().ok_or("the table has no header")?;
+        if row.fault.is_some() {
+            return Err(format!(
+                "expected a separator after a closing quote, found more text: {QUOTING_ADVICE}"
+            ));
+        }
+        let mut surplus_cells = header.width..row.record.len();
+        if let Some(index) = surplus_cells.find(|index| !row.cell(*index).trim().is_empty()) {
+            return Err(format!(
+                "expected {} columns, found {}: quote values that contain the separator",
+                header.width,
+                index + 1
+            ));
+        }
+        let mut id = if header.has_ids {
+            RawValue::Null
+        } else {
+            RawValue::Uint(self.rows)
+        };
+        let mut attributes = Vec::with_capacity(header.headings.len().min(row.record.len()));
+        let columns = header.headings.iter().zip(&self.decisions);
+        for (heading, decision) in
+            columns.take_while(|(heading, _)| heading.index < row.record.len())
+        {
+            let text = match header.has_space_after_separator {
+                true => row.cell(heading.index).trim_start(),
+                false => row.cell(heading.index),
+            };
+            let fraction = || {
+                decision
+                    .kind
+                    .read_fraction(text, self.separator())
+                    .filter(|_| !heading.is_id)
+            };
+            let value = decision.kind.read(text).or_else(fraction);
+            match (
+                heading.is_id,
+                value.ok_or_else(|| mismatch(&heading.label, decision, text))?,
+            ) {
+                (true, value) => id = value,
+                (false, RawValue::Null) => {}
+                (false, value) => attributes.push((Arc::clone(&heading.name), value)),
+            }
+        }
+        if id == RawValue::Null {
+            return Err("the row has no id".to_owned());
+        }
+        Ok(Document { id, attributes })
+    }
 }
 
-/// Row of a table.
-#[derive(Debug, Clone)]
-struct Row {
-    record: ByteRecord,
-    /// The row's first line in the file, 1-based.
-    line: u64,
-}
-
-impl Row {
-    /// The text of a cell; empty beyond the last one.
-    fn cell(&self, index: usize) -> &str {
-        // The input is valid UTF-8.
-        let bytes = self.record.get(index).unwrap_or_default();
-        std::str::from_utf8(bytes).unwrap_or_default()
-    }
-
-    fn is_empty(&self) -> bool {
-        self.record.iter().all(|cell| cell.trim_ascii().is_empty())
-    }
-}
-
-fn parse_rows(text: &[u8], separator: u8, lines_before: u64) -> Vec<Row> {
-    let mut reader = ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .delimiter(separator)
-        .from_reader(text);
-    let mut rows = Vec::new();
-    let mut record = ByteRecord::new();
-    // Reading flexible byte records from memory cannot fail.
-    while reader.read_byte_record(&mut record).unwrap_or(false) {
-        let line = record.position().map_or(1, csv::Position::line);
-        // A clone would have the capacity of the largest row so far.
-        let mut exact_size_record =
-            ByteRecord::with_capacity(record.as_slice().len(), record.len());
-        exact_size_record.extend(&record);
-        rows.push(Row {
-            record: exact_size_record,
-            line: lines_before + line,
-        });
-    }
-    rows
+/// Describes a cell that does not have the type of its column.
+fn mismatch(label: &str, decision: &Decision, cell: &str) -> String {
+    let advice = match decision.kind {
+        column::Kind::List if lists::is_abbreviated(cell.trim()) => {
+            ": it is shortened by `...`; save lists whole, as with `tolist()`"
+        }
+        column::Kind::List => "",
+        _ if decision.is_guess => {
+            ", unlike the first rows: give its type (`column`), or let `elacsym import` read the whole file"
+        }
+        _ => "",
+    };
+    format!(
+        "column `{}`: expected {}, found `{}`{advice}",
+        excerpt(label),
+        decision.kind.expected(),
+        excerpt(cell.trim())
+    )
 }
 
 #[cfg(test)]

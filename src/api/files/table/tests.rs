@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::types::AttributeType;
 
 fn read(text: &str, options: TableOptions) -> Result<(Vec<Value>, Table, Vec<Failure>)> {
     let mut table = Table::new(options);
@@ -173,7 +174,7 @@ fn ambiguous_dates_and_numbers_and_invalid_headers_are_reported() {
     }
     for (text, message_fragment) in [
         ("sku,n\na,1\nb,2\n", "no column `id` in line 1"),
-        ("id,n,n\n1,2,3\n", "two columns on line 1 are named `n`"),
+        ("id,n\n1,\"2\n", "the quote on line 2 is never closed"),
         ("", ""),
     ] {
         match read(text, TableOptions::default()) {

@@ -203,6 +203,14 @@ impl From<(String, Backup)> for CheckpointView {
     }
 }
 
+/// The origin of a namespace.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct BranchReply {
+    /// The namespace that it was branched from; null if it is no branch, or if the key may not read that namespace.
+    pub source: Option<String>,
+}
+
 /// The snapshots of a namespace.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -6,3 +6,4 @@ pub mod metadata;
 pub mod schema;
 pub mod settings;
 pub mod stats;
+pub mod synonyms;

@@ -8,13 +8,23 @@ use crate::files::json::RawDocuments;
 use crate::files::{Failure, Names as ColumnNames, Piece};
 use crate::runtime::Meter;
 use crate::types::document::{Document, RawValue};
-use crate::types::limits;
+use crate::types::nesting::is_below;
+use crate::types::{limits, system};
 use crate::wire::json::reader as json;
 use crate::wire::json::reader::{HEAP_BYTES, Scope};
-use crate::wire::json::value::Names;
+use crate::wire::json::value::{AnyRaw, Names};
 
-/// The field whose entries are attributes of the document itself: `{"id": 1, "vector": [..], "attributes": {..}}`.
+/// The field whose entries are attributes of a document that has no others: `{"id": 1, "vector": [..], "attributes": {..}}`.
 const ATTRIBUTES_FIELD: &str = "attributes";
+
+/// The place of a document's id.
+#[derive(Debug, Clone)]
+pub(crate) enum IdSource {
+    /// A field of the document.
+    Field(String),
+    /// A value inside objects, by their keys joined with dots. It may be tagged with its type, as in `{"$oid": ".."}`.
+    Path(String),
+}
 
 /// Whether the error is due to memory rather than the document's content.
 fn is_memory_error(error: &Error) -> bool {
@@ -28,11 +38,15 @@ fn is_memory_error(error: &Error) -> bool {
 pub(crate) fn parse_texts(
     texts: &RawDocuments,
     names: &ColumnNames,
-    first_row_number: Option<u64>,
+    (id_source, first_row_number): (&IdSource, Option<u64>),
     keeps_object: &dyn Fn(&str) -> bool,
     meter: &Meter,
 ) -> Result<Piece> {
-    let id = names.id.as_deref().unwrap_or("id");
+    let (id, first_row_number) = match id_source {
+        IdSource::Field(name) => (name.as_str(), first_row_number),
+        // No field has this name, so the documents get a number until their ids are taken out.
+        IdSource::Path(_) => ("", Some(0)),
+    };
     let mut piece = Piece::default();
     match parse_list(&texts.list, id, first_row_number, meter) {
         Ok(documents) if documents.len() == texts.lines.len() => {
@@ -65,6 +79,9 @@ pub(crate) fn parse_texts(
             }
         }
     }
+    if let IdSource::Path(path) = id_source {
+        take_ids(&mut piece, path);
+    }
     for document in &mut piece.documents {
         if let Some(name) = flatten(document, names, keeps_object, meter)?
             && piece.notes.is_empty()
@@ -76,6 +93,58 @@ pub(crate) fn parse_texts(
         }
     }
     Ok(piece)
+}
+
+/// Parses one value. Errors: as for a body.
+pub(crate) fn parse_value(text: &str, meter: &Meter) -> Result<RawValue> {
+    let scope = Scope::new(meter);
+    json::parse(text.as_bytes(), &scope, AnyRaw(&scope))
+}
+
+/// Moves the value at `path` to the id of each document. One without it becomes a failure.
+fn take_ids(piece: &mut Piece, path: &str) {
+    let documents = std::mem::take(&mut piece.documents);
+    for (mut document, line) in documents.into_iter().zip(std::mem::take(&mut piece.lines)) {
+        match take_value(&mut document.attributes, path).map(without_type_tag) {
+            Some(id @ (RawValue::Int(_) | RawValue::Uint(_) | RawValue::String(_))) => {
+                piece.documents.push(Document { id, ..document });
+                piece.lines.push(line);
+            }
+            _ => piece.failures.push(Failure {
+                line,
+                error: format!("missing `{path}`: expected an unsigned integer or a string"),
+            }),
+        }
+    }
+}
+
+/// Removes the value at a path, and the objects that this leaves empty.
+fn take_value(entries: &mut Vec<(Arc<str>, RawValue)>, path: &str) -> Option<RawValue> {
+    if let Some(position) = entries.iter().position(|(name, _)| **name == *path) {
+        return Some(entries.remove(position).1);
+    }
+    let position = entries.iter().position(|(name, _)| is_below(path, name))?;
+    let (name, RawValue::Object(children)) = &mut entries[position] else {
+        return None;
+    };
+    let value = take_value(children, &path[name.len() + 1..]);
+    if children.is_empty() {
+        entries.remove(position);
+    }
+    value
+}
+
+fn without_type_tag(value: RawValue) -> RawValue {
+    match &value {
+        RawValue::Object(entries) => match &entries[..] {
+            [(tag, RawValue::String(digits))] if tag.starts_with("$number") => {
+                digits.parse().map_or(RawValue::Null, RawValue::Int)
+            }
+            [(tag, tagged_value)] if tag.starts_with('$') => tagged_value.clone(),
+            _ => value,
+        },
+        _ => value,
+    }
 }
 
 fn parse_list(
@@ -118,17 +187,27 @@ fn flatten(
     meter: &Meter,
 ) -> Result<Option<Arc<str>>> {
     let is_flat = |(name, value): &(Arc<str>, RawValue)| {
-        !names.renamed.contains_key(&**name) && !matches!(value, RawValue::Object(_))
+        !names.renamed.contains_key(&**name)
+            && !names.is_excluded(name)
+            && !matches!(value, RawValue::Object(_))
     };
     if document.attributes.iter().all(is_flat) {
         return Ok(None);
     }
+    let is_beside_attributes = |(name, _): &(Arc<str>, RawValue)| {
+        matches!(&*names.of(name), ATTRIBUTES_FIELD | "vector") || system::is_expiry_field(name)
+    };
+    let is_envelope = document.attributes.iter().all(is_beside_attributes);
     let mut last_flattened_name = None;
     let mut flat_attributes = Vec::with_capacity(document.attributes.len());
     for (name, value) in std::mem::take(&mut document.attributes) {
         match value {
-            RawValue::Object(entries) if &*name == ATTRIBUTES_FIELD => {
-                for (name, value) in entries {
+            _ if names.is_excluded(&name) => {}
+            RawValue::Object(entries) if is_envelope && &*name == ATTRIBUTES_FIELD => {
+                for (name, value) in entries
+                    .into_iter()
+                    .filter(|(name, _)| !names.is_excluded(name))
+                {
                     flatten_value(
                         names.of(&name),
                         value,
@@ -153,6 +232,10 @@ fn flatten(
                     .or(last_flattened_name);
             }
         }
+    }
+    for path in names.excluded.iter().filter(|path| path.contains('.')) {
+        flat_attributes.retain(|(name, _)| !is_below(name, path));
+        take_value(&mut flat_attributes, path);
     }
     document.attributes = flat_attributes;
     Ok(last_flattened_name)

@@ -20,7 +20,7 @@ pub(super) enum Clause {
         filter: Filter,
     },
     Boost(f64, Box<Clause>),
-    /// A correction or a variant of a word. The terms of a phrase score even where they lie apart, which saves reading texts.
+    /// A correction, variant or synonym. The terms of a phrase score even where they lie apart, which saves reading texts.
     Inexact(Box<Clause>),
     Group(Group),
 }
@@ -126,6 +126,20 @@ impl Clause {
             Self::Group(group) => {
                 let clauses = group.must.iter().chain(&group.should);
                 clauses.flat_map(Self::leaves).collect()
+            }
+        }
+    }
+
+    /// The part of a word's alternatives that concerns the text of one attribute.
+    pub(super) fn within(&self, name: &str) -> Option<Self> {
+        match self {
+            Self::Text { attribute, .. } => (attribute == name).then(|| self.clone()),
+            Self::Condition { .. } => None,
+            Self::Boost(weight, clause) => Some(clause.within(name)?.boosted(*weight)),
+            Self::Inexact(clause) => Some(Self::Inexact(Box::new(clause.within(name)?))),
+            Self::Group(group) => {
+                let clauses = group.should.iter();
+                Self::any(clauses.filter_map(|clause| clause.within(name)).collect())
             }
         }
     }

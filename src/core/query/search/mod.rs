@@ -1,17 +1,21 @@
 //! The search box: text as people type it, translated to a filter and a score. No text is an error.
 //!
 //! Must not know: stored data; the caller looks up the terms and rows that it needs. Read `syntax.rs`, `resolve/` and
-//! `lower.rs` in this order, then `variants.rs`, `typos.rs` and `tiers.rs`. The language: `docs/api/search.md`.
+//! `lower.rs` in this order, then `variants.rs`, `typos.rs`, `synonyms.rs` and `tiers/`.
+//! The language: `docs/api/search.md`.
 
 mod clause;
 mod condition;
 mod leaf;
 mod lower;
 mod resolve;
+pub mod synonyms;
 mod syntax;
 pub mod tiers;
 pub mod typos;
 pub mod variants;
+
+use std::sync::Arc;
 
 use super::facets::Facet;
 use super::request::{Compute, RankBy, Subquery};
@@ -20,6 +24,7 @@ use crate::types::NamespaceSchema;
 use crate::types::filter::Filter;
 
 use self::clause::Clause;
+use self::synonyms::Thesaurus;
 use self::tiers::Tiers;
 use self::typos::{Correction, Word};
 use self::variants::{TypedWord, Variant};
@@ -93,13 +98,8 @@ pub struct StoredSpellings {
     pub corrections: Vec<Correction>,
     /// The variants of words.
     pub variants: Vec<Variant>,
-}
-
-impl StoredSpellings {
-    /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
-        self.corrections.is_empty() && self.variants.is_empty()
-    }
+    /// The synonyms of the namespace.
+    pub thesaurus: Option<Arc<Thesaurus>>,
 }
 
 impl SearchBox {
@@ -127,12 +127,12 @@ impl SearchBox {
     ) -> Result<Translation> {
         let spellings = StoredSpellings {
             corrections: corrections.to_vec(),
-            variants: Vec::new(),
+            ..StoredSpellings::default()
         };
         self.translate_with(schema, &spellings)
     }
 
-    /// Like [`Self::translate`], and adds the variants of words.
+    /// Like [`Self::translate`], and adds the variants and synonyms of words.
     pub fn translate_with(
         &self,
         schema: &NamespaceSchema,

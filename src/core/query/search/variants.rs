@@ -30,7 +30,7 @@ pub struct TypedWord {
     /// The analyzed word, with a prefix if it is unfinished.
     pub terms: QueryTokens,
     analysis: Analysis,
-    /// Its runs of letters and digits, without accents.
+    /// The runs of letters and digits, without accents.
     parts: Vec<String>,
     /// The parts joined, and the term of that.
     key: String,
@@ -51,7 +51,7 @@ pub(super) struct Compound {
 pub struct Variant {
     /// The word that it stands for.
     pub word: TypedWord,
-    /// One term or prefix, or a phrase.
+    /// A term, a prefix or a phrase.
     pub terms: QueryTokens,
     /// The factor on its score.
     pub weight: f64,
@@ -241,8 +241,23 @@ impl TypedWord {
                     && self.is_prefix()
                     && part.starts_with(&self.key))
         };
-        (is_word(&split_parts(&folded).collect::<String>()) || split_parts(&folded).any(holds_word))
-            .then(|| QueryTokens::of([term.into()]))
+        (is_word(&split_parts(&folded).collect::<String>())
+            || split_parts(&folded).any(holds_word)
+            || self.ends_stem(&folded))
+        .then(|| QueryTokens::of([term.into()]))
+    }
+
+    /// Whether a folded term is the stem of one that ends with this word: `ann.lee` is stored as `ann.le`, but `lee` as it is.
+    fn ends_stem(&self, folded_term: &str) -> bool {
+        let head = folded_term.trim_end_matches(char::is_alphanumeric);
+        let ending = &folded_term[head.len()..];
+        self.analysis.stemming
+            && !head.is_empty()
+            && !ending.is_empty()
+            && self.key.len() >= PART_LETTERS_MIN
+            && self.key.starts_with(ending)
+            && only_term(&self.analysis, &format!("{head}{}", self.key)).as_deref()
+                == Some(folded_term)
     }
 
     /// A quick test that every term of a variant passes, once it is folded.
@@ -258,6 +273,7 @@ impl TypedWord {
             .filter(|letter| letter.is_alphanumeric());
         head.chars().all(|letter| letters.next() == Some(letter))
             || split_parts(folded_term).any(|part| part.starts_with(head))
+            || self.ends_stem(folded_term)
     }
 }
 
@@ -283,7 +299,7 @@ fn n_terms(query: &QueryTokens) -> usize {
     query.tokens.len() + usize::from(query.prefix.is_some())
 }
 
-fn fold(term: &str) -> String {
+pub(super) fn fold(term: &str) -> String {
     let mut folded = String::with_capacity(term.len());
     term.chars()
         .for_each(|letter| push_folded(letter, &mut folded));

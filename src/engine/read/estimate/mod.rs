@@ -214,9 +214,16 @@ impl Replay {
         };
         for prepared in subqueries {
             if let Some(translation) = &prepared.translation {
-                models
-                    .iter_mut()
-                    .for_each(|model| model.look_up_words(&translation.words));
+                let n_rows = view.segments.iter().map(|reader| reader.segment().rows);
+                let n_rows = n_rows.sum::<u64>().max(1) as f64;
+                for model in &mut models {
+                    let share = model.trace.reader.segment().rows as f64 / n_rows;
+                    model.look_up_words(&translation.words);
+                    model.look_up_variants(&translation.typed_words, share);
+                    if let Some(tiers) = &translation.tiers {
+                        model.read_window(tiers, share);
+                    }
+                }
             }
             let facets = prepared
                 .facets

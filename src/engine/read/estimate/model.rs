@@ -5,11 +5,14 @@ use crate::filter::{self, BoundFilter, Columns, Target, Verdict};
 use crate::format::segment::Region;
 use crate::index::{self, IndexCoverage};
 use crate::query::order::{BoundOrder, OrderBy};
+use crate::query::search::tiers::{READ_ROWS, Tiers, WORDS_MAX};
 use crate::query::search::typos::Word;
+use crate::query::search::variants::TypedWord;
 use crate::query::{BoundQuery, BoundRank, BoundTotals};
 use crate::read::bind::BoundSubquery;
 use crate::read::fetch;
 use crate::read::scan::filter::is_sparse;
+use crate::read::text::variants::WHOLE_DICTIONARY_TERMS_MAX;
 use crate::read::vector::plan::Strategy;
 use crate::segment::{VECTOR_WINDOW_BYTES, is_id_leaf};
 use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType};
@@ -22,6 +25,7 @@ const DRAWS_MAX: f64 = 512.0;
 const PAGE_ROWS: f64 = 1_024.0;
 const ID_BLOCK_BYTES: f64 = 65_536.0;
 const DICTIONARY_BLOCK_BYTES: f64 = 16_384.0;
+const DICTIONARY_ENTRY_BYTES: f64 = 16.0;
 /// Small clusters are fetched in runs of this size.
 const CODE_PIECE_BYTES: f64 = 65_536.0;
 /// Clusters probed for ten neighbours, over the root of their number: typical of embeddings.
@@ -85,6 +89,40 @@ impl<'a> SegmentModel<'a> {
                 self.postings(attribute.id, &tokens, None);
             }
         }
+    }
+
+    /// Reads the dictionaries in which the variants of a short search are found. The segment has this `share` of all rows.
+    pub(super) fn look_up_variants(&mut self, words: &[TypedWord], share: f64) {
+        for (name, attribute) in &self.schema.attributes {
+            let n_words = words.iter().filter(|word| word.attribute == *name).count();
+            let region = Region::Terms(attribute.id);
+            let footer = self.trace.metadata.as_ref().map(|segment| segment.footer());
+            let n_terms = match footer.and_then(|footer| footer.text(attribute.id)) {
+                Some(index) => f64::from(index.n_tokens()),
+                None => self.trace.layout.bytes(region) as f64 / DICTIONARY_ENTRY_BYTES,
+            };
+            if (1..=WORDS_MAX).contains(&n_words)
+                && n_terms <= share * WHOLE_DICTIONARY_TERMS_MAX as f64
+            {
+                let reads = self.trace.region_reads(region);
+                self.trace.read(Stage::Directory, Unit::Pieces, reads);
+            }
+        }
+    }
+
+    /// Reads the texts of the best rows that have all words of a search. The segment has this `share` of all rows.
+    pub(super) fn read_window(&mut self, tiers: &Tiers, share: f64) {
+        // The words of a search occur together more often than by chance.
+        let together_share: f64 = tiers.words().map(|word| word_share(word).sqrt()).product();
+        let n_matches = self.rows * together_share * RARE_WORD_SHARE.sqrt();
+        let names = tiers.attributes().into_iter();
+        let attributes = names.filter_map(|name| self.schema.get(name));
+        let mut columns = Columns::default();
+        columns
+            .attrs
+            .extend(attributes.map(|attribute| attribute.id));
+        let n_rows = n_matches.min(share * READ_ROWS as f64);
+        self.documents(Stage::Residual, &columns, n_rows);
     }
 
     /// Runs a subquery that matches `matching` rows here and `total_matching` in the namespace.
@@ -244,14 +282,7 @@ impl<'a> SegmentModel<'a> {
                 .collect(),
         };
         blocks.extend(trace.region_reads(Region::Lengths(attr)));
-        let list_bytes = |token: &str| {
-            self.rows
-                * if token.chars().count() <= COMMON_WORD_LETTERS {
-                    COMMON_WORD_SHARE
-                } else {
-                    RARE_WORD_SHARE
-                }
-        };
+        let list_bytes = |token: &str| self.rows * word_share(token);
         let reads = match trace
             .metadata
             .as_ref()
@@ -522,6 +553,15 @@ impl<'a> SegmentModel<'a> {
         draws
             .filter_map(|draw_index| self.trace.read_at(region, draw(&seed, draw_index), n_bytes))
             .collect()
+    }
+}
+
+/// The assumed share of the rows that have a word.
+fn word_share(word: &str) -> f64 {
+    if word.chars().count() <= COMMON_WORD_LETTERS {
+        COMMON_WORD_SHARE
+    } else {
+        RARE_WORD_SHARE
     }
 }
 

@@ -24,6 +24,70 @@ pub(in crate::read) async fn narrow(
     filter: &BoundFilter,
     prefetch_ranges: &[Range<u64>],
 ) -> Result<Option<BoundFilter>> {
+    match select(part, filter, prefetch_ranges).await? {
+        Some(residual) if conjuncts(&residual).iter().any(has_words_beside_phrase) => {
+            narrow_by_words_and_phrases(part, &residual).await
+        }
+        residual => Ok(residual),
+    }
+}
+
+/// Applies the disjunctions of words and phrases among the conjuncts of a residual filter, and returns the other conjuncts. Only the
+/// rows that have none of the words need their texts read.
+#[boxed]
+async fn narrow_by_words_and_phrases(
+    part: &mut Part,
+    residual: &BoundFilter,
+) -> Result<Option<BoundFilter>> {
+    let mut other_conjuncts = Vec::new();
+    for conjunct in conjuncts(residual) {
+        let (words, rest): (Vec<_>, Vec<_>) = match conjunct {
+            BoundFilter::Or(children) if has_words_beside_phrase(conjunct) => {
+                children.iter().cloned().partition(is_word_test)
+            }
+            _ => Default::default(),
+        };
+        let mut with_word = part.clone();
+        if words.is_empty()
+            || (select(&mut with_word, &BoundFilter::Or(words), &[]).await?).is_some()
+        {
+            other_conjuncts.push(conjunct.clone());
+            continue;
+        }
+        let (rest, mut others) = (BoundFilter::Or(rest), RowMask::clone(&with_word.live_mask));
+        others.not();
+        others.and(&part.live_mask);
+        part.live_mask = Arc::new(others);
+        select(part, &rest, &[]).await?;
+        let mut matches = matching_rows(part, &rest).await?;
+        matches.or(&with_word.live_mask);
+        part.live_mask = Arc::new(matches);
+    }
+    Ok((!other_conjuncts.is_empty()).then_some(BoundFilter::And(other_conjuncts)))
+}
+
+fn conjuncts(filter: &BoundFilter) -> &[BoundFilter] {
+    match filter {
+        BoundFilter::And(children) => children,
+        other => std::slice::from_ref(other),
+    }
+}
+
+fn is_word_test(filter: &BoundFilter) -> bool {
+    matches!(filter, BoundFilter::Tokens { test, .. } if test.ignores_positions())
+}
+
+fn has_words_beside_phrase(filter: &BoundFilter) -> bool {
+    let is_phrase = |child: &BoundFilter| matches!(child, BoundFilter::Tokens { test, .. } if !test.ignores_positions());
+    matches!(filter, BoundFilter::Or(children) if children.iter().any(is_word_test) && children.iter().any(is_phrase))
+}
+
+/// Like [`narrow`], by the indexes alone.
+async fn select(
+    part: &mut Part,
+    filter: &BoundFilter,
+    prefetch_ranges: &[Range<u64>],
+) -> Result<Option<BoundFilter>> {
     let (reader, scan) = (&part.reader, &part.scan);
     let fetch = async {
         match prefetch_ranges {

@@ -19,6 +19,7 @@ use crate::filter::RowMask;
 use crate::lsm::TailView;
 use crate::namespace::{NodeState, RecallFloor, View, Visibility};
 use crate::query::plan::Plan;
+use crate::query::search::synonyms::Thesaurus;
 use crate::runtime::ComputePool;
 use crate::segment::{SegmentReader, VectorIndexReader};
 use crate::store::cache::{BlockCache, Purpose, ScanShare};
@@ -59,6 +60,8 @@ pub(crate) struct Source {
     pub(super) warmup: Arc<WarmupQueue>,
     /// Posting lists and scorers of text clauses, once loaded.
     pub(super) texts: Option<Arc<Texts>>,
+    /// The synonyms of the namespace, if the request has a search box.
+    pub(super) thesaurus: Option<Arc<Thesaurus>>,
     /// Bytes that its scans may bring into the cache.
     pub(super) scan_bytes: u64,
     /// The work of vector searches; set if result rows carry explanations.
@@ -87,6 +90,7 @@ impl Source {
             unreadable: Arc::default(),
             warmup: Arc::default(),
             texts: None,
+            thesaurus: None,
             scan_bytes: shared.cache.scan_bytes(),
             work: None,
         }

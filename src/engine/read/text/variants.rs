@@ -13,7 +13,7 @@ use crate::read::source::Source;
 use crate::text::QueryTokens;
 
 /// Terms up to which the dictionaries of an attribute are read whole, which finds words inside longer terms too.
-const WHOLE_DICTIONARY_TERMS_MAX: u64 = 300_000;
+pub(in crate::read) const WHOLE_DICTIONARY_TERMS_MAX: u64 = 300_000;
 /// Words of one search that are looked up, and the prefixes that are tried for one of them. Each prefix is a lookup of its own.
 const LOOKED_UP_WORDS_MAX: usize = 32;
 const PREFIXES_MAX: usize = 8;
@@ -104,8 +104,8 @@ impl<'a> Lookup<'a> {
     /// `known_words` occur in any attribute.
     async fn variants(&self, known_words: &BTreeSet<&str>) -> Result<Vec<Variant>> {
         let is_known = |word: &TypedWord| known_words.contains(word.text.as_str());
-        let mut words = self.words.clone();
-        words.retain(|word| self.words.len() <= WORDS_MAX || !is_known(word));
+        let (mut words, is_short) = (self.words.clone(), self.words.len() <= WORDS_MAX);
+        words.retain(|word| is_short || !is_known(word));
         if words.is_empty() {
             return Ok(Vec::new());
         }
@@ -114,7 +114,9 @@ impl<'a> Lookup<'a> {
         let mut candidates = Vec::new();
         for word in words.iter() {
             let mut n_prefixes = 0;
-            for terms in [word.candidates(&stored_terms), word.splits(!is_known(word))].concat() {
+            // The halves of a word score even where they lie apart, and in a long search no tier makes up for that.
+            let splits = is_short.then(|| word.splits(!is_known(word)));
+            for terms in [word.candidates(&stored_terms), splits.unwrap_or_default()].concat() {
                 n_prefixes += usize::from(terms.tokens.is_empty());
                 if !terms.tokens.is_empty() || n_prefixes <= PREFIXES_MAX {
                     candidates.push((word, terms));

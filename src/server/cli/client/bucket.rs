@@ -18,6 +18,7 @@ use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
 use elacsym_api::wire::query::reply::encode_query;
 use elacsym_api::wire::status::{ErrorReply, Status};
+use elacsym_api::wire::write::body::{WriteBody, parse_write};
 use elacsym_api::wire::write::reply::copy_reply;
 use elacsym_api::{Action, Caller, Service, ServiceParts, Tenant};
 use serde::Serialize;
@@ -125,7 +126,9 @@ fn required_action(call: NamespaceCall<'_>) -> Action {
     match call {
         NamespaceCall::Schema | NamespaceCall::Metadata | NamespaceCall::Query(_) => Action::Read,
         NamespaceCall::Stats | NamespaceCall::ListSnapshots => Action::Inspect,
-        NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => Action::Write,
+        NamespaceCall::Create(_) | NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => {
+            Action::Write
+        }
         NamespaceCall::RestoreSnapshot { .. }
         | NamespaceCall::ListBackups { .. }
         | NamespaceCall::CreateBackup(_)
@@ -155,6 +158,10 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
             let response = tenant.run_query(&mut query).await?;
             decode(&encode_query(&response, query.format, elapsed_ms())?)
         }
+        NamespaceCall::Create(body) => match parse(caller, body, parse_write).await? {
+            WriteBody::Batch(batch) => to_status(tenant.write(*batch, None).await.map(drop)),
+            WriteBody::Fork(_) => Err(Error::internal("a creation names a source")),
+        },
         NamespaceCall::Branch(body) => {
             let source = parse(caller, body, parse_branch).await?;
             let report = tenant.branch_from(&source).await?;

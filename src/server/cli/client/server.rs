@@ -164,7 +164,9 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
         NamespaceCall::Metadata => (Method::GET, format!("{v2_path}/metadata"), None),
         NamespaceCall::Stats => (Method::GET, format!("{v1_path}/stats"), None),
         NamespaceCall::Query(body) => (Method::POST, format!("{v2_path}/query"), Some(body)),
-        NamespaceCall::Branch(body) => (Method::POST, v2_path, Some(body)),
+        NamespaceCall::Create(body) | NamespaceCall::Branch(body) => {
+            (Method::POST, v2_path, Some(body))
+        }
         NamespaceCall::Delete => (Method::DELETE, v2_path, None),
         NamespaceCall::Undelete => (Method::POST, format!("{v1_path}/undelete"), None),
         NamespaceCall::ListSnapshots => (Method::GET, format!("{v1_path}/snapshots"), None),

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use arrow_array::builder::{Float32Builder, MapBuilder, StringBuilder};
 use arrow_array::{
     ArrayRef, BinaryArray, BooleanArray, Float32Array, Float64Array, Int64Array, ListArray,
     RecordBatch, StringArray, TimestampMillisecondArray, UInt64Array,
@@ -16,7 +17,7 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;
 use serde_json::{Map, Value};
 
-use super::write_error;
+use super::destination::write_error;
 use crate::error::{Error, Result};
 use crate::rows::raw;
 use crate::types::{AttributeType, ScalarType};
@@ -37,7 +38,7 @@ impl ParquetFile {
         let mut columns = Vec::with_capacity(schema.len());
         for (name, options) in schema {
             let kind = options["type"].as_str().unwrap_or_default();
-            let kind = AttributeType::parse(kind).filter(|kind| *kind != AttributeType::Sparse);
+            let kind = AttributeType::parse(kind);
             let kind = kind.ok_or_else(|| {
                 Error::invalid(format!(
                     "attribute `{name}` of type {} cannot be stored in Parquet: export ndjson or csv",
@@ -54,10 +55,11 @@ impl ParquetFile {
     }
 
     pub(super) fn write(&mut self, rows: &[Value]) -> Result<()> {
-        let columns = self.columns.iter().map(|(name, kind)| {
+        let mut columns = Vec::with_capacity(self.columns.len());
+        for (name, kind) in &self.columns {
             let values: Vec<&Value> = rows.iter().map(|row| &row[name]).collect();
-            (name.as_str(), column(*kind, &values), true)
-        });
+            columns.push((name.as_str(), column(*kind, &values)?, true));
+        }
         let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(write_error)?;
         if let Some(output) = self.output.take() {
             let zstd_level = ZstdLevel::try_new(3).map_err(write_error)?;
@@ -80,14 +82,18 @@ impl ParquetFile {
             self.write(&[])?;
         }
         match self.writer {
-            Some(writer) => writer.close().map(drop).map_err(write_error),
+            Some(writer) => writer
+                .into_inner()
+                .map_err(write_error)?
+                .flush()
+                .map_err(write_error),
             None => Ok(()),
         }
     }
 }
 
-fn column(kind: AttributeType, values: &[&Value]) -> ArrayRef {
-    match kind {
+fn column(kind: AttributeType, values: &[&Value]) -> Result<ArrayRef> {
+    Ok(match kind {
         AttributeType::Scalar(kind) => scalars(kind, values),
         AttributeType::Array(element) => lists(values, |items| scalars(element, items)),
         AttributeType::Vector { .. } => lists(values, |items| {
@@ -102,10 +108,22 @@ fn column(kind: AttributeType, values: &[&Value]) -> ArrayRef {
                 .map(|value| STANDARD.decode(value.as_str()?).ok());
             Arc::new(bytes.collect::<BinaryArray>())
         }
-        AttributeType::ArrayUnknown | AttributeType::Sparse => {
-            lists(values, |items| scalars(ScalarType::String, items))
+        AttributeType::ArrayUnknown => lists(values, |items| scalars(ScalarType::String, items)),
+        AttributeType::Sparse => sparse_vectors(values)?,
+    })
+}
+
+fn sparse_vectors(values: &[&Value]) -> Result<ArrayRef> {
+    let mut maps = MapBuilder::new(None, StringBuilder::new(), Float32Builder::new());
+    for value in values {
+        for (name, weight) in value.as_object().into_iter().flatten() {
+            maps.keys().append_value(name);
+            maps.values()
+                .append_option(weight.as_f64().map(|weight| weight as f32));
         }
+        maps.append(value.is_object()).map_err(write_error)?;
     }
+    Ok(Arc::new(maps.finish()))
 }
 
 fn lists(values: &[&Value], build_items: impl FnOnce(&[&Value]) -> ArrayRef) -> ArrayRef {

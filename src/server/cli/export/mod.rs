@@ -1,21 +1,24 @@
 //! `elacsym export`: writes all documents of a namespace as of a single seq.
 
 mod columns;
+mod destination;
+mod nesting;
 
-use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use self::columns::ParquetFile;
+use self::destination::{Destination, Output, write_error};
+use self::nesting::ObjectLayout;
 use super::client::{Client, NamespaceCall, TargetArgs, with_client};
-use super::import::SCHEMA_SUFFIX;
+use super::import::{NESTING_KEY, OPTIONAL_VECTORS_KEY, SCHEMA_SUFFIX};
 use super::output::{Stdout, is_closed};
 use crate::error::{Error, Fact, Result};
 use crate::files::table::cell_text;
 use crate::types::NamespaceName;
-use columns::ParquetFile;
 
 /// Documents per request.
 const PAGE_ROWS: u64 = 1_000;
@@ -28,22 +31,29 @@ pub(super) struct ExportArgs {
     /// Output file; the schema goes to FILE.schema.json, which `import` reads [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// ndjson, csv or parquet [default: from the file extension, otherwise ndjson]
+    /// ndjson, json, csv, tsv or parquet [default: from the file extension, otherwise ndjson]
     #[arg(long)]
     format: Option<String>,
     /// Export only documents that match a filter, such as "year >= 1900"
     #[arg(long, short)]
     filter: Option<String>,
+    /// Write text that begins with = + - or @ as it is; otherwise it gets a ' in front, so that no spreadsheet runs it
+    #[arg(long)]
+    no_formula_guard: bool,
 }
-
-type Output = Box<dyn Write + Send>;
 
 /// Writer for the chosen output format.
 enum ExportWriter {
     Lines(Output),
+    /// A single JSON array.
+    Array {
+        output: Output,
+        is_empty: bool,
+    },
     Table {
         writer: Box<csv::Writer<Output>>,
         columns: Vec<String>,
+        guards_formulas: bool,
     },
     Parquet(Box<ParquetFile>),
 }
@@ -68,20 +78,25 @@ pub(super) fn export(args: &ExportArgs) -> Result<()> {
 }
 
 async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result<u64> {
-    let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
-    let schema = schema.as_object().cloned().unwrap_or_default();
-    let mut output = open_writer(args, &schema)?;
+    let mut schema = schema_with_metric(client, name).await?;
+    let destination = args
+        .output
+        .as_deref()
+        .map(Destination::create)
+        .transpose()?;
+    let output = destination
+        .as_ref()
+        .map_or_else(|| Ok(Box::new(Stdout) as Output), Destination::output)?;
+    let (mut output, mut nesting) = (open_writer(args, &schema, output)?, ObjectLayout::default());
     let mut body = json!({
         "rank_by": ["id", "asc"], "limit": PAGE_ROWS, "include_attributes": true, "cursor": true,
     });
     if let Some(filter) = &args.filter {
         body["filters"] = json!(filter);
     }
-    // Columns are named by path. Older servers know neither the option nor objects.
-    if !matches!(output, ExportWriter::Lines(_)) && schema.keys().any(|name| name.contains('.')) {
-        body["flatten"] = json!(true);
-    }
-    let mut n_rows = 0;
+    let vectors = schema.iter().filter(|(_, options)| is_vector(options));
+    let vector_names: Vec<String> = vectors.map(|(name, _)| name.clone()).collect();
+    let (mut n_rows, mut lacks_vector) = (0, false);
     loop {
         let outcome = client
             .call_namespace(name, NamespaceCall::Query(&body))
@@ -104,100 +119,181 @@ async fn write_rows(client: &Client, name: &NamespaceName, args: &ExportArgs) ->
             _ => Vec::new(),
         };
         n_rows += rows.len() as u64;
-        output.write(&rows)?;
+        lacks_vector |=
+            (rows.iter()).any(|row| vector_names.iter().any(|name| row[name].is_null()));
+        let flat_rows: Vec<Value> = match schema.keys().any(|name| name.contains('.')) {
+            true => rows
+                .iter()
+                .map(|row| nesting.flatten(row, &schema))
+                .collect(),
+            false => Vec::new(),
+        };
+        let has_columns = matches!(
+            output,
+            ExportWriter::Table { .. } | ExportWriter::Parquet(_)
+        );
+        output.write(if has_columns && !flat_rows.is_empty() {
+            flat_rows
+        } else {
+            rows
+        })?;
         match page["next_cursor"].take() {
             Value::String(next) => body["cursor"] = json!(next),
             _ => break,
         }
     }
     output.finish()?;
-    if let Some(path) = &args.output {
-        let schema_file = format!("{}{SCHEMA_SUFFIX}", path.display());
-        let text = format!("{:#}\n", Value::Object(schema));
-        std::fs::write(&schema_file, text)
-            .map_err(|error| unwritable_error(Path::new(&schema_file), error))?;
-    }
+    let Some(destination) = destination.filter(Destination::is_file) else {
+        return Ok(n_rows);
+    };
+    schema.extend(
+        nesting
+            .into_json()
+            .map(|nesting| (NESTING_KEY.to_owned(), nesting)),
+    );
+    schema.extend(lacks_vector.then(|| (OPTIONAL_VECTORS_KEY.to_owned(), true.into())));
+    let schema_file = Destination::create(Path::new(&format!(
+        "{}{SCHEMA_SUFFIX}",
+        destination.path().display()
+    )))?;
+    let mut output = schema_file.output()?;
+    writeln!(output, "{:#}", Value::Object(schema))
+        .and_then(|()| output.flush())
+        .map_err(write_error)?;
+    destination.commit()?;
+    schema_file.commit()?;
     Ok(n_rows)
 }
 
-fn open_writer(args: &ExportArgs, schema: &Map<String, Value>) -> Result<ExportWriter> {
+/// Whether an attribute has a type such as `[768]f32`.
+fn is_vector(options: &Value) -> bool {
+    let kind = options["type"].as_str().unwrap_or_default();
+    kind.starts_with('[') && !kind.starts_with("[]")
+}
+
+/// The schema of a namespace, in which each vector names the distance metric.
+async fn schema_with_metric(client: &Client, name: &NamespaceName) -> Result<Map<String, Value>> {
+    let schema = client.call_namespace(name, NamespaceCall::Schema).await?;
+    let mut schema = schema.as_object().cloned().unwrap_or_default();
+    if schema.values().any(|options| options["ann"] == true) {
+        let metadata = client.call_namespace(name, NamespaceCall::Metadata).await?;
+        for (name, options) in &mut schema {
+            let ann = &metadata["schema"][name]["ann"];
+            if ann.is_object() {
+                options["ann"] = ann.clone();
+            }
+        }
+    }
+    Ok(schema)
+}
+
+fn open_writer(
+    args: &ExportArgs,
+    schema: &Map<String, Value>,
+    output: Output,
+) -> Result<ExportWriter> {
     let extension = args
         .output
         .as_ref()
         .and_then(|path| path.extension()?.to_str());
-    let format = args.format.as_deref().or(extension).unwrap_or("ndjson");
-    let open_output = || -> Result<Output> {
-        Ok(match &args.output {
-            None => Box::new(Stdout),
-            Some(path) => {
-                let file = File::create(path).map_err(|error| unwritable_error(path, error))?;
-                Box::new(BufWriter::new(file))
-            }
-        })
-    };
-    match format {
-        "ndjson" | "jsonl" | "json" => Ok(ExportWriter::Lines(open_output()?)),
-        "csv" => {
+    match (
+        args.format.as_deref(),
+        extension.unwrap_or("ndjson").to_lowercase().as_str(),
+    ) {
+        // Only a name that ends in `.json` gets an array: scripts read the lines of `--format json`.
+        (None | Some("json"), "json") => Ok(ExportWriter::Array {
+            output,
+            is_empty: true,
+        }),
+        (Some("ndjson" | "jsonl" | "json"), _) | (None, "ndjson" | "jsonl") => {
+            Ok(ExportWriter::Lines(output))
+        }
+        (Some(format @ ("csv" | "tsv")), _) | (None, format @ ("csv" | "tsv")) => {
             let columns: Vec<String> = ["id".to_owned()]
                 .into_iter()
                 .chain(schema.keys().filter(|name| *name != "id").cloned())
                 .collect();
-            let mut writer = Box::new(csv::Writer::from_writer(open_output()?));
-            let names = columns.iter().map(|name| cell_text(name).into_owned());
+            let separator = if format == "tsv" { b'\t' } else { b',' };
+            let mut writer = Box::new(
+                csv::WriterBuilder::new()
+                    .delimiter(separator)
+                    .from_writer(output),
+            );
+            let guards_formulas = !args.no_formula_guard;
+            let names = columns.iter().map(|name| cell(name, guards_formulas));
             writer.write_record(names).map_err(write_error)?;
-            Ok(ExportWriter::Table { writer, columns })
+            Ok(ExportWriter::Table {
+                writer,
+                columns,
+                guards_formulas,
+            })
         }
-        "parquet" => Ok(ExportWriter::Parquet(Box::new(ParquetFile::new(
-            open_output()?,
-            schema,
-        )?))),
-        other => Err(Error::invalid(format!(
-            "--format: expected ndjson, csv or parquet, found `{other}`"
+        (Some("parquet"), _) | (None, "parquet") => Ok(ExportWriter::Parquet(Box::new(
+            ParquetFile::new(output, schema)?,
+        ))),
+        (Some(other), _) | (None, other) => Err(Error::invalid(format!(
+            "--format: expected ndjson, json, csv, tsv or parquet, found `{other}`"
         ))),
     }
 }
 
+fn cell(text: &str, guards_formulas: bool) -> String {
+    match guards_formulas {
+        true => cell_text(text).into_owned(),
+        false => text.to_owned(),
+    }
+}
+
 impl ExportWriter {
-    fn write(&mut self, rows: &[Value]) -> Result<()> {
+    fn write(&mut self, mut rows: Vec<Value>) -> Result<()> {
+        for row in rows.iter_mut().filter_map(Value::as_object_mut) {
+            row.remove("$dist");
+        }
         match self {
-            Self::Lines(file) => {
+            Self::Lines(output) => rows
+                .iter()
+                .try_for_each(|row| writeln!(output, "{row}"))
+                .map_err(write_error),
+            Self::Array { output, is_empty } => {
                 for row in rows {
-                    let mut row = row.clone();
-                    if let Some(row) = row.as_object_mut() {
-                        row.retain(|name, _| name != "$dist");
-                    }
-                    writeln!(file, "{row}").map_err(write_error)?;
+                    let before = if std::mem::take(is_empty) { '[' } else { ',' };
+                    write!(output, "{before}\n{row}").map_err(write_error)?;
                 }
                 Ok(())
             }
-            Self::Table { writer, columns } => {
+            Self::Table {
+                writer,
+                columns,
+                guards_formulas,
+            } => {
                 for row in rows {
                     let cells = columns.iter().map(|name| match &row[name] {
                         Value::Null => String::new(),
-                        Value::String(text) => cell_text(text).into_owned(),
+                        Value::String(text) => cell(text, *guards_formulas),
                         other => other.to_string(),
                     });
                     writer.write_record(cells).map_err(write_error)?;
                 }
                 Ok(())
             }
-            Self::Parquet(file) => file.write(rows),
+            Self::Parquet(file) => file.write(&rows),
         }
     }
 
     fn finish(self) -> Result<()> {
         match self {
-            Self::Lines(mut file) => file.flush().map_err(write_error),
+            Self::Lines(mut output) => output.flush().map_err(write_error),
+            Self::Array {
+                mut output,
+                is_empty,
+            } => {
+                let end = if is_empty { "[]" } else { "\n]" };
+                writeln!(output, "{end}")
+                    .and_then(|()| output.flush())
+                    .map_err(write_error)
+            }
             Self::Table { mut writer, .. } => writer.flush().map_err(write_error),
             Self::Parquet(file) => file.finish(),
         }
     }
-}
-
-fn unwritable_error(path: &Path, error: std::io::Error) -> Error {
-    Error::unavailable(format!("`{}` cannot be written", path.display())).with_source(error)
-}
-
-fn write_error(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
-    Error::unavailable("cannot write the output").with_source(error)
 }

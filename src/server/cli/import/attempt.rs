@@ -1,11 +1,11 @@
 //! The idempotency key of an import, kept in a temporary file until the import ends.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use sha2::{Digest, Sha256};
 
 use crate::runtime::OsEntropy;
-use crate::types::{Entropy, NamespaceName};
+use crate::types::Entropy;
 
 /// A resumable import. Persists its idempotency key, so that a rerun on the same file skips committed pieces.
 pub(super) struct Attempt {
@@ -16,18 +16,8 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    pub(super) fn begin(
-        name: &NamespaceName,
-        request_path: &str,
-        path: &Path,
-        metadata: &std::fs::Metadata,
-    ) -> Self {
-        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        let identity = format!(
-            "{name} {request_path} {path:?} {} {:?}",
-            metadata.len(),
-            metadata.modified().ok()
-        );
+    /// Begins or resumes the import that `identity` names: its target, its options and the version of its file.
+    pub(super) fn begin(identity: &str) -> Self {
         let digest = Sha256::digest(identity.as_bytes());
         let digest: String = digest
             .iter()

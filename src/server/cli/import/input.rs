@@ -1,101 +1,218 @@
-//! The files of an import: finding them, their formats, and opening them.
+//! The files of an import: finding them, and their formats.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use elacsym_api::import::format_of_path;
-use tokio::fs::File;
 
+use super::listing::{Selection, is_description, is_hidden, natural_key, select};
+use super::location::{Location, STDIN, public_address, unreadable_error};
+use crate::config::load::environment;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::store::open::{StoreOptions, open};
+use crate::store::{Provider, cloud};
 
-const STDIN: &str = "/dev/stdin";
-/// Suffix of the schema file that `export` writes next to its output.
-pub(in crate::cli) const SCHEMA_SUFFIX: &str = ".schema.json";
+/// Levels of folders that are searched. Links may form a cycle.
+const FOLDER_DEPTH_MAX: usize = 8;
+/// Skipped files that a message names.
+const SKIPPED_NAMES_MAX: usize = 5;
 
 /// An input file.
 pub(super) struct Input {
-    pub(super) path: PathBuf,
+    pub(super) location: Location,
+    /// The name in messages.
+    pub(super) label: String,
+    /// The path, below the folder that was named if one was. The folders in it may be partitions.
+    pub(super) found_path: String,
     pub(super) format: String,
     pub(super) compression: Option<&'static str>,
 }
 
-impl Input {
-    /// The name of the input in messages.
-    pub(super) fn label(&self) -> String {
-        match self.path.to_str() {
-            Some(STDIN) => "standard input".to_owned(),
-            _ => self.path.display().to_string(),
-        }
-    }
-}
+/// A file that an argument names: its location, its label, and its found path.
+type Match = (Location, String, String);
 
-/// Expands an argument to file paths. Errors: `NotFound`.
-pub(super) fn expand(argument: &str) -> Result<Vec<PathBuf>> {
-    if argument == "-" {
-        return Ok(vec![PathBuf::from(STDIN)]);
-    }
-    let path = Path::new(argument);
-    let mut files = Vec::new();
-    if path.is_dir() {
-        let entries = path
-            .read_dir()
-            .map_err(|error| unreadable_error(path, error))?;
-        for entry in entries {
-            let path = entry.map_err(|error| unreadable_error(path, error))?.path();
-            let is_schema = path.to_string_lossy().ends_with(SCHEMA_SUFFIX);
-            if path.is_file() && !is_schema && format_of_path(&path).is_some() {
-                files.push(path);
-            }
-        }
-        files.sort();
-    } else if path.exists() {
-        files.push(path.to_owned());
-    } else if let Ok(matches) = glob::glob(argument) {
-        files.extend(matches.flatten().filter(|path| path.is_file()));
-    }
+/// Finds the files of an argument. `format` overrides their names.
+///
+/// Errors: `NotFound`; `InvalidRequest` if a format is unknown; `Unavailable` if a folder cannot be listed.
+pub(super) async fn find(argument: &str, format: Option<&str>) -> Result<Vec<Input>> {
+    let files = match url::Url::parse(argument) {
+        Ok(url) if matches!(url.scheme(), "http" | "https") => vec![web_file(url)?],
+        Ok(_) if Provider::from_url(argument).is_some() => objects(argument).await?,
+        _ => local_files(argument)?,
+    };
     if files.is_empty() {
         return Err(Error::new(
             ErrorKind::NotFound,
             Code::ObjectNotFound,
-            format!("no files match `{argument}`: expected a file, a directory or a glob pattern"),
+            format!(
+                "no files match `{argument}`: expected a file, a directory, a glob pattern or an address"
+            ),
         ));
     }
-    Ok(files)
+    files
+        .into_iter()
+        .map(|file| with_format(file, format))
+        .collect()
 }
 
-pub(super) fn unreadable_error(path: &Path, error: std::io::Error) -> Error {
-    Error::unavailable(format!("`{}` cannot be read", path.display())).with_source(error)
-}
-
-/// Determines the format of a file. Errors: `InvalidRequest` if neither `format` nor the name tells it.
-pub(super) fn resolve(path: PathBuf, format: Option<&str>) -> Result<Input> {
-    let inferred_format = format_of_path(&path);
+fn with_format((location, label, found_path): Match, format: Option<&str>) -> Result<Input> {
+    let inferred_format = format_of_path(Path::new(&label));
     let format = format.or(inferred_format.map(|(format, _)| format)).ok_or_else(|| {
         Error::invalid(format!(
-            "`{}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs)",
-            path.display()
+            "`{label}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs)"
         ))
     })?;
     Ok(Input {
         format: format.to_owned(),
         compression: inferred_format.and_then(|(_, compression)| compression),
-        path,
+        location,
+        label,
+        found_path,
     })
 }
 
-pub(super) async fn open(path: &Path) -> Result<File> {
-    #[cfg(windows)]
-    if path == Path::new(STDIN) {
-        use std::io::Seek;
-        use std::os::windows::io::AsHandle;
-        let handle = std::io::stdin().as_handle().try_clone_to_owned();
-        let mut file = std::fs::File::from(handle.map_err(|error| unreadable_error(path, error))?);
-        // A retry reads a redirected file from its start.
-        if file.metadata().is_ok_and(|metadata| metadata.is_file()) {
-            file.rewind()
-                .map_err(|error| unreadable_error(path, error))?;
-        }
-        return Ok(File::from_std(file));
+fn local_files(argument: &str) -> Result<Vec<Match>> {
+    let local_file = |path: PathBuf, found_path: String| {
+        let label = path.display().to_string();
+        (Location::File(path), label, found_path)
+    };
+    let path = Path::new(argument);
+    if argument == "-" {
+        return Ok(vec![(
+            Location::File(STDIN.into()),
+            "standard input".to_owned(),
+            String::new(),
+        )]);
     }
-    let file = File::open(path).await;
-    file.map_err(|error| unreadable_error(path, error))
+    if path.is_dir() {
+        let mut paths = Vec::new();
+        list_folder(path, "", &mut paths)?;
+        let data = data_of(argument, paths)?.into_iter();
+        return Ok(data
+            .map(|found_path| local_file(path.join(&found_path), found_path))
+            .collect());
+    }
+    // A shell may have expanded a pattern, so the folders of a named file count too.
+    let mut paths = match path.exists() {
+        true => vec![path.to_owned()],
+        false => {
+            let is_data = |path: &PathBuf| {
+                path.is_file()
+                    && !is_description(&path.file_name().unwrap_or_default().to_string_lossy())
+            };
+            glob::glob(argument)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter(is_data)
+                .collect()
+        }
+    };
+    paths.sort_by_cached_key(|path| natural_key(&path.to_string_lossy()));
+    let with_folders = |path: PathBuf| {
+        let found_path = path
+            .to_string_lossy()
+            .replace(std::path::MAIN_SEPARATOR, "/");
+        local_file(path, found_path)
+    };
+    Ok(paths.into_iter().map(with_folders).collect())
+}
+
+/// Appends the paths of all files below a folder, each after `prefix`. A hidden folder is listed in place of its files.
+fn list_folder(folder: &Path, prefix: &str, paths: &mut Vec<String>) -> Result<()> {
+    for entry in folder
+        .read_dir()
+        .map_err(|error| unreadable_error(folder, error))?
+    {
+        let entry = entry.map_err(|error| unreadable_error(folder, error))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let path = format!("{prefix}{name}");
+        if !entry.path().is_dir() || is_hidden(&name) {
+            paths.push(path);
+        } else if path.matches('/').count() < FOLDER_DEPTH_MAX {
+            list_folder(&entry.path(), &format!("{path}/"), paths)?;
+        }
+    }
+    Ok(())
+}
+
+/// Selects the data of a folder, and tells what it leaves out. Errors: `InvalidRequest` for a table with a log of its own.
+fn data_of(folder: &str, paths: Vec<String>) -> Result<Vec<String>> {
+    let is_log = |path: &String| path.starts_with("_delta_log") || path.ends_with(".metadata.json");
+    if paths.iter().any(is_log) {
+        return Err(Error::invalid(format!(
+            "`{folder}` is a Delta or Iceberg table, whose files may hold deleted rows: save its rows as Parquet, and import that"
+        )));
+    }
+    let Selection { data, skipped } = select(paths);
+    if !skipped.is_empty() {
+        let names = skipped[..skipped.len().min(SKIPPED_NAMES_MAX)].join(", ");
+        eprintln!(
+            "elacsym: left out {} files of {folder}, which can be imported by name: {names}",
+            skipped.len()
+        );
+    }
+    Ok(data)
+}
+
+fn web_file(url: url::Url) -> Result<Match> {
+    cloud::provide_tls();
+    let client = reqwest::Client::builder().build();
+    let client = client
+        .map_err(|error| Error::internal("cannot create an HTTP client").with_source(error))?;
+    let label = public_address(&url);
+    Ok((Location::Web(client, url), label, String::new()))
+}
+
+/// The object at an address such as `s3://bucket/books.csv`, or the data below it. Credentials come from the environment.
+async fn objects(address: &str) -> Result<Vec<Match>> {
+    let address = address.trim_end_matches('/');
+    let (parent, name) = match address.rsplit_once('/') {
+        Some((parent, name)) if !parent.ends_with('/') => (parent, name),
+        _ => (address, ""),
+    };
+    let variables: Vec<_> = environment().collect();
+    let variables = variables
+        .iter()
+        .filter_map(|(name, value)| name.to_str().zip(value.to_str()));
+    let allows_http = |(name, value): (&str, &str)| {
+        ["AWS_ALLOW_HTTP", "ELACSYM_STORAGE__ALLOW_HTTP"].contains(&name) && value == "true"
+    };
+    let options = StoreOptions {
+        allow_http: variables.clone().any(allows_http),
+        environment: variables.collect(),
+        ..StoreOptions::default()
+    };
+    let bucket = open(parent, &options).await.map_err(|error| {
+        // The settings describe the server's own bucket, and have no say here.
+        let advice = error
+            .message()
+            .replace("storage.allow_http = true", "AWS_ALLOW_HTTP=true");
+        Error::new(error.kind(), error.code(), format!("`{address}`: {advice}"))
+    })?;
+    let entries = bucket.list(name, None, None).await?;
+    let object = |key: String, label: String, found_path: String| {
+        let position = entries.binary_search_by(|entry| entry.key.cmp(&key)).ok()?;
+        let location = Location::Object {
+            bucket: Arc::clone(&bucket),
+            size_bytes: entries[position].size_bytes,
+            key,
+        };
+        Some((location, label, found_path))
+    };
+    if let Some(only_object) = object(name.to_owned(), address.to_owned(), String::new()) {
+        return Ok(vec![only_object]);
+    }
+    let folder = if name.is_empty() {
+        String::new()
+    } else {
+        format!("{name}/")
+    };
+    let paths = entries
+        .iter()
+        .filter_map(|entry| entry.key.strip_prefix(&folder));
+    let data = data_of(address, paths.map(str::to_owned).collect())?.into_iter();
+    Ok(data
+        .filter_map(|path| object(format!("{folder}{path}"), format!("{address}/{path}"), path))
+        .collect())
 }

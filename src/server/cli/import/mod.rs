@@ -1,145 +1,157 @@
-//! `elacsym import`: loads files into a namespace.
+//! `elacsym import`: loads files into a namespace, as one load.
 //!
-//! Owns: the files, retries and resuming. Must not know: what is in a file. Read `import_file` first.
+//! Owns: the files, their order, retries and resuming. Must not know: what is in a file. Read `import_all` first.
 
+mod arguments;
 mod attempt;
 mod input;
+mod listing;
+mod location;
+mod report;
 mod transfer;
 
-use std::io::Write;
-use std::path::{Path, PathBuf};
-
 use backon::BackoffBuilder;
-use clap::Args;
-use elacsym_api::import::format_of_path;
+use elacsym_api::import::{Findings, ImportOptions, Survey};
 use elacsym_api::wire::parameters::Parameters;
 use parking_lot::Mutex;
 use serde_json::Value;
 
+pub(super) use self::arguments::{ImportArgs, NESTING_KEY, OPTIONAL_VECTORS_KEY};
 use self::attempt::Attempt;
-pub(super) use self::input::SCHEMA_SUFFIX;
-use self::input::{Input, unreadable_error};
+use self::input::Input;
+pub(super) use self::listing::SCHEMA_SUFFIX;
+use self::listing::{is_description, partition_values};
 use self::transfer::{BACKOFF, Failure, Transfer};
-use super::client::{Client, TargetArgs, import_path, with_client};
-use crate::error::{Code, Error, Result};
+use super::client::{Client, NamespaceCall, import_path, with_client};
+use crate::error::{Code, ErrorKind, Result};
 use crate::types::NamespaceName;
 
-#[derive(Debug, Args)]
-pub(super) struct ImportArgs {
-    #[command(flatten)]
-    target: TargetArgs,
-    /// Files, directories, patterns such as 'data/*.csv', or - for standard input; files may be compressed (.gz, .zst)
-    #[arg(required = true, value_name = "FILE")]
-    files: Vec<String>,
-    /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
-    #[arg(long, short)]
-    namespace: Option<String>,
-    /// ndjson, json, csv, tsv, parquet, arrow, npy or fvecs [default: from the file extension]
-    #[arg(long)]
-    format: Option<String>,
-    /// Column or field that holds the ids [default: id]
-    #[arg(long, value_name = "NAME")]
-    id: Option<String>,
-    /// Column or field that holds the vectors [default: vector]
-    #[arg(long, value_name = "NAME")]
-    vector: Option<String>,
-    /// Rename a column or field; may be repeated
-    #[arg(long, value_name = "OLD=NEW")]
-    map: Vec<String>,
-    /// Number the rows from 1 if there is no id column
-    #[arg(long)]
-    number_rows: bool,
-    /// Keep the objects of JSON documents instead of flattening them to names such as address.city
-    #[arg(long)]
-    nested: bool,
-    /// Let documents without an expiry of their own expire after this many seconds
-    #[arg(long, value_name = "SECONDS")]
-    ttl_seconds: Option<u64>,
-    /// Attribute types and options, as in a write: inline JSON or the path of a JSON file
-    #[arg(long, value_name = "JSON")]
-    schema: Option<String>,
-    /// cosine_distance, euclidean_squared or dot_product, for the first vectors of a namespace
-    #[arg(long, value_name = "NAME")]
-    distance_metric: Option<String>,
-    /// Text encoding, such as shift_jis [default: detected]
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<String>,
-    /// Decimal separator: . or , [default: detected]
-    #[arg(long, value_name = "SIGN")]
-    decimal: Option<String>,
-    /// Order of dates such as 3/4/2024: dmy or mdy
-    #[arg(long, value_name = "ORDER")]
-    dates: Option<String>,
-    /// Action on invalid rows: abort stops the import, skip reports them and continues
-    #[arg(long, value_name = "ACTION", default_value = "abort")]
-    on_error: String,
-    /// Show the schema and the first rows; write nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// Print the result as JSON, one line per file
-    #[arg(long)]
-    json: bool,
-}
+/// The counts of a response that add up to the rows of its file.
+const ROW_COUNTS: [&str; 4] = [
+    "rows_upserted",
+    "rows_repeated",
+    "rows_replaced",
+    "rows_failed",
+];
 
 /// Imports files in order. Errors: stops at the first file that fails; earlier files stay imported.
 pub(super) fn import(args: &ImportArgs) -> Result<()> {
-    let (name, files) = namespace_and_files(args)?;
-    let mut inputs = Vec::new();
-    for file in files {
-        for path in input::expand(file)? {
-            inputs.push(input::resolve(path, args.format.as_deref())?);
-        }
-    }
+    let (name, files) = args.namespace_and_files()?;
     with_client(&args.target, async |client| {
-        for input in &inputs {
-            import_file(client, &name, input, args).await?;
+        let mut inputs = Vec::new();
+        for file in files {
+            inputs.extend(input::find(file, args.format.as_deref()).await?);
         }
-        Ok(())
+        // A shell expands `data/*` to the descriptions too.
+        let describes = |input: &Input| {
+            is_description(input.label.rsplit(['/', '\\']).next().unwrap_or_default())
+        };
+        if !inputs.iter().all(describes) {
+            inputs.retain(|input| !describes(input));
+        }
+        import_all(client, &name, &inputs, args).await
     })
 }
 
-/// Errors: `InvalidRequest` without `--namespace` if the first argument may be meant as a file.
-fn namespace_and_files(args: &ImportArgs) -> Result<(NamespaceName, &[String])> {
-    let may_be_file = |word: &str| {
-        word == "-" || format_of_path(Path::new(word)).is_some() || Path::new(word).exists()
-    };
-    match (&args.namespace, args.files.as_slice()) {
-        (Some(name), files) => Ok((NamespaceName::parse(name)?, files)),
-        (None, [name, files @ ..]) if !files.is_empty() && !may_be_file(name) => {
-            Ok((NamespaceName::parse(name)?, files))
-        }
-        (None, _) => Err(Error::invalid(
-            "expected a namespace and files: pass --namespace NAME, or a first argument that names no file",
-        )),
+async fn import_all(
+    client: &Client,
+    name: &NamespaceName,
+    inputs: &[Input],
+    args: &ImportArgs,
+) -> Result<()> {
+    let all_findings = survey(inputs, args)?;
+    let partitions = partition_values(&Vec::from_iter(
+        inputs.iter().map(|input| input.found_path.as_str()),
+    ));
+    let schema = client.call_namespace(name, NamespaceCall::Schema).await;
+    let is_new_namespace = schema.is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let is_creating = is_new_namespace && !args.dry_run;
+    if let Some(input) = inputs.first().filter(|_| is_creating)
+        && let Some(body) = args.creation(input)?
+    {
+        let creation = client.call_namespace(name, NamespaceCall::Create(&body));
+        creation.await?;
     }
+    let (mut n_rows, mut n_written) = (0, 0);
+    for ((input, findings), partition) in inputs.iter().zip(all_findings).zip(partitions) {
+        // Where a column is named twice, the user's parameter comes later and wins.
+        let mut parameters = findings.parameters;
+        parameters.extend(args.parameters(input)?);
+        parameters.extend(
+            partition
+                .into_iter()
+                .map(|(name, value)| ("set", format!("{name}={value}"))),
+        );
+        let has_numbered_rows =
+            args.number_rows || matches!(input.format.as_str(), "npy" | "fvecs");
+        if n_rows > 0 && has_numbered_rows {
+            parameters.push(("row_offset", n_rows.to_string()));
+        }
+        if n_rows > 0 && is_new_namespace && args.long_text.is_none() {
+            parameters.push(("long_text", "unfilter".to_owned()));
+        }
+        let (mut response, is_resumed) =
+            import_file(client, name, input, &parameters.into_iter().collect(), args).await?;
+        if let Some(notes) = response["notes"].as_array_mut() {
+            notes.extend(findings.notes.into_iter().map(Value::from));
+        }
+        report::print(&input.label, name, &response, (args, is_resumed));
+        n_rows += ROW_COUNTS
+            .iter()
+            .filter_map(|count| response[count].as_u64())
+            .sum::<u64>();
+        n_written += response["rows_upserted"].as_u64().unwrap_or_default();
+    }
+    // The server sees repeated ids only within a batch. The rows are stored by now, so a failed count must not fail the command.
+    if is_creating
+        && !args.json
+        && let Ok(stats) = client.call_namespace(name, NamespaceCall::Stats).await
+    {
+        report::print_replaced(name, n_written, &stats);
+    }
+    Ok(())
 }
 
+/// Reads the local tables whole, before anything is written.
+fn survey(inputs: &[Input], args: &ImportArgs) -> Result<Vec<Findings>> {
+    let mut survey = Survey::default();
+    for input in inputs {
+        let Some(path) = input.location.regular_file() else {
+            survey.skip();
+            continue;
+        };
+        let options = ImportOptions::parse(&args.parameters(input)?.into_iter().collect());
+        let outcome = options.and_then(|options| {
+            survey.add(&options, input.compression, || std::fs::File::open(path))
+        });
+        outcome.map_err(|error| error.within(&format!("`{}`", input.label)))?;
+    }
+    Ok(survey.finish())
+}
+
+/// Sends one file. Returns the response, and whether it resumed an earlier run.
 async fn import_file(
     client: &Client,
     name: &NamespaceName,
     input: &Input,
+    parameters: &Parameters,
     args: &ImportArgs,
-) -> Result<()> {
-    let label = input.label();
-    let file = input::open(&input.path).await?;
-    let metadata = file.metadata().await;
-    let metadata = metadata.map_err(|error| unreadable_error(&input.path, error))?;
-    let parameters = parameters(input, args)?;
-    let mut attempt = (metadata.is_file() && !args.dry_run).then(|| {
-        Attempt::begin(
-            name,
-            &import_path(name, &parameters),
-            &input.path,
-            &metadata,
-        )
+) -> Result<(Value, bool)> {
+    let (label, content) = (&input.label, input.location.open().await?);
+    let version = content.version.as_ref().filter(|_| !args.dry_run);
+    let mut attempt = version.map(|version| {
+        Attempt::begin(&format!(
+            "{name} {} {version}",
+            import_path(name, parameters)
+        ))
     });
     let transfer = Transfer {
         client,
         namespace: name,
-        parameters: &parameters,
+        parameters,
         input,
-        size_bytes: metadata.is_file().then_some(metadata.len()),
-        file: Mutex::new(Some(file)),
+        is_repeatable: content.version.is_some(),
+        content: Mutex::new(Some(content)),
     };
     let mut backoff = BACKOFF.build();
     let mut outcome = transfer.send(attempt.as_ref(), &mut backoff).await;
@@ -156,98 +168,7 @@ async fn import_file(
         Failure::Reopen(error) => error,
         Failure::Request(error) => error.within(&format!("`{label}`")),
     })?;
-    report(&label, name, &response, args);
-    if let Some(attempt) = attempt {
-        let n_repeated_rows = response["rows_repeated"].as_u64().unwrap_or_default();
-        if attempt.is_resumed && n_repeated_rows > 0 && !args.json {
-            eprintln!(
-                "  {n_repeated_rows} of them are from an interrupted import and were not written again: repeat the command to write all"
-            );
-        }
-        attempt.finish();
-    }
-    Ok(())
-}
-
-fn parameters(input: &Input, args: &ImportArgs) -> Result<Parameters> {
-    let schema_file = PathBuf::from(format!("{}{SCHEMA_SUFFIX}", input.path.display()));
-    let schema = match &args.schema {
-        Some(text) if text.trim_start().starts_with('{') => Some(text.clone()),
-        Some(path) => Some(read_schema(Path::new(path))?),
-        None if schema_file.is_file() => Some(read_schema(&schema_file)?),
-        None => None,
-    };
-    let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
-    let mut parameters: Vec<(&str, String)> = [
-        ("format", Some(input.format.clone())),
-        ("on_error", Some(args.on_error.clone())),
-        ("id", args.id.clone()),
-        ("vector", args.vector.clone()),
-        ("number_rows", flag(args.number_rows)),
-        ("nested", flag(args.nested)),
-        (
-            "ttl_seconds",
-            args.ttl_seconds.map(|seconds| seconds.to_string()),
-        ),
-        ("schema", schema),
-        ("distance_metric", args.distance_metric.clone()),
-        ("encoding", args.encoding.clone()),
-        ("decimal", args.decimal.clone()),
-        ("dates", args.dates.clone()),
-        ("dry_run", flag(args.dry_run)),
-    ]
-    .into_iter()
-    .filter_map(|(name, value)| Some((name, value?)))
-    .collect();
-    parameters.extend(args.map.iter().map(|map| ("map", map.clone())));
-    Ok(parameters.into_iter().collect())
-}
-
-fn read_schema(path: &Path) -> Result<String> {
-    let text = std::fs::read_to_string(path).map_err(|error| unreadable_error(path, error))?;
-    // Minify the schema, since it goes into the URL.
-    let schema: Value = serde_json::from_str(&text).map_err(|error| {
-        Error::invalid(format!("`{}` is not JSON", path.display())).with_source(error)
-    })?;
-    Ok(schema.to_string())
-}
-
-fn report(label: &str, name: &NamespaceName, response: &Value, args: &ImportArgs) {
-    let mut stdout = std::io::stdout().lock();
-    // A closed pipe must not fail a completed import.
-    let _ = if args.json {
-        writeln!(stdout, "{response}")
-    } else if args.dry_run {
-        writeln!(stdout, "{response:#}")
-    } else {
-        let read_count = |field: &str| response[field].as_u64().unwrap_or_default();
-        let rows = read_count("rows_upserted") + read_count("rows_repeated");
-        let seconds = read_count("duration_ms") as f64 / 1_000.0;
-        writeln!(
-            stdout,
-            "{label}: {rows} rows in `{name}`, {seconds:.1} s, {:.0} rows/s",
-            rows as f64 / seconds.max(0.001)
-        )
-    };
-    if args.json {
-        return;
-    }
-    let items = |field: &str| response[field].as_array().cloned().unwrap_or_default();
-    if response["bytes"] == 0 {
-        eprintln!("  the file is empty");
-    }
-    for note in items("notes") {
-        eprintln!("  {}", note.as_str().unwrap_or_default());
-    }
-    let n_failed = response["rows_failed"].as_u64().unwrap_or_default();
-    if n_failed > 0 {
-        eprintln!("  {n_failed} invalid rows were skipped:");
-    }
-    for error in items("errors") {
-        eprintln!(
-            "  line {}: {}",
-            error["line"],
-            error["error"].as_str().unwrap_or_default()
-        );
-    }
+    let is_resumed = attempt.as_ref().is_some_and(|attempt| attempt.is_resumed);
+    attempt.into_iter().for_each(Attempt::finish);
+    Ok((response, is_resumed))
 }

@@ -6,21 +6,18 @@ use backon::{Backoff, ExponentialBuilder, Retryable};
 use bytes::Bytes;
 use elacsym_api::wire::byte_stream::ByteStream;
 use elacsym_api::wire::parameters::Parameters;
-use futures::stream;
+use futures::{StreamExt, TryStreamExt};
 use indicatif::{ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::fs::File;
-use tokio::io::AsyncReadExt;
 
 use super::attempt::Attempt;
-use super::input::{Input, open};
+use super::input::Input;
+use super::location::Content;
 use crate::cli::client::{Client, ImportCall, sleep};
 use crate::error::{Error, ErrorKind, Result};
 use crate::types::NamespaceName;
 
-/// Bytes read and sent per frame.
-const FRAME_BYTES: usize = 1 << 20;
 /// Waits 0.5, 1, 2 and 4 seconds.
 pub(super) const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(Duration::from_millis(500))
@@ -32,10 +29,10 @@ pub(super) struct Transfer<'a> {
     pub(super) namespace: &'a NamespaceName,
     pub(super) parameters: &'a Parameters,
     pub(super) input: &'a Input,
-    /// The size of a regular file. A pipe has none, and cannot be sent again.
-    pub(super) size_bytes: Option<u64>,
+    /// Whether the file can be sent again, which a pipe cannot.
+    pub(super) is_repeatable: bool,
     /// The open file, until the first request takes it.
-    pub(super) file: Mutex<Option<File>>,
+    pub(super) content: Mutex<Option<Content>>,
 }
 
 /// The cause of a failed transfer.
@@ -56,7 +53,7 @@ impl Transfer<'_> {
         send.retry(backoff)
             .sleep(sleep)
             .when(|failure: &Failure| {
-                self.size_bytes.is_some()
+                self.is_repeatable
                     && matches!(failure, Failure::Request(error) if error.kind() == ErrorKind::Unavailable)
             })
             .notify(|failure: &Failure, _: Duration| {
@@ -67,18 +64,22 @@ impl Transfer<'_> {
     }
 
     async fn send_once(&self, idempotency_key: Option<&str>) -> Result<Value, Failure> {
-        let open_file = self.file.lock().take();
-        let file = match open_file {
-            Some(file) => file,
-            None => open(&self.input.path).await.map_err(Failure::Reopen)?,
+        let open_content = self.content.lock().take();
+        let content = match open_content {
+            Some(content) => content,
+            None => self.input.location.open().await.map_err(Failure::Reopen)?,
         };
-        let bar = progress_bar(self.size_bytes, &self.input.label());
+        let bar = progress_bar(content.size_bytes, &self.input.label);
         let import = ImportCall {
             namespace: self.namespace,
             parameters: self.parameters,
             compression: self.input.compression,
             idempotency_key,
-            stream: frames(file, bar.clone(), self.input.compression.is_none()),
+            stream: with_progress(
+                content.stream,
+                bar.clone(),
+                self.input.compression.is_none(),
+            ),
         };
         let outcome = self.client.import(import).await;
         bar.finish_and_clear();
@@ -105,27 +106,18 @@ fn progress_bar(bytes: Option<u64>, label: &str) -> ProgressBar {
     bar
 }
 
-/// Streams a file at the consumer's pace.
-fn frames(file: File, bar: ProgressBar, counts_lines: bool) -> ByteStream {
-    let state = (file, bar, 0_u64);
-    Box::pin(stream::try_unfold(
-        state,
-        move |(mut file, bar, mut lines)| async move {
-            let mut buffer = vec![0; FRAME_BYTES];
-            let n_read = file.read(&mut buffer).await?;
-            if n_read == 0 {
-                return Ok(None);
-            }
-            buffer.truncate(n_read);
-            bar.inc(n_read as u64);
-            if counts_lines && !bar.is_hidden() {
-                lines += buffer.iter().filter(|byte| **byte == b'\n').count() as u64;
-                let seconds = bar.elapsed().as_secs_f64().max(0.001);
-                bar.set_message(format!("{:.0} rows/s", lines as f64 / seconds));
-            }
-            Ok(Some((Bytes::from(buffer), (file, bar, lines))))
-        },
-    ))
+/// Advances a bar as a stream is consumed.
+fn with_progress(stream: ByteStream, bar: ProgressBar, counts_lines: bool) -> ByteStream {
+    let mut n_lines = 0;
+    let advance = move |frame: &Bytes| {
+        bar.inc(frame.len() as u64);
+        if counts_lines && !bar.is_hidden() {
+            n_lines += frame.iter().filter(|byte| **byte == b'\n').count();
+            let seconds = bar.elapsed().as_secs_f64().max(0.001);
+            bar.set_message(format!("{:.0} rows/s", n_lines as f64 / seconds));
+        }
+    };
+    stream.inspect_ok(advance).boxed()
 }
 
 #[cfg(test)]

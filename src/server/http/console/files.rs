@@ -9,15 +9,27 @@ macro_rules! embed {
 
 /// Paths below `/console/` and their contents.
 pub(super) const FILES: &[(&str, &str)] = embed![
+    "access/keys.js",
+    "access/page.js",
+    "access/tenant.js",
     "app.js",
     "data/import.js",
     "data/page.js",
     "data/preview.js",
+    "data/synonyms.js",
     "data/upload.js",
     "health/metrics.js",
     "health/page.js",
     "health/storage.js",
     "health/tiles.js",
+    "history/backups.js",
+    "history/branches.js",
+    "history/checkpoints.js",
+    "history/differences.js",
+    "history/page.js",
+    "history/snapshots.js",
+    "history/undo.js",
+    "history/versions.js",
     "icon.svg",
     "lib/api.js",
     "lib/dom.js",
@@ -57,4 +69,5 @@ pub(super) const FILES: &[(&str, &str)] = embed![
     "ui/namespaces.js",
     "ui/outlet.js",
     "ui/request-panel.js",
+    "ui/task.js",
 ];

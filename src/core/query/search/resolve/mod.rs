@@ -1,11 +1,13 @@
 //! Resolves a syntax tree against a schema. Whatever does not fit is searched as words or matches nothing, with a warning.
 
+mod synonyms;
 mod words;
 
 use std::collections::BTreeMap;
 
 use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
 
+use self::synonyms::{Neighbours, SYNONYM_BUDGET};
 use super::clause::{Clause, Group};
 use super::condition::Column;
 use super::leaf::{
@@ -49,6 +51,10 @@ struct Resolver<'a> {
     typed_words: Vec<TypedWord>,
     /// The next word, written together with its neighbours.
     compounds: Vec<Compound>,
+    neighbours: Neighbours,
+    synonym_budget: usize,
+    /// The keys by which words were looked up in the thesaurus.
+    synonym_keys: BTreeMap<(Analysis, String), String>,
     /// The words of the root; `None` if it has other operands that score.
     plain_words: Option<Vec<PlainWord>>,
     warnings: Vec<String>,
@@ -69,6 +75,9 @@ pub(super) fn resolve(
         words: Vec::new(),
         typed_words: Vec::new(),
         compounds: Vec::new(),
+        neighbours: Neighbours::default(),
+        synonym_budget: SYNONYM_BUDGET,
+        synonym_keys: BTreeMap::new(),
         plain_words: Some(Vec::new()),
         warnings: Vec::new(),
     };
@@ -154,6 +163,21 @@ fn compounds(operands: &[(Option<Occur>, UserInputAst)], position: usize) -> Vec
     neighbours.windows(2).filter_map(compound).collect()
 }
 
+/// The plain words beside the operand at `position`, if it is one itself.
+fn neighbours(operands: &[(Option<Occur>, UserInputAst)], position: usize) -> Neighbours {
+    let word = |position: usize| {
+        let (sign, ast) = &operands[position];
+        plain_word(*sign, ast).map(|word| word.text)
+    };
+    match word(position) {
+        Some(_) => Neighbours::new(
+            (0..position).rev().map(word),
+            (position + 1..operands.len()).map(word),
+        ),
+        None => Neighbours::default(),
+    }
+}
+
 impl Resolver<'_> {
     /// Resolves a node; `None` if it has nothing to search for, like a stop word.
     fn node(&mut self, ast: &UserInputAst, context: Context) -> Option<Clause> {
@@ -194,6 +218,9 @@ impl Resolver<'_> {
                 is_root: false,
             };
             self.compounds = compounds(operands, position);
+            if self.spellings.thesaurus.is_some() {
+                self.neighbours = neighbours(operands, position);
+            }
             let Some(clause) = self.node(ast, operand_context) else {
                 continue;
             };

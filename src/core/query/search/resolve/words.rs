@@ -1,4 +1,4 @@
-//! Resolves words and phrases to terms, with their variants and corrections.
+//! Resolves words and phrases to terms, with their variants, synonyms and corrections.
 
 use super::{Context, PASS_COST, Resolver};
 use crate::filter;
@@ -54,7 +54,14 @@ impl Resolver<'_> {
                 clauses.extend(self.variants(field, literal, &compounds));
             }
         }
+        let neighbours = std::mem::take(&mut self.neighbours);
+        let synonyms = match literal.slop.is_none() && !context.is_negated && self.budget > 0 {
+            true => self.synonyms(fields, literal.text, &neighbours),
+            false => Vec::new(),
+        };
+        // A word that a rule names is no typo, even if no document has it.
         if self.search.corrects_typos
+            && synonyms.is_empty()
             && literal.slop.is_none()
             && !context.is_negated
             && !clauses.is_empty()
@@ -65,6 +72,7 @@ impl Resolver<'_> {
                 self.words.push(word);
             }
         }
+        clauses.extend(synonyms);
         Clause::any(clauses)
     }
 

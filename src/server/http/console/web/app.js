@@ -1,8 +1,10 @@
 // The entry point: renders the page that the address names.
 
+import { accessPage } from "./access/page.js";
 import { acceptDrops } from "./data/import.js";
 import { dataPage } from "./data/page.js";
 import { healthPage } from "./health/page.js";
+import { historyPage } from "./history/page.js";
 import { hasStatus } from "./lib/api.js";
 import { h } from "./lib/dom.js";
 import { language, t } from "./lib/i18n.js";
@@ -21,6 +23,8 @@ const pages = [
   { name: "search", title: t("search"), render: withNamespace(searchPage) },
   { name: "map", title: t("map"), render: withNamespace(mapPage) },
   { name: "data", title: t("data"), render: dataPage },
+  { name: "history", title: t("history"), render: withNamespace(historyPage) },
+  { name: "access", title: t("access"), render: accessPage },
   { name: "health", title: t("health"), render: healthPage, isPublic: true },
   { name: "reference", title: t("reference"), render: referencePage, isPublic: true },
 ];
@@ -51,6 +55,7 @@ async function show() {
     try {
       // After a deletion, another namespace must not take the place of the deleted one.
       if (!params.has("deleted")) ns ??= (await listNamespaces("", 1, signal))[0];
+      if (ns) params.set("ns", ns);
       if (ns) namespace = await openNamespace(ns, signal);
     } catch (error) {
       if (signal.aborted || hasStatus(error, 0) || (hasStatus(error, 401) && !page.isPublic)) throw error;

@@ -16,11 +16,23 @@ interface ApiRequest {
   headers?: Record<string, string>;
 }
 
-interface QueryReply {
+/** How the server read the text of a search box. */
+interface Interpretation {
+  corrections: Record<string, string[]>;
+  warnings: string[];
+}
+
+interface QueryResult {
   rows?: Row[];
-  results?: { rows?: Row[] }[];
+  total?: number;
+  search?: Interpretation;
+  facets?: Record<string, { values: { value: Json; count: number }[]; distinct: number | null }>;
+}
+
+interface QueryReply extends QueryResult {
+  results?: QueryResult[];
+  next_cursor?: string;
   aggregations?: JsonObject;
-  aggregation_groups?: JsonObject[];
   performance: { server_total_ms: number };
 }
 
@@ -95,6 +107,13 @@ interface SearchState {
   sort: [attribute: string, direction: string] | null;
   page: number;
   isTable: boolean;
+}
+
+/** A snapshot or a backup. */
+interface Checkpoint {
+  name: string;
+  created_at: string;
+  rows: number;
 }
 
 interface LoadReply {

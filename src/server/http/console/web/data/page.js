@@ -9,9 +9,10 @@ import { href, navigate } from "../lib/route.js";
 import { idOf } from "../lib/schema.js";
 import { button, card, definitions, field, form, hint, submitButton, success, table } from "../ui/controls.js";
 import { openDocument } from "../ui/document.js";
-import { listNamespaces, nameInput } from "../ui/namespaces.js";
+import { listNamespaces, nameInput, namespaceLink } from "../ui/namespaces.js";
 import { Outlet } from "../ui/outlet.js";
 import { importFile } from "./import.js";
+import { synonymsCard } from "./synonyms.js";
 
 const FIRST_SCHEMA = { id: "string", title: { type: "string", full_text_search: true }, year: "int" };
 
@@ -19,7 +20,10 @@ const FIRST_SCHEMA = { id: "string", title: { type: "string", full_text_search: 
 export function dataPage(page) {
   const { namespace, params, panel } = page;
   const deleted = params.get("deleted");
-  const described = namespace && description({ ...page, namespace });
+  const described = namespace && [
+    description({ ...page, namespace }),
+    namespace.attributes.some((attribute) => attribute.full_text_search) && synonymsCard({ ...page, namespace }),
+  ];
   const sections = isReadOnly
     ? [hint(t("readOnly.explanation")), described]
     : [
@@ -99,7 +103,7 @@ function creation({ panel, signal }) {
     await send(
       panel.show(t("data.create"), post(v2(ns), { create_namespace: true, schema: parseObject(schema.value) })),
     );
-    return success(t("data.created"), " ", namespaceLink(ns));
+    return success(t("data.created"), " ", namespaceLink("data", ns));
   }
   return card(
     t("data.createTitle"),
@@ -122,18 +126,11 @@ function undeletion({ panel }, deleted) {
     const ns = name.value;
     await send(panel.show(t("data.undelete"), post(v1(ns, "undelete"))));
     if (ns === deleted) history.replaceState(null, "", href("data", { ns }));
-    return success(t("data.undeleted"), " ", namespaceLink(ns));
+    return success(t("data.undeleted"), " ", namespaceLink("data", ns));
   }
   return card(
     t("data.undeleteTitle"),
     form(() => outcome.submit(undelete), field(t("data.name"), name), submitButton(t("data.undelete"))),
     outcome.element,
   );
-}
-
-/** @param {string} ns */
-function namespaceLink(ns) {
-  const address = href("data", { ns });
-  // The address may be the current one, which a plain link would not reload.
-  return h("a", { href: address, onclick: () => navigate(address) }, t("data.open", { name: ns }));
 }

@@ -2,13 +2,14 @@
 
 import { t } from "./i18n.js";
 import { isObject, LONG_INTEGER, parse, stringify } from "./json.js";
-import { isWrite, rowsOf } from "./requests.js";
+import { get, isWrite, rowsOf } from "./requests.js";
 
 /** The server's address, including the path prefix of a proxy. */
 export const baseUrl = new URL("../..", import.meta.url).href.slice(0, -1);
 export const isReadOnly = document.documentElement.dataset.mode === "read_only";
 
 const KEY = "elacsym.key";
+const OPERATION_POLL_MS = 1_000;
 
 /** Whether any response has held an integer that a plain number may round. */
 export let hasLongIntegers = false;
@@ -43,7 +44,7 @@ export function hasStatus(error, status) {
 /**
  * Sends a request and returns any response. Uses `XMLHttpRequest`, as `fetch` reports no upload progress.
  * @param {ApiRequest} request @param {AbortSignal} [signal] @param {(share: number) => void} [onProgress]
- * @returns {Promise<{status: number, text: string, json: Json | undefined}>}
+ * @returns {Promise<{status: number, text: string, json: Json | undefined, location: string | null}>}
  */
 export async function exchange(request, signal, onProgress) {
   if (isReadOnly && isWrite(request)) throw new Error(t("readOnly.explanation"));
@@ -66,7 +67,8 @@ export async function exchange(request, signal, onProgress) {
   if (status === 0)
     throw new ApiError(0, t(isWrite(request) ? "error.outcomeUnknown" : "error.unreachable", { baseUrl }));
   hasLongIntegers ||= request.path.endsWith("/query") && LONG_INTEGER.test(text);
-  return { status, text, json: http.getResponseHeader("Content-Type")?.includes("json") ? parse(text) : undefined };
+  const json = http.getResponseHeader("Content-Type")?.includes("json") ? parse(text) : undefined;
+  return { status, text, json, location: http.getResponseHeader("Location") };
 }
 
 /**
@@ -76,8 +78,30 @@ export async function exchange(request, signal, onProgress) {
  * @returns {Promise<Reply>}
  */
 export async function send(request, signal, onProgress) {
-  const { status, text, json } = await exchange(request, signal, onProgress);
-  if (status < 300) return /** @type {Reply} */ (json ?? text);
+  return /** @type {Reply} */ (bodyOf(await exchange(request, signal, onProgress)));
+}
+
+/**
+ * Like `send`, and waits for the end of a long operation.
+ * @template Reply
+ * @param {ApiRequest} request
+ * @returns {Promise<Reply>}
+ */
+export async function sendAndWait(request) {
+  const response = await exchange(request);
+  if (response.status !== 202 || !response.location) return /** @type {Reply} */ (bodyOf(response));
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, OPERATION_POLL_MS));
+    /** @type {{result?: {success: Reply, error?: {status_code: number, detail: {error: string}}}}} */
+    const { result } = await send(get(response.location));
+    if (result?.error) throw new ApiError(result.error.status_code, result.error.detail.error);
+    if (result) return result.success;
+  }
+}
+
+/** @param {{status: number, text: string, json: Json | undefined}} response */
+function bodyOf({ status, text, json }) {
+  if (status < 300) return json ?? text;
   if (isObject(json) && json.error) throw new ApiError(status, String(json.error), json.details);
   throw new ApiError(status, t("error.status", { status }));
 }

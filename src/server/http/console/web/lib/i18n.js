@@ -1,4 +1,4 @@
-// Messages and number formats.
+// Messages, and the formats of numbers and times.
 
 import { language, messages } from "../locales/en.js";
 
@@ -8,6 +8,7 @@ const plurals = new Intl.PluralRules(language);
 const integers = new Intl.NumberFormat(language, { maximumFractionDigits: 0 });
 const fractions = new Intl.NumberFormat(language, { maximumSignificantDigits: 3 });
 const percents = new Intl.NumberFormat(language, { style: "percent", maximumFractionDigits: 1 });
+const times = new Intl.DateTimeFormat(language, { dateStyle: "medium", timeStyle: "medium" });
 
 /**
  * Renders a message. The value `count` selects its plural form.
@@ -27,6 +28,14 @@ export function t(key, values = {}) {
 export function number(value) {
   if (!Number.isFinite(value)) return "–";
   return (Math.abs(value) < 100 ? fractions : integers).format(value);
+}
+
+/**
+ * Renders a time in the browser's zone.
+ * @param {string | number} time RFC 3339, or Unix milliseconds.
+ */
+export function dateTime(time) {
+  return times.format(new Date(time));
 }
 
 /** @param {number} share */

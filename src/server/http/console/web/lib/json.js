@@ -19,16 +19,23 @@ function revive(key, value, context) {
 }
 
 /**
+ * Parses JSON that a user typed.
+ * @param {string} text
+ */
+export function parseTyped(text) {
+  try {
+    return parse(text);
+  } catch (cause) {
+    throw new Error(t("error.notJson", { reason: /** @type {Error} */ (cause).message }));
+  }
+}
+
+/**
  * Parses a JSON object that a user typed.
  * @param {string} text
  */
 export function parseObject(text) {
-  let value;
-  try {
-    value = parse(text);
-  } catch (cause) {
-    throw new Error(t("error.notJson", { reason: /** @type {Error} */ (cause).message }));
-  }
+  const value = parseTyped(text);
   if (!isObject(value)) throw new Error(t("error.notObject"));
   return value;
 }

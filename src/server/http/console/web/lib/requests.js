@@ -10,6 +10,16 @@ export function post(path, body) {
   return { method: "POST", path, body };
 }
 
+/** @param {string} path @param {JsonObject} body @returns {ApiRequest} */
+export function put(path, body) {
+  return { method: "PUT", path, body };
+}
+
+/** @param {string} path @returns {ApiRequest} */
+export function remove(path) {
+  return { method: "DELETE", path };
+}
+
 /** @param {string} namespace @param {string} rest */
 export function v1(namespace, rest) {
   return `/v1/namespaces/${encodeURIComponent(namespace)}/${rest}`;

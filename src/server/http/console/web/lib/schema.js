@@ -2,7 +2,7 @@
 
 import { own, stringify } from "./json.js";
 
-/** Maximum attributes that the search box covers; a query has a limited number of clauses. */
+/** Maximum attributes that are searched for substrings; a filter has a limited number of patterns. */
 const SEARCHED_MAX = 8;
 
 /** @param {Record<string, AttributeConfig>} schema @returns {Attribute[]} */
@@ -28,7 +28,7 @@ export const isFilterable = ({ type, filterable }) => filterable === true && typ
 export function searchedAttributes(namespace) {
   const attributes = shownAttributes(namespace);
   const indexed = attributes.filter((attribute) => attribute.full_text_search);
-  return (indexed.length > 0 ? indexed : attributes.filter(isFilterable).filter(isString)).slice(0, SEARCHED_MAX);
+  return indexed.length > 0 ? indexed : attributes.filter(isFilterable).filter(isString).slice(0, SEARCHED_MAX);
 }
 
 /**

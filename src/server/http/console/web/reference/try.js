@@ -31,6 +31,7 @@ const EXAMPLES = {
   updateSchema: TITLE,
   updateMetadata: { read_only: false },
   updateCompaction: { max_segments: 16 },
+  setSynonyms: { synonyms: [["sofa", "couch"], { from: "laptop", to: ["macbook"] }] },
   putDocument: RECORD.metadata,
   patchDocument: { year: 1851 },
   setTtl: { ttl_seconds: 3600 },

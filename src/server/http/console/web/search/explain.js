@@ -10,19 +10,12 @@ import { hint } from "../ui/controls.js";
 import { openDialog } from "../ui/dialog.js";
 import { Outlet } from "../ui/outlet.js";
 import { requestPanel } from "../ui/request-panel.js";
-import {
-  filtersOf,
-  hitsQuery,
-  openWord,
-  PAGE_ROWS,
-  RANK_CONSTANT,
-  scoredAttributes,
-  textClause,
-  wordsOf,
-} from "./query.js";
+import { filtersOf, hitsQuery, PAGE_ROWS, RANK_CONSTANT, scoredAttributes, wordsOf } from "./query.js";
 
 /** Distinct words that are scored one by one; a query computes at most 256 values. */
 const WORDS_MAX = 30;
+/** The share of a score below which a difference is rounding. */
+const ROUNDING = 1e-4;
 
 /** @typedef {{query: number, rank: number, dist: number, filtered_out: number}} Explanation */
 /** @typedef {{label: string, value: number, isMuted?: boolean}} Bar */
@@ -45,6 +38,7 @@ export function explainHit(namespace, state, hit) {
       const words = parts
         .map(({ name, label }) => ({ label, value: Number(row[name]) }))
         .filter(({ value }) => value > 0);
+      if (parts.length > 0 && !state.sort) words.push(...remainder(row, words));
       return [
         h("p", {}, h("bdi", {}, titleOf(namespace, row))),
         state.like && parts.length > 0 && fusion(row),
@@ -63,20 +57,36 @@ export function explainHit(namespace, state, hit) {
  */
 function scoreParts(namespace, state) {
   const words = [...Map.groupBy(wordsOf(state.text), (word) => word.toLowerCase()).values()].slice(0, WORDS_MAX);
-  const prefix = openWord(state.text);
+  const prefix = state.text.split(/\s/).at(-1);
   const parts = scoredAttributes(namespace, state).flatMap((attribute) => {
     const { name } = attribute;
     const whole = words.map((same) => ({
       label: t("explain.word", { word: same[0], name }),
-      clause: textClause(attribute, "BM25", same.join(" ")),
+      clause: textClause(attribute, same.join(" ")),
     }));
     if (!prefix) return whole;
     return [
       ...whole,
-      { label: t("explain.prefix", { word: prefix, name }), clause: textClause(attribute, "BM25", prefix, true) },
+      { label: t("explain.prefix", { word: prefix, name }), clause: textClause(attribute, prefix, true) },
     ];
   });
   return parts.map((part, at) => ({ ...part, name: unusedName(namespace, `score_${at}`) }));
+}
+
+/** @param {Attribute} attribute @param {string} text @returns {Json[]} */
+function textClause({ name, full_text_search }, text, isPrefix = false) {
+  const operand = full_text_search?.tokenizer === "pre_tokenized_array" ? wordsOf(text) : text;
+  return isPrefix ? [name, "BM25", operand, { last_as_prefix: true }] : [name, "BM25", operand];
+}
+
+/**
+ * Returns the part of a text score that the words as typed do not account for.
+ * @param {Row} row @param {Bar[]} words @returns {Bar[]}
+ */
+function remainder(row, words) {
+  const score = explanations(row).find(({ query }) => query === 0)?.dist ?? 0;
+  const value = words.reduce((rest, word) => rest - word.value, score);
+  return value > ROUNDING * score ? [{ label: t("explain.remainder"), value }] : [];
 }
 
 /** @param {Row} row */

@@ -3,13 +3,22 @@
 import { send } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
 import { number, t } from "../lib/i18n.js";
-import { own, stringify } from "../lib/json.js";
+import { stringify } from "../lib/json.js";
 import { query } from "../lib/requests.js";
-import { isFilterable, isNumeric, isString, magnitude, magnitudeText, shorten, textOf } from "../lib/schema.js";
+import {
+  isFilterable,
+  isNumeric,
+  isString,
+  magnitude,
+  magnitudeText,
+  shorten,
+  textOf,
+  titleAttribute,
+} from "../lib/schema.js";
 import { typingPause } from "../lib/timers.js";
 import { checkbox, hint } from "../ui/controls.js";
 import { Outlet } from "../ui/outlet.js";
-import { FACET_VALUES_MAX, facetQuery } from "./query.js";
+import { facetQuery } from "./query.js";
 
 /** Facets that are open at first. Each open one costs a query per search. */
 const OPEN_MAX = 5;
@@ -23,7 +32,11 @@ const SHOWN_VALUES = 7;
  */
 export function facets(page, state, onChange) {
   const attributes = page.namespace.attributes.filter(isFilterable);
-  attributes.sort((a, b) => Number(Boolean(a.full_text_search)) - Number(Boolean(b.full_text_search)));
+  // An import indexes categories as well as titles, so only the title is known to have too many values.
+  const title = titleAttribute(page.namespace);
+  /** @param {Attribute} attribute */
+  const rank = (attribute) => (attribute === title ? 2 : attribute.full_text_search ? 1 : 0);
+  attributes.sort((a, b) => rank(a) - rank(b));
   const parts = attributes.map((attribute, at) => {
     /** @type {Choose} */
     const choose = (choice) => {
@@ -32,7 +45,7 @@ export function facets(page, state, onChange) {
       onChange();
     };
     const { content, load } = (isNumeric(attribute) ? rangeFacet : valueFacet)(page, state, attribute, choose);
-    const open = state.choices.has(attribute.name) || (at < OPEN_MAX && !attribute.full_text_search);
+    const open = state.choices.has(attribute.name) || (at < OPEN_MAX && attribute !== title);
     const element = h("details", { open, "aria-label": attribute.name }, h("summary", {}, attribute.name), content);
     const refresh = () => element.open && load();
     element.ontoggle = refresh;
@@ -75,27 +88,23 @@ function valueFacet({ namespace, panel, signal }, state, attribute, choose) {
   }
 
   function load() {
-    const { body, key, count } = facetQuery(namespace, state, attribute, needle.value);
+    const body = facetQuery(namespace, state, attribute, needle.value);
     // A click on one of its own values changes nothing here, and keeps the focus.
     if (stringify(body) === loaded) return;
     loaded = stringify(body);
     outlet.load(async (signal) => {
       await typingPause(signal);
       /** @type {QueryReply} */
-      const { aggregation_groups: groups = [] } = await send(
-        panel.add(t("facets.request", { name }), query(namespace, body)),
-        signal,
-      );
-      const found = groups.filter((group) =>
-        textOf(own(group, key)).toLowerCase().includes(needle.value.toLowerCase()),
-      );
-      const counts = new Map(found.map((group) => [own(group, key) ?? null, Number(group[count])]));
-      counts.delete(null);
+      const reply = await send(panel.add(t("facets.request", { name }), query(namespace, body)), signal);
+      const { values = [], distinct } = Object.values(reply.facets ?? {})[0] ?? {};
+      // A row that has the needle in one element of a list counts for its other elements too.
+      const found = values.filter(({ value }) => textOf(value).toLowerCase().includes(needle.value.toLowerCase()));
+      const counts = new Map(found.map(({ value, count }) => [value, count]));
       if (counts.size > SHOWN_VALUES && isString(attribute)) needle.hidden = false;
       return [
         h("div", {}, boxes(counts)),
         counts.size === 0 && hint(t("facets.empty")),
-        groups.length === FACET_VALUES_MAX && hint(t("facets.partial", { count: FACET_VALUES_MAX })),
+        distinct === null && hint(t("facets.partial")),
       ];
     });
   }

@@ -3,17 +3,17 @@
 import { send } from "../lib/api.js";
 import { fill, h } from "../lib/dom.js";
 import { t } from "../lib/i18n.js";
-import { query, rowsOf } from "../lib/requests.js";
+import { query } from "../lib/requests.js";
 import { navigate } from "../lib/route.js";
 import { isFilterable, isList, isVector, searchedAttributes, titleOf } from "../lib/schema.js";
 import { typingPause } from "../lib/timers.js";
 import { vectorMap } from "../map/view.js";
-import { button, card, field, hint, select } from "../ui/controls.js";
+import { button, card, field, hint, select, success } from "../ui/controls.js";
 import { Outlet } from "../ui/outlet.js";
 import { facets } from "./facets.js";
 import { hits } from "./hits.js";
 import { pictureConsent } from "./pictures.js";
-import { countQuery, FUSED_ROWS, hitsQuery, PAGE_ROWS, ROWS_MAX } from "./query.js";
+import { FUSED_ROWS, hitsQuery, PAGE_ROWS, ROWS_MAX } from "./query.js";
 import { parseSort, readState, stateHref } from "./state.js";
 
 /** @typedef {(change: Partial<SearchState>) => void} Update */
@@ -51,18 +51,15 @@ export async function searchPage(page) {
   /** @param {AbortSignal} signal */
   async function search(signal) {
     const body = hitsQuery(namespace, state);
-    const requests = [
-      panel.show(t("hits"), query(namespace, body)),
-      panel.add(t("hits.countRequest"), query(namespace, countQuery(namespace, state))),
-    ];
+    const request = panel.show(t("hits"), query(namespace, body));
     if (results.element.hasChildNodes()) await typingPause(signal);
     history.replaceState(null, "", stateHref(namespace, state));
-    /** @type {QueryReply[]} */
-    const [reply, counted] = await Promise.all(requests.map((request) => send(request, signal))).catch((error) => {
+    /** @type {QueryReply} */
+    const reply = await send(request, signal).catch((error) => {
       if (!signal.aborted) fill(summary);
       throw error;
     });
-    const [rows, count] = [rowsOf(reply), Number(counted.aggregations?.count)];
+    const { rows = [], total: count = 0, search: interpretation } = reply.results?.[0] ?? reply;
     fill(summary, t(state.like ? "hits.nearest" : "hits.count", { count, ms: reply.performance.server_total_ms }));
     map?.highlight(state.text || state.like || state.choices.size > 0 ? rows : []);
     const pages = Math.min(
@@ -70,6 +67,7 @@ export async function searchPage(page) {
       Math.floor((body.queries ? FUSED_ROWS : ROWS_MAX) / PAGE_ROWS),
     );
     return [
+      interpretation && interpretationNotes(interpretation),
       pictureConsent(rows, () => turnTo(state.page)),
       rows.length > 0 ? hits(namespace, state, rows) : hint(t("hits.none")),
       (pages > 1 || state.page > 0) && pager(state.page, pages, turnTo),
@@ -92,6 +90,17 @@ export async function searchPage(page) {
     ),
     h("div", { class: "stack side" }, map && card(t("map.title"), map.element), panel.element),
   );
+}
+
+/**
+ * Tells which words were corrected, and what was repaired or ignored.
+ * @param {Interpretation} interpretation
+ */
+function interpretationNotes({ corrections, warnings }) {
+  const corrected = Object.entries(corrections).map(([word, replacements]) =>
+    t("search.corrected", { word, replacements: replacements.join(", ") }),
+  );
+  return [corrected.length > 0 && success(corrected.join(" ")), warnings.map((warning) => hint(warning))];
 }
 
 /** @param {Namespace} namespace @param {SearchState} state @param {Update} update */

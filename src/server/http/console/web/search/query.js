@@ -9,8 +9,11 @@ export const ROWS_MAX = 10_000;
 export const RANK_CONSTANT = 60;
 /** Rows of each ranking in a hybrid search. Fixed, so that pages neither repeat nor skip rows. */
 export const FUSED_ROWS = 60;
-export const FACET_VALUES_MAX = 1_000;
+/** Values that are counted for a facet; the smallest tier allows as many. */
+const FACET_VALUES_MAX = 100;
 const HIGHLIGHTS_MAX = 32;
+/** Attributes that are highlighted and explained. */
+const SCORED_MAX = 8;
 /** Words that are matched without a text index; a filter has at most 64 patterns. */
 const PATTERN_WORDS_MAX = 7;
 
@@ -20,37 +23,20 @@ export function wordsOf(text) {
 }
 
 /**
- * Builds a clause on a text index.
- * @param {Attribute} attribute @param {string} operator @param {string} text @returns {Json[]}
- */
-export function textClause({ name, full_text_search }, operator, text, isPrefix = false) {
-  const operand = full_text_search?.tokenizer === "pre_tokenized_array" ? wordsOf(text) : text;
-  return isPrefix ? [name, operator, operand, { last_as_prefix: true }] : [name, operator, operand];
-}
-
-/**
- * Returns the word that is still being typed.
- * @param {string} text
- */
-export function openWord(text) {
-  return text.split(/\s/).at(-1) ?? "";
-}
-
-/**
- * Matches the words, and the open word as a prefix too: a prefix alone is neither stemmed nor weighted.
- * @param {Attribute} attribute @param {string} operator @param {string} text
- */
-function textClauses(attribute, operator, text) {
-  const whole = textClause(attribute, operator, text);
-  return openWord(text) ? [whole, textClause(attribute, operator, openWord(text), true)] : [whole];
-}
-
-/**
- * Lists the attributes whose text index a search uses.
+ * Lists the attributes whose matches are shown.
  * @param {Namespace} namespace @param {SearchState} state
  */
 export function scoredAttributes(namespace, { text }) {
-  return text.trim() ? searchedAttributes(namespace).filter((attribute) => attribute.full_text_search) : [];
+  const indexed = searchedAttributes(namespace).filter((attribute) => attribute.full_text_search);
+  return text.trim() ? indexed.slice(0, SCORED_MAX) : [];
+}
+
+/**
+ * Builds the `search` of a query; `undefined` without text or without a text index.
+ * @param {Namespace} namespace @param {SearchState} state
+ */
+function searchOf(namespace, state) {
+  return scoredAttributes(namespace, state).length > 0 ? { query: state.text, last_as_prefix: true } : undefined;
 }
 
 /** @param {string} operator @param {Json[]} operands @returns {Json | undefined} */
@@ -94,19 +80,6 @@ export function filtersOf(namespace, state, except) {
   return filters;
 }
 
-/**
- * Lists the filters that select every possible hit.
- * @param {Namespace} namespace @param {SearchState} state @param {string} [except]
- */
-function matchFilters(namespace, state, except) {
-  const scored = state.like ? [] : scoredAttributes(namespace, state);
-  const words = combine(
-    "Or",
-    scored.flatMap((attribute) => textClauses(attribute, "ContainsAnyToken", state.text)),
-  );
-  return [...filtersOf(namespace, state, except), ...(words ? [words] : [])];
-}
-
 /** @param {Namespace} namespace @param {Attribute} attribute */
 export function highlightName(namespace, attribute) {
   return unusedName(namespace, `matches_${namespace.attributes.indexOf(attribute)}`);
@@ -114,62 +87,50 @@ export function highlightName(namespace, attribute) {
 
 /** @param {Namespace} namespace @param {SearchState} state @returns {JsonObject | undefined} */
 function highlights(namespace, state) {
-  const entries = scoredAttributes(namespace, state).map((attribute) => {
-    /** @type {JsonObject} */
-    const options = { fragment_by: "word", fragment_limit: HIGHLIGHTS_MAX, include_offsets: "utf-16" };
-    if (state.sort)
-      options.rank_fragments_by = combine("Sum", textClauses({ ...attribute, name: "$fragment" }, "BM25", state.text));
-    return [highlightName(namespace, attribute), ["Highlight", attribute.name, options]];
-  });
+  const options = { fragment_by: "word", fragment_limit: HIGHLIGHTS_MAX, include_offsets: "utf-16" };
+  const entries = scoredAttributes(namespace, state).map((attribute) => [
+    highlightName(namespace, attribute),
+    ["Highlight", attribute.name, options],
+  ]);
   return entries.length > 0 ? Object.fromEntries(entries) : undefined;
 }
 
 /**
- * Builds the query for a page of hits.
+ * Builds the query for a page of hits. Its empty `facets` ask for their total.
  * @param {Namespace} namespace @param {SearchState} state @returns {JsonObject}
  */
 export function hitsQuery(namespace, state, compute_attributes = highlights(namespace, state)) {
-  const { like, sort, text } = state;
+  const { like, sort } = state;
   const vectors = namespace.attributes.filter(isVector).map(({ name }) => name);
   const returned = vectors.length > 0 ? { exclude_attributes: vectors } : { include_attributes: true };
   const page = { limit: PAGE_ROWS, offset: state.page * PAGE_ROWS || undefined };
-  const filters = combine("And", (sort ? matchFilters : filtersOf)(namespace, state));
-  const byText = combine(
-    "Sum",
-    scoredAttributes(namespace, state).flatMap((attribute) => textClauses(attribute, "BM25", text)),
-  );
+  const [search, filters] = [searchOf(namespace, state), combine("And", filtersOf(namespace, state))];
   const byVector = like && [like.attribute, "ANN", own(like.row, like.attribute) ?? null];
-  if (!byText || !byVector) {
-    return { rank_by: byVector ?? sort ?? byText ?? ["id", "asc"], filters, ...page, ...returned, compute_attributes };
+  if (!search || !byVector) {
+    const rank_by = byVector ?? sort ?? (search ? undefined : ["id", "asc"]);
+    return { search, rank_by, filters, facets: [], ...page, ...returned, compute_attributes };
   }
   const shared = { filters, limit: FUSED_ROWS, ...returned };
   return {
     queries: [
-      { rank_by: byText, ...shared, compute_attributes },
-      { rank_by: byVector, ...shared },
+      { search, ...shared, compute_attributes },
+      { rank_by: byVector, facets: [], ...shared },
     ],
     rerank_by: ["RRF", { rank_constant: RANK_CONSTANT }],
     ...page,
   };
 }
 
-/** @param {Namespace} namespace @param {SearchState} state */
-export function countQuery(namespace, state) {
-  return { aggregate_by: { count: ["Count"] }, filters: combine("And", matchFilters(namespace, state)) };
-}
-
 /**
  * Counts the values of a facet that contain `needle`. Its own choice is left out, so that the alternatives stay listed.
  * @param {Namespace} namespace @param {SearchState} state @param {Attribute} attribute @param {string} needle
  */
-export function facetQuery(namespace, state, attribute, needle) {
-  const { name } = attribute;
-  const [key, count] = [isList(attribute) ? unusedName(namespace, "value") : name, unusedName(namespace, "count")];
-  const body = {
-    aggregate_by: { [count]: ["Count"] },
-    group_by: [isList(attribute) ? { [key]: ["ForEachUnique", name] } : name],
-    filters: combine("And", [...matchFilters(namespace, state, name), ...(needle ? [contains(name, needle)] : [])]),
-    limit: FACET_VALUES_MAX,
+export function facetQuery(namespace, state, { name }, needle) {
+  return {
+    search: state.like ? undefined : searchOf(namespace, state),
+    rank_by: ["id", "asc"],
+    filters: combine("And", [...filtersOf(namespace, state, name), ...(needle ? [contains(name, needle)] : [])]),
+    facets: [{ attribute: name, limit: FACET_VALUES_MAX }],
+    limit: 1,
   };
-  return { body, key, count };
 }

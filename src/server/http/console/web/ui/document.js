@@ -5,6 +5,7 @@ import { h } from "../lib/dom.js";
 import { t } from "../lib/i18n.js";
 import { fields, own, parseObject, stringify } from "../lib/json.js";
 import { lookUp, post, v2 } from "../lib/requests.js";
+import { href } from "../lib/route.js";
 import { isVector } from "../lib/schema.js";
 import { button, field, success } from "./controls.js";
 import { openDialog } from "./dialog.js";
@@ -30,7 +31,8 @@ export function openDocument(namespace, id) {
       if (!row) throw new Error(t("document.missing", { id: String(id) }));
       return editor(namespace, row, write);
     });
-    return [outlet.element, panel.element];
+    const versions = h("a", { href: href("history", { ns: namespace.name, id: String(id) }) }, t("versions"));
+    return [outlet.element, versions, panel.element];
   });
 }
 

@@ -4,7 +4,7 @@ import { send } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { t } from "../lib/i18n.js";
 import { get, v1 } from "../lib/requests.js";
-import { currentRoute, href } from "../lib/route.js";
+import { currentRoute, href, navigate } from "../lib/route.js";
 import { attributesOf } from "../lib/schema.js";
 import { typingPause } from "../lib/timers.js";
 import { field, hint } from "./controls.js";
@@ -51,6 +51,16 @@ export function chooseNamespace() {
     list();
     return [field(t("namespaces.prefix"), prefix), outlet.element];
   });
+}
+
+/**
+ * Builds a link to a page of a namespace.
+ * @param {string} page @param {string} ns
+ */
+export function namespaceLink(page, ns) {
+  const address = href(page, { ns });
+  // The address may be the current one, which a plain link would not reload.
+  return h("a", { href: address, onclick: () => navigate(address) }, t("data.open", { name: ns }));
 }
 
 /**

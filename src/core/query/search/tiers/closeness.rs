@@ -1,0 +1,171 @@
+//! Judges from its texts how closely a row has the words of a search.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{PlainWord, SYMBOLS};
+use crate::query::reply::Row;
+use crate::text::{Analyzer, QueryTokens};
+use crate::types::{NamespaceSchema, Value};
+
+/// Bytes of a text that are looked at.
+const TEXT_BYTES_MAX: usize = 64 << 10;
+
+/// The closeness of a row to the words. A greater one ranks first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(super) struct Closeness {
+    pub(super) n_exact_words: u32,
+    n_adjacent_pairs: u32,
+    /// Whether a value has the typed words with their symbols, if they have any.
+    has_symbols: bool,
+    coverage: Coverage,
+}
+
+/// The part of a value that the words make up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+enum Coverage {
+    #[default]
+    Other,
+    Start,
+    Whole,
+}
+
+/// A way to match one of the words in an attribute.
+struct Form<'a> {
+    word: usize,
+    terms: &'a QueryTokens,
+    is_exact: bool,
+}
+
+/// The words of a search that a text has, as bits by their positions.
+#[derive(Default)]
+struct FoundWords {
+    exact_words: u32,
+    /// The words that follow the one before them.
+    adjacent_pairs: u32,
+    coverage: Coverage,
+}
+
+/// The words of a search, prepared for reading texts.
+pub(super) struct Judge<'a> {
+    n_words: usize,
+    /// The typed words that have symbols, in lower case.
+    symbol_words: Vec<String>,
+    attributes: BTreeMap<&'a str, (Analyzer, Vec<Form<'a>>)>,
+}
+
+impl<'a> Judge<'a> {
+    pub(super) fn new(words: &'a [PlainWord], schema: &NamespaceSchema) -> Self {
+        let mut attributes: BTreeMap<&str, (Analyzer, Vec<Form<'_>>)> = BTreeMap::new();
+        for (word, plain_word) in words.iter().enumerate() {
+            for leaf in plain_word.clause.leaves() {
+                let attribute = schema.get(leaf.attribute);
+                let Some(full_text) = attribute.and_then(|attribute| attribute.full_text) else {
+                    continue;
+                };
+                let new_entry = || (Analyzer::new(&full_text.analysis), Vec::new());
+                let (_, forms) = attributes.entry(leaf.attribute).or_insert_with(new_entry);
+                forms.push(Form {
+                    word,
+                    terms: leaf.terms,
+                    is_exact: leaf.is_exact,
+                });
+            }
+        }
+        let typed_words = words.iter().map(|word| word.text.to_lowercase());
+        Self {
+            n_words: words.len(),
+            symbol_words: typed_words.filter(|word| word.contains(SYMBOLS)).collect(),
+            attributes,
+        }
+    }
+
+    /// Judges a row by the attributes that it was read with.
+    pub(super) fn closeness(&mut self, row: &Row) -> Closeness {
+        let (mut found, mut has_symbols) = (FoundWords::default(), false);
+        for (name, value) in &row.attributes {
+            let Some((analyzer, forms)) = self.attributes.get_mut(&**name) else {
+                continue;
+            };
+            for text in texts(value) {
+                let in_text = find_words(analyzer, forms, self.n_words, text);
+                found.exact_words |= in_text.exact_words;
+                found.adjacent_pairs |= in_text.adjacent_pairs;
+                // One of many tags says less about a row than its whole title.
+                if !matches!(value, Value::Array(values) if values.len() > 1) {
+                    found.coverage = found.coverage.max(in_text.coverage);
+                }
+                has_symbols |= !self.symbol_words.is_empty() && has_all(text, &self.symbol_words);
+            }
+        }
+        Closeness {
+            n_exact_words: found.exact_words.count_ones(),
+            n_adjacent_pairs: found.adjacent_pairs.count_ones(),
+            has_symbols,
+            coverage: found.coverage,
+        }
+    }
+}
+
+fn find_words(
+    analyzer: &mut Analyzer,
+    forms: &[Form<'_>],
+    n_words: usize,
+    text: &str,
+) -> FoundWords {
+    let (mut found, mut previous_words) = (FoundWords::default(), 0);
+    let mut seen_terms = BTreeSet::new();
+    // The words of the tokens before the first other one.
+    let (mut leading_words, mut has_other_token) = (0_u32, false);
+    analyzer.each_token(text, &mut |token| {
+        let mut words = 0;
+        for form in forms {
+            let term = form.terms.tokens.iter().find(|(_, term)| **term == *token);
+            let prefix = form.terms.prefix.as_ref();
+            if term.is_some() || prefix.is_some_and(|(_, prefix)| token.starts_with(&**prefix)) {
+                words |= 1 << form.word;
+                seen_terms.extend(term.map(|(_, term)| term));
+            }
+        }
+        found.adjacent_pairs |= words & (previous_words << 1);
+        previous_words = words;
+        has_other_token |= words == 0;
+        leading_words |= if has_other_token { 0 } else { words };
+    });
+    for form in forms.iter().filter(|form| form.is_exact) {
+        let terms = &form.terms.tokens;
+        if !terms.is_empty() && terms.iter().all(|(_, term)| seen_terms.contains(term)) {
+            found.exact_words |= 1 << form.word;
+        }
+    }
+    found.coverage = match (
+        leading_words.count_ones() as usize == n_words,
+        has_other_token,
+    ) {
+        (true, false) => Coverage::Whole,
+        (true, true) => Coverage::Start,
+        (false, _) => Coverage::Other,
+    };
+    found
+}
+
+fn has_all(text: &str, lowercase_words: &[String]) -> bool {
+    let text = text.to_lowercase();
+    lowercase_words.iter().all(|word| text.contains(word))
+}
+
+/// The strings of a value, as far as they are looked at.
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    let values = match value {
+        Value::Array(values) => &values[..],
+        other => std::slice::from_ref(other),
+    };
+    let mut bytes_left = TEXT_BYTES_MAX;
+    values.iter().filter_map(move |value| match value {
+        Value::String(text) if bytes_left > 0 => {
+            let text = &text[..text.floor_char_boundary(bytes_left)];
+            bytes_left = bytes_left.saturating_sub(text.len() + 1);
+            Some(text)
+        }
+        _ => None,
+    })
+}

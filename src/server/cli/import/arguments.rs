@@ -1,0 +1,209 @@
+//! The arguments of `elacsym import`, and the parameters of a load that they stand for.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use elacsym_api::import::format_of_path;
+use serde_json::{Map, Value, json};
+
+use super::input::Input;
+use super::listing::SCHEMA_SUFFIX;
+use super::location::unreadable_error;
+use crate::cli::client::TargetArgs;
+use crate::error::{Error, Result};
+use crate::types::NamespaceName;
+
+/// The entry of a schema file that lists the values of the parameters `object` and `json`, if the documents are nested.
+pub(in crate::cli) const NESTING_KEY: &str = "$nesting";
+/// The entry of a schema file that is `true` if some documents lack a vector.
+pub(in crate::cli) const OPTIONAL_VECTORS_KEY: &str = "$optional_vectors";
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ImportArgs {
+    #[command(flatten)]
+    pub(super) target: TargetArgs,
+    /// Files, directories, patterns such as 'data/*.csv', https:// and s3:// addresses, or - for standard input; files may be compressed (.gz, .zst)
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<String>,
+    /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
+    #[arg(long, short)]
+    namespace: Option<String>,
+    /// ndjson, json, csv, tsv, parquet, arrow, npy or fvecs [default: from the file extension]
+    #[arg(long)]
+    pub(super) format: Option<String>,
+    /// Column or field that holds the ids [default: id]
+    #[arg(long, value_name = "NAME")]
+    id: Option<String>,
+    /// Column or field that holds the vectors [default: vector]
+    #[arg(long, value_name = "NAME")]
+    vector: Option<String>,
+    /// Rename a column or field; may be repeated
+    #[arg(long, value_name = "OLD=NEW")]
+    map: Vec<String>,
+    /// Leave out a column or field; may be repeated
+    #[arg(long, value_name = "NAME")]
+    exclude: Vec<String>,
+    /// List that holds the rows inside a JSON document, such as data.products
+    #[arg(long, value_name = "KEYS")]
+    path: Option<String>,
+    /// Number the rows from 1, through all files, if there is no id column
+    #[arg(long)]
+    pub(super) number_rows: bool,
+    /// Keep the objects of JSON documents instead of flattening them to names such as address.city
+    #[arg(long)]
+    nested: bool,
+    /// Let documents without an expiry of their own expire after this many seconds
+    #[arg(long, value_name = "SECONDS")]
+    ttl_seconds: Option<u64>,
+    /// Attribute types and options, as in a write: inline JSON or the path of a JSON file
+    #[arg(long, value_name = "JSON")]
+    schema: Option<String>,
+    /// cosine_distance, euclidean_squared or dot_product, for the first vectors of a namespace
+    #[arg(long, value_name = "NAME")]
+    distance_metric: Option<String>,
+    /// Text encoding, such as shift_jis [default: detected]
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<String>,
+    /// Decimal separator: . or , [default: detected]
+    #[arg(long, value_name = "SIGN")]
+    decimal: Option<String>,
+    /// Order of dates such as 3/4/2024: dmy or mdy
+    #[arg(long, value_name = "ORDER")]
+    dates: Option<String>,
+    /// The first row of a table is data; its columns are column_1, column_2 and so on
+    #[arg(long)]
+    no_header: bool,
+    /// Quotes in a table: double, backslash or none [default: detected]
+    #[arg(long, value_name = "STYLE")]
+    quoting: Option<String>,
+    /// Type of a table's column, such as zip=string, price=float_comma or sold=dmy; may be repeated
+    #[arg(long, value_name = "NAME=TYPE")]
+    column: Vec<String>,
+    /// Column that holds JSON, which is stored as objects and lists; may be repeated
+    #[arg(long, value_name = "NAME")]
+    json_column: Vec<String>,
+    /// Action on a text too long for an existing, filterable attribute: refuse or unfilter [default: refuse]
+    #[arg(long, value_name = "ACTION")]
+    pub(super) long_text: Option<String>,
+    /// Action on invalid rows: abort stops the import, skip reports them and continues
+    #[arg(long, value_name = "ACTION", default_value = "abort")]
+    on_error: String,
+    /// Show the schema and the first rows; write nothing
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Print the result as JSON, one line per file
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+impl ImportArgs {
+    /// Errors: `InvalidRequest` without `--namespace` if the first argument may be meant as a file.
+    pub(super) fn namespace_and_files(&self) -> Result<(NamespaceName, &[String])> {
+        let may_be_file = |word: &str| {
+            word == "-" || format_of_path(Path::new(word)).is_some() || Path::new(word).exists()
+        };
+        match (&self.namespace, self.files.as_slice()) {
+            (Some(name), files) => Ok((NamespaceName::parse(name)?, files)),
+            (None, [name, files @ ..]) if !files.is_empty() && !may_be_file(name) => {
+                Ok((NamespaceName::parse(name)?, files))
+            }
+            (None, _) => Err(Error::invalid(
+                "expected a namespace and files: pass --namespace NAME, or a first argument that names no file",
+            )),
+        }
+    }
+
+    /// The body that creates the namespace without vectors, if the file's schema says that they are optional: only those that are
+    /// added later may be missing. Errors: as [`Self::parameters`].
+    pub(super) fn creation(&self, input: &Input) -> Result<Option<Value>> {
+        let schema = self.schema_file(input)?.unwrap_or_default();
+        let body = || json!({"create_namespace": true, "schema": {"id": schema.get("id")}});
+        Ok((schema.get(OPTIONAL_VECTORS_KEY) == Some(&Value::Bool(true))).then(body))
+    }
+
+    /// The parameters for one file. Errors: `InvalidRequest` or `Unavailable` for its schema file.
+    pub(super) fn parameters(&self, input: &Input) -> Result<Vec<(&'static str, String)>> {
+        let (schema, nesting) = match self.schema_file(input)? {
+            Some(mut schema) => {
+                schema.remove(OPTIONAL_VECTORS_KEY);
+                let nesting = schema.remove(NESTING_KEY).unwrap_or_default();
+                // Minified, since it goes into the URL.
+                (Some(Value::Object(schema).to_string()), nesting)
+            }
+            None => (self.schema.clone(), Value::Null),
+        };
+        let flag = |is_flag_given: bool| is_flag_given.then(|| "true".to_owned());
+        let single_values = [
+            ("format", Some(input.format.clone())),
+            ("on_error", Some(self.on_error.clone())),
+            ("id", self.id.clone()),
+            ("vector", self.vector.clone()),
+            ("number_rows", flag(self.number_rows)),
+            ("nested", flag(self.nested)),
+            (
+                "ttl_seconds",
+                self.ttl_seconds.map(|seconds| seconds.to_string()),
+            ),
+            ("schema", schema),
+            ("distance_metric", self.distance_metric.clone()),
+            ("encoding", self.encoding.clone()),
+            ("decimal", self.decimal.clone()),
+            ("dates", self.dates.clone()),
+            ("header", self.no_header.then(|| "false".to_owned())),
+            ("quoting", self.quoting.clone()),
+            ("path", self.path.clone()),
+            ("long_text", self.long_text.clone()),
+            ("dry_run", flag(self.dry_run)),
+        ];
+        let mut parameters: Vec<_> = single_values
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .collect();
+        for (name, values) in [
+            ("map", &self.map),
+            ("exclude", &self.exclude),
+            ("column", &self.column),
+            ("json", &self.json_column),
+        ] {
+            parameters.extend(values.iter().map(|value| (name, value.clone())));
+        }
+        for name in ["object", "json"] {
+            let paths = nesting[name]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str);
+            parameters.extend(paths.map(|path| (name, path.to_owned())));
+        }
+        Ok(parameters)
+    }
+
+    /// Reads the schema file that `--schema` names, or else the one beside the input; `None` if there is none.
+    fn schema_file(&self, input: &Input) -> Result<Option<Map<String, Value>>> {
+        let path = match (&self.schema, input.location.regular_file()) {
+            (Some(text), _) if text.trim_start().starts_with('{') => None,
+            (Some(path), _) => Some(PathBuf::from(path)),
+            (None, path) => path
+                .map(|path| PathBuf::from(format!("{}{SCHEMA_SUFFIX}", path.display())))
+                .filter(|path| path.is_file()),
+        };
+        path.map(|path| self.read_schema(&path)).transpose()
+    }
+
+    fn read_schema(&self, path: &Path) -> Result<Map<String, Value>> {
+        let text = std::fs::read_to_string(path).map_err(|error| unreadable_error(path, error))?;
+        let mut schema: Map<String, Value> =
+            serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+                Error::invalid(format!("`{}` is not JSON of a schema", path.display()))
+                    .with_source(error)
+            })?;
+        // The flag overrides the metric of an export.
+        for options in schema
+            .values_mut()
+            .filter(|options| options["ann"].is_object() && self.distance_metric.is_some())
+        {
+            options["ann"] = true.into();
+        }
+        Ok(schema)
+    }
+}

@@ -1,0 +1,251 @@
+//! The search box finds what people mean: other spellings of their words, and the closest rows first.
+
+use serde_json::{Value, json};
+
+use super::matches;
+use crate::rig::{Rig, ids};
+
+/// A namespace whose rows have the texts, with their positions as ids.
+async fn rig_of(texts: &[&str], analysis: Value) -> Rig {
+    let rig = Rig::new();
+    let row = |(text, id): (&&str, u64)| json!({"id": id, "t": text, "note": "n", "group": id % 2});
+    let rows: Vec<Value> = texts.iter().zip(0..).map(row).collect();
+    let schema = json!({"t": {"type": "string", "full_text_search": analysis}});
+    rig.write(json!({"upsert_rows": rows, "schema": schema}))
+        .await;
+    rig
+}
+
+async fn ranked(rig: &Rig, search: Value) -> Vec<u64> {
+    rig.ids(json!({"search": search, "limit": 99})).await
+}
+
+#[tokio::test]
+async fn word_is_found_with_other_accents_punctuation_and_spaces() {
+    let cases: &[(&str, &[&str])] = &[
+        (
+            "Write to ann.lee@example.com",
+            &["lee", "example", "ann lee", "ann.lee"],
+        ),
+        ("Node.js in action", &["node", "nodejs", "node js"]),
+        (
+            "Women's shoes",
+            &["women shoes", "womens shoes", "women's shoes"],
+        ),
+        ("Mens boots", &["men's boots"]),
+        ("Red Bull", &["redbull"]),
+        ("KitKat", &["kit kat", "kit-kat"]),
+        ("Wi-Fi", &["wifi", "wi fi"]),
+        ("Stick 16 GB", &["16gb"]),
+        ("Disk 500TB", &["500 tb"]),
+        (
+            "Crème brûlée",
+            &["brulee", "creme brulee", "crem*", "créme"],
+        ),
+        ("São Paulo", &["sao"]),
+        ("über Łódź", &["uber", "lodz"]),
+        ("Cafe", &["café"]),
+    ];
+    let texts: Vec<&str> = cases.iter().map(|(text, _)| *text).collect();
+    for analysis in [
+        json!(true),
+        json!({"stemming": true, "remove_stopwords": true}),
+    ] {
+        let check = async |rig: &Rig| {
+            for ((_, searches), id) in cases.iter().zip(0..) {
+                for text in *searches {
+                    let search = json!({"query": text, "operator": "and", "typos": false});
+                    assert_eq!(matches(rig, search).await, [id], "{text}, {analysis}");
+                }
+            }
+        };
+        rig_of(&texts, analysis.clone())
+            .await
+            .in_every_place(check)
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn accents_and_punctuation_are_found_in_a_dictionary_too_large_to_read_whole() {
+    let rig = rig_of(&["Crème über Node.js"], json!(true)).await;
+    for id in 1..=6 {
+        let text: String = (0..51_000).map(|word| format!("w{id}x{word} ")).collect();
+        rig.write(json!({"upsert_rows": [{"id": id, "t": text}]}))
+            .await;
+    }
+    rig.post("flush").await;
+    for (text, expected) in [
+        ("creme uber node", vec![0]),
+        ("nodejs crem*", vec![0]),
+        ("js", vec![]),
+    ] {
+        let search = json!({"query": text, "operator": "and", "typos": false});
+        assert_eq!(ranked(&rig, search).await, expected, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn wanted_row_is_found_after_every_character_that_is_typed() {
+    let texts = [
+        "Bolt MT1022535AB",
+        "1984",
+        "Mission: Impossible",
+        "War of the Worlds",
+        "RED ANDES INDIA",
+        "Pi is 3.14",
+        "[title not known]",
+        "Women's Wi-Fi",
+    ];
+    for analysis in [json!(true), json!({"remove_stopwords": true})] {
+        let rig = rig_of(&texts, analysis.clone()).await;
+        for (text, id) in texts.iter().zip(0..) {
+            for end in (1..=text.len()).filter(|end| text[..*end].contains(char::is_alphanumeric)) {
+                let search =
+                    json!({"query": text[..end], "last_as_prefix": true, "operator": "and"});
+                assert!(
+                    ranked(&rig, search).await.contains(&id),
+                    "{}, {analysis}",
+                    &text[..end]
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn value_that_is_the_typed_word_ranks_before_rows_that_have_it_in_many_fields() {
+    let mut rig = Rig::new();
+    let common = |id| json!({"id": id, "title": "View of the old town", "tags": ["town", "view"], "place": "Old town"});
+    let mut rows: Vec<Value> = (0..150).map(common).collect();
+    rows.push(json!({"id": 150, "title": "Town hall"}));
+    rows.push(json!({"id": 151, "title": "Town"}));
+    let text = json!({"type": "string", "full_text_search": true});
+    let tags = json!({"type": "[]string", "full_text_search": true});
+    let schema = json!({"title": text, "place": text, "tags": tags});
+    rig.write(json!({"upsert_rows": rows, "schema": schema}))
+        .await;
+    rig.in_every_place(async |rig| {
+        for text in ["town", "twon"] {
+            assert_eq!(ranked(rig, json!(text)).await[..2], [151, 150], "{text}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn pages_of_a_search_have_the_rows_and_scores_of_one_long_page() {
+    let long_text = format!("red {} fox", "and so on ".repeat(30));
+    let texts = [&[long_text.as_str(); 3][..], &["fox fox"], &["red"; 9]].concat();
+    let rig = rig_of(&texts, json!(true)).await;
+    let page = async |offset, limit| {
+        let query = json!({"search": "red fox", "offset": offset, "limit": limit});
+        rig.query(query).await["rows"].take()
+    };
+    let all = page(0, 99).await;
+    assert_eq!(ids(&json!({"rows": all}))[..5], [0, 1, 2, 3, 4]);
+    for offset in 0..texts.len() {
+        assert_eq!(page(offset, 1).await[0], all[offset], "{offset}");
+    }
+}
+
+#[tokio::test]
+async fn pasted_text_finds_itself() {
+    let texts = [
+        "Use git commit --amend",
+        "Note: read this first",
+        "DO NOT DISTURB",
+        "Works at -20 degrees",
+        "f(x) = \"a:b\" [1] ^2 *",
+        "git commit",
+    ];
+    let rig = rig_of(&texts, json!(true)).await;
+    for (text, id) in texts.iter().zip(0..) {
+        let plain = json!({"query": text, "syntax": false, "operator": "and"});
+        assert_eq!(ranked(&rig, plain).await.first(), Some(&id), "{text}");
+    }
+    assert_eq!(ranked(&rig, json!("git commit --amend")).await, [0, 5]);
+    let answer = rig.query(json!({"search": texts[1], "limit": 9})).await;
+    assert_eq!(answer["rows"][0]["id"], 1);
+    assert!(
+        answer["search"]["warnings"][0]
+            .to_string()
+            .contains("`Note:` was searched as a word"),
+        "{answer}"
+    );
+    assert!(
+        ranked(&rig, json!({"query": "*", "syntax": false}))
+            .await
+            .is_empty()
+    );
+}
+
+#[tokio::test]
+async fn rows_with_all_words_then_exact_spellings_then_adjacent_words_rank_first() {
+    let texts = [
+        "York",
+        "York is new",
+        "A guide to the pizza of New York, for hungry people who walk",
+        "Néw York",
+        "Vitamin C",
+        "Programs in C++, in depth",
+        "Rivers",
+        "A wide landscape at dusk, with cows and a church beside the river",
+    ];
+    let mut rig = rig_of(&[&texts[..], &["new landscape"; 9]].concat(), json!(true)).await;
+    rig.in_every_place(async |rig| {
+        assert_eq!(ranked(rig, json!("new york")).await[..4], [2, 1, 3, 0]);
+        assert_eq!(ranked(rig, json!("C++")).await, [5, 4]);
+        assert_eq!(ranked(rig, json!("landscpe rivr")).await[0], 7);
+        let all = ranked(rig, json!("new york")).await;
+        for offset in 0..6 {
+            let page = json!({"search": "new york", "limit": 2, "offset": offset});
+            assert_eq!(rig.ids(page).await, all[offset..offset + 2], "{offset}");
+        }
+        let filtered =
+            json!({"search": "new york", "filters": ["group", "Eq", 1], "limit": 2, "facets": []});
+        let answer = rig.query(filtered).await;
+        assert_eq!((ids(&answer), &answer["total"]), (vec![1, 3], &json!(6)));
+        let limit = json!({"total": 9, "per": {"attributes": ["group"], "limit": 1}});
+        let grouped =
+            json!({"search": "new york", "limit": limit, "include_attributes": ["group"]});
+        assert_eq!(rig.ids(grouped).await, [2, 1]);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn variant_that_only_deleted_rows_have_is_not_reported() {
+    let rig = rig_of(&["crème secret.name", "creme secret"], json!(true)).await;
+    rig.post("flush").await;
+    let understood = async || {
+        rig.query(json!({"search": "creme secret", "limit": 9}))
+            .await["search"]["understood"]
+            .to_string()
+    };
+    assert!(understood().await.contains("secret.name"));
+    rig.write(json!({"deletes": [0]})).await;
+    assert_eq!(understood().await, "\"t:creme t:secret\"");
+}
+
+#[tokio::test]
+async fn highlight_of_a_phrase_marks_only_the_phrase() {
+    let rig = rig_of(&["A red car is here. The car is red."], json!(true)).await;
+    let highlight = json!({"h": ["Highlight", "t", {"include_offsets": "utf-8"}]});
+    for (search, n_fragments) in [
+        ("\"red car\"", 1),
+        ("\"red ca\"*", 1),
+        ("\"red car\" car", 2),
+    ] {
+        let answer = rig
+            .query(json!({"search": search, "limit": 1, "compute_attributes": highlight}))
+            .await;
+        let fragments = answer["rows"][0]["h"].as_array().expect("fragments");
+        assert_eq!(fragments.len(), n_fragments, "{answer}");
+        assert_eq!(
+            fragments[0]["match_ranges"],
+            json!([[2, 5], [6, 9]]),
+            "{answer}"
+        );
+    }
+}
