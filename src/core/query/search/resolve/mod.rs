@@ -121,7 +121,7 @@ pub(super) fn resolve(
         root,
         words: resolver.words,
         typed_words: resolver.typed_words,
-        tiers: (resolver.plain_words).and_then(|words| Tiers::new(words, fields.len())),
+        tiers: (resolver.plain_words).and_then(|words| Tiers::new(words, fields)),
         interpretation,
     })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{PlainWord, SYMBOLS};
+use super::{SYMBOLS, Tiers};
 use crate::query::reply::Row;
 use crate::text::{Analyzer, QueryTokens};
 use crate::types::{NamespaceSchema, Value};
@@ -50,11 +50,13 @@ pub(super) struct Judge<'a> {
     n_words: usize,
     /// The typed words that have symbols, in lower case.
     symbol_words: Vec<String>,
+    minor_attributes: &'a BTreeSet<String>,
     attributes: BTreeMap<&'a str, (Analyzer, Vec<Form<'a>>)>,
 }
 
 impl<'a> Judge<'a> {
-    pub(super) fn new(words: &'a [PlainWord], schema: &NamespaceSchema) -> Self {
+    pub(super) fn new(tiers: &'a Tiers, schema: &NamespaceSchema) -> Self {
+        let words = &tiers.words;
         let mut attributes: BTreeMap<&str, (Analyzer, Vec<Form<'_>>)> = BTreeMap::new();
         for (word, plain_word) in words.iter().enumerate() {
             for leaf in plain_word.clause.leaves() {
@@ -75,6 +77,7 @@ impl<'a> Judge<'a> {
         Self {
             n_words: words.len(),
             symbol_words: typed_words.filter(|word| word.contains(SYMBOLS)).collect(),
+            minor_attributes: &tiers.minor_attributes,
             attributes,
         }
     }
@@ -90,8 +93,9 @@ impl<'a> Judge<'a> {
                 let in_text = find_words(analyzer, forms, self.n_words, text);
                 found.exact_words |= in_text.exact_words;
                 found.adjacent_pairs |= in_text.adjacent_pairs;
-                // One of many tags says less about a row than its whole title.
-                if !matches!(value, Value::Array(values) if values.len() > 1) {
+                // One of many tags says less about a row than its whole title, and the request's weights must prevail.
+                let is_tag = matches!(value, Value::Array(values) if values.len() > 1);
+                if !is_tag && !self.minor_attributes.contains(&**name) {
                     found.coverage = found.coverage.max(in_text.coverage);
                 }
                 has_symbols |= !self.symbol_words.is_empty() && has_all(text, &self.symbol_words);

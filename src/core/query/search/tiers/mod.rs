@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::closeness::{Closeness, Judge};
 use super::clause::Clause;
-use super::lower;
+use super::{SearchField, lower};
 use crate::query::reply::{Dist, Row};
 use crate::query::request::{Include, Query, RankBy, ScoreExpr};
 use crate::text::{QueryTokens, is_unspaced};
@@ -69,11 +69,14 @@ impl Windows {
 #[derive(Debug, Clone)]
 pub struct Tiers {
     words: Vec<PlainWord>,
+    /// The attributes that the request weighs less than another.
+    minor_attributes: BTreeSet<String>,
 }
 
 impl Tiers {
     /// `None` if scores alone give the order: for many words, and for a single plain one without variants in a single attribute.
-    pub(super) fn new(words: Vec<PlainWord>, n_attributes: usize) -> Option<Self> {
+    pub(super) fn new(words: Vec<PlainWord>, fields: &[SearchField]) -> Option<Self> {
+        let n_attributes = fields.len();
         let is_needed = match &words[..] {
             [] => false,
             [word] => {
@@ -83,7 +86,12 @@ impl Tiers {
             }
             words => words.len() <= WORDS_MAX,
         };
-        (is_needed && words.len() * n_attributes <= LOOKUPS_MAX).then_some(Self { words })
+        let top_weight = fields.iter().map(|field| field.weight).fold(0.0, f64::max);
+        let minor_fields = fields.iter().filter(|field| field.weight < top_weight);
+        (is_needed && words.len() * n_attributes <= LOOKUPS_MAX).then(|| Self {
+            words,
+            minor_attributes: minor_fields.map(|field| field.attribute.clone()).collect(),
+        })
     }
 
     /// The words as typed.
@@ -215,7 +223,7 @@ impl Tiers {
         schema: &NamespaceSchema,
         windows: &'a Windows,
     ) -> BTreeMap<Closeness, BTreeSet<&'a DocId>> {
-        let (mut judge, mut by_id) = (Judge::new(&self.words, schema), BTreeMap::new());
+        let (mut judge, mut by_id) = (Judge::new(self, schema), BTreeMap::new());
         let window_rows = windows.exact.iter().chain(&windows.inexact);
         by_id.extend(window_rows.map(|row| (&row.id, Closeness::default())));
         let n_words = self.words.len() as u32;
