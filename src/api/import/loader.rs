@@ -32,6 +32,8 @@ const LOAD_BUDGET_EIGHTHS: u32 = 7;
 const SMALL_BATCH_ROWS: usize = 256;
 /// Rejections after which a piece switches to small batches.
 const SMALL_BATCH_AFTER_REJECTIONS: usize = 8;
+/// Bits of a row's place that hold its line.
+const LINE_BITS: u32 = 40;
 
 /// Loads an upload into a namespace, or previews it in a dry run.
 ///
@@ -210,13 +212,13 @@ impl Loader<'_> {
         self.report.rows_replaced += piece.drop_replaced();
         let (mut n_rejected, mut rows_max) = (0, self.batch_sizer.max_batch_rows(&piece.documents));
         // Queues, so that a rejected row moves only those of its batch.
-        let (mut documents, mut lines) =
-            (VecDeque::from(piece.documents), VecDeque::from(piece.lines));
+        let (mut documents, mut places) =
+            (VecDeque::from(piece.documents), row_places(&piece.lines));
         while !documents.is_empty() {
             let n_rows = rows_max.min(documents.len());
-            let batch_lines: Vec<u64> = lines.range(..n_rows).copied().collect();
+            let batch_places: Vec<u64> = places.range(..n_rows).copied().collect();
             let key = self.key.as_ref().map(|text| IdempotencyKey {
-                key: self.batch_key(text, &batch_lines, digest),
+                key: self.batch_key(text, &batch_places, digest),
                 body: digest,
             });
             match self
@@ -230,7 +232,7 @@ impl Loader<'_> {
                 .await
             {
                 Ok(()) => {
-                    lines.drain(..n_rows);
+                    places.drain(..n_rows);
                     self.n_accepted_rows += n_rows;
                 }
                 Err(error)
@@ -248,8 +250,9 @@ impl Loader<'_> {
                         rows_max = SMALL_BATCH_ROWS;
                     }
                     documents.remove(row);
-                    lines.remove(row);
-                    self.reject_row(row_failure(&error, row, batch_lines[row]))?;
+                    places.remove(row);
+                    let line = batch_places[row] % (1 << LINE_BITS);
+                    self.reject_row(row_failure(&error, row, line))?;
                 }
             }
         }
@@ -274,9 +277,9 @@ impl Loader<'_> {
         Box::pin(numbers::check_collisions(self.target, piece)).await
     }
 
-    /// The idempotency key for these lines of the current piece.
-    fn batch_key(&self, load_key: &[u8], lines: &[u64], digest: u128) -> u128 {
-        let key = short_digest(&key_material(load_key, self.n_pieces, lines));
+    /// The idempotency key for the rows at these places of the current piece.
+    fn batch_key(&self, load_key: &[u8], places: &[u64], digest: u128) -> u128 {
+        let key = short_digest(&key_material(load_key, self.n_pieces, places));
         if !self.options.numbers_rows {
             return key;
         }
@@ -340,10 +343,19 @@ impl Loader<'_> {
     }
 }
 
-/// The bytes that are hashed for the key of a batch. They cover every line number, so they differ if an earlier load rejected
+/// The place of each row: its line, and above [`LINE_BITS`] its position among the rows of that line. A JSON array may be a single
+/// line, and batches with equal keys would be taken for repetitions.
+fn row_places(lines: &[u64]) -> VecDeque<u64> {
+    let rows_by_line = lines.chunk_by(u64::eq);
+    let rows = rows_by_line.flat_map(|rows| rows.iter().zip(0_u64..));
+    rows.map(|(line, position)| (position << LINE_BITS) | line)
+        .collect()
+}
+
+/// The bytes that are hashed for the key of a batch. They cover the place of every row, so they differ if an earlier load rejected
 /// different rows.
-fn key_material(load_key: &[u8], piece: u64, lines: &[u64]) -> Vec<u8> {
-    let key_words = [piece].into_iter().chain(lines.iter().copied());
+fn key_material(load_key: &[u8], piece: u64, places: &[u64]) -> Vec<u8> {
+    let key_words = [piece].into_iter().chain(places.iter().copied());
     let key_words = key_words.flat_map(u64::to_le_bytes);
     load_key
         .iter()
