@@ -140,7 +140,7 @@ test("More like this finds neighbours, typing makes it hybrid, and explanations 
     await hitIds(page),
     rows.map((row) => row.id),
   );
-  await type(page, "Search", "harbour");
+  await type(page, "Search", "boat");
   await click(page, "Why?");
   assert.match(await page.getByRole("dialog").textContent(), /by words.*by vector/);
   await assertPartsAddUp(page, "Rank fusion");
