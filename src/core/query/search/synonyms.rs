@@ -175,7 +175,7 @@ fn analyze_words(analysis: &Analysis, phrase: &str) -> QueryTokens {
 
 /// The form in which typed words and those of a rule are compared. That of a phrase is those of its words, joined.
 ///
-/// It keeps stop words and symbols, so that `vitamin a` is not `vitamin`, and `C++` not `C#`.
+/// Stop words and symbols are kept, so that `vitamin a` is not `vitamin`, and `C++` not `C#`.
 pub(super) fn lookup_key(analysis: &Analysis, phrase: &str) -> String {
     let analysis = Analysis {
         remove_stopwords: false,
