@@ -6,11 +6,9 @@ use super::evidence::Evidence;
 use super::header::Heading;
 use super::options::TableOptions;
 use crate::error::{Error, Result};
+use crate::files::plan::VECTOR_ATTRIBUTE;
 use crate::rows::raw;
 use crate::types::{AttributeType, ScalarType};
-
-/// The attribute that is implicitly a vector.
-const VECTOR_ATTRIBUTE: &str = "vector";
 
 /// The type of a column.
 #[derive(Debug, Clone)]
