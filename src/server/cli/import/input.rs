@@ -131,6 +131,11 @@ fn list_folder(folder: &Path, prefix: &str, paths: &mut Vec<String>) -> Result<(
             paths.push(path);
         } else if path.matches('/').count() < FOLDER_DEPTH_MAX {
             list_folder(&entry.path(), &format!("{path}/"), paths)?;
+        } else {
+            eprintln!(
+                "elacsym: left out {}, which lies more than {FOLDER_DEPTH_MAX} folders deep: import it by name",
+                entry.path().display()
+            );
         }
     }
     Ok(())
