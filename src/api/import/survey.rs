@@ -127,5 +127,7 @@ fn read_table(
 }
 
 fn read_error(cause: io::Error) -> Error {
-    Error::unavailable("the file cannot be read").with_source(cause)
+    let own_error = cause.downcast::<Error>();
+    own_error
+        .unwrap_or_else(|cause| Error::unavailable("the file cannot be read").with_source(cause))
 }

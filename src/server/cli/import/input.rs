@@ -1,5 +1,6 @@
 //! The files of an import: finding them, and their formats.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,8 +13,6 @@ use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::open::{StoreOptions, open};
 use crate::store::{Provider, cloud};
 
-/// Levels of folders that are searched. Links may form a cycle.
-const FOLDER_DEPTH_MAX: usize = 8;
 /// Skipped files that a message names.
 const SKIPPED_NAMES_MAX: usize = 5;
 
@@ -85,9 +84,7 @@ fn local_files(argument: &str) -> Result<Vec<Match>> {
         )]);
     }
     if path.is_dir() {
-        let mut paths = Vec::new();
-        list_folder(path, "", &mut paths)?;
-        let data = data_of(argument, paths)?.into_iter();
+        let data = data_of(argument, list_folder(path)?)?.into_iter();
         return Ok(data
             .map(|found_path| local_file(path.join(&found_path), found_path))
             .collect());
@@ -118,27 +115,32 @@ fn local_files(argument: &str) -> Result<Vec<Match>> {
     Ok(paths.into_iter().map(with_folders).collect())
 }
 
-/// Appends the paths of all files below a folder, each after `prefix`. A hidden folder is listed in place of its files.
-fn list_folder(folder: &Path, prefix: &str, paths: &mut Vec<String>) -> Result<()> {
-    for entry in folder
-        .read_dir()
-        .map_err(|error| unreadable_error(folder, error))?
-    {
-        let entry = entry.map_err(|error| unreadable_error(folder, error))?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let path = format!("{prefix}{name}");
-        if !entry.path().is_dir() || is_hidden(&name) {
-            paths.push(path);
-        } else if path.matches('/').count() < FOLDER_DEPTH_MAX {
-            list_folder(&entry.path(), &format!("{path}/"), paths)?;
-        } else {
-            eprintln!(
-                "elacsym: left out {}, which lies more than {FOLDER_DEPTH_MAX} folders deep: import it by name",
-                entry.path().display()
-            );
+/// The paths of all files below a folder. A hidden folder is listed in place of its files. Links lead to no folder twice, and to
+/// none above.
+fn list_folder(root: &Path) -> Result<Vec<String>> {
+    let real_root = (root.canonicalize()).map_err(|error| unreadable_error(root, error))?;
+    let mut seen: BTreeSet<PathBuf> = real_root.ancestors().skip(1).map(Path::to_owned).collect();
+    let (mut paths, mut pending) = (Vec::new(), VecDeque::from([String::new()]));
+    while let Some(prefix) = pending.pop_front() {
+        let folder = root.join(&prefix);
+        let unreadable = |error| unreadable_error(&folder, error);
+        if !seen.insert(folder.canonicalize().map_err(unreadable)?) {
+            continue;
+        }
+        for entry in folder.read_dir().map_err(unreadable)? {
+            let entry = entry.map_err(unreadable)?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if !entry.path().is_dir() || is_hidden(&name) {
+                paths.push(format!("{prefix}{name}"));
+            } else if entry.path().is_symlink() {
+                // Last, so that a partition is found under its own name.
+                pending.push_back(format!("{prefix}{name}/"));
+            } else {
+                pending.push_front(format!("{prefix}{name}/"));
+            }
         }
     }
-    Ok(())
+    Ok(paths)
 }
 
 /// Selects the data of a folder, and tells what it leaves out. Errors: `InvalidRequest` for a table with a log of its own.

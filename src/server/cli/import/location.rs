@@ -9,6 +9,7 @@ use elacsym_api::wire::byte_stream::ByteStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
+use tokio::runtime::Handle;
 
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::store::Bucket;
@@ -65,6 +66,26 @@ impl Location {
             Self::File(path) if path != Path::new(STDIN) && path.is_file() => Some(path),
             _ => None,
         }
+    }
+
+    /// Whether the content is still there once it has been read, unlike that of a pipe.
+    pub(super) fn can_be_read_twice(&self) -> bool {
+        !matches!(self, Self::File(_)) || self.regular_file().is_some()
+    }
+
+    /// Starts reading on a thread of the runtime that may block. Errors: wraps those of [`Self::open`].
+    pub(super) fn open_blocking(&self) -> io::Result<impl io::Read + use<>> {
+        let content = Handle::current().block_on(self.open());
+        let stream = content.map_err(io::Error::other)?.stream;
+        Ok(BlockingReader(stream.into_async_read()))
+    }
+}
+
+struct BlockingReader(stream::IntoAsyncRead<ByteStream>);
+
+impl io::Read for BlockingReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        Handle::current().block_on(futures::AsyncReadExt::read(&mut self.0, buffer))
     }
 }
 

@@ -59,7 +59,7 @@ async fn import_all(
     inputs: &[Input],
     args: &ImportArgs,
 ) -> Result<()> {
-    let all_findings = survey(inputs, args)?;
+    let all_findings = tokio::task::block_in_place(|| survey(inputs, args))?;
     let partitions = partition_values(&Vec::from_iter(
         inputs.iter().map(|input| input.found_path.as_str()),
     ));
@@ -112,19 +112,25 @@ async fn import_all(
     Ok(())
 }
 
-/// Reads the local tables whole, before anything is written.
+/// Reads the tables whole, before anything is written. Blocks.
 fn survey(inputs: &[Input], args: &ImportArgs) -> Result<Vec<Findings>> {
     let mut survey = Survey::default();
     for input in inputs {
-        let Some(path) = input.location.regular_file() else {
+        if !input.location.can_be_read_twice() {
             survey.skip();
             continue;
-        };
+        }
         let options = ImportOptions::parse(&args.parameters(input)?.into_iter().collect());
         let outcome = options.and_then(|options| {
-            survey.add(&options, input.compression, || std::fs::File::open(path))
+            survey.add(&options, input.compression, || {
+                input.location.open_blocking()
+            })
         });
-        outcome.map_err(|error| error.within(&format!("`{}`", input.label)))?;
+        let label = format!("`{}`", input.label);
+        outcome.map_err(|error| match error.message().starts_with(&label) {
+            true => error,
+            false => error.within(&label),
+        })?;
     }
     Ok(survey.finish())
 }
