@@ -15,6 +15,7 @@ use crate::query::reply::Row;
 use crate::query::request::{Query, RankBy, Subquery};
 use crate::query::search::StoredSpellings;
 use crate::query::search::tiers::{Tiers, Windows};
+use crate::query::search::variants::TypedWord;
 
 /// Binds a search again, with the synonyms, variants and corrections of its words. Errors: as for a query. Cancel safe.
 pub(super) async fn bind_with_spellings<'a>(
@@ -33,15 +34,49 @@ pub(super) async fn bind_with_spellings<'a>(
     let Some(translation) = &prepared.translation else {
         return Ok(prepared);
     };
-    spellings.variants = variants::find(source, &translation.typed_words).await?;
+    let found = variants::find(source, &translation.typed_words).await?;
+    spellings.variants = found.variants;
     let mut words = translation.words.clone();
     // A word that is stored with accents or punctuation is no typo.
     words.retain(|word| !(spellings.variants.iter()).any(|variant| variant.spells(&word.text)));
     spellings.corrections = typos::correct(source, &words).await?;
-    if spellings.variants.is_empty() && spellings.corrections.is_empty() {
-        return Ok(prepared);
+    if !spellings.variants.is_empty() || !spellings.corrections.is_empty() {
+        prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
     }
-    PreparedSubquery::bind(subquery, &source.schema, &spellings)
+    drop_absent_words(&mut prepared, &found.absent_words);
+    // A typo may spell another word. Only the words beside it show that.
+    if !words.is_empty()
+        && has_no_full_match(source, &prepared).await?
+        && let Some(correction) = typos::correct_rarest(source, &words).await?
+    {
+        spellings.corrections.push(correction);
+        let mut corrected = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;
+        drop_absent_words(&mut corrected, &found.absent_words);
+        if !has_no_full_match(source, &corrected).await? {
+            return Ok(corrected);
+        }
+    }
+    Ok(prepared)
+}
+
+fn tiers_of<'a>(prepared: &'a PreparedSubquery<'_>) -> Option<&'a Tiers> {
+    prepared.translation.as_ref()?.tiers.as_ref()
+}
+
+fn drop_absent_words(prepared: &mut PreparedSubquery<'_>, absent_words: &[TypedWord]) {
+    if let Some(translation) = &mut prepared.translation
+        && let Some(tiers) = &mut translation.tiers
+    {
+        tiers.drop_absent_words(absent_words);
+    }
+}
+
+/// Whether a search has several plain words, and no visible document has them all.
+async fn has_no_full_match(source: &Source, prepared: &PreparedSubquery<'_>) -> Result<bool> {
+    match tiers_of(prepared).and_then(Tiers::full_match_query) {
+        Some(query) => Ok(find_rows(source, query).await?.is_empty()),
+        None => Ok(false),
+    }
 }
 
 /// Binds a search with the tiers of its rows; `None` if it needs none. `base` is the subquery before its search box was applied.
@@ -53,9 +88,8 @@ pub(super) async fn bind_with_tiers(
     base: &Subquery,
     prepared: &PreparedSubquery<'_>,
 ) -> Result<Option<BoundSubquery>> {
-    let tiers = (prepared.translation.as_ref()).and_then(|translation| translation.tiers.as_ref());
     let (Some(tiers), Subquery::Rows(base), Subquery::Rows(query)) =
-        (tiers, base, &*prepared.plain)
+        (tiers_of(prepared), base, &*prepared.plain)
     else {
         return Ok(None);
     };
@@ -72,13 +106,11 @@ pub(super) async fn bind_with_tiers(
     if windows.is_empty() {
         return Ok(None);
     }
-    let mut reads = Vec::new();
-    for text_query in tiers.text_queries(query) {
-        reads.push(find_rows(source, text_query));
-    }
-    windows.read = try_join_all(reads).await?.into_iter().flatten().collect();
+    windows.read = find_all_rows(source, tiers.text_queries(query)).await?;
     if let Some(text_query) = tiers.spread_text_query(query, &windows) {
-        windows.read = find_rows(source, text_query).await?;
+        windows.read.extend(find_rows(source, text_query).await?);
+        let queries = tiers.remainder_queries(query, &source.schema, &windows);
+        windows.by_remainder = find_all_rows(source, queries).await?;
     }
     let best_rows = match windows.can_fill(query) {
         true => Vec::new(),
@@ -88,6 +120,14 @@ pub(super) async fn bind_with_tiers(
     let bind = move || query::bind(&tiers.apply(&query, &schema, &windows, &best_rows), &schema);
     let bound = source.compute.run(bind).await??;
     Ok(Some(BoundSubquery::Rows(Arc::new(bound))))
+}
+
+async fn find_all_rows(source: &Source, queries: Vec<Query>) -> Result<Vec<Row>> {
+    let mut reads = Vec::new();
+    for query in queries {
+        reads.push(find_rows(source, query));
+    }
+    Ok(try_join_all(reads).await?.into_iter().flatten().collect())
 }
 
 async fn find_rows(source: &Source, query: Query) -> Result<Vec<Row>> {

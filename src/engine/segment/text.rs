@@ -235,7 +235,7 @@ impl SegmentReader {
                     prefix: test.asked.prefix.as_ref().map(|(_, prefix)| &**prefix),
                 };
                 let postings = self.postings(query).await?;
-                let requires_all = test.requires_all();
+                let (requires_all, n_bytes) = (test.requires_all(), postings.bytes_to_match());
                 let match_rows = move || {
                     if postings.has_text() {
                         postings.matching(requires_all)
@@ -244,7 +244,7 @@ impl SegmentReader {
                     }
                 };
                 let rows = self
-                    .run(match_rows)
+                    .run_sized(n_bytes, match_rows)
                     .await?
                     .map_err(|error| self.with_index_context(error))?;
                 Ok((leaf, rows))

@@ -249,3 +249,58 @@ async fn highlight_of_a_phrase_marks_only_the_phrase() {
         );
     }
 }
+
+#[tokio::test]
+async fn author_and_a_word_rank_the_shortest_titles_first_though_others_repeat_the_author() {
+    let mut rig = Rig::new();
+    let book = |id, title, author| json!({"id": id, "title": title, "author": author});
+    let mut rows = vec![
+        book(0, "Lake", "Bo Lund"),
+        book(1, "Mountain lake", "Ann Berg"),
+        book(2, "Lake", "Ann Berg"),
+    ];
+    rows.extend((3..130).map(|id| book(id, "The lake, by Berg", "Ann Berg")));
+    rows.extend((130..400).map(|id| book(id, "Notes from a far town", "Ann Berg")));
+    let text = json!({"type": "string", "full_text_search": true});
+    rig.write(json!({"upsert_rows": rows, "schema": {"title": text, "author": text}}))
+        .await;
+    rig.in_every_place(async |rig| {
+        for text in ["ann berg lake", "lake ann berg", "ann berg laek"] {
+            assert_eq!(ranked(rig, json!(text)).await[..3], [2, 1, 3], "{text}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn rare_word_is_corrected_only_if_that_gives_the_first_row_with_all_words() {
+    let texts = [
+        &["Cast iron", "Town view", "Down under"][..],
+        &["Coast scene, iron"; 10],
+    ]
+    .concat();
+    let mut rig = rig_of(&texts, json!(true)).await;
+    rig.in_every_place(async |rig| {
+        for (text, corrections) in [
+            ("cast scene", json!({"cast": ["coast"]})),
+            ("cast iron", json!({})),
+            ("cast view", json!({})),
+            ("down view", json!({})),
+            ("cast", json!({})),
+        ] {
+            // A filter must not change the meaning of a search.
+            let query = json!({"search": text, "limit": 9, "filters": ["id", "Gt", 0]});
+            assert_eq!(
+                rig.query(query).await["search"]["corrections"],
+                corrections,
+                "{text}"
+            );
+        }
+        assert_eq!(ranked(rig, json!("cast scene")).await[0], 3);
+        assert_eq!(
+            ranked(rig, json!({"query": "cast scene", "typos": false})).await[0],
+            0
+        );
+    })
+    .await;
+}

@@ -209,6 +209,16 @@ impl Postings {
         }
     }
 
+    /// Estimated bytes that [`Self::matching`] reads and writes.
+    pub fn bytes_to_match(&self) -> u64 {
+        let counts = self
+            .lists
+            .iter()
+            .flatten()
+            .map(|list| u64::from(list.count));
+        self.lists.len().max(1) as u64 * u64::from(self.n_rows) / 8 + counts.sum::<u64>()
+    }
+
     /// The rows that match every token and the prefix if `requires_all` is set, otherwise any of them. Errors: `Corrupted`.
     pub fn matching(&self, requires_all: bool) -> Result<RowMask> {
         let n_rows = self.n_rows();

@@ -97,6 +97,23 @@ impl BoundScore {
         }
     }
 
+    /// The score column and the positive weight of each addend, in order, if the expression is a weighted sum of text clauses.
+    pub fn text_weights(&self) -> Option<Vec<(AttrId, f64)>> {
+        let addends = match &self.root {
+            Node::Sum(addends) => &addends[..],
+            other => std::slice::from_ref(other),
+        };
+        let weighted_column = |addend: &Node| match addend {
+            Node::Text(column) => Some((*column, 1.0)),
+            Node::Product(weight, clause) => match **clause {
+                Node::Text(column) if *weight > 0.0 => Some((column, *weight)),
+                _ => None,
+            },
+            _ => None,
+        };
+        addends.iter().map(weighted_column).collect()
+    }
+
     /// Whether every leaf is a text clause, so that only text determines the matches.
     pub fn is_found_by_text(&self) -> bool {
         self.root.is_found_by_text()

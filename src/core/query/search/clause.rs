@@ -132,14 +132,18 @@ impl Clause {
 
     /// The part of a word's alternatives that concerns the text of one attribute.
     pub(super) fn within(&self, name: &str) -> Option<Self> {
+        self.retained(&|leaf| matches!(leaf, Self::Text { attribute, .. } if attribute == name))
+    }
+
+    /// The alternatives of a word that pass `keep`; `None` if there are none.
+    pub(super) fn retained(&self, keep: &dyn Fn(&Self) -> bool) -> Option<Self> {
         match self {
-            Self::Text { attribute, .. } => (attribute == name).then(|| self.clone()),
-            Self::Condition { .. } => None,
-            Self::Boost(weight, clause) => Some(clause.within(name)?.boosted(*weight)),
-            Self::Inexact(clause) => Some(Self::Inexact(Box::new(clause.within(name)?))),
+            Self::Text { .. } | Self::Condition { .. } => keep(self).then(|| self.clone()),
+            Self::Boost(weight, clause) => Some(clause.retained(keep)?.boosted(*weight)),
+            Self::Inexact(clause) => Some(Self::Inexact(Box::new(clause.retained(keep)?))),
             Self::Group(group) => {
                 let clauses = group.should.iter();
-                Self::any(clauses.filter_map(|clause| clause.within(name)).collect())
+                Self::any(clauses.filter_map(|clause| clause.retained(keep)).collect())
             }
         }
     }

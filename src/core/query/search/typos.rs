@@ -1,4 +1,4 @@
-//! Typo correction: replaces a word that no document contains by the most frequent of the nearest terms.
+//! Typo correction: replaces a word that no document contains, or few, by the most frequent of the nearest terms.
 //!
 //! Candidates are the spellings one edit away, analyzed like the word, so that stemming does not hide them; and the dictionary's
 //! terms with the same initial, which cover two edits and all alphabets. Frequencies count visible documents only, so a
@@ -18,6 +18,8 @@ const LETTERS_MAX: usize = 32;
 /// Letters of the longest ending that an unfinished word may have beyond a stem.
 const SUFFIX_LETTERS_MAX: usize = 5;
 const SUGGESTIONS_MAX: usize = 3;
+/// A word that documents have may still be a typo of a term that is so many times as frequent.
+const FREQUENCY_RATIO_MIN: u64 = 10;
 
 /// A word of a search that may be misspelled.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,8 +168,17 @@ impl Word {
     }
 
     /// Chooses among candidates, each given with its attribute and document frequency; `None` if none occurs.
-    pub fn correct(self, mut candidates: Vec<(String, Candidate, u64)>) -> Option<Correction> {
-        candidates.retain(|(.., frequency)| *frequency > 0);
+    pub fn correct(self, candidates: Vec<(String, Candidate, u64)>) -> Option<Correction> {
+        self.correct_rare(0, candidates)
+    }
+
+    /// Like [`Self::correct`], for a word of document frequency `own_frequency`: only far more frequent spellings replace it.
+    pub fn correct_rare(
+        self,
+        own_frequency: u64,
+        mut candidates: Vec<(String, Candidate, u64)>,
+    ) -> Option<Correction> {
+        candidates.retain(|(_, candidate, frequency)| *frequency > 0 && candidate.edits > 0);
         let min_edits = candidates
             .iter()
             .map(|(_, candidate, _)| candidate.edits)
@@ -182,6 +193,11 @@ impl Word {
             terms.push((attribute, candidate.token));
         }
         let mut ranked_texts: Vec<_> = hits_by_text.into_iter().collect();
+        ranked_texts
+            .retain(|(_, (frequency, _))| *frequency >= FREQUENCY_RATIO_MIN * own_frequency);
+        if ranked_texts.is_empty() {
+            return None;
+        }
         ranked_texts.sort_by_key(|(_, (frequency, _))| Reverse(*frequency));
         let suggestions = ranked_texts
             .into_iter()

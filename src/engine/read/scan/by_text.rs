@@ -1,5 +1,6 @@
 //! Ranking by text score: posting lists yield a part's candidates, then any other sort keys are read.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -272,6 +273,9 @@ fn top_candidates(
         best_rows.sort_unstable_by_key(|scored_row| scored_row.row);
         return Ok(Candidates::from_clause(clause, &best_rows));
     }
+    if let Some(weights) = score.text_weights() {
+        return top_by_weighted_sum(texts, part, live_mask, &weights, k);
+    }
     let Candidates {
         rows,
         score_columns,
@@ -292,5 +296,54 @@ fn top_candidates(
             .iter()
             .map(|(column, scores)| (*column, select_scores(scores)))
             .collect(),
+    })
+}
+
+/// Returns the top `k` rows of a segment by a weighted sum of clauses. Only they get a score column for every clause.
+fn top_by_weighted_sum(
+    texts: &Texts,
+    part: PartId,
+    live_mask: &RowMask,
+    weights: &[(AttrId, f64)],
+    k: usize,
+) -> Result<Candidates> {
+    let mut matches_by_column = BTreeMap::new();
+    for clause in texts.clauses(&weights.iter().map(|(column, _)| *column).collect()) {
+        let matches = clause.postings(part)?.all(&clause.scorer, live_mask)?;
+        matches_by_column.insert(clause.column, matches);
+    }
+    let mut sums: Vec<ScoredRow> = Vec::new();
+    for (column, weight) in weights {
+        let matches = matches_by_column.get(column).ok_or_else(not_looked_up)?;
+        sums.extend(matches.iter().map(|hit| ScoredRow {
+            row: hit.row,
+            score: f64::MAX.min(weight * hit.score),
+        }));
+    }
+    // The sort merges the lists, and is stable: a row's addends keep the order of the expression, and so its rounding.
+    sums.sort_by_key(|addend| addend.row);
+    sums.dedup_by(|addend, sum| {
+        if addend.row == sum.row {
+            sum.score = f64::MAX.min(sum.score + addend.score);
+        }
+        addend.row == sum.row
+    });
+    if k < sums.len() {
+        sums.select_nth_unstable_by(k, |a, b| {
+            b.score.total_cmp(&a.score).then(a.row.cmp(&b.row))
+        });
+        sums.truncate(k);
+        sums.sort_unstable_by_key(|sum| sum.row);
+    }
+    let score_columns = matches_by_column.into_iter().map(|(column, matches)| {
+        let score = |sum: &ScoredRow| {
+            let position = matches.binary_search_by_key(&sum.row, |hit| hit.row);
+            position.map_or(0.0, |position| matches[position].score)
+        };
+        (column, sums.iter().map(score).collect())
+    });
+    Ok(Candidates {
+        score_columns: score_columns.collect(),
+        rows: sums.iter().map(|sum| sum.row).collect(),
     })
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use super::terms::Vocabulary;
+use crate::boxed;
 use crate::error::{Error, Result};
 use crate::query::search::typos::{Candidate, Correction, Term, Word};
 use crate::read::source::Source;
@@ -16,6 +17,36 @@ const LOOKUP_CONCURRENCY: usize = 4;
 
 /// Corrects the words that no visible document contains. Errors: from the readers, naming the segment. Cancel safe.
 pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<Vec<Correction>> {
+    let words = words.iter().zip(frequencies(source, words).await?);
+    let absent_words = words
+        .filter(|(_, frequency)| *frequency == 0)
+        .take(WORDS_MAX);
+    let corrections: Vec<_> = absent_words
+        .map(|(word, _)| correct_word(source, word, 0))
+        .collect();
+    let corrections: Vec<Option<Correction>> = stream::iter(corrections)
+        .buffered(LOOKUP_CONCURRENCY)
+        .try_collect()
+        .await?;
+    Ok(corrections.into_iter().flatten().collect())
+}
+
+/// Corrects the rarest word that documents do contain, if a near term is far more frequent. Errors and cancel safety: as [`correct`].
+pub(in crate::read) async fn correct_rarest(
+    source: &Source,
+    words: &[Word],
+) -> Result<Option<Correction>> {
+    let words = words.iter().zip(frequencies(source, words).await?);
+    let present_words = words.filter(|(_, frequency)| *frequency > 0);
+    let Some((word, frequency)) = present_words.min_by_key(|(_, frequency)| *frequency) else {
+        return Ok(None);
+    };
+    correct_word(source, word, frequency).await
+}
+
+/// The document frequency of each word, summed over its attributes.
+#[boxed]
+async fn frequencies(source: &Source, words: &[Word]) -> Result<Vec<u64>> {
     let mut by_attribute: BTreeMap<&str, BTreeSet<Box<str>>> = BTreeMap::new();
     for term in words.iter().flat_map(|word| &word.terms) {
         by_attribute
@@ -31,41 +62,22 @@ pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<
                 .frequencies(tokens.iter().cloned().collect())
                 .await?
                 .having;
-            let present_tokens = tokens
-                .into_iter()
-                .zip(counts)
-                .filter(|(_, count)| *count > 0);
-            Ok::<_, Error>((
-                attribute,
-                present_tokens
-                    .map(|(token, _)| token)
-                    .collect::<BTreeSet<_>>(),
-            ))
+            let by_token: BTreeMap<_, _> = tokens.into_iter().zip(counts).collect();
+            Ok::<_, Error>((attribute, by_token))
         });
-    let present_tokens: BTreeMap<&str, _> = stream::iter(lookups.collect::<Vec<_>>())
+    let counts: BTreeMap<&str, _> = stream::iter(lookups.collect::<Vec<_>>())
         .buffered(LOOKUP_CONCURRENCY)
         .try_collect()
         .await?;
-    let is_absent = |word: &&Word| {
-        !word
-            .terms
-            .iter()
-            .any(|term| present_tokens[&*term.attribute].contains(&term.token))
-    };
-    let corrections: Vec<_> = words
+    let count = |term: &Term| counts[&*term.attribute][&term.token];
+    Ok(words
         .iter()
-        .filter(is_absent)
-        .take(WORDS_MAX)
-        .map(|word| correct_word(source, word))
-        .collect();
-    let corrections: Vec<Option<Correction>> = stream::iter(corrections)
-        .buffered(LOOKUP_CONCURRENCY)
-        .try_collect()
-        .await?;
-    Ok(corrections.into_iter().flatten().collect())
+        .map(|word| word.terms.iter().map(count).sum())
+        .collect())
 }
 
-async fn correct_word(source: &Source, word: &Word) -> Result<Option<Correction>> {
+#[boxed]
+async fn correct_word(source: &Source, word: &Word, frequency: u64) -> Result<Option<Correction>> {
     for term in &word.terms {
         if let Some(prefix) = &term.prefix
             && Vocabulary::new(source, &term.attribute)?
@@ -84,7 +96,7 @@ async fn correct_word(source: &Source, word: &Word) -> Result<Option<Correction>
         .buffered(LOOKUP_CONCURRENCY)
         .try_concat()
         .await?;
-    Ok(word.clone().correct(replacements))
+    Ok(word.clone().correct_rare(frequency, replacements))
 }
 
 /// The candidates for a word in one attribute, each with that attribute and its document frequency.

@@ -18,11 +18,18 @@ pub(in crate::read) const WHOLE_DICTIONARY_TERMS_MAX: u64 = 300_000;
 const LOOKED_UP_WORDS_MAX: usize = 32;
 const PREFIXES_MAX: usize = 8;
 
+/// The outcome of looking up the words of a search.
+pub(in crate::read) struct FoundWords {
+    pub(in crate::read) variants: Vec<Variant>,
+    /// The words that no visible document has as typed in their attribute.
+    pub(in crate::read) absent_words: Vec<TypedWord>,
+}
+
 /// Finds the variants of the words. In a long search only unknown words get any: the others would slow it down, and seldom change
 /// its first rows.
 ///
 /// Errors: from the readers, naming the segment. Cancel safe.
-pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Result<Vec<Variant>> {
+pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Result<FoundWords> {
     let mut by_attribute: BTreeMap<&str, Vec<TypedWord>> = BTreeMap::new();
     for word in words {
         let words = by_attribute.entry(&word.attribute).or_default();
@@ -41,7 +48,15 @@ pub(in crate::read) async fn find(source: &Source, words: &[TypedWord]) -> Resul
     for lookup in &lookups {
         variants.push(lookup.variants(&known_words));
     }
-    Ok(try_join_all(variants).await?.concat())
+    let variants = try_join_all(variants).await?.concat();
+    let absent_words = lookups.into_iter().flat_map(|mut lookup| {
+        (lookup.words).retain(|word| !lookup.known_words.contains(&word.text));
+        lookup.words
+    });
+    Ok(FoundWords {
+        variants,
+        absent_words: absent_words.collect(),
+    })
 }
 
 /// The words of a search in one attribute.

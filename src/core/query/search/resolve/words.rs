@@ -128,7 +128,7 @@ impl Resolver<'_> {
                 .any(|analysis| begins_stop_word(analysis, literal.text))
     }
 
-    /// The terms that replace a misspelled word. Each suggestion weighs half as much as the one before.
+    /// The terms that replace a misspelled word. Each suggestion weighs a quarter of the one before, since a rarer term scores more.
     fn replacements(&self, word: &Word, fields: &[SearchField]) -> Vec<Clause> {
         let correction = self
             .spellings
@@ -150,7 +150,7 @@ impl Resolver<'_> {
                 let weight = weight * field.map_or(1.0, |field| field.weight);
                 clauses.push(Clause::Inexact(Box::new(text.boosted(weight))));
             }
-            weight /= 2.0;
+            weight /= 4.0;
         }
         clauses
     }

@@ -1,5 +1,6 @@
 //! Judges from its texts how closely a row has the words of a search.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{SYMBOLS, Tiers};
@@ -9,6 +10,8 @@ use crate::types::{NamespaceSchema, Value};
 
 /// Bytes of a text that are looked at.
 const TEXT_BYTES_MAX: usize = 64 << 10;
+/// Bytes of the longest value that may consist of some of the words.
+const WHOLE_VALUE_BYTES_MAX: usize = 256;
 
 /// The closeness of a row to the words. A greater one ranks first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -25,6 +28,12 @@ pub(super) struct Closeness {
 enum Coverage {
     #[default]
     Other,
+    /// One value consists of some of the words, and another has the rest.
+    Split {
+        n_other_tokens: Reverse<u32>,
+        /// The score of the rest alone. That of all words would count twice those which both values have.
+        score_bits: u64,
+    },
     Start,
     Whole,
 }
@@ -39,10 +48,19 @@ struct Form<'a> {
 /// The words of a search that a text has, as bits by their positions.
 #[derive(Default)]
 struct FoundWords {
+    words: u32,
+    n_tokens: u32,
+    has_other_token: bool,
     exact_words: u32,
     /// The words that follow the one before them.
     adjacent_pairs: u32,
     coverage: Coverage,
+}
+
+impl FoundWords {
+    fn is_whole_value(&self) -> bool {
+        self.words != 0 && !self.has_other_token
+    }
 }
 
 /// The words of a search, prepared for reading texts.
@@ -82,9 +100,25 @@ impl<'a> Judge<'a> {
         }
     }
 
+    /// The attribute in which one of `rows` has a value that consists of the most words, and those words as bits.
+    pub(super) fn longest_whole_value<'r>(&mut self, rows: &'r [Row]) -> Option<(&'r str, u32)> {
+        let mut whole_values = Vec::new();
+        for (name, value) in rows.iter().flat_map(|row| &row.attributes) {
+            if let Some((analyzer, forms)) = self.attributes.get_mut(&**name)
+                && let Value::String(text) = value
+                && text.len() <= WHOLE_VALUE_BYTES_MAX
+            {
+                let found = find_words(analyzer, forms, self.n_words, text);
+                whole_values.extend(found.is_whole_value().then_some((&**name, found.words)));
+            }
+        }
+        (whole_values.into_iter()).min_by_key(|(_, words)| Reverse(words.count_ones()))
+    }
+
     /// Judges a row by the attributes that it was read with.
-    pub(super) fn closeness(&mut self, row: &Row) -> Closeness {
+    pub(super) fn closeness(&mut self, row: &Row, remainder_score: f64) -> Closeness {
         let (mut found, mut has_symbols) = (FoundWords::default(), false);
+        let (mut whole_values, mut main_values) = (Vec::new(), Vec::new());
         for (name, value) in &row.attributes {
             let Some((analyzer, forms)) = self.attributes.get_mut(&**name) else {
                 continue;
@@ -95,10 +129,24 @@ impl<'a> Judge<'a> {
                 found.adjacent_pairs |= in_text.adjacent_pairs;
                 // One of many tags says less about a row than its whole title, and the request's weights must prevail.
                 let is_tag = matches!(value, Value::Array(values) if values.len() > 1);
+                whole_values.extend((!is_tag && in_text.is_whole_value()).then_some(in_text.words));
                 if !is_tag && !self.minor_attributes.contains(&**name) {
                     found.coverage = found.coverage.max(in_text.coverage);
+                    main_values.extend(matches!(value, Value::String(_)).then_some(in_text));
                 }
                 has_symbols |= !self.symbol_words.is_empty() && has_all(text, &self.symbol_words);
+            }
+        }
+        for words in whole_values {
+            let other_words = !words & ((1 << self.n_words) - 1);
+            let has_rest =
+                |value: &&FoundWords| other_words != 0 && value.words & other_words == other_words;
+            for value in main_values.iter().filter(has_rest) {
+                let n_other_tokens = value.n_tokens.saturating_sub(other_words.count_ones());
+                found.coverage = found.coverage.max(Coverage::Split {
+                    n_other_tokens: Reverse(n_other_tokens),
+                    score_bits: remainder_score.to_bits(),
+                });
             }
         }
         Closeness {
@@ -119,7 +167,7 @@ fn find_words(
     let (mut found, mut previous_words) = (FoundWords::default(), 0);
     let mut seen_terms = BTreeSet::new();
     // The words of the tokens before the first other one.
-    let (mut leading_words, mut has_other_token) = (0_u32, false);
+    let mut leading_words = 0_u32;
     analyzer.each_token(text, &mut |token| {
         let mut words = 0;
         for form in forms {
@@ -132,8 +180,10 @@ fn find_words(
         }
         found.adjacent_pairs |= words & (previous_words << 1);
         previous_words = words;
-        has_other_token |= words == 0;
-        leading_words |= if has_other_token { 0 } else { words };
+        found.words |= words;
+        found.n_tokens += 1;
+        found.has_other_token |= words == 0;
+        leading_words |= if found.has_other_token { 0 } else { words };
     });
     for form in forms.iter().filter(|form| form.is_exact) {
         let terms = &form.terms.tokens;
@@ -143,7 +193,7 @@ fn find_words(
     }
     found.coverage = match (
         leading_words.count_ones() as usize == n_words,
-        has_other_token,
+        found.has_other_token,
     ) {
         (true, false) => Coverage::Whole,
         (true, true) => Coverage::Start,

@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::closeness::{Closeness, Judge};
 use super::clause::Clause;
+use super::variants::TypedWord;
 use super::{SearchField, lower};
 use crate::query::reply::{Dist, Row};
 use crate::query::request::{Include, Query, RankBy, ScoreExpr};
 use crate::text::{QueryTokens, is_unspaced};
 use crate::types::document::RawValue;
 use crate::types::filter::{Filter, TokenOp};
-use crate::types::{DocId, NamespaceSchema};
+use crate::types::{DocId, NamespaceSchema, Value};
 
 /// Words of the longest search that has tiers. Few rows have all words of a longer one, and its score finds them.
 pub const WORDS_MAX: usize = 8;
@@ -50,6 +51,8 @@ pub struct Windows {
     pub inexact: Vec<Row>,
     /// The rows that were read with texts, some more than once.
     pub read: Vec<Row>,
+    /// More such rows, which have some words as a whole value and are scored by the others.
+    pub by_remainder: Vec<Row>,
 }
 
 impl Windows {
@@ -71,6 +74,7 @@ pub struct Tiers {
     words: Vec<PlainWord>,
     /// The attributes that the request weighs less than another.
     minor_attributes: BTreeSet<String>,
+    has_several_attributes: bool,
 }
 
 impl Tiers {
@@ -90,7 +94,30 @@ impl Tiers {
         let minor_fields = fields.iter().filter(|field| field.weight < top_weight);
         (is_needed && words.len() * n_attributes <= LOOKUPS_MAX).then(|| Self {
             words,
+            has_several_attributes: n_attributes > 1,
             minor_attributes: minor_fields.map(|field| field.attribute.clone()).collect(),
+        })
+    }
+
+    /// Stops looking for words in the attributes that lack them, which saves most lookups and changes no result.
+    pub fn drop_absent_words(&mut self, absent_words: &[TypedWord]) {
+        let may_match = |leaf: &Clause| match leaf {
+            Clause::Text {
+                attribute, terms, ..
+            } if terms.tokens.len() == 1 => !(absent_words.iter())
+                .any(|word| word.attribute == *attribute && word.terms == *terms),
+            _ => true,
+        };
+        for word in &mut self.words {
+            word.clause = (word.clause.retained(&may_match)).unwrap_or_else(Clause::match_none);
+        }
+    }
+
+    /// The query for any row that has all words, whatever the filter; `None` for a single word.
+    pub fn full_match_query(&self) -> Option<Query> {
+        (self.words.len() > 1).then(|| Query {
+            limit: 1,
+            ..self.window(&Query::new(RankBy::Id, 1), any_form_filter)
         })
     }
 
@@ -104,7 +131,7 @@ impl Tiers {
         let leaves = self.words.iter().flat_map(|word| word.clause.leaves());
         let attributes: BTreeSet<&str> = leaves.map(|leaf| leaf.attribute).collect();
         match &self.words[..] {
-            [word] if !word.has_parts() && attributes.len() == 1 => BTreeSet::new(),
+            [word] if !word.has_parts() && !self.has_several_attributes => BTreeSet::new(),
             _ => attributes,
         }
     }
@@ -122,29 +149,59 @@ impl Tiers {
 
     /// The queries for [`Windows::read`]: for each attribute, the rows that have all words in it and score most there.
     pub fn text_queries(&self, query: &Query) -> Vec<Query> {
+        let words = Vec::from_iter(&self.words);
+        let attributes = self.attributes().into_iter();
+        attributes
+            .filter_map(|attribute| text_query(&words, attribute, &query.filter))
+            .collect()
+    }
+
+    /// The queries for [`Windows::by_remainder`], if some of the words are a whole value in the rows of [`Self::spread_text_query`], such
+    /// as an author: for each other attribute, the rows with that author that score most there by the remaining words.
+    pub fn remainder_queries(
+        &self,
+        query: &Query,
+        schema: &NamespaceSchema,
+        windows: &Windows,
+    ) -> Vec<Query> {
+        let Some((name, word_bits)) = Judge::new(self, schema).longest_whole_value(&windows.read)
+        else {
+            return Vec::new();
+        };
+        let (mut value_words, mut other_words) = (Vec::new(), Vec::new());
+        for (position, word) in self.words.iter().enumerate() {
+            match word_bits >> position & 1 {
+                1 => value_words.push(word),
+                _ => other_words.push(word),
+            }
+        }
+        let Some(with_value) = text_query(&value_words, name, &query.filter) else {
+            return Vec::new();
+        };
         let in_attribute = |attribute: &str| {
-            let words = self.words.iter().map(|word| word.clause.within(attribute));
-            let words: Vec<Clause> = words.collect::<Option<_>>()?;
-            let filter = Filter::And(words.iter().map(any_form_filter).collect());
-            let score = lower::score(&Clause::any(words)?);
             Some(Query {
-                filter: Filter::both(query.filter.clone(), Some(filter)),
-                include: Include::Only(vec![attribute.to_owned()]),
-                ..Query::new(RankBy::Score(score), READ_ROWS)
+                include: Include::Only(vec![name.to_owned(), attribute.to_owned()]),
+                ..text_query(&other_words, attribute, &with_value.filter)?
             })
         };
         let attributes = self.attributes().into_iter();
-        attributes.filter_map(in_attribute).collect()
+        attributes
+            .filter(|attribute| *attribute != name)
+            .filter_map(in_attribute)
+            .collect()
     }
 
-    /// The query for [`Windows::read`] if no single attribute has all words; `None` if it is of no use.
+    /// The query for [`Windows::read`] if no single text has all words; `None` if it is of no use.
     pub fn spread_text_query(&self, query: &Query, windows: &Windows) -> Option<Query> {
         let attributes = self.attributes();
         let word_filter = match windows.exact.is_empty() {
             true => any_form_filter,
             false => exact_filter,
         };
-        (windows.read.is_empty() && attributes.len() > 1).then(|| Query {
+        // A list may have the words in different elements.
+        let mut values = windows.read.iter().flat_map(|row| &row.attributes);
+        let is_spread = values.all(|(_, value)| matches!(value, Value::Array(_)));
+        (is_spread && attributes.len() > 1).then(|| Query {
             limit: READ_ROWS,
             include: Include::Only(attributes.into_iter().map(str::to_owned).collect()),
             ..self.window(query, word_filter)
@@ -227,8 +284,10 @@ impl Tiers {
         let window_rows = windows.exact.iter().chain(&windows.inexact);
         by_id.extend(window_rows.map(|row| (&row.id, Closeness::default())));
         let n_words = self.words.len() as u32;
-        for row in &windows.read {
-            let closeness = judge.closeness(row);
+        let read_rows = windows.read.iter().map(|row| (row, 0.0));
+        let remainder_rows = windows.by_remainder.iter().map(|row| (row, score(row)));
+        for (row, remainder_score) in read_rows.chain(remainder_rows) {
+            let closeness = judge.closeness(row, remainder_score);
             // Only the top of a window bounds the score of a row, so that it stays in its tier.
             let is_bounded = closeness.n_exact_words == n_words || !windows.inexact.is_empty();
             if is_bounded || by_id.contains_key(&row.id) {
@@ -248,13 +307,29 @@ impl Tiers {
     }
 }
 
+/// The query for the texts of the rows that have all `words` in one attribute and score most there; `None` if no row can.
+fn text_query(words: &[&PlainWord], attribute: &str, filter: &Option<Filter>) -> Option<Query> {
+    let words = words.iter().map(|word| word.clause.within(attribute));
+    let words: Vec<Clause> = words.collect::<Option<_>>()?;
+    let has_words = Filter::And(words.iter().map(any_form_filter).collect());
+    let score = lower::score(&Clause::any(words)?);
+    Some(Query {
+        filter: Filter::both(filter.clone(), Some(has_words)),
+        include: Include::Only(vec![attribute.to_owned()]),
+        ..Query::new(RankBy::Score(score), READ_ROWS)
+    })
+}
+
 /// The highest score of some rows, rounded up.
 fn top_score<'a>(rows: impl IntoIterator<Item = &'a Row>) -> f64 {
-    let scores = rows.into_iter().filter_map(|row| match row.dist {
-        Some(Dist::Score(score)) => Some(score),
-        _ => None,
-    });
-    scores.fold(0.0, f64::max).ceil()
+    rows.into_iter().map(score).fold(0.0, f64::max).ceil()
+}
+
+fn score(row: &Row) -> f64 {
+    match row.dist {
+        Some(Dist::Score(score)) => score,
+        _ => 0.0,
+    }
 }
 
 fn product(weight: f64, clause: ScoreExpr) -> ScoreExpr {
