@@ -17,7 +17,11 @@ impl RowMask {
 
     /// Creates a mask with no row set.
     pub fn none(len: usize) -> Self {
-        Self::from_words(vec![0; len.div_ceil(64)], len)
+        Self {
+            bits: vec![0; len.div_ceil(64)],
+            len,
+            count: 0,
+        }
     }
 
     /// Creates a mask with the first `count` rows set.
@@ -82,6 +86,7 @@ impl RowMask {
     }
 
     /// Sets or clears a row; rows beyond the length are ignored.
+    #[inline]
     pub fn set(&mut self, row: usize, is_selected: bool) {
         if row >= self.len {
             return;

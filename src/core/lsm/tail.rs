@@ -162,6 +162,7 @@ impl Chunk {
     }
 
     /// The position of the entry that wrote a row.
+    #[inline]
     pub fn born_at(&self, row: usize) -> u64 {
         match &self.insert_seqs {
             InsertSeqs::Uniform(seq) => *seq,
@@ -169,6 +170,7 @@ impl Chunk {
         }
     }
 
+    #[inline]
     fn dead_at(&self, row: usize) -> u64 {
         let delete_seqs = self.delete_seqs.get();
         delete_seqs.map_or(NOT_DELETED, |delete_seqs| {
@@ -177,6 +179,7 @@ impl Chunk {
     }
 
     /// Whether a view at `seq` sees the row.
+    #[inline]
     pub fn is_visible(&self, row: usize, seq: WalSeq) -> bool {
         row < self.len() && self.born_at(row) <= seq.0 && self.dead_at(row) > seq.0
     }

@@ -5,7 +5,7 @@ use crate::lsm::vector_policy::IndexSizes;
 use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
 use crate::store::StoreOptions;
 use crate::types::settings::MergeSettings;
-use crate::types::{NamespaceSchema, limits};
+use crate::types::{AttributeType, NamespaceSchema, limits};
 use crate::vector::leaves::BuildOptions;
 use crate::wal::WalOptions;
 
@@ -122,10 +122,18 @@ impl EngineOptions {
     }
 
     /// The sizes of the vector indexes that this node builds; `None` if its format level has none.
-    pub(crate) fn vector_index_sizes(&self) -> Option<IndexSizes> {
+    pub(crate) fn vector_index_sizes(&self, schema: &NamespaceSchema) -> Option<IndexSizes> {
+        let dims = schema
+            .vectors()
+            .into_iter()
+            .map(|(_, attribute)| match attribute.kind {
+                AttributeType::Vector { dims, .. } => dims as usize,
+                _ => 0,
+            });
+        let (memory, max_dims) = (self.vector_index.build_memory(), dims.max().unwrap_or(0));
         (self.format_level >= vector_index::LEVEL).then(|| IndexSizes {
             min_rows: self.vector_index.min_rows.max(1),
-            max_rows: BuildOptions::max_rows(self.vector_index.build_memory()).into(),
+            max_rows: BuildOptions::max_rows_at(memory, max_dims).into(),
         })
     }
 

@@ -122,7 +122,7 @@ impl View {
     /// Whether a node with these options should build or drop a vector index by itself, ignoring active claims.
     pub(crate) fn needs_vector_index(&self, options: &EngineOptions) -> bool {
         *self.needs_vector_index.get_or_init(|| {
-            let sizes = options.vector_index_sizes();
+            let sizes = options.vector_index_sizes(&self.state.schema);
             sizes
                 .filter(|_| options.compaction.enabled)
                 .is_some_and(|sizes| {

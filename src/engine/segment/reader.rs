@@ -257,10 +257,14 @@ impl SegmentReader {
         self.open_with_lead(self.0.segment.footer.lead)
     }
 
+    pub(super) fn open_in_memory(&self) -> Option<Arc<OpenSegment>> {
+        (self.0.cache).decoded_by((self.shortcuts(), 0), || Arc::clone(&self.0.path))
+    }
+
     /// Opens the segment. On a cache miss, up to `lead` bytes before the footer are read with it.
     async fn open_with_lead(&self, lead: u64) -> Result<Arc<OpenSegment>> {
         let (cache, path) = (&self.0.cache, &self.0.path);
-        if let Some(files) = cache.decoded_by((self.shortcuts(), 0), || Arc::clone(path)) {
+        if let Some(files) = self.open_in_memory() {
             return Ok(files);
         }
         let _guard = self.0.footer_lock.lock().await;

@@ -14,6 +14,7 @@ use crate::format::segment::{Footer, VectorPage, VectorPages};
 use crate::rows::vectors::decode;
 use crate::store::cache::{Admission, Purpose};
 use crate::types::{AttrId, VectorElement};
+use crate::vector::kernel::prefetch;
 
 /// Target size of a window, exceeded by at most one page.
 pub const VECTOR_WINDOW_BYTES: u64 = 2 << 20;
@@ -156,6 +157,23 @@ impl SegmentReader {
             .parquet_checksummed(&files, &vector_ranges.ranges, sums)
             .await?;
         Ok(vector_ranges.into_vectors(vectors))
+    }
+
+    /// Like `row_vectors`, if earlier calls have left all of them in memory.
+    pub fn cached_row_vectors(&self, attr: AttrId, rows: &[u32]) -> Option<RowVectors> {
+        let files = self.open_in_memory()?;
+        let pages = files.footer.vector_pages(attr)?;
+        let mut vectors = RowVectors {
+            element: pages.element(),
+            rows: Vec::with_capacity(rows.len()),
+        };
+        for row in rows {
+            let bytes = self.cache().piece(&files.parquet, &pages.range_of(*row)?)?;
+            prefetch(&bytes);
+            vectors.rows.push((*row, bytes));
+        }
+        self.count_codes(vectors.bytes());
+        Some(vectors)
     }
 
     /// Like `row_vectors`, but reads the enclosing blocks, whose checksums are in the footer.

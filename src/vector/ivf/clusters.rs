@@ -14,6 +14,8 @@ use crate::types::DistanceMetric;
 const OUTLIER_ROWS_MAX: u32 = 32;
 /// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
 const CLUSTER_MISS_SHARE: f64 = 0.7;
+/// Slots that share an entry in the table of their clusters. Few of them lie beyond the cluster that it names.
+const SLOT_STEP: usize = 32;
 
 /// Centroids and their codes, which are searched the same way as rows.
 #[derive(Debug)]
@@ -22,6 +24,8 @@ pub struct Clusters {
     bits: RowCodeBits,
     reach: Reach,
     extents: Vec<Extent>,
+    /// The cluster of every [`SLOT_STEP`]-th slot.
+    clusters_by_slot: Vec<u32>,
     rows: usize,
     /// The placed zero vector, needed only under dot product.
     origin: Option<Vec<f32>>,
@@ -90,6 +94,18 @@ impl Slots {
         Some(RowSlot { slot, row })
     }
 
+    /// Looks up the slots of those rows that have a vector.
+    pub fn place_all(&self, rows: &[u32]) -> Vec<RowSlot> {
+        // Without a branch on the slot, many cache misses overlap.
+        let place = |row: &u32| RowSlot {
+            slot: self.0.get(*row as usize).copied().unwrap_or(Self::NO_SLOT),
+            row: *row,
+        };
+        let mut row_slots: Vec<RowSlot> = rows.iter().map(place).collect();
+        row_slots.retain(|row_slot| row_slot.slot != Self::NO_SLOT);
+        row_slots
+    }
+
     /// Memory usage in bytes.
     pub fn bytes(&self) -> u64 {
         4 * self.0.len() as u64
@@ -113,14 +129,15 @@ impl Clusters {
         let dims = space.padded_dims();
         let expected = clusters.len() * dims;
         assert_eq!(centroids.len(), expected, "a centroid for each cluster");
-        let (mut rows, mut blocks) = (0, 0);
-        let extents = clusters.iter().map(|cluster| {
+        let (mut rows, mut blocks, mut clusters_by_slot) = (0, 0, Vec::new());
+        let extents = clusters.iter().zip(0..).map(|(cluster, number)| {
             let extent = Extent {
                 cluster: *cluster,
                 first_slot: rows,
                 first_block: blocks,
             };
             rows += cluster.rows;
+            clusters_by_slot.resize((rows as usize).div_ceil(SLOT_STEP), number);
             blocks += cluster.rows.div_ceil(BLOCK_ROWS as u32);
             extent
         });
@@ -138,6 +155,7 @@ impl Clusters {
                 .as_ref()
                 .map_or(0.0, |origin| max_row_norm(origin, &centroids, &clusters)),
             extents,
+            clusters_by_slot,
             rows: rows as usize,
             origin,
             centroid_codes: CentroidCodes::new(space, &centroids, &clusters),
@@ -194,9 +212,13 @@ impl Clusters {
 
     /// The cluster that a slot belongs to.
     pub(super) fn cluster_of(&self, slot: u32) -> usize {
-        self.extents
-            .partition_point(|extent| extent.first_slot <= slot)
-            - 1
+        let earlier_cluster = self.clusters_by_slot.get(slot as usize / SLOT_STEP);
+        let earlier_cluster = earlier_cluster.map_or(0, |cluster| *cluster as usize);
+        let later_extents = self.extents[earlier_cluster + 1..].iter();
+        earlier_cluster
+            + later_extents
+                .take_while(|extent| extent.first_slot <= slot)
+                .count()
     }
 
     /// The squared distance of a placed query from the centroid of each row.
@@ -290,7 +312,7 @@ impl Clusters {
 
     /// Approximate memory usage in bytes, mostly centroids and their codes.
     pub fn memory_bytes(&self) -> usize {
-        self.centroids.len() * 11 / 2 + self.len() * 96
+        self.centroids.len() * 11 / 2 + self.len() * 96 + size_of_val(&*self.clusters_by_slot)
     }
 
     /// The centroids, `[n, dims]`.

@@ -308,7 +308,7 @@ impl Search {
     /// must score every match of the index.
     pub fn score_scattered_rows(&mut self, index: u32, row_slots: &[RowSlot], codes: &[u8]) {
         /// Rows whose codes are prefetched ahead of the one being scored.
-        const AHEAD_ROWS: usize = 8;
+        const AHEAD_ROWS: usize = 16;
         let progress = &mut self.indexes[index as usize];
         progress.is_probing_done = true;
         self.work.codes += row_slots.len() as u64;

@@ -173,13 +173,22 @@ impl VectorPages {
     }
 
     fn find_page(&self, row: u32) -> Option<(Page, usize)> {
+        const NEARBY_PAGES: usize = 2;
         if row >= self.rows {
             return None;
         }
-        let page_index = self
-            .pages
-            .partition_point(|page| page.first_row <= row)
-            .checked_sub(1)?;
+        // Pages are about equally long. A search of all would miss the processor's cache at most of its steps.
+        let guess = (u64::from(row) * self.pages.len() as u64 / u64::from(self.rows)) as usize;
+        let is_reached = |page: &Page| page.first_row <= row;
+        let (mut start, mut end) = (guess.saturating_sub(NEARBY_PAGES), guess + NEARBY_PAGES);
+        if !self.pages.get(start).is_some_and(is_reached) {
+            start = 0;
+        }
+        if self.pages.get(end).is_none_or(is_reached) {
+            end = self.pages.len();
+        }
+        let page_index =
+            (start + self.pages[start..end].partition_point(is_reached)).checked_sub(1)?;
         Some((*self.pages.get(page_index)?, page_index))
     }
 
@@ -334,4 +343,42 @@ fn count_ones(words: &[u64], from: u32, to: u32) -> u32 {
         count += word.count_ones();
     }
     count
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_is_found_on_its_page_however_uneven_the_pages_are() {
+        let (short, long) = ([1_u32; 9], [40; 9]);
+        for lengths in [
+            vec![5],
+            long.to_vec(),
+            [short, long].concat(),
+            [long, short].concat(),
+        ] {
+            let (mut pages, mut expected) = (Vec::new(), Vec::new());
+            for (page_index, length) in lengths.into_iter().enumerate() {
+                let first_row = expected.len() as u32;
+                pages.push(Page {
+                    first_row,
+                    first_value: first_row,
+                    values_offset: 0,
+                });
+                expected.extend((0..length).map(|_| page_index));
+            }
+            let n_rows = expected.len() as u32;
+            let pages = VectorPages::new(
+                AttrId(1),
+                (1, VectorElement::F32),
+                n_rows,
+                pages,
+                None,
+                0..0,
+            );
+            let found = (0..=n_rows).filter_map(|row| Some(pages.find_page(row)?.1));
+            assert_eq!(Vec::from_iter(found), expected);
+        }
+    }
 }

@@ -37,7 +37,7 @@ use crate::runtime::shutdown::Shutdown;
 
 pub(super) use self::moved_rows::MovedRows;
 
-/// Quiet periods that a build waits for at most, so that steady writes do not put it off forever.
+/// Quiet periods that a build waits for without progress of the merges, so that steady writes do not put it off forever.
 const QUIET_WAITS_MAX: u32 = 20;
 /// Maximum builds of one manual request.
 const MANUAL_BUILDS_MAX: usize = 1_000;
@@ -125,11 +125,12 @@ async fn wait_until_quiet(namespace: &Namespace) {
         let segments = view.state.segments.iter();
         segments.map(|segment| segment.id).collect()
     };
-    let mut n_waits = 0;
+    let (mut n_waits, mut fewest_segments) = (0, usize::MAX);
     while n_waits < QUIET_WAITS_MAX {
         let earlier_ids = segment_ids(&namespace.view());
         sleep_ms(namespace.shared.options.vector_index.quiet_ms).await;
         if namespace.compactor.is_paused() {
+            fewest_segments = usize::MAX;
             continue;
         }
         let view = namespace.view();
@@ -137,6 +138,10 @@ async fn wait_until_quiet(namespace: &Namespace) {
             !view.state.merging.is_empty() || namespace.due_compaction(&view).is_some();
         if !is_merging && segment_ids(&view) == earlier_ids {
             return;
+        }
+        // The merges after a large load take minutes, but each leaves fewer segments than ever before.
+        if view.state.segments.len() < fewest_segments {
+            (n_waits, fewest_segments) = (0, view.state.segments.len());
         }
         n_waits += 1;
     }
@@ -159,7 +164,7 @@ pub(super) async fn build_due_indexes(
 #[boxed]
 async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<bool> {
     let shared = &namespace.shared;
-    let Some(sizes) = shared.options.vector_index_sizes() else {
+    let Some(sizes) = shared.options.vector_index_sizes(&namespace.view().schema) else {
         return Ok(false);
     };
     let obsolete_key = |state: &State| {

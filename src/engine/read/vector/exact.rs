@@ -13,7 +13,7 @@ use crate::read::scan::filter::is_sparse;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{Part, find_part};
 use crate::read::warmup::WarmupJob;
-use crate::segment::{ResidentVectors, VectorPiece};
+use crate::segment::{ResidentVectors, RowVectors, VectorPiece};
 use crate::vector::ivf::SearchWork;
 use crate::vector::{PreparedQuery, TopK};
 
@@ -127,6 +127,8 @@ pub(super) async fn rerank(
     });
     let all_rows: Vec<u32> = candidates.iter().map(|candidate| candidate.row).collect();
     let (mut in_memory, mut to_fetch, mut later_rows) = (Vec::new(), Vec::new(), &all_rows[..]);
+    let mut in_cache = Vec::new();
+    let is_small = candidates.len() * size_of_val(nearest.vector) <= RERANKED_IN_PLACE_BYTES;
     for same_segment in candidates.chunk_by(|a, b| a.segment == b.segment) {
         let rows = later_rows
             .split_off(..same_segment.len())
@@ -148,7 +150,12 @@ pub(super) async fn rerank(
                     let job = WarmupJob::Rows(part.reader.clone(), nearest.attribute, load);
                     part.warmup.schedule(job);
                 }
-                to_fetch.push((part, rows));
+                let cached =
+                    is_small.then(|| part.reader.cached_row_vectors(nearest.attribute, rows));
+                match cached.flatten() {
+                    Some(vectors) => in_cache.push((part, vectors)),
+                    None => to_fetch.push((part, rows)),
+                }
             }
         }
     }
@@ -164,6 +171,12 @@ pub(super) async fn rerank(
             segment_top(part, compare_resident(part, &vectors, query, rows))
         })
         .collect();
+    for (part, vectors) in in_cache {
+        tops.push(segment_top(
+            part,
+            nearest_among(query, &vectors, nearest.k).into_sorted(),
+        ));
+    }
     let fetches = to_fetch.into_iter().map(|(part, rows)| async move {
         let in_segment = likely_candidates
             .iter()
@@ -220,14 +233,16 @@ async fn compare_rows(
         None => reader.row_vectors_by_blocks(attribute, rows).await?,
     };
     let (n_bytes, query, count) = (vectors.bytes(), query.clone(), nearest.k);
-    let compare = move || {
-        let mut top_rows = TopK::new(count);
-        vectors.for_each(|row, vector| {
-            if vector.len() == query.dims() {
-                top_rows.push(query.finite_distance(vector), row);
-            }
-        });
-        top_rows
-    };
+    let compare = move || nearest_among(&query, &vectors, count);
     part.compute.run_sized(n_bytes, compare).await
+}
+
+fn nearest_among(query: &PreparedQuery, vectors: &RowVectors, k: usize) -> TopK<u32, f64> {
+    let mut top_rows = TopK::new(k);
+    vectors.for_each(|row, vector| {
+        if vector.len() == query.dims() {
+            top_rows.push(query.finite_distance(vector), row);
+        }
+    });
+    top_rows
 }

@@ -13,8 +13,8 @@ use crate::read::warmup::WarmupJob;
 
 /// Ranges are deferred if at least one row in this many matches. A vector index is then probed, and tests few rows.
 const DEFERRED_DIVISOR: usize = 20;
-/// The cost of testing a row, in bytes of a scan: a cache line.
-const TESTED_ROW_BYTES: u64 = 64;
+/// The cost of testing a row, in bytes of a scan. Several thousand take as long as two thread switches.
+const TESTED_ROW_BYTES: u64 = 8;
 
 /// Narrows a segment to the rows that match, apart from the ranges that it defers. Errors: from the reader.
 pub(super) async fn filter_part(part: Part, verdict: Verdict, query: &BoundQuery) -> Result<Part> {

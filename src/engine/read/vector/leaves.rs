@@ -24,6 +24,9 @@ use crate::vector::leaves::JointSearch;
 /// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
 const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
 
+/// The share of the memory for codes that the leaves of a search may take. Its ids and filtered columns need the rest.
+const RESIDENT_PERCENT_MAX: u64 = 75;
+
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
 
@@ -53,6 +56,8 @@ struct ScannedIndex {
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
+    /// Whether every row of the leaves is still in a segment and matches, so that none needs its address.
+    matches_all: bool,
     typical_probes: usize,
     read_ahead_bytes_max: u64,
     scanned_bytes: u64,
@@ -74,6 +79,10 @@ impl MemberFilter {
             rows: (mask.count() < mask.len()).then(|| Arc::clone(mask)),
             deferred_ranges: part.deferred_ranges.clone(),
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.rows.is_none() && self.deferred_ranges.is_none()
     }
 
     #[inline]
@@ -138,12 +147,19 @@ pub(super) async fn search(
         indexes: scanned_indexes,
     };
     let scan = span.scope(pin!(complete(scan, first_part))).await?;
+    // Indexes that fit only one at a time would evict each other again and again.
+    let leaf_bytes = probed
+        .iter()
+        .map(|(_, leaves, _)| leaves.directory().leaf_bytes());
+    let all_fit = leaf_bytes.sum::<u64>()
+        <= first_part.reader.cache().codes_room_bytes() / 100 * RESIDENT_PERCENT_MAX;
     for (position, ((index, ..), scanned)) in probed.iter().zip(&scan.indexes).enumerate() {
         first_part.count_work(scan.search.work(position));
         if scanned.memory_hit_bytes > 0 {
             first_part.reader.count_codes(scanned.memory_hit_bytes);
         }
-        if scanned.resident_leaves.is_none()
+        if all_fit
+            && scanned.resident_leaves.is_none()
             && let Some(load) = index.reader.record_leaf_reads(scanned.scanned_bytes)
         {
             let job = WarmupJob::Leaves(index.reader.clone(), load);
@@ -282,14 +298,19 @@ impl ScannedIndex {
         miss_rate: f64,
     ) -> Self {
         let members = index.reader.members().iter();
+        let filters: Vec<_> = (members.clone())
+            .map(|member| find_part(parts, member.position).map(MemberFilter::new))
+            .collect();
+        let n_covered: u64 = members.map(|member| member.indexed.rows).sum();
         Self {
             leaves: Arc::clone(leaves),
             resident_leaves: index.reader.resident_leaves(),
             pending_leaves: BTreeMap::new(),
             addresses: Arc::clone(&index.addresses),
-            filters: members
-                .map(|member| find_part(parts, member.position).map(MemberFilter::new))
-                .collect(),
+            matches_all: n_covered == u64::from(index.reader.index().numbers)
+                && (filters.iter())
+                    .all(|filter| filter.as_ref().is_some_and(MemberFilter::is_empty)),
+            filters,
             typical_probes: probe.typical_probes(leaves.directory(), miss_rate),
             read_ahead_bytes_max: read_ahead_bytes_max(probe),
             scanned_bytes: 0,
@@ -319,10 +340,11 @@ impl ScannedIndex {
     fn scan(&mut self, search: &mut JointSearch, position: usize, round: &[u32]) {
         let (directory, round_bytes) = (self.leaves.directory(), self.leaves.total_bytes(round));
         let is_match = |row_number| {
-            self.addresses.get(row_number).is_some_and(|(member, row)| {
-                let filter = self.filters[member].as_ref();
-                filter.is_some_and(|filter| filter.matches(row))
-            })
+            self.matches_all
+                || self.addresses.get(row_number).is_some_and(|(member, row)| {
+                    let filter = self.filters[member].as_ref();
+                    filter.is_some_and(|filter| filter.matches(row))
+                })
         };
         if let Some(resident_leaves) = &self.resident_leaves {
             let leaf_bytes = |leaf| resident_leaves.get(directory.range(leaf));

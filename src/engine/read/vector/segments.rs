@@ -20,9 +20,7 @@ use crate::read::warmup::WarmupJob;
 use crate::segment::{ClusterCodes, Codes, ResidentCodes};
 use crate::telemetry::Span;
 use crate::types::AttrId;
-use crate::vector::ivf::{
-    ClusterBytes, ClusterProbe, Clusters, RowSlot, Search, SearchTarget, deviations,
-};
+use crate::vector::ivf::{ClusterBytes, ClusterProbe, Clusters, Search, SearchTarget, deviations};
 use crate::vector::rabitq::CodeQuery;
 
 /// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
@@ -238,8 +236,7 @@ async fn score_rows(
         .iter()
         .map(|row| row as u32)
         .collect();
-    // In a loop of their own, the cache misses overlap.
-    let mut row_slots: Vec<RowSlot> = rows.iter().filter_map(|row| slots.place(*row)).collect();
+    let mut row_slots = slots.place_all(&rows);
     if let Some(codes) = segment.codes.row_codes() {
         search.score_scattered_rows(index, &row_slots, codes);
         if row_slots.len() > ROWS_LOOKED_UP_MAX {

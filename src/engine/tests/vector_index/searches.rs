@@ -215,3 +215,37 @@ async fn new_range_filters_get_sorted_columns_and_still_match_exact_search() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn leaves_of_several_indexes_are_resident_together_or_not_at_all() {
+    let bucket = memory();
+    let writer = indexed(&bucket, ROWS).await;
+    add_segment(&writer, ROWS..ROWS + 200).await;
+    build(&writer).await;
+    let state = state(&writer).await;
+    let files = state
+        .vector_indexes()
+        .into_iter()
+        .flat_map(|index| &index.leaves);
+    let leaf_bytes: u64 = files.map(|file| file.bytes).sum();
+    for (room_percent, has_room) in [(50, false), (99, false), (400, true)] {
+        let options = EngineOptions {
+            // Codes get three eighths of the cache.
+            cache_bytes: leaf_bytes * room_percent / 100 * 8 / 3,
+            ..manual()
+        };
+        let engine = server(&bucket, 2, options);
+        assert_matches_exact(&engine, "two indexes").await;
+        sleep_ms(SETTLED_MS).await;
+        let view = view(&engine).await;
+        let are_resident = view
+            .vector_indexes
+            .iter()
+            .map(|index| index.resident_leaves().is_some());
+        assert_eq!(
+            Vec::from_iter(are_resident),
+            [has_room; 2],
+            "{room_percent}"
+        );
+    }
+}

@@ -17,32 +17,39 @@ const CANDIDATE_LEAVES: usize = 20;
 /// The weight of a residual's squared projection on an earlier one, relative to its squared length.
 const PROJECTION_WEIGHT: f32 = 3.0;
 
+/// The bits of a leaf's number in an [`Assignment`], and of a spill with its cost.
+pub(super) const LEAF_BITS: usize = 20;
+const SPILL_BITS: usize = LEAF_BITS + u16::BITS as usize;
+/// The cost of a spill that is not offered.
+const UNUSED: u16 = u16::MAX;
+
 /// A further leaf for a row.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Spill {
     pub(super) leaf: u32,
-    /// The lower, the more the spill is worth; infinite for an unused one.
-    pub(super) cost: f32,
+    /// The lower, the more the spill is worth.
+    pub(super) cost: u16,
 }
 
-/// The leaves that suit a row.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Assignment {
-    pub(super) primary: u32,
-    spills: [Spill; MAX_SPILLS],
+impl Spill {
+    /// Keeps the exponent and the first eight binary digits of a cost, which order like it.
+    fn new(leaf: u32, cost: f32) -> Self {
+        let cost = match cost.is_finite() {
+            true => (cost.max(0.0).to_bits() >> 15) as u16,
+            false => UNUSED,
+        };
+        Self { leaf, cost }
+    }
 }
+
+/// The leaves that suit a row: the primary one, then each spill. They are packed, since their size limits the rows of an index.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Assignment(u128);
 
 impl Assignment {
     /// Assigns a row to a single leaf.
     pub(super) fn without_spills(primary: u32) -> Self {
-        let unused_spill = Spill {
-            leaf: primary,
-            cost: f32::INFINITY,
-        };
-        Self {
-            primary,
-            spills: [unused_spill; MAX_SPILLS],
-        }
+        Self(u128::MAX << LEAF_BITS | u128::from(primary))
     }
 
     /// Assigns a placed row, and returns its squared distance from the primary centroid too. `probes` is scratch space.
@@ -62,7 +69,7 @@ impl Assignment {
         let with_loss = |probe: &Probe| (clustering.biased_distance(*probe), *probe);
         let mut candidates: Vec<(f32, Probe)> = probes[1..].iter().map(with_loss).collect();
         let primary_loss = clustering.biased_distance(nearest).max(f32::MIN_POSITIVE);
-        for spill in &mut assignment.spills {
+        for position in 0..MAX_SPILLS {
             for (loss, probe) in &mut candidates {
                 *loss += PROJECTION_WEIGHT * squared_projection(clustering, *probe, previous);
             }
@@ -74,20 +81,37 @@ impl Assignment {
             let loss;
             (loss, previous) = candidates.swap_remove(best_position);
             // A spill pays if it is nearly as good as the primary leaf, and the more the worse that is.
-            *spill = Spill {
-                leaf: previous.leaf,
-                cost: loss / primary_loss / primary_loss.sqrt(),
-            };
+            let cost = loss / primary_loss / primary_loss.sqrt();
+            assignment.set_spill(position, Spill::new(previous.leaf, cost));
         }
         (assignment, nearest.centroid_distance)
     }
 
-    /// The spills that the row offers.
-    pub(super) fn spills(&self) -> impl Iterator<Item = Spill> + use<> {
-        self.spills
-            .into_iter()
-            .filter(|spill| spill.cost.is_finite())
+    fn set_spill(&mut self, position: usize, spill: Spill) {
+        let shift = LEAF_BITS + position * SPILL_BITS;
+        let bits = u128::from(spill.cost) << LEAF_BITS | u128::from(spill.leaf);
+        self.0 = self.0 & !(((1 << SPILL_BITS) - 1) << shift) | bits << shift;
     }
+
+    pub(super) fn primary(self) -> u32 {
+        lowest_leaf(self.0)
+    }
+
+    /// The spills that the row offers.
+    pub(super) fn spills(self) -> impl Iterator<Item = Spill> {
+        let spills = (0..MAX_SPILLS).map(move |position| {
+            let bits = self.0 >> (LEAF_BITS + position * SPILL_BITS);
+            Spill {
+                leaf: lowest_leaf(bits),
+                cost: (bits >> LEAF_BITS) as u16,
+            }
+        });
+        spills.filter(|spill| spill.cost != UNUSED)
+    }
+}
+
+fn lowest_leaf(bits: u128) -> u32 {
+    bits as u32 & ((1 << LEAF_BITS) - 1)
 }
 
 /// The squared length of a row's residual in one leaf, projected on its residual in another.
@@ -98,4 +122,26 @@ fn squared_projection(clustering: &Clustering, residual: Probe, onto: Probe) -> 
     // Rounding can make the quotient huge for a row at a centroid.
     (product * (product / onto.centroid_distance.max(f32::MIN_POSITIVE)))
         .min(residual.centroid_distance)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packed_assignment_keeps_every_leaf_and_the_order_of_costs() {
+        let last_leaf = (1 << LEAF_BITS) - 1;
+        let mut assignment = Assignment::without_spills(last_leaf);
+        assert_eq!(assignment.spills().count(), 0);
+        let spills = [(0, 0.0), (last_leaf, 1e-20), (7, f32::MAX)];
+        for (position, (leaf, cost)) in spills.into_iter().enumerate() {
+            assignment.set_spill(position, Spill::new(leaf, cost));
+        }
+        let leaves = |row: Assignment| Vec::from_iter(row.spills().map(|spill| spill.leaf));
+        assert_eq!(assignment.primary(), last_leaf);
+        assert_eq!(leaves(assignment), [0, last_leaf, 7]);
+        assert!(assignment.spills().is_sorted_by(|a, b| a.cost < b.cost));
+        assignment.set_spill(1, Spill::new(5, f32::INFINITY));
+        assert_eq!(leaves(assignment), [0, 7]);
+    }
 }

@@ -1,4 +1,4 @@
-//! The first passes of a build: a sample yields the space and first centroids, and all rows then refine these.
+//! The first passes of a build: a sample yields the space and first centroids, and the rows then refine these.
 
 use super::clustering::{Clustering, Sums};
 use super::options::BuildOptions;
@@ -24,6 +24,8 @@ pub(super) struct Model {
     pub(super) clustering: Clustering,
     /// The squared norm of a placed row beyond which it is an outlier.
     max_norm_squared: f32,
+    /// Of so many rows, one refines the centroids.
+    refinement_stride: usize,
     /// The rows that serve as pilot queries: the ordinal and the vector of each, by ordinal.
     pub(super) pilots: Vec<(u32, Vec<f32>)>,
 }
@@ -31,6 +33,13 @@ pub(super) struct Model {
 impl Model {
     pub(super) fn is_outlier(&self, placed: &[f32]) -> bool {
         norm_squared(placed) > self.max_norm_squared
+    }
+
+    /// Whether a row moves its centroid. A pilot that had drawn one towards itself would be an easier query than real ones.
+    fn refines(&self, ordinal: u32) -> bool {
+        // Drawn at random, since the kinds of rows may take turns.
+        SplitMix64::new(ordinal.into()).next_below(self.refinement_stride) == 0
+            && (self.pilots.binary_search_by_key(&ordinal, |pilot| pilot.0)).is_err()
     }
 
     /// Places `vectors`, `[n, dims]`, into `[n, padded_dims]`.
@@ -69,12 +78,7 @@ impl Model {
                 .chunks_exact(padded_dims)
                 .zip((first_ordinal + task_rows.start) as u32..);
             let nearest = rows.map(|(row, ordinal)| {
-                // A pilot that had drawn a centroid towards itself would be an easier query than real ones.
-                let is_pilot = self
-                    .pilots
-                    .binary_search_by_key(&ordinal, |pilot| pilot.0)
-                    .is_ok();
-                (!is_pilot && !self.is_outlier(row)).then(|| {
+                (self.refines(ordinal) && !self.is_outlier(row)).then(|| {
                     self.clustering.rank(row, stage, &mut probes);
                     probes[0]
                 })
@@ -159,6 +163,7 @@ impl Sample {
             space,
             clustering,
             max_norm_squared,
+            refinement_stride: options.refinement_stride(),
             pilots,
         }
     }

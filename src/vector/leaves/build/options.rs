@@ -1,21 +1,33 @@
 //! The parameters of a build, and the sizes that follow from them.
 
+use super::assign::LEAF_BITS;
 use crate::kernel::codes::DIMS_STEP;
+use crate::leaves::block::block_bytes;
+use crate::rabitq::BLOCK_ROWS;
 use crate::types::DistanceMetric;
 
 /// Rows per leaf, not counting those spilled to it.
 const LEAF_ROWS: usize = 64;
-/// Maximum number of leaves, in square roots of the rows. From a million rows on, ranking more leaves costs more than scanning
+/// Maximum number of leaves, in square roots of the rows. From a few million rows on, ranking more leaves costs more than scanning
 /// larger ones.
-const MAX_LEAVES_PER_ROOT: usize = 16;
+const MAX_LEAVES_PER_ROOT: usize = 24;
+/// Maximum number of leaves to train. Training may add a few, which an assignment must still be able to name.
+const MAX_LEAVES: usize = 1 << (LEAF_BITS - 1);
+/// Rows per leaf that suffice for a good mean.
+const MIN_REFINING_ROWS: usize = 40;
 /// Sampled rows per leaf.
 const SAMPLE_ROWS_PER_LEAF: usize = 16;
 /// Minimum sample size, which the mean and the pilots need.
 const MIN_SAMPLE_ROWS: usize = 4_096;
 /// Copies of the centroids, as `f32`, that a build holds at once.
 const CENTROID_COPIES: usize = 4;
-/// Bytes that a build holds for each row: its assignment, and its spills listed by leaf.
-const BYTES_PER_ROW: usize = 56;
+/// Bytes that a build holds for each row: its number, its assignment, and its share of the spills that are listed by leaf.
+const BYTES_PER_ROW: usize = 24;
+/// A run of leaves takes the memory divided by this.
+const RUN_DIVISOR: usize = 3;
+/// Maximum runs of leaves, each of which reads all rows, if a row lies in so many leaves.
+const MAX_RUNS: usize = 16;
+const LEAVES_PER_ROW: usize = 3;
 
 /// The parameters of a build.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +51,18 @@ impl BuildOptions {
         u32::try_from(memory_bytes / 2 / BYTES_PER_ROW).unwrap_or(u32::MAX)
     }
 
+    /// The most rows of `dims` components that one index should have: they fit `memory_bytes`, and take a bounded number of passes.
+    pub fn max_rows_at(memory_bytes: usize, dims: usize) -> u32 {
+        let row_bytes = LEAVES_PER_ROW * block_bytes(dims.next_multiple_of(DIMS_STEP)) / BLOCK_ROWS;
+        let rows = memory_bytes / RUN_DIVISOR / row_bytes * MAX_RUNS;
+        Self::max_rows(memory_bytes).min(u32::try_from(rows).unwrap_or(u32::MAX))
+    }
+
+    /// Of so many rows, one refines the centroids.
+    pub(super) fn refinement_stride(&self) -> usize {
+        (self.rows as usize / self.leaves() / MIN_REFINING_ROWS).max(1)
+    }
+
     pub(super) fn padded_dims(&self) -> usize {
         self.dims.next_multiple_of(DIMS_STEP)
     }
@@ -49,7 +73,7 @@ impl BuildOptions {
         let leaves = (rows / LEAF_ROWS).min(MAX_LEAVES_PER_ROOT * rows.isqrt());
         leaves
             .min(self.vectors_in_memory() / 3 / CENTROID_COPIES)
-            .max(1)
+            .clamp(1, MAX_LEAVES)
     }
 
     /// The size of the sample, which takes at most half of the memory.
@@ -61,7 +85,7 @@ impl BuildOptions {
 
     /// The bytes of leaves that one pass writes.
     pub(super) fn run_bytes(&self) -> u64 {
-        self.memory_bytes as u64 / 3
+        (self.memory_bytes / RUN_DIVISOR) as u64
     }
 
     fn vectors_in_memory(&self) -> usize {

@@ -5,7 +5,7 @@ use super::calibrate::Replays;
 use super::clustering::Spread;
 use super::model::Model;
 use super::pilots::PilotNeighbours;
-use super::spills::{Layout, Offers};
+use super::spills::{self, Layout};
 use crate::clustering::cutoff::Cutoff;
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::ivf::build::RangeExecutor;
@@ -98,7 +98,7 @@ impl Planner {
             self.neighbours.extend(neighbours);
             for (assignment, distance, norm_squared) in assigned_rows {
                 self.assignments.push(assignment);
-                self.spreads[assignment.primary as usize].add(distance);
+                self.spreads[assignment.primary() as usize].add(distance);
                 self.longest_rows.push(-norm_squared);
             }
         }
@@ -106,9 +106,8 @@ impl Planner {
 
     /// Chooses the spills and calibrates the stop rule.
     pub(super) fn finish(self, model: &Model) -> Plan {
-        let offers = Offers::new(&self.assignments, self.spreads.len());
-        let layouts = SPILLS_PER_ROW.map(|spills| offers.accept(spills * self.assignments.len()));
-        drop(offers);
+        let counts = SPILLS_PER_ROW.map(|spills| spills * self.assignments.len());
+        let layouts = spills::layouts(&self.assignments, self.spreads.len(), counts);
         let mut directory = self.directory(model, &layouts[0]);
         let Self {
             assignments,

@@ -1,93 +1,100 @@
 //! The choice among the spills that rows offer: the best of all, and so many for each leaf that its blocks are full.
 
+use std::ops::Range;
+
 use super::assign::Assignment;
-use crate::clustering::cutoff::SortKey;
 use crate::rabitq::BLOCK_ROWS;
 
-/// The spills offered to each leaf.
-#[derive(Debug)]
-pub(super) struct Offers {
-    /// The number of rows whose primary leaf each is.
-    primaries: Vec<usize>,
-    /// For each leaf, the cost and the ordinal of each offer, ascending.
-    by_leaf: Vec<Vec<SortKey>>,
-}
+/// The offers are listed for a run of leaves at a time, in about this many runs. All at once would more than double the memory.
+const RUNS: usize = 8;
 
-impl Offers {
-    pub(super) fn new(assignments: &[Assignment], n_leaves: usize) -> Self {
-        let (mut primaries, mut counts) = (vec![0; n_leaves], vec![0; n_leaves]);
-        for assignment in assignments {
-            primaries[assignment.primary as usize] += 1;
-            assignment
-                .spills()
-                .for_each(|spill| counts[spill.leaf as usize] += 1);
+/// The cost of a spill, and the ordinal of its row.
+type Offer = (u16, u32);
+
+/// For each of `counts`, the layout that accepts about so many offers, or more where they only replace padding.
+pub(super) fn layouts<const N: usize>(
+    assignments: &[Assignment],
+    n_leaves: usize,
+    counts: [usize; N],
+) -> [Layout; N] {
+    let (mut primaries, mut offers_by_leaf) = (vec![0; n_leaves], vec![0; n_leaves]);
+    let mut offers_by_cost = vec![0; usize::from(u16::MAX)];
+    for assignment in assignments {
+        primaries[assignment.primary() as usize] += 1;
+        for spill in assignment.spills() {
+            offers_by_leaf[spill.leaf as usize] += 1;
+            offers_by_cost[usize::from(spill.cost)] += 1;
         }
-        let mut by_leaf: Vec<Vec<SortKey>> = counts.into_iter().map(Vec::with_capacity).collect();
-        for (assignment, ordinal) in assignments.iter().zip(0..) {
-            for spill in assignment.spills() {
-                by_leaf[spill.leaf as usize].push(SortKey::new(spill.cost, ordinal));
+    }
+    let max_costs = counts.map(|count| leading_within(&offers_by_cost, count) as u16);
+    let mut layouts = counts.map(|_| Layout {
+        limits: Vec::new(),
+        first_blocks: vec![0],
+    });
+    let (run_offers, mut start) = (offers_by_leaf.iter().sum::<usize>() / RUNS, 0);
+    while start < n_leaves {
+        let end = start + leading_within(&offers_by_leaf[start..], run_offers).max(1);
+        let run = list_offers(assignments, start..end, &offers_by_leaf);
+        for (offers, n_primaries) in run.iter().zip(&primaries[start..]) {
+            for (layout, max_cost) in layouts.iter_mut().zip(max_costs) {
+                layout.push_leaf(*n_primaries, offers, max_cost);
             }
         }
-        by_leaf.iter_mut().for_each(|offers| offers.sort_unstable());
-        Self { primaries, by_leaf }
+        start = end;
     }
-
-    /// Accepts about `count` offers, or more where they only replace padding.
-    pub(super) fn accept(&self, count: usize) -> Layout {
-        let max_cost = self.max_cost(count);
-        let mut layout = Layout {
-            limits: Vec::new(),
-            first_blocks: vec![0],
-        };
-        let mut end = 0;
-        for (offers, primaries) in self.by_leaf.iter().zip(&self.primaries) {
-            let entries = primaries + count_below(offers, max_cost);
-            let blocks =
-                ((entries + BLOCK_ROWS / 2) / BLOCK_ROWS).max(primaries.div_ceil(BLOCK_ROWS));
-            let first_refused = offers.get(blocks * BLOCK_ROWS - primaries).copied();
-            layout
-                .limits
-                .push(first_refused.unwrap_or(SortKey::new(f32::INFINITY, 0)));
-            end += blocks as u32;
-            layout.first_blocks.push(end);
-        }
-        layout
-    }
-
-    /// The largest cost that at most `count` offers are below.
-    fn max_cost(&self, count: usize) -> f32 {
-        // Costs are not negative, so they order like their bits.
-        let (mut low, mut high) = (0, f32::INFINITY.to_bits());
-        while low < high {
-            let middle = high - (high - low) / 2;
-            let counts_below = self
-                .by_leaf
-                .iter()
-                .map(|offers| count_below(offers, f32::from_bits(middle)));
-            if counts_below.sum::<usize>() <= count {
-                low = middle;
-            } else {
-                high = middle - 1;
-            }
-        }
-        f32::from_bits(low)
-    }
+    layouts
 }
 
-fn count_below(offers: &[SortKey], cost: f32) -> usize {
-    offers.partition_point(|offer| offer.distance() < cost)
+/// The number of leading counts whose sum is at most `max_sum`.
+fn leading_within(counts: &[usize], max_sum: usize) -> usize {
+    let mut sum = 0;
+    let fits = |count: &&usize| {
+        sum += **count;
+        sum <= max_sum
+    };
+    counts.iter().take_while(fits).count()
+}
+
+/// The offers to each of some leaves, ascending.
+fn list_offers(
+    assignments: &[Assignment],
+    leaves: Range<usize>,
+    offers_by_leaf: &[usize],
+) -> Vec<Vec<Offer>> {
+    let counts = offers_by_leaf[leaves.clone()].iter().copied();
+    let mut lists: Vec<Vec<Offer>> = counts.map(Vec::with_capacity).collect();
+    for (assignment, ordinal) in assignments.iter().zip(0..) {
+        for spill in assignment.spills() {
+            if leaves.contains(&(spill.leaf as usize)) {
+                lists[spill.leaf as usize - leaves.start].push((spill.cost, ordinal));
+            }
+        }
+    }
+    lists.iter_mut().for_each(|offers| offers.sort_unstable());
+    lists
 }
 
 /// The spills that each leaf takes, and the room for them.
 #[derive(Debug)]
 pub(super) struct Layout {
     /// For each leaf, the first offer that it refuses.
-    limits: Vec<SortKey>,
+    limits: Vec<Offer>,
     /// The first block of each leaf, followed by the number of blocks.
     pub(super) first_blocks: Vec<u32>,
 }
 
 impl Layout {
+    /// Adds a leaf with the offers below `max_cost`, rounded to whole blocks.
+    fn push_leaf(&mut self, n_primaries: usize, offers: &[Offer], max_cost: u16) {
+        let n_entries = n_primaries + offers.partition_point(|(cost, _)| *cost < max_cost);
+        let n_blocks =
+            ((n_entries + BLOCK_ROWS / 2) / BLOCK_ROWS).max(n_primaries.div_ceil(BLOCK_ROWS));
+        let end = self.first_blocks[self.limits.len()] + n_blocks as u32;
+        self.first_blocks.push(end);
+        let first_refused = offers.get(n_blocks * BLOCK_ROWS - n_primaries).copied();
+        self.limits.push(first_refused.unwrap_or((u16::MAX, 0)));
+    }
+
     /// The leaves that hold the row at `ordinal`.
     pub(super) fn leaves(
         &self,
@@ -96,10 +103,9 @@ impl Layout {
     ) -> impl Iterator<Item = u32> + use<'_> {
         let assignment = assignments[ordinal as usize];
         let spills = assignment.spills();
-        let accepted_spills = spills.filter(move |spill| {
-            SortKey::new(spill.cost, ordinal) < self.limits[spill.leaf as usize]
-        });
-        [assignment.primary]
+        let accepted_spills =
+            spills.filter(move |spill| (spill.cost, ordinal) < self.limits[spill.leaf as usize]);
+        [assignment.primary()]
             .into_iter()
             .chain(accepted_spills.map(|spill| spill.leaf))
     }

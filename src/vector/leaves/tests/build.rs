@@ -87,3 +87,12 @@ fn build_pass_with_too_few_rows_panics() {
     builder.push(&[0], &[1.0], &Parts(1));
     builder.end_pass();
 }
+
+#[test]
+fn index_takes_fewer_rows_where_long_vectors_would_need_too_many_passes() {
+    let millions = |dims| BuildOptions::max_rows_at(512 << 20, dims) / 1_000_000;
+    assert_eq!(
+        [128, 512, 768, 1_536, 3_072].map(millions),
+        [11, 11, 8, 4, 2]
+    );
+}
