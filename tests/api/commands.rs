@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 mod files;
 mod lines;
+mod locations;
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));

@@ -188,7 +188,7 @@ impl VectorPages {
             end = self.pages.len();
         }
         let page_index =
-            (start + self.pages[start..end].partition_point(is_reached)).checked_sub(1)?;
+            (start + self.pages.get(start..end)?.partition_point(is_reached)).checked_sub(1)?;
         Some((*self.pages.get(page_index)?, page_index))
     }
 

@@ -24,7 +24,7 @@ pub(super) struct Model {
     pub(super) clustering: Clustering,
     /// The squared norm of a placed row beyond which it is an outlier.
     max_norm_squared: f32,
-    /// Of so many rows, one refines the centroids.
+    /// The number of rows for each one that refines the centroids.
     refinement_stride: usize,
     /// The rows that serve as pilot queries: the ordinal and the vector of each, by ordinal.
     pub(super) pilots: Vec<(u32, Vec<f32>)>,

@@ -58,7 +58,7 @@ impl BuildOptions {
         Self::max_rows(memory_bytes).min(u32::try_from(rows).unwrap_or(u32::MAX))
     }
 
-    /// Of so many rows, one refines the centroids.
+    /// The number of rows for each one that refines the centroids.
     pub(super) fn refinement_stride(&self) -> usize {
         (self.rows as usize / self.leaves() / MIN_REFINING_ROWS).max(1)
     }

@@ -28,7 +28,7 @@ pub(super) struct Closeness {
 enum Coverage {
     #[default]
     Other,
-    /// One value consists of some of the words, and another has the rest.
+    /// A value consists of some of the words, and another has the rest.
     Split {
         n_other_tokens: Reverse<u32>,
         /// The score of the rest alone. That of all words would count twice those which both values have.
