@@ -169,3 +169,25 @@ async fn new_vector_index_is_not_due_again_when_deletes_in_its_segment_are_uneve
     assert!(n_entries <= 4, "{n_entries}");
     assert_finds_each(&engine, &[7, 2_350, ROWS + 7], "two indexes").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn vector_index_build_waits_for_a_long_series_of_merges() {
+    let bucket = memory();
+    let writer = server(&bucket, 1, manual());
+    for first_id in 0..16 {
+        add_segment(&writer, (first_id..800).step_by(16)).await;
+    }
+    let mut options = automatic();
+    // Each merge takes a few quiet periods, and all of them far more than a build waits without progress.
+    options.compaction.policy.fan_in = 2;
+    options.compaction.bytes_per_second = 16 << 10;
+    let engine = server(&bucket, 2, options);
+    ask(&engine, nearest(&vector(0, 1), false, &everything())).await;
+    sleep_ms(25_000).await;
+    assert!(!state(&engine).await.merging.is_empty(), "still merging");
+    assert!(stored_files(&bucket).await.is_empty());
+    sleep_ms(10 * SETTLED_MS).await;
+    let state = state(&engine).await;
+    sole_index_key(&state);
+    assert!(row_map_keys(&state).is_empty());
+}
