@@ -265,7 +265,7 @@ impl ValueStats {
     fn type_hint(&self, name: &str) -> Option<String> {
         match self.first_value.as_ref()? {
             RawValue::String(first_value) if self.n_text_numbers == self.n_values => Some(format!(
-                "`{name}` is text, though all its values are numbers (`{}`): declare it as `float` or `int` (`schema`) to \
+                "`{name}` is text, though its first values are numbers (`{}`): declare it as `float` or `int` (`schema`) to \
                  filter and sort numerically",
                 excerpt(first_value)
             )),
