@@ -130,7 +130,6 @@ async fn wait_until_quiet(namespace: &Namespace) {
         let earlier_ids = segment_ids(&namespace.view());
         sleep_ms(namespace.shared.options.vector_index.quiet_ms).await;
         if namespace.compactor.is_paused() {
-            fewest_segments = usize::MAX;
             continue;
         }
         let view = namespace.view();
