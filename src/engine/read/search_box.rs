@@ -39,6 +39,8 @@ pub(super) async fn bind_with_spellings<'a>(
     let mut words = translation.words.clone();
     // A word that is stored with accents or punctuation is no typo.
     words.retain(|word| !(spellings.variants.iter()).any(|variant| variant.spells(&word.text)));
+    let frequencies = typos::frequencies(source, &words).await?;
+    let words = Vec::from_iter(words.iter().zip(frequencies));
     spellings.corrections = typos::correct(source, &words).await?;
     if !spellings.variants.is_empty() || !spellings.corrections.is_empty() {
         prepared = PreparedSubquery::bind(subquery, &source.schema, &spellings)?;

@@ -15,10 +15,13 @@ const WORDS_MAX: usize = 8;
 /// Lookups that run concurrently.
 const LOOKUP_CONCURRENCY: usize = 4;
 
-/// Corrects the words that no visible document contains. Errors: from the readers, naming the segment. Cancel safe.
-pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<Vec<Correction>> {
-    let words = words.iter().zip(frequencies(source, words).await?);
+/// Corrects the words whose document frequency is 0. Errors: from the readers, naming the segment. Cancel safe.
+pub(in crate::read) async fn correct(
+    source: &Source,
+    words: &[(&Word, u64)],
+) -> Result<Vec<Correction>> {
     let absent_words = words
+        .iter()
         .filter(|(_, frequency)| *frequency == 0)
         .take(WORDS_MAX);
     let corrections: Vec<_> = absent_words
@@ -34,19 +37,18 @@ pub(in crate::read) async fn correct(source: &Source, words: &[Word]) -> Result<
 /// Corrects the rarest word that documents do contain, if a near term is far more frequent. Errors and cancel safety: as [`correct`].
 pub(in crate::read) async fn correct_rarest(
     source: &Source,
-    words: &[Word],
+    words: &[(&Word, u64)],
 ) -> Result<Option<Correction>> {
-    let words = words.iter().zip(frequencies(source, words).await?);
-    let present_words = words.filter(|(_, frequency)| *frequency > 0);
+    let present_words = words.iter().filter(|(_, frequency)| *frequency > 0);
     let Some((word, frequency)) = present_words.min_by_key(|(_, frequency)| *frequency) else {
         return Ok(None);
     };
-    correct_word(source, word, frequency).await
+    correct_word(source, word, *frequency).await
 }
 
 /// The document frequency of each word, summed over its attributes.
 #[boxed]
-async fn frequencies(source: &Source, words: &[Word]) -> Result<Vec<u64>> {
+pub(in crate::read) async fn frequencies(source: &Source, words: &[Word]) -> Result<Vec<u64>> {
     let mut by_attribute: BTreeMap<&str, BTreeSet<Box<str>>> = BTreeMap::new();
     for term in words.iter().flat_map(|word| &word.terms) {
         by_attribute

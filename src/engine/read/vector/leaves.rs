@@ -81,7 +81,7 @@ impl MemberFilter {
         }
     }
 
-    fn is_empty(&self) -> bool {
+    fn matches_all(&self) -> bool {
         self.rows.is_none() && self.deferred_ranges.is_none()
     }
 
@@ -309,7 +309,7 @@ impl ScannedIndex {
             addresses: Arc::clone(&index.addresses),
             matches_all: n_covered == u64::from(index.reader.index().numbers)
                 && (filters.iter())
-                    .all(|filter| filter.as_ref().is_some_and(MemberFilter::is_empty)),
+                    .all(|filter| filter.as_ref().is_some_and(MemberFilter::matches_all)),
             filters,
             typical_probes: probe.typical_probes(leaves.directory(), miss_rate),
             read_ahead_bytes_max: read_ahead_bytes_max(probe),
