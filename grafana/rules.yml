@@ -4,11 +4,11 @@ groups:
     rules:
       # Probes and scrapes are left out: on a quiet server they would hide the errors.
       - record: instance:elacsym_http_requests:rate5m
-        expr: sum by (job, instance) (rate(elacsym_http_requests_total{route!~"/(livez|readyz?|health|metrics)"}[5m]))
+        expr: sum by (job, instance) (rate(elacsym_http_requests_total{route!~"/(livez|readyz?|health|metrics|grpc.health.v1.Health/.*|vecstore.VecStoreService/HealthCheck)"}[5m]))
       - record: instance:elacsym_http_errors:ratio_rate5m
         expr: |
           (
-            sum by (job, instance) (rate(elacsym_http_requests_total{route!~"/(livez|readyz?|health|metrics)",status=~"500|503"}[5m]))
+            sum by (job, instance) (rate(elacsym_http_requests_total{route!~"/(livez|readyz?|health|metrics|grpc.health.v1.Health/.*|vecstore.VecStoreService/HealthCheck)",status=~"500|503"}[5m]))
             or 0 * instance:elacsym_http_requests:rate5m
           ) / instance:elacsym_http_requests:rate5m
       - record: instance:elacsym_store_requests:rate5m
@@ -23,6 +23,42 @@ groups:
         expr: histogram_quantile(0.99, rate(elacsym_query_duration_seconds_bucket[5m]))
       - record: instance:elacsym_recall_ratio:mean1h
         expr: increase(elacsym_recall_ratio_sum[1h]) / increase(elacsym_recall_ratio_count[1h])
+
+  # The names that dashboards for VecStore and Vectorizer query.
+  - name: elacsym-aliases
+    rules:
+      - record: vecstore_upsert_total
+        expr: elacsym_upserts_total
+      - record: vecstore_query_total
+        expr: elacsym_queries_total
+      - record: vecstore_delete_total
+        expr: elacsym_deletes_total
+      - record: vecstore_query_duration_seconds_bucket
+        expr: elacsym_query_duration_seconds_bucket
+      - record: vecstore_query_duration_seconds_sum
+        expr: elacsym_query_duration_seconds_sum
+      - record: vecstore_query_duration_seconds_count
+        expr: elacsym_query_duration_seconds_count
+      - record: vecstore_vectors_total
+        expr: elacsym_vectors
+      - record: vecstore_cache_hits_total
+        expr: sum without (outcome) (elacsym_cache_results_total{outcome="hit"})
+      - record: vecstore_cache_misses_total
+        expr: sum without (outcome) (elacsym_cache_results_total{outcome="missed"})
+      - record: vecstore_namespace_vector_count
+        expr: elacsym_namespace_vectors
+      - record: vecstore_namespace_quota_utilization
+        expr: elacsym_namespace_quota_utilization_ratio
+      - record: vecstore_namespace_requests_total
+        expr: elacsym_namespace_requests_total
+      - record: vectorizer_search_requests_total
+        expr: elacsym_queries_total
+      - record: vectorizer_search_latency_seconds_bucket
+        expr: elacsym_query_duration_seconds_bucket
+      - record: vectorizer_search_latency_seconds_sum
+        expr: elacsym_query_duration_seconds_sum
+      - record: vectorizer_search_latency_seconds_count
+        expr: elacsym_query_duration_seconds_count
 
   - name: elacsym-alerts
     rules:
@@ -99,3 +135,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found two different states at one log position"
           runbook: docs/alerts.md#elacsymdivergence
+      - alert: NamespaceNearQuota
+        expr: elacsym_namespace_quota_utilization_ratio > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.namespace "A namespace" }} uses more than 80 % of its quota'
+          runbook: docs/alerts.md#namespacenearquota
+      - alert: NamespaceQuotaExceeded
+        expr: elacsym_namespace_quota_utilization_ratio >= 1
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ or $labels.namespace "A namespace" }} has reached its quota'
+          runbook: docs/alerts.md#namespacequotaexceeded

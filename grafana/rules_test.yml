@@ -1,6 +1,6 @@
 # Each alert fires for the server `bad` and stays silent for `good`.
 rule_files: [rules.yml]
-group_eval_order: [elacsym-recordings, elacsym-alerts]
+group_eval_order: [elacsym-recordings, elacsym-aliases, elacsym-alerts]
 
 tests:
   - interval: 1m
@@ -25,6 +25,8 @@ tests:
       - {series: 'elacsym_http_requests_total{route="/q",status="501",job="elacsym",instance="bad"}', values: "0x60"}
       - {series: 'elacsym_http_requests_total{route="/ready",status="200",job="elacsym",instance="good"}', values: "0x60"}
       - {series: 'elacsym_http_requests_total{route="/ready",status="200",job="elacsym",instance="bad"}', values: "0+900x60"}
+      - {series: 'elacsym_http_requests_total{route="/grpc.health.v1.Health/Check",status="200",job="elacsym",instance="bad"}', values: "0+900x60"}
+      - {series: 'elacsym_http_requests_total{route="/vecstore.VecStoreService/HealthCheck",status="200",job="elacsym",instance="bad"}', values: "0+900x60"}
     alert_rule_test:
       - alertname: ElacsymErrors
         eval_time: 1h
@@ -149,3 +151,27 @@ tests:
             exp_annotations:
               summary: bad failed to create or verify a backup
               runbook: docs/alerts.md#elacsymbackupfailed
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_namespace_quota_utilization_ratio{namespace="acme",job="elacsym",instance="good"}', values: "0.8x57 0.9x2"}
+      - {series: 'elacsym_namespace_quota_utilization_ratio{namespace="acme",job="elacsym",instance="bad"}', values: "0.9x60"}
+    alert_rule_test:
+      - alertname: NamespaceNearQuota
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, namespace: acme, severity: warning}
+            exp_annotations:
+              summary: acme uses more than 80 % of its quota
+              runbook: docs/alerts.md#namespacenearquota
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_namespace_quota_utilization_ratio{job="elacsym",instance="good"}', values: "0.99x60"}
+      - {series: 'elacsym_namespace_quota_utilization_ratio{job="elacsym",instance="bad"}', values: "1x60"}
+    alert_rule_test:
+      - alertname: NamespaceQuotaExceeded
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: critical}
+            exp_annotations:
+              summary: A namespace has reached its quota
+              runbook: docs/alerts.md#namespacequotaexceeded

@@ -132,6 +132,7 @@ def stack(tmp_path_factory):
         ThreadPoolExecutor() as pool,
     ):
         stack, stop = Stack(processes, collector), threading.Event()
+        stack.server.post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_vectors": 10_000}})
         stack.server.write(*range(3_000))
         loading = pool.submit(load, stack.server, stop)
         yield stack
@@ -162,7 +163,7 @@ def test_every_panel_has_data_and_the_labels_of_its_legend(stack, path):
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.get("record") or rule["alert"])
 def test_every_rule_has_data(stack, rule):
-    assert stack.series(rule.get("record") or re.fullmatch(r"(.*) [<>] \S+", rule["expr"])[1])
+    assert stack.series(rule.get("record") or re.fullmatch(r"(.*) [<>]=? \S+", rule["expr"])[1])
 
 
 def test_metrics_pass_promtool_and_traces_arrive(stack):
