@@ -109,6 +109,17 @@ impl State {
         indexes
     }
 
+    /// The size of all files of the vector indexes.
+    pub fn vector_index_bytes(&self) -> u64 {
+        let files = self
+            .segments
+            .iter()
+            .flat_map(|segment| segment.vector_index_files());
+        let sizes: std::collections::BTreeMap<&str, u64> =
+            files.map(|file| (file.path.as_str(), file.bytes)).collect();
+        sizes.values().sum()
+    }
+
     /// Finds a file of a vector index by its key.
     pub fn vector_index_file(&self, key: &str) -> Option<(&Arc<VectorIndex>, &ObjectRef)> {
         let segments = self.segments.iter();

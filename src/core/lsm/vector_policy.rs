@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::segment::{Segment, SegmentId, VectorIndex};
 use super::state::State;
-use crate::types::AttrId;
+use crate::types::{AttrId, AttributeType};
 
 /// The ratio of sizes up to which an index is rebuilt together with the smaller ones.
 const TIER_RATIO: u64 = 10;
@@ -71,22 +71,27 @@ pub fn live_share(segment: &Segment, rows: u64) -> u64 {
 }
 
 /// Finds an index whose attribute is gone, or that is worn and too small to be built again.
-pub fn pick_obsolete(state: &State, sizes: IndexSizes) -> Option<&Arc<VectorIndex>> {
+pub fn pick_obsolete(state: &State, min_rows: u64) -> Option<&Arc<VectorIndex>> {
     state.vector_indexes().into_iter().find(|index| {
         let tier = Tier::of_index(state, index);
         state.schema.by_id(index.attribute).is_none()
-            || (tier.is_worn() && tier.live_rows < sizes.min_rows)
+            || (tier.is_worn() && tier.live_rows < min_rows.max(1))
     })
 }
 
-/// Picks the next build, if any, among the segments that pass `is_available`.
+/// Picks the next build, if any, among the segments that pass `is_available`. `sizes` gives those for a number of dimensions.
 pub fn pick_build(
     state: &State,
-    sizes: IndexSizes,
+    sizes: impl Fn(usize) -> IndexSizes,
     is_available: impl Fn(SegmentId) -> bool,
 ) -> Option<IndexJob> {
     let mut attributes = state.schema.vectors().into_iter();
-    attributes.find_map(|(_, attribute)| pick_for(state, attribute.id, sizes, &is_available))
+    attributes.find_map(|(_, attribute)| match attribute.kind {
+        AttributeType::Vector { dims, .. } => {
+            pick_for(state, attribute.id, sizes(dims as usize), &is_available)
+        }
+        _ => None,
+    })
 }
 
 fn pick_for(
@@ -150,7 +155,7 @@ mod tests {
     use crate::lsm::tests::segment;
     use crate::lsm::vector_index::tests::index;
     use crate::lsm::{IndexedRows, Rotation, RowNumbers};
-    use crate::types::{AttributeType, NamespaceSchema, VectorElement};
+    use crate::types::{NamespaceSchema, VectorElement};
 
     const SIZES: IndexSizes = IndexSizes {
         min_rows: 100,
@@ -208,26 +213,40 @@ mod tests {
             (&[(30_000, 0, "a"), (60_000, 20_000, "b")], "1b"),
         ];
         for (shapes, expected) in cases {
-            let job = pick_build(&state(shapes), SIZES, |_| true);
+            let job = pick_build(&state(shapes), |_| SIZES, |_| true);
             assert_eq!(summary(job), expected, "{shapes:?}");
         }
     }
 
     #[test]
+    fn wide_vector_attribute_does_not_lower_the_row_limit_of_a_narrow_one() {
+        let mut state = state(&[(30_000, 0, ""), (30_000, 0, "")]);
+        let (dims, element) = (4, VectorElement::F32);
+        Arc::make_mut(&mut state.schema)
+            .add("wide", AttributeType::Vector { dims, element }, false)
+            .expect("legal");
+        let sizes = |dims| IndexSizes {
+            max_rows: 120_000 / dims as u64,
+            ..SIZES
+        };
+        assert_eq!(summary(pick_build(&state, sizes, |_| true)), "01");
+    }
+
+    #[test]
     fn vector_index_build_skips_claimed_segments_and_their_indexes() {
         let state = state(&[(1_000, 0, "a"), (500, 0, ""), (500, 0, "")]);
-        let without = |n| summary(pick_build(&state, SIZES, |id| id.n != n));
+        let without = |n| summary(pick_build(&state, |_| SIZES, |id| id.n != n));
         assert_eq!((without(0), without(1)), ("12".into(), "02a".into()));
     }
 
     #[test]
     fn vector_index_is_obsolete_without_its_attribute_or_enough_live_rows() {
-        assert!(pick_obsolete(&state(&[(1_000, 900, "a")]), SIZES).is_none());
-        assert!(pick_obsolete(&state(&[(1_000, 901, "a")]), SIZES).is_some());
+        assert!(pick_obsolete(&state(&[(1_000, 900, "a")]), SIZES.min_rows).is_none());
+        assert!(pick_obsolete(&state(&[(1_000, 901, "a")]), SIZES.min_rows).is_some());
         let without_attribute = State {
             schema: Arc::default(),
             ..state(&[(1_000, 0, "a")])
         };
-        assert!(pick_obsolete(&without_attribute, SIZES).is_some());
+        assert!(pick_obsolete(&without_attribute, SIZES.min_rows).is_some());
     }
 }

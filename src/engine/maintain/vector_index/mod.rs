@@ -163,11 +163,12 @@ pub(super) async fn build_due_indexes(
 #[boxed]
 async fn build_next(namespace: &Arc<Namespace>, reason: BuildReason) -> Result<bool> {
     let shared = &namespace.shared;
-    let Some(sizes) = shared.options.vector_index_sizes(&namespace.view().schema) else {
+    let Some(sizes) = shared.options.vector_index_sizes() else {
         return Ok(false);
     };
     let obsolete_key = |state: &State| {
-        vector_policy::pick_obsolete(state, sizes).map(|index| index.key().to_owned())
+        vector_policy::pick_obsolete(state, shared.options.vector_index.min_rows)
+            .map(|index| index.key().to_owned())
     };
     while obsolete_key(&namespace.view().state).is_some() {
         drop_index(namespace, obsolete_key).await?;
