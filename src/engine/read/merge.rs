@@ -100,11 +100,14 @@ pub(super) async fn merge_nearest_with_ids(
         id,
         dist: Some(Dist::Distance(dist)),
     });
-    Ok(if is_all_returned {
-        Winners::Fetched(winners.collect(), fetched_rows)
-    } else {
-        Winners::Ranked(winners.collect())
-    })
+    // Without attributes only ids were looked up, and a computed value needs its rows even so.
+    Ok(
+        if is_all_returned && (query.compute.is_empty() || !attrs.is_empty()) {
+            Winners::Fetched(winners.collect(), fetched_rows)
+        } else {
+            Winners::Ranked(winners.collect())
+        },
+    )
 }
 
 /// Returns the ids of the candidates if all are in memory.
