@@ -52,7 +52,8 @@ use elacsym_engine::{
     config, db, engine, error, filter, format, query, rows, runtime, store, telemetry, text, types,
 };
 
+pub use elacsym_engine::types::quota::Quotas;
 pub use service::{
-    Action, Body, Caller, Feed, NodeHealth, Operator, Owner, Payload, Reservation, Service,
-    ServiceParts, Tenant,
+    Action, Body, Caller, Feed, Namespaces, NodeHealth, Operator, Owner, Payload, Reservation,
+    Service, ServiceParts, Tenant,
 };

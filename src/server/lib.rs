@@ -1,7 +1,9 @@
-//! The Elacsym server: HTTP, the console and the command line, as adapters of the service in `elacsym-api`.
+//! The Elacsym server: HTTP, gRPC, MCP, the console and the command line, as adapters of the service in `elacsym-api`.
 
 pub mod cli;
+pub mod grpc;
 pub mod http;
+mod mcp;
 pub mod observability;
 
 #[doc(hidden)]

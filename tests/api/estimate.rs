@@ -411,3 +411,24 @@ async fn estimates_are_within_a_factor_of_two_on_real_vectors_and_texts() {
         check_accuracy(&corpus, loaded(&corpus, 1, true).await).await;
     }
 }
+
+#[tokio::test]
+async fn selectivity_of_skewed_values_is_their_real_share() {
+    let mut rig = Rig::new();
+    let rows = Vec::from_iter(
+        (0..1_000)
+            .map(|id| json!({"id": id, "kind": if id % 100 == 0 { "rare" } else { "common" }})),
+    );
+    rig.write(json!({"upsert_rows": rows})).await;
+    rig.in_every_place(async |rig| {
+        for (kind, share) in [("rare", 0.01), ("common", 0.99), ("none", 0.0)] {
+            let query = json!({"filters": ["kind", "Eq", kind], "limit": 5});
+            assert_eq!(
+                rig.ok("POST", "query/estimate", query).await["selectivity"],
+                share,
+                "{kind}"
+            );
+        }
+    })
+    .await;
+}

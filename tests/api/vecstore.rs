@@ -207,20 +207,6 @@ async fn query_explain_returns_the_same_results_each_with_an_explanation() {
 async fn hybrid_query_with_alpha_0_or_1_equals_the_text_or_vector_query() {
     let rig = library().await;
     let query = |alpha: f64| json!({"vector": [1, 0], "text_query": "paintings", "limit": 3, "alpha": alpha});
-    rig.refused(
-        "POST",
-        "/v1/hybrid-query",
-        query(0.7),
-        400,
-        "full_text_search",
-    )
-    .await;
-    rig.ok(
-        "POST",
-        "/v1/namespaces/default/schema",
-        json!({"text": {"type": "string", "full_text_search": true}}),
-    )
-    .await;
     assert_eq!(
         found(&rig, "/v1/hybrid-query", query(1.0)).await,
         all(&rig).await
@@ -273,4 +259,13 @@ async fn namespace_comes_from_the_body_or_the_url_and_is_empty_until_written() {
         "namespace name",
     )
     .await;
+}
+
+#[tokio::test]
+async fn hybrid_query_without_a_text_index_names_the_schema_option() {
+    let rig = Rig::new();
+    rig.write_to("default", json!({"upsert_rows": [{"id": "a", "vector": [1, 0], "text": "oil"}], "distance_metric": "cosine_distance"})).await;
+    let query = json!({"vector": [1, 0], "text_query": "oil", "limit": 3});
+    rig.refused("POST", "/v1/hybrid-query", query, 400, "full_text_search")
+        .await;
 }

@@ -154,6 +154,7 @@ pub struct FlushOptions {
     pub age_ms: u64,
     pub keep_blocks: u64,
     pub history_ms: u64,
+    pub max_log_bytes: u64,
     /// Slots per block.
     pub block_slots: u32,
 }
@@ -230,6 +231,7 @@ impl Node {
             flush_age_ms: options.flush.age_ms,
             keep_blocks: options.flush.keep_blocks,
             history_ms: options.flush.history_ms,
+            max_log_bytes: options.flush.max_log_bytes,
             compaction: options.compaction,
             gc: options.gc,
             rotation: Rotation {

@@ -140,6 +140,7 @@ fn options(world: &World) -> NodeOptions {
                 age_ms: 1_000 * HOUR_MS,
                 keep_blocks: 0,
                 history_ms: random.pick(&[0, DAY_MS, DAY_MS, DAY_MS, DAY_MS]),
+                max_log_bytes: 0,
                 block_slots: random.between(4, 32) as u32,
             },
             compaction,

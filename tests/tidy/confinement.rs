@@ -52,10 +52,11 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
     ("object_store", &["store"], "use `store::Bucket`"),
     (
         "StatusCode",
-        &["http"],
+        &["http", "grpc"],
         "return an `Error` with its kind; `http` maps kinds",
     ),
-    ("axum", &["http"], "keep HTTP in `http`"),
+    ("axum", &["http", "grpc"], "keep HTTP in `http`"),
+    ("tonic", &["grpc"], "keep gRPC in `grpc`"),
     ("hyper_util", &["http"], "keep HTTP in `http`"),
     (
         "config::load",
@@ -65,7 +66,7 @@ const EXCLUSIVE: &[(&str, &[&str], &str)] = &[
     ("clap", &["cli"], "take `Settings` as an argument"),
 ];
 
-/// Types that `http` reaches only through the service.
+/// Types that adapters reach only through the service.
 const BEHIND_THE_SERVICE: &[&str] = &["Engine", "Node", "Tenancy"];
 
 /// Folders that may contain `unsafe`.
@@ -129,18 +130,19 @@ pub(crate) fn check_exclusive(path: &str, text: &str) -> Vec<String> {
     violations
 }
 
-/// Checks that the HTTP adapter names nothing that would let it bypass the service's rules.
+/// Checks that an adapter names nothing that would let it bypass the service's rules.
 pub(crate) fn check_adapter(path: &str, text: &str) -> Vec<String> {
-    if !is_shipped(path) || module_of(path) != Some("http") {
+    let Some(module @ ("http" | "grpc" | "mcp")) = module_of(path).filter(|_| is_shipped(path))
+    else {
         return Vec::new();
-    }
+    };
     let (code, _) = split_tests(&code_only(text));
     let mut violations = Vec::new();
     for name in BEHIND_THE_SERVICE {
         for at in words(&code, name) {
             let line = line_of(&code, at);
             violations.push(format!(
-                "{path}:{line}: `http` names `{name}`: call `Service`"
+                "{path}:{line}: `{module}` names `{name}`: call `Service`"
             ));
         }
     }

@@ -48,8 +48,10 @@ const LAYERS: &[(&str, &str)] = &[
     ("service",          "BASE ENGINE config telemetry runtime query format access tenancy wire import"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
-    ("http",             "BASE config telemetry runtime query format engine access tenancy wire import service"),
-    ("cli",              "CORE IO STORAGE ENGINE API observability http"),
+    ("mcp",              "BASE config telemetry tenancy wire service"),
+    ("http",             "BASE config telemetry runtime query format engine access tenancy wire import service mcp"),
+    ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service http"),
+    ("cli",              "CORE IO STORAGE ENGINE API observability mcp http grpc"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].

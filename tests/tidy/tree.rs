@@ -15,6 +15,8 @@ const SKIPPED: &[&str] = &[
     "target",
     "__pycache__",
     "data",
+    "generated",
+    "released",
     "Cargo.lock",
     "LICENSE",
 ];

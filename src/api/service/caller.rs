@@ -7,16 +7,17 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use super::Call;
 use super::action::Action;
 use super::node::Service;
-use super::payload::{Body, Payload, charge_response};
+use super::payload::{Body, Payload, Reservation, charge_response};
 use crate::access::Principal;
 use crate::engine::describe::NamespacePage;
 use crate::engine::{Creation, CreationGuard};
 use crate::error::Result;
-use crate::runtime::{CpuShare, MemoryBudget};
+use crate::runtime::{CpuShare, MemoryBudget, Meter};
 use crate::tenancy::{RateStatus, check_status};
 use crate::types::NamespaceName;
 use crate::types::quota::Quotas;
@@ -83,6 +84,11 @@ impl Caller {
         self.principal().label()
     }
 
+    /// The name that the commit log records for its writes; `None` on a server without keys.
+    pub fn author(&self) -> Option<&str> {
+        self.principal().name.as_deref()
+    }
+
     /// The rate limit at the last admission, if there is one.
     pub fn rate(&self) -> Option<RateStatus> {
         *self.0.rate.lock()
@@ -130,6 +136,16 @@ impl Caller {
     /// Wraps a message that has arrived whole. Errors: `Unavailable` if the memory budget is exhausted.
     pub fn payload(&self, bytes: Bytes) -> Call<'_, Payload> {
         Payload::from_bytes(self.service().parts(), self.budget(), bytes).boxed()
+    }
+
+    /// Parses a request that an adapter has put together. Errors: those of `parser`, and as [`payload`](Self::payload).
+    pub fn parse<T: Send + 'static>(
+        &self,
+        body: &Value,
+        parser: fn(&[u8], &Meter) -> Result<T>,
+    ) -> Call<'_, (T, Reservation)> {
+        let payload = self.payload(body.to_string().into());
+        async move { payload.await?.parse(parser).await }.boxed()
     }
 
     /// Charges a large response to the memory budget until it is sent. Errors: `Unavailable` if the budget is exhausted.

@@ -14,7 +14,6 @@ use crate::error::{Error, Result};
 use crate::import::SpoolSpace;
 use crate::runtime::{ComputePool, MemoryBudget};
 use crate::telemetry::Metrics;
-use crate::telemetry::metrics::usage;
 use crate::tenancy::Tenancy;
 use crate::types::{Clock, Entropy};
 
@@ -160,9 +159,14 @@ impl Service {
         .boxed()
     }
 
+    /// Updates the sizes of namespaces for the metrics, as far as that is due. Waits for two seconds at most.
+    pub async fn update_metrics(&self) {
+        self.engine().update_inventory().await;
+    }
+
     /// Renders all metrics in the Prometheus text format.
     pub fn render_metrics(&self) -> Result<String> {
-        Ok(self.metrics().render() + &usage::render(&self.engine().usage())?)
+        Ok(self.metrics().render() + &self.engine().inventory().render()?)
     }
 
     pub(super) fn engine(&self) -> &Engine {

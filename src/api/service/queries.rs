@@ -5,10 +5,13 @@ use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::Estimate;
 use crate::error::{Code, Error, Result};
-use crate::query::reply::{Coverage, QueryResponse, SubqueryResult};
-use crate::query::request::QueryRequest;
+use crate::query::reply::{Coverage, QueryResponse, Row, SubqueryResult};
+use crate::query::request::{Query, QueryRequest};
 use crate::runtime::Meter;
 use crate::tenancy::{QueryPermit, check_cost, check_results, relative_cost};
+use crate::types::document::RawValue;
+use crate::types::nesting::Containers;
+use crate::types::operation::document_not_found;
 use crate::wire::query::body::QueryBody;
 use crate::wire::query::export::{self, Export};
 
@@ -35,6 +38,21 @@ impl Tenant {
                 .map_err(|error| error.within("`disable_cache`"))?;
             self.evict().await?;
             self.query(&mut body.request).await
+        })
+    }
+
+    /// Returns a document, and the objects among its attributes. Needs [`Action::Read`]. Errors: `NotFound`.
+    pub fn document(&self, id: RawValue) -> Call<'_, (Row, Containers)> {
+        self.perform(Action::Read, async move {
+            let mut response = self.query(&mut Query::document(id.clone()).into()).await?;
+            let row = response
+                .found
+                .pop()
+                .and_then(|result| result.into_rows().pop());
+            Ok((
+                row.ok_or_else(|| document_not_found(&id))?,
+                response.nesting,
+            ))
         })
     }
 
@@ -109,13 +127,15 @@ impl Tenant {
         check_results(&quotas, request)?;
         if let Some(max_cost) = quotas.max_query_cost {
             request.policy = self.policy();
-            let estimate = engine.estimate(self.name(), request).await;
+            let estimate = engine.estimate_from_statistics(self.name(), request).await;
             // The estimate reads the view as it is cached, which may lack the newest attributes.
             let estimate = match estimate {
                 Ok(estimate) => estimate,
                 Err(_) => {
                     engine.describe(self.name()).await?;
-                    engine.estimate(self.name(), request).await?
+                    engine
+                        .estimate_from_statistics(self.name(), request)
+                        .await?
                 }
             };
             check_cost(max_cost, relative_cost(&estimate), request.policy.is_none())?;

@@ -148,6 +148,10 @@ fn cases() -> Vec<Case> {
         tenant!(Reader, Suspension, synonyms()),
         tenant!(Reader, Suspension, versions(RawValue::Uint(2), None, None)),
         tenant!(Writer, ReadOnly, write(parse(parse_batch, batch()), None)),
+        tenant!(Restricted, Suspension, document(RawValue::Uint(1)), debug),
+        tenant!(Restricted, Suspension, query_records(&mut all_rows().request), debug),
+        tenant!(Reader, Suspension, record_stats()),
+        tenant!(Writer, ReadOnly, write_records(parse(parse_batch, batch()), None)),
         tenant!(Writer, ReadOnly, write_widening(parse(parse_batch, batch()), None)),
         tenant!(Writer, ReadOnly, resolve_ttl_field(&mut Vec::new())),
         tenant!(Writer, ReadOnly, import(ImportOptions::default(), upload())),
@@ -320,7 +324,7 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let exempt_methods = "admit caller charge_response check_any_namespace name operator owner payload rate receive renew service";
+    let exempt_methods = "admit author caller charge_response check_any_namespace name operator owner parse payload rate receive renew service";
     let cases = cases();
     let covered_operations = cases
         .iter()

@@ -23,7 +23,7 @@ impl Tenant {
     ) -> Call<'_, WriteOutcome> {
         self.perform(Action::Write, async move {
             self.admit_batch(&mut batch)?;
-            self.engine().write(self.name(), batch, key).await
+            self.commit(batch, key).await
         })
     }
 
@@ -37,7 +37,7 @@ impl Tenant {
             // A batch that is refused must not change the schema.
             self.admit_batch(&mut batch)?;
             self.engine().widen_for(self.name(), &batch).await?;
-            self.engine().write(self.name(), batch, key).await
+            self.commit(batch, key).await
         })
     }
 
@@ -95,6 +95,17 @@ impl Tenant {
                 removed_count: report.map_or(0, |report| report.purged_rows),
             })
         })
+    }
+
+    async fn commit(&self, batch: WriteBatch, key: Option<IdempotencyKey>) -> Result<WriteOutcome> {
+        let n_operations = batch.operations.as_ref().map_or(0, Vec::len);
+        let outcome = self.engine().write(self.name(), batch, key).await?;
+        self.caller()
+            .service()
+            .metrics()
+            .write
+            .count_operations(n_operations, &outcome);
+        Ok(outcome)
     }
 
     async fn stored_bytes(&self) -> Result<u64> {

@@ -13,11 +13,11 @@ pub const IDLE_MS: u64 = 30_000;
 /// Bytes in frames of any size.
 pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
-pub(crate) fn stalled() -> Error {
+pub fn stalled() -> Error {
     let message = format!("the body stalled: no data received for {IDLE_MS} ms");
     Error::new(ErrorKind::Unavailable, Code::BodyStalled, message)
 }
 
-pub(crate) fn truncated(cause: io::Error) -> Error {
+pub fn truncated(cause: io::Error) -> Error {
     Error::invalid("the body is truncated").with_source(cause)
 }

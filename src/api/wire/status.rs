@@ -72,7 +72,8 @@ pub struct ErrorReply<'a> {
     /// Always `error`.
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["error"])))]
     status: &'static str,
-    /// The stable error code.
+    /// The stable error code. Later versions may add codes.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = crate::error::Code::NAMES)))]
     r#type: &'static str,
 }
 

@@ -5,24 +5,29 @@ use serde_json::{Map, Value, json};
 
 use super::json::fields::{FromJson, Object, object, required};
 use super::json::reader::{invalid, parse_object};
-use super::query::body::parse_query_fields;
+use super::query::body as native;
 use super::query::distance::DistView;
 use super::query::explanation::{ExplanationView, to_score};
 use super::query::stream::{Completion, Delimiters, Messages};
 use super::query::views::{ObjectView, RowFormat};
-use super::write::documents::{build_batch, operations_write, record_to_document};
+use super::write::documents::{
+    build_batch, build_operations, operations_write, record_to_document,
+};
 use super::write::envelope::{self, take_attribute};
+use crate::engine::describe::Stats;
 use crate::error::Result;
 use crate::query::reply::{Dist, QueryResponse, SubqueryResult};
 use crate::query::request::QueryRequest;
 use crate::runtime::Meter;
 use crate::types::NamespaceName;
-use crate::types::document::{Document, RawValue, WriteBatch};
+use crate::types::document::{Document, RawValue, WriteBatch, WriteOutcome};
 use crate::types::limits::QUERY_LIMIT_MAX;
 use crate::types::operation::{DocumentOperation, OperationKind};
 
-/// The attribute that holds a record's vector.
-pub const VECTOR: &str = "vector";
+pub use super::write::builder::VECTOR;
+
+/// The namespace of a request that names none.
+pub const DEFAULT_NAMESPACE: &str = "default";
 const NAMESPACE_FIELD: &str = "namespace";
 const DEFAULT_LIMIT: u64 = 10;
 const DEFAULT_ALPHA: f64 = 0.7;
@@ -66,14 +71,20 @@ pub fn parse_upsert(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatch
 pub fn parse_records(body: &[u8], meter: &Meter) -> Result<InNamespace<WriteBatch>> {
     let (records, mut options) = envelope::parse_list(body, meter, "records")?;
     let name = parse_namespace_field(options.remove(NAMESPACE_FIELD).as_ref())?;
-    let operations = Some(records.into_iter().map(upsert).collect::<Result<_>>()?);
-    Ok((
-        WriteBatch {
-            operations,
-            ..build_batch(Vec::new(), &options)?
-        },
-        name,
-    ))
+    let operations = records.into_iter().map(upsert).collect::<Result<_>>()?;
+    Ok((build_operations(operations, &options)?, name))
+}
+
+/// Describes the records of a batch that were not written.
+pub fn failure_messages(
+    labels: &[(OperationKind, RawValue)],
+    outcome: WriteOutcome,
+) -> Vec<String> {
+    let messages = outcome.failures.into_iter().filter_map(|(index, failure)| {
+        let (kind, id) = labels.get(index)?;
+        Some(format!("{id}: {}", failure.into_error(*kind, id).message()))
+    });
+    messages.collect()
 }
 
 /// Parses `{operations}`. Errors: as for a batch.
@@ -121,8 +132,15 @@ pub fn parse_query(
     meter: &Meter,
     is_hybrid: bool,
 ) -> Result<InNamespace<QueryRequest>> {
-    let entries = parse_object(body, meter)?;
-    let query = VecStoreQuery::read("", &entries)?;
+    parse_query_fields(&parse_object(body, meter)?, is_hybrid)
+}
+
+/// Like [`parse_query`], for the fields of a body.
+pub fn parse_query_fields(
+    entries: &Map<String, Value>,
+    is_hybrid: bool,
+) -> Result<InNamespace<QueryRequest>> {
+    let query = VecStoreQuery::read("", entries)?;
     let limit = query
         .limit
         .or(query.k)
@@ -157,7 +175,8 @@ pub fn parse_query(
             json!({"queries": queries, "fusion": {"alpha": alpha.unwrap_or(DEFAULT_ALPHA)}, "limit": limit})
         }
     };
-    let request = parse_query_fields(native_query.as_object().unwrap_or(&Map::new()))?.request;
+    let request =
+        native::parse_query_fields(native_query.as_object().unwrap_or(&Map::new()))?.request;
     Ok((request, parse_namespace_field(query.namespace)?))
 }
 
@@ -166,21 +185,21 @@ pub fn parse_query(
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct VecStoreResults<'a> {
     /// The records, best first.
-    results: Vec<VecStoreResult<'a>>,
+    pub results: Vec<VecStoreResult<'a>>,
     stats: VecStoreQueryStats,
 }
 
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-struct VecStoreResult<'a> {
-    id: String,
+pub struct VecStoreResult<'a> {
+    pub id: String,
     /// The similarity; higher is better.
-    score: f64,
+    pub score: f64,
     /// The distance by the namespace's metric; absent in a hybrid query.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<f64>"))]
     distance: Option<DistView>,
-    metadata: ObjectView<'a>,
+    pub metadata: ObjectView<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     explanation: Option<ExplanationView<'a>>,
 }
@@ -248,6 +267,30 @@ impl<'a> VecStoreResults<'a> {
 /// The result of a compaction.
 #[derive(Serialize)]
 pub struct VecStoreCompaction {
-    pub(crate) freed_bytes: u64,
-    pub(crate) removed_count: u64,
+    pub freed_bytes: u64,
+    pub removed_count: u64,
+}
+
+/// The counts of a namespace's records.
+#[derive(Serialize, Default)]
+pub struct VecStoreStats {
+    active_vectors: u64,
+    deleted_count: u64,
+    deleted_vectors: u64,
+    dimension: u32,
+    storage_bytes: u64,
+    total_vectors: u64,
+}
+
+impl From<Stats> for VecStoreStats {
+    fn from(stats: Stats) -> Self {
+        Self {
+            active_vectors: stats.rows,
+            deleted_count: stats.soft_deleted_rows,
+            deleted_vectors: stats.soft_deleted_rows,
+            dimension: stats.dimensions.get(VECTOR).copied().unwrap_or(0),
+            storage_bytes: stats.stored_bytes(),
+            total_vectors: stats.rows + stats.soft_deleted_rows,
+        }
+    }
 }

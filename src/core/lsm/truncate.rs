@@ -31,6 +31,16 @@ pub fn n_young(manifests: &[(WalSeq, Timestamp)], now: Timestamp, history_ms: u6
     young_manifests.count()
 }
 
+/// The oldest block from which on the log has at most `max_bytes`. `slots`: the block and the size of each, oldest first.
+pub fn first_block_within(slots: &[(u64, u64)], max_bytes: u64) -> u64 {
+    let mut total_bytes = 0_u64;
+    let first_excess = slots.iter().rev().find(|(_, bytes)| {
+        total_bytes = total_bytes.saturating_add(*bytes);
+        total_bytes > max_bytes
+    });
+    first_excess.map_or(0, |(block, _)| block + 1)
+}
+
 /// The last block that may be deleted, or `None`.
 ///
 /// `protected`: the retained manifests (the newest two durable ones, read back, and those in the history window). Each

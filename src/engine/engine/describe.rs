@@ -119,6 +119,14 @@ pub struct Health {
     pub store_url: String,
     /// Open namespaces.
     pub namespaces_open: u64,
+    /// Live segments, as the metrics count them.
+    pub segments: u64,
+    /// Bytes of the logs, as the metrics count them.
+    pub wal_bytes: u64,
+    /// Bytes of blocks in the memory cache.
+    pub cache_block_bytes: u64,
+    /// The size of the memory cache.
+    pub cache_capacity_bytes: u64,
     /// Rows in tails.
     pub tail_rows: u64,
     /// Bytes in tails.

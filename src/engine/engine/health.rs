@@ -24,7 +24,12 @@ impl Engine {
         let write_error = self.shared.writable.fault(&self.shared).await;
         let gauges = &self.shared.metrics.namespace;
         let wal = &self.shared.metrics.wal;
+        let usages = self.inventory().usages;
         Health {
+            segments: usages.iter().map(|usage| usage.segments).sum(),
+            wal_bytes: usages.iter().map(|usage| usage.wal_bytes).sum(),
+            cache_block_bytes: self.shared.cache.used_bytes(),
+            cache_capacity_bytes: self.shared.options.cache_bytes,
             store_ok: probe.is_ok(),
             store_error: probe.err().map(|error| error.to_string()),
             store_write_error: write_error,

@@ -85,7 +85,9 @@ impl Engine {
                 result => result,
             }
         };
-        self.catalog.retry(name, attempt).await
+        self.catalog.retry(name, attempt).await?;
+        self.census.forget(name);
+        Ok(())
     }
 
     /// Restores the namespace most recently dropped under `name`.

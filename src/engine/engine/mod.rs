@@ -5,6 +5,7 @@
 mod admin;
 mod backups;
 mod bulk;
+mod census;
 pub mod describe;
 mod expiry;
 mod finder;
@@ -63,6 +64,7 @@ pub struct Engine {
     pub(crate) shared: Arc<NodeState>,
     pub(crate) catalog: Arc<Catalog>,
     operations: Arc<Operations>,
+    census: Arc<census::Census>,
 }
 
 impl Engine {
@@ -72,6 +74,7 @@ impl Engine {
         Self {
             catalog: Arc::new(Catalog::new(Arc::clone(&shared))),
             operations: Arc::default(),
+            census: Arc::default(),
             shared,
         }
     }

@@ -132,14 +132,33 @@ impl Engine {
         response
     }
 
-    /// Predicts the cost of a request without running it. Makes no store request unless the namespace must be opened.
+    /// Predicts the cost of a request without running it. Reads the indexes of its filters in a few segments.
     ///
     /// Errors: `NotFound`, `InvalidRequest` as for `query`; `Unavailable`. Cancel safe.
-    #[boxed]
     pub async fn estimate(&self, name: &NamespaceName, request: &QueryRequest) -> Result<Estimate> {
+        self.estimate_by(name, request, read::Basis::Counts).await
+    }
+
+    /// Like `estimate`, but guesses how many rows match. Makes no store request unless the namespace must be opened.
+    pub async fn estimate_from_statistics(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+    ) -> Result<Estimate> {
+        self.estimate_by(name, request, read::Basis::Statistics)
+            .await
+    }
+
+    #[boxed]
+    async fn estimate_by(
+        &self,
+        name: &NamespaceName,
+        request: &QueryRequest,
+        basis: read::Basis,
+    ) -> Result<Estimate> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let estimate = read::estimate(&namespace, request);
+            let estimate = read::estimate(&namespace, request, basis).await;
             Attempt::from_outcome(namespace, estimate)
         };
         self.catalog.retry(name, attempt).await

@@ -1,7 +1,5 @@
 //! Storage statistics of a namespace, for operators.
 
-use std::collections::BTreeMap;
-
 use super::Engine;
 use super::describe::{SegmentStats, Stats};
 use crate::boxed;
@@ -101,14 +99,7 @@ fn segment_stats(state: &State, rows: u64, policy: &Policy) -> SegmentStats {
         level.rows += segment.live_rows();
         level.logical_bytes += segment.live_bytes();
     }
-    let index_files = state
-        .segments
-        .iter()
-        .flat_map(|segment| segment.vector_index_files());
-    let sizes: BTreeMap<&str, u64> = index_files
-        .map(|file| (file.path.as_str(), file.bytes))
-        .collect();
-    stats.index_bytes += sizes.values().sum::<u64>();
+    stats.index_bytes += state.vector_index_bytes();
     stats.deleted_rows = total_rows.saturating_sub(rows);
     stats
 }

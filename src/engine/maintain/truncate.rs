@@ -80,8 +80,9 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
     };
     let (newest, second) = (newest.seq, second.seq);
     let (mut retained_seqs, covers_start) = retained_manifests(namespace, &manifests).await?;
+    let first_block = first_block_within_limit(namespace).await?;
     // No manifest precedes the earliest retained states, so they are replayed from the first slot.
-    if covers_start && namespace.view().state.floor == 0 {
+    if covers_start && first_block == 0 && namespace.view().state.floor == 0 {
         return Ok(());
     }
     // The manifests in between need no more of the log than the oldest does.
@@ -89,7 +90,12 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
         .last()
         .filter(|oldest_seq| **oldest_seq < second)
     {
-        if let Some(oldest_state) = load_manifest(namespace, *oldest_seq).await? {
+        if let Some(oldest_state) = load_manifest(namespace, *oldest_seq).await?
+            && oldest_state
+                .blocks
+                .first()
+                .is_none_or(|block| block.number >= first_block)
+        {
             protected_states.push(oldest_state);
             break;
         }
@@ -115,6 +121,29 @@ pub(super) async fn truncate_log(namespace: &Arc<Namespace>, min_released: usize
             .await
             .map(drop),
     }
+}
+
+/// The oldest block that the limit on the log's size leaves to history.
+async fn first_block_within_limit(namespace: &Namespace) -> Result<u64> {
+    let (id, max_bytes) = (namespace.id(), namespace.shared.options.max_log_bytes);
+    if max_bytes == 0 {
+        return Ok(0);
+    }
+    let listing = namespace
+        .shared
+        .bucket
+        .list(&path::wal_prefix(id), None, None)
+        .await?;
+    let slots = listing.iter().filter_map(|object| {
+        Some((
+            path::parse_slot(id, &object.key).ok()?.block,
+            object.size_bytes,
+        ))
+    });
+    Ok(truncate::first_block_within(
+        &slots.collect::<Vec<_>>(),
+        max_bytes,
+    ))
 }
 
 /// Appends a truncation if blocks or enough manifests can be released. Returns the first retained block.

@@ -5,7 +5,7 @@ use crate::lsm::vector_policy::IndexSizes;
 use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
 use crate::store::StoreOptions;
 use crate::types::settings::MergeSettings;
-use crate::types::{AttributeType, NamespaceSchema, limits};
+use crate::types::{NamespaceSchema, limits};
 use crate::vector::leaves::BuildOptions;
 use crate::wal::WalOptions;
 
@@ -36,6 +36,8 @@ pub struct EngineOptions {
     pub keep_blocks: u64,
     /// Retention of historical states, in milliseconds.
     pub history_ms: u64,
+    /// Size of a log above which its history ends early, bytes; 0 for no limit.
+    pub max_log_bytes: u64,
     /// Initial timeout of another node's claim, in milliseconds on this node's clock. Too short a timeout only wastes that
     /// node's work.
     pub claim_patience_ms: u64,
@@ -65,6 +67,8 @@ pub struct EngineOptions {
     pub write_limits: WriteLimits,
     /// Whether requests are counted by namespace.
     pub per_namespace_metrics: bool,
+    /// Whether the metrics of size also cover the namespaces that are not open.
+    pub takes_census: bool,
     /// The default destination and the schedule of backups.
     pub backup: BackupOptions,
     /// Access to other buckets.
@@ -122,18 +126,14 @@ impl EngineOptions {
     }
 
     /// The sizes of the vector indexes that this node builds; `None` if its format level has none.
-    pub(crate) fn vector_index_sizes(&self, schema: &NamespaceSchema) -> Option<IndexSizes> {
-        let dims = schema
-            .vectors()
-            .into_iter()
-            .map(|(_, attribute)| match attribute.kind {
-                AttributeType::Vector { dims, .. } => dims as usize,
-                _ => 0,
-            });
-        let (memory, max_dims) = (self.vector_index.build_memory(), dims.max().unwrap_or(0));
-        (self.format_level >= vector_index::LEVEL).then(|| IndexSizes {
-            min_rows: self.vector_index.min_rows.max(1),
-            max_rows: BuildOptions::max_rows_at(memory, max_dims).into(),
+    pub(crate) fn vector_index_sizes(&self) -> Option<impl Fn(usize) -> IndexSizes + Copy + use<>> {
+        let (memory, min_rows) = (
+            self.vector_index.build_memory(),
+            self.vector_index.min_rows.max(1),
+        );
+        (self.format_level >= vector_index::LEVEL).then_some(move |dims| IndexSizes {
+            min_rows,
+            max_rows: BuildOptions::max_rows_at(memory, dims).into(),
         })
     }
 
@@ -301,6 +301,7 @@ impl Default for EngineOptions {
             rotation: Rotation::default(),
             keep_blocks: limits::KEEP_BLOCKS,
             history_ms: limits::HISTORY_MS,
+            max_log_bytes: 0,
             claim_patience_ms: limits::CLAIM_PATIENCE_MS,
             compaction: Compaction::default(),
             vector_index: VectorIndexOptions::default(),
@@ -313,6 +314,7 @@ impl Default for EngineOptions {
             query_queue_ms: 800,
             write_limits: WriteLimits::default(),
             per_namespace_metrics: false,
+            takes_census: false,
             backup: BackupOptions::default(),
             remote: RemoteOptions::default(),
         }

@@ -63,7 +63,7 @@ impl Namespace {
                 .map(|block| block.bytes + u64::from(block.slots) * HEADER_BYTES as u64)
                 .sum(),
             document_bytes: sum(|segment| segment.parquet.bytes),
-            index_bytes: sum(|segment| segment.index.bytes),
+            index_bytes: sum(|segment| segment.index.bytes) + state.vector_index_bytes(),
             flush_lag_ms: self
                 .waits_since_ms()
                 .map_or(0, |since_ms| now_ms.saturating_sub(since_ms)),

@@ -122,11 +122,12 @@ impl View {
     /// Whether a node with these options should build or drop a vector index by itself, ignoring active claims.
     pub(crate) fn needs_vector_index(&self, options: &EngineOptions) -> bool {
         *self.needs_vector_index.get_or_init(|| {
-            let sizes = options.vector_index_sizes(&self.state.schema);
+            let sizes = options.vector_index_sizes();
             sizes
                 .filter(|_| options.compaction.enabled)
                 .is_some_and(|sizes| {
-                    vector_policy::pick_obsolete(&self.state, sizes).is_some()
+                    vector_policy::pick_obsolete(&self.state, options.vector_index.min_rows)
+                        .is_some()
                         || vector_policy::pick_build(&self.state, sizes, |_| true).is_some()
                 })
         })

@@ -62,6 +62,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         maintenance_ms: settings.maintenance.interval_secs.saturating_mul(1_000),
         expiry_grace_ms: settings.maintenance.expiry_grace_secs.saturating_mul(1_000),
         history_ms: settings.retention.history_ms,
+        max_log_bytes: settings.retention.max_log_bytes,
         claim_patience_ms: settings.flush.claim_patience_ms,
         compaction: compaction(&settings.compaction),
         vector_index: VectorIndexOptions {
@@ -78,6 +79,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         query_bytes: settings.query.memory_bytes_of(memory_bytes()),
         write_limits: WriteLimits::default(),
         per_namespace_metrics: settings.metrics.per_namespace,
+        takes_census: settings.metrics.census,
         backup: BackupOptions {
             url: settings.backup.url.clone(),
             interval_ms: settings.backup.interval_secs.saturating_mul(1_000),

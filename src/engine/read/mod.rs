@@ -54,7 +54,7 @@ pub(crate) use self::aggregate::checksum::row_sum;
 pub(crate) use self::aggregate::count::{RowCounts, count_rows};
 pub(crate) use self::changes::diff::{Diff, Difference};
 pub(crate) use self::changes::documents::{Documents, document_bytes, documents_in, ids_at_once};
-pub(crate) use self::estimate::estimate;
+pub(crate) use self::estimate::{Basis, estimate};
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
 pub(crate) use self::matching::matching_ids;

@@ -11,12 +11,18 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Errors: `Unavailable` if the server is unreachable or not ready.
 pub(super) fn health(settings: &Settings) -> Result<()> {
-    let address = probe_address(settings.server.listen);
+    let server = &settings.server;
+    let address = probe_address(
+        server
+            .grpc_address()
+            .filter(|_| !server.http)
+            .unwrap_or(server.listen),
+    );
     let unreachable_error = |error| {
         Error::unavailable(format!("cannot reach a server on {address}")).with_source(error)
     };
-    if settings.tls.cert.is_some() {
-        // The probe has no client certificate. A server listens exactly while it is ready.
+    if settings.tls.cert.is_some() || !server.http {
+        // The probe has no client certificate, and speaks no gRPC. A server listens exactly while it is ready.
         return TcpStream::connect_timeout(&address, TIMEOUT)
             .map(drop)
             .map_err(unreachable_error);

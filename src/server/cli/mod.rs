@@ -18,10 +18,12 @@ mod health;
 mod history;
 mod import;
 mod inspect;
+mod mcp;
 mod namespaces;
 #[cfg(test)]
 mod reference;
 mod serve;
+mod serve_args;
 mod startup;
 mod top;
 
@@ -46,8 +48,10 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Serve the HTTP API over a bucket or a local directory
-    Serve(ServeArgs),
+    /// Serve the HTTP and gRPC APIs over a bucket or a local directory
+    Serve(serve_args::ServeArgs),
+    /// Offer a server or a bucket to an assistant, by MCP on standard input and output
+    Mcp(client::TargetArgs),
     /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs
     Import(Box<import::ImportArgs>),
     /// Export a namespace to a file: NDJSON, CSV or Parquet
@@ -90,18 +94,6 @@ struct SettingsArgs {
     /// Any other setting, such as --set log.level=debug; may be repeated
     #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
     set: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-struct ServeArgs {
-    #[command(flatten)]
-    settings: SettingsArgs,
-    /// Address and port to listen on; port 0 picks a free one
-    #[arg(long, value_name = "ADDR:PORT")]
-    listen: Option<String>,
-    /// Load 2,000 sample records into namespace `tate`, once, and print queries to try
-    #[arg(long)]
-    demo: bool,
 }
 
 #[derive(Debug, Args)]
@@ -175,9 +167,9 @@ pub fn run() -> ExitCode {
     ));
     let outcome = match &cli.command {
         Command::Serve(args) => args
-            .settings
-            .load(&[("server.listen", &args.listen)])
+            .load()
             .and_then(|settings| serve::serve(settings, args.demo)),
+        Command::Mcp(target) => mcp::mcp(target),
         Command::Import(args) => import::import(args),
         Command::Export(args) => export::export(args),
         Command::Query(args) => namespaces::query(args),

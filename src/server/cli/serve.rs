@@ -1,22 +1,24 @@
 //! `elacsym serve`: starts the components and shuts them down in reverse order.
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use elacsym_api::ServiceParts;
+use elacsym_api::{Service, ServiceParts};
+use futures::future::join_all;
 use tokio::net::TcpListener;
 
 use super::{demo, startup};
-use crate::config::{ConsoleMode, Settings};
+use crate::config::{ConsoleMode, GrpcListen, ServerSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
-use crate::http::{self, Listener, Tls, router};
+use crate::http::{self, Listener, Tls};
 use crate::observability::{log, otlp};
 use crate::runtime::clock::within_ms;
 use crate::runtime::shutdown::listen_for_signals;
 use crate::runtime::tasks::Tasks;
 use crate::runtime::{EventLoops, Shutdown, failpoint};
-use crate::store;
+use crate::{grpc, store};
 
 /// Serves until SIGTERM or SIGINT.
 pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
@@ -30,7 +32,10 @@ pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
 }
 
 async fn run(settings: Settings, with_demo: bool) -> Result<()> {
-    let tls = Tls::load(&settings.tls).await?;
+    let (tls, grpc_tls) = (
+        Tls::load(&settings.tls).await?,
+        Tls::load(&settings.tls).await?,
+    );
     let node_parts = Parts::open(&settings).await?;
     store::cloud::provide_tls();
     let _traces = otlp::Export::start(&settings.environment, &node_parts.metrics.trace);
@@ -43,27 +48,29 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     }
 
     let event_loops = EventLoops::start(0)?;
-    let listener = TcpListener::bind(settings.server.listen)
-        .await
-        .map_err(|error| {
-            Error::unavailable(format!("cannot listen on {}", settings.server.listen))
-                .with_source(error)
-        })?;
-    let address = listener
-        .local_addr()
-        .map_err(|error| Error::internal("the listener has no address").with_source(error))?;
+    let (http_socket, grpc_socket) = bind_sockets(&settings.server).await?;
     let shutdown = Shutdown::new();
     let signals = listen_for_signals(shutdown.clone())?;
-    let url = format!(
-        "{}://{address}",
-        if tls.is_some() { "https" } else { "http" }
-    );
-    if tls.is_none() && !address.ip().is_loopback() {
+    if tls.is_none()
+        && http_socket
+            .iter()
+            .chain(&grpc_socket)
+            .any(|(_, address)| !address.ip().is_loopback())
+    {
         tracing::info!("keys travel unencrypted unless a proxy terminates TLS: see `tls.cert`");
     }
     tracing::info!(store = node_parts.location, "serving");
-    announce(&format!("listening on {url}"));
-    if with_demo {
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    let url = http_socket
+        .as_ref()
+        .map(|(_, address)| format!("{scheme}://{address}"));
+    if let Some(url) = &url {
+        announce(&format!("listening on {url}"));
+    }
+    if let Some((_, address)) = &grpc_socket {
+        announce(&format!("gRPC on {address}"));
+    }
+    if let Some(url) = url.filter(|_| with_demo) {
         announce(&demo::queries(&url));
         if settings.server.console != ConsoleMode::Off {
             announce(&format!("# or open {url} in a browser"));
@@ -71,21 +78,26 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     }
 
     node.start_background(&settings);
-    let stop_signal = shutdown.clone();
-    let server = http::serve(
-        Listener::new(listener, &settings.server, tls),
-        router(app),
-        &event_loops,
-        async move {
-            stop_signal.triggered().await;
-        },
-    );
+    let service = Service::new(app);
+    let ports = [
+        (http_socket, tls, http::service_router(service.clone())),
+        (grpc_socket, grpc_tls, grpc::router(service)),
+    ];
+    let server = join_all(ports.into_iter().filter_map(|(socket, tls, router)| {
+        let listener = Listener::new(socket?.0, &settings.server, tls);
+        Some(http::serve(
+            listener,
+            router,
+            &event_loops,
+            shutdown.triggered(),
+        ))
+    }));
     let mut server = std::pin::pin!(server);
     // Requests that drain still need current keys, so this task outlasts them.
     let (background_tasks, background_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
     background_tasks.spawn(async move { background_tenancy.run().await });
     let has_stopped = tokio::select! {
-        () = &mut server => true,
+        _ = &mut server => true,
         () = signals => false,
     };
     node.engine().drain();
@@ -102,6 +114,37 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
         tracing::warn!(grace_ms, "stopped with requests still open");
     }
     Ok(())
+}
+
+/// A listening socket and its address.
+type Socket = (TcpListener, SocketAddr);
+
+/// Opens the sockets for HTTP and for gRPC, as far as the settings ask for them.
+async fn bind_sockets(settings: &ServerSettings) -> Result<(Option<Socket>, Option<Socket>)> {
+    let http_socket = bind(settings.http.then_some(settings.listen)).await?;
+    let grpc_socket = match bind(settings.grpc_address()).await {
+        // Many programs use this port, and nobody has asked for it.
+        Err(error) if settings.grpc == GrpcListen::Auto && settings.http => {
+            tracing::warn!(
+                error = error.chain(),
+                "serving without gRPC: choose another port with `--grpc-port`"
+            );
+            None
+        }
+        outcome => outcome.map_err(|error| error.within("gRPC"))?,
+    };
+    Ok((http_socket, grpc_socket))
+}
+
+async fn bind(address: Option<SocketAddr>) -> Result<Option<Socket>> {
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    let listen_error =
+        |error| Error::unavailable(format!("cannot listen on {address}")).with_source(error);
+    let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+    let address = listener.local_addr().map_err(listen_error)?;
+    Ok(Some((listener, address)))
 }
 
 /// Prints and flushes a line for the parent process, ignoring a closed stdout.

@@ -32,9 +32,16 @@ pub(super) async fn list(operator: Operator, parameters: Parameters) -> Reply<Js
     Ok(Json(operator.tenants(Page::parse(&parameters)?).await?))
 }
 
-/// `GET /admin/namespaces`: VecStore's bare list, with the next page in a `Link` header.
-pub(super) async fn list_bare(operator: Operator, parameters: Parameters) -> Reply {
+/// `GET /admin/namespaces`: VecStore's bare list, with the next page in a `Link` header, unless the settings ask for its guide's form.
+pub(super) async fn list_bare(
+    State(state): State<AppState>,
+    operator: Operator,
+    parameters: Parameters,
+) -> Reply {
     let Json(page) = list(operator, parameters).await?;
+    if state.settings().vecstore_wrap_list {
+        return Ok(Json(page).into_response());
+    }
     let link = page.next_cursor.map(|cursor| {
         [(
             header::LINK,

@@ -10,7 +10,7 @@ use elacsym_api::Caller;
 use futures::StreamExt;
 
 use super::error::Problem;
-use super::extract::CallerName;
+use super::extract::LogLabel;
 use super::permission::Permission;
 use super::routes::routes_of;
 use super::{AppState, browser};
@@ -67,7 +67,7 @@ pub(super) async fn authorize(
         Ok(caller) => caller,
         Err(error) => return refuse(error, &parts.headers, body, ANONYMOUS_BYTES_MAX).await,
     };
-    if let Some(name) = parts.extensions.get::<CallerName>() {
+    if let Some(name) = parts.extensions.get::<LogLabel>() {
         name.set(caller.name());
     }
     parts.extensions.insert(caller.clone());
@@ -141,7 +141,7 @@ async fn path_namespace(parts: &mut Parts) -> Result<NamespaceName> {
     )
 }
 
-fn check_headers(headers: &HeaderMap) -> Result<()> {
+pub(crate) fn check_headers(headers: &HeaderMap) -> Result<()> {
     let bytes: usize = headers
         .iter()
         .map(|(name, value)| name.as_str().len() + value.len())
@@ -159,7 +159,7 @@ fn check_headers(headers: &HeaderMap) -> Result<()> {
 }
 
 /// The token of `Authorization: Bearer <token>`, or else of a WebSocket's subprotocol.
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let Some(value) = headers.get(header::AUTHORIZATION) else {
         return browser::subprotocol_bearer(headers);
     };

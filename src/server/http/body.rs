@@ -36,7 +36,7 @@ impl FromRequest<AppState> for Payload {
     }
 }
 
-pub(super) fn byte_stream(body: axum::body::Body) -> ByteStream {
+pub(crate) fn byte_stream(body: axum::body::Body) -> ByteStream {
     body.into_data_stream().map_err(io::Error::other).boxed()
 }
 

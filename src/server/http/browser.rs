@@ -12,6 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::AppState;
+use super::paths::MCP;
 use super::permission::Permission;
 use crate::config::ServerSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -36,7 +37,12 @@ fn header_text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
 pub(super) fn check(state: &AppState, request: &Request, permission: Permission) -> Result<()> {
     let (headers, is_open) = (request.headers(), state.is_open());
     // Browsers keep pages from reading other responses, and from sending `Authorization` unasked, but not from WebSockets.
-    if !is_open && !is_preflight(request) && subprotocol_bearer(headers).is_none() {
+    // MCP demands the check of every server.
+    if !is_open
+        && !is_preflight(request)
+        && subprotocol_bearer(headers).is_none()
+        && request.uri().path() != MCP
+    {
         return Ok(());
     }
     // HTTP/2 has the host in the URI. A call within the process has none.

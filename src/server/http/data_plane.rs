@@ -19,7 +19,7 @@ use elacsym_api::wire::query::recall::{encode_recall, parse_recall};
 use elacsym_api::wire::query::reply::{PlanReply, encode_query};
 use elacsym_api::wire::query::stream::{Delimiters, encode_stream};
 use elacsym_api::wire::status::{Status, WarmReply};
-use elacsym_api::wire::write::body::{WriteBody, parse_write};
+use elacsym_api::wire::write::body::{WriteBody, parse_creation, parse_write};
 use elacsym_api::wire::write::reply::encode_write;
 use elacsym_api::{Caller, Payload, Tenant};
 
@@ -28,6 +28,7 @@ use super::error::Reply;
 use super::extract::{StartTime, idempotency_text};
 use super::operations::Preferences;
 use super::stream::{self, WantsEvents, run_query};
+use super::writer::Writer;
 use super::{AppState, feed, history};
 use crate::telemetry::Span;
 
@@ -68,6 +69,23 @@ pub(super) async fn write(
         &outcome,
         is_conditional,
         elapsed_ms,
+    )?))
+}
+
+/// `PUT /v1/namespaces/{ns}`.
+pub(super) async fn create(
+    State(state): State<AppState>,
+    start_time: StartTime,
+    mut writer: Writer,
+    tenant: Tenant,
+    payload: Payload,
+) -> Reply {
+    let batch = writer.parse(payload, parse_creation).await?;
+    let outcome = writer.commit(&tenant, batch).await?;
+    Ok(json_bytes(encode_write(
+        &outcome,
+        false,
+        start_time.elapsed_ms(&state),
     )?))
 }
 

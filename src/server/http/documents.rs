@@ -17,10 +17,8 @@ use super::body::charged_json;
 use super::error::{Problem, Reply};
 use super::extract::{PathName, StartTime};
 use super::writer::Writer;
-use crate::query::reply::SubqueryResult;
-use crate::query::request::Query;
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
-use crate::types::operation::{DocumentOperation, OperationKind, document_not_found};
+use crate::types::operation::{DocumentOperation, OperationKind};
 
 /// The namespace and document id of a path.
 pub(super) struct DocumentPath {
@@ -78,19 +76,10 @@ impl DocumentPath {
 
 /// `GET /v1/namespaces/{ns}/documents/{id}`.
 pub(super) async fn get(path: DocumentPath) -> Reply {
-    let mut response = path
-        .tenant
-        .query(&mut Query::document(path.id.clone()).into())
-        .await?;
-    let rows = response
-        .found
-        .pop()
-        .map(SubqueryResult::into_rows)
-        .unwrap_or_default();
-    let row = rows.first().ok_or_else(|| document_not_found(&path.id))?;
+    let (row, nesting) = path.tenant.document(path.id).await?;
     let bytes = encode(&RowView {
-        row,
-        format: RowFormat::of(&response.nesting),
+        row: &row,
+        format: RowFormat::of(&nesting),
     })?;
     charged_json(path.tenant.caller(), bytes)
 }

@@ -20,30 +20,30 @@ pub(super) type Reply<T = Response> = Result<T, Problem>;
 ///
 /// Carried as a response extension, because only the outermost layer knows the request id for the body.
 #[derive(Debug, Clone)]
-pub(super) struct Problem {
+pub(crate) struct Problem {
     status: StatusCode,
     error: Arc<Error>,
 }
 
 impl Problem {
     /// Creates an error with an explicit status, for protocol errors that no kind maps to.
-    pub(super) fn new(status: StatusCode, error: Error) -> Self {
+    pub(crate) fn new(status: StatusCode, error: Error) -> Self {
         Self {
             status,
             error: Arc::new(error),
         }
     }
 
-    pub(super) fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         self.status
     }
 
-    pub(super) fn error(&self) -> &Error {
+    pub(crate) fn error(&self) -> &Error {
         &self.error
     }
 
     /// Builds the response, keeping existing `headers` such as `Allow`.
-    pub(super) fn render(&self, request_id: &str, headers: HeaderMap) -> Response {
+    pub(crate) fn render(&self, request_id: &str, headers: HeaderMap) -> Response {
         let body = ErrorReply::new(&self.error, request_id);
         let mut response = (self.status, Json(body)).into_response();
         for (name, value) in &headers {

@@ -41,29 +41,29 @@ impl FromRequestParts<AppState> for Parameters {
     }
 }
 
-/// The caller's name, shared with the outer layer so that it is logged even if the handler is cancelled.
+/// A name that a handler learns, shared with the outer layer so that it is logged even if the handler is cancelled.
 #[derive(Debug, Clone, Default)]
-pub(super) struct CallerName(Arc<OnceLock<String>>);
+pub(crate) struct LogLabel(Arc<OnceLock<String>>);
 
-impl CallerName {
-    pub(super) fn set(&self, name: &str) {
-        // A request is authenticated once; a second call would be ignored.
-        let _ = self.0.set(name.to_owned());
+impl LogLabel {
+    /// Sets the name, unless it is set.
+    pub(crate) fn set(&self, name: &str) {
+        self.0.get_or_init(|| name.to_owned());
     }
 
-    /// The name of the caller's key, never the key itself; empty if the key was missing or invalid.
-    pub(super) fn name(&self) -> &str {
+    /// The name; empty if it was never set.
+    pub(super) fn get(&self) -> &str {
         self.0.get().map_or("", String::as_str)
     }
 }
 
 /// A request's arrival time on the monotonic clock, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct StartTime(pub(super) u64);
+pub(crate) struct StartTime(pub(crate) u64);
 
 impl StartTime {
     /// Milliseconds since arrival.
-    pub(super) fn elapsed_ms(self, service: &Service) -> u64 {
+    pub(crate) fn elapsed_ms(self, service: &Service) -> u64 {
         service.clock().monotonic_ms().saturating_sub(self.0)
     }
 }
@@ -108,7 +108,7 @@ impl FromRequestParts<AppState> for PathName {
 }
 
 /// The text of `Idempotency-Key`, if sent. Errors: `InvalidRequest` if empty or too long.
-pub(super) fn idempotency_text(headers: &HeaderMap) -> Result<Option<Vec<u8>>> {
+pub(crate) fn idempotency_text(headers: &HeaderMap) -> Result<Option<Vec<u8>>> {
     let text = headers.get(IDEMPOTENCY_KEY).map(|value| value.as_bytes());
     text.map(|text| check_key(text).map(|()| text.to_vec()))
         .transpose()

@@ -19,6 +19,7 @@ mod history;
 mod keys;
 pub mod local;
 mod maintenance;
+mod mcp;
 mod observe;
 mod openapi;
 mod operations;
@@ -30,6 +31,7 @@ mod routes;
 mod serve;
 mod state;
 mod stream;
+mod supervise;
 mod tls;
 mod unserved;
 mod vecstore;
@@ -46,10 +48,17 @@ use self::state::AppState;
 
 pub use axum::Router;
 pub use elacsym_api::ServiceParts as App;
-pub(crate) use error::status_code;
 pub use routes::{Route, routes};
 pub use serve::{Listener, serve};
 pub use tls::Tls;
+
+// The parts that gRPC and the command line share.
+pub(crate) use authorize::{bearer, check_headers};
+pub(crate) use body::byte_stream;
+pub(crate) use error::{Problem, status_code};
+pub(crate) use extract::{LogLabel, StartTime, idempotency_text};
+pub(crate) use observe::{NO_ROUTE, Observation, RouteKind, report_stream_error};
+pub(crate) use permission::Permission;
 
 /// Minimum response size for compression; smaller ones already fit in a packet.
 const COMPRESSED_BYTES_MIN: u64 = 1_024;
@@ -70,7 +79,7 @@ pub fn service_router(service: Service) -> Router {
                 .quality(CompressionLevel::Fastest)
                 .compress_when(SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::SSE)),
         )
-        .layer(from_fn_with_state(state.clone(), observe::observe))
+        .layer(from_fn_with_state(state.clone(), supervise::supervise))
         .layer(from_fn_with_state(state.clone(), authorize::authorize));
     let mut router = routes::router().layer(layers);
     if !state.settings().allowed_origins.is_empty() {

@@ -6,6 +6,7 @@ pub(super) const READYZ: &str = "/readyz";
 pub(super) const HEALTH: &str = "/health";
 pub(super) const METRICS: &str = "/metrics";
 pub(super) const OPENAPI: &str = "/openapi.json";
+pub(super) const MCP: &str = crate::mcp::PATH;
 pub(super) const NAMESPACES: &str = "/v1/namespaces";
 pub(super) const NAMESPACE: &str = "/v2/namespaces/{ns}";
 pub(super) const QUERY: &str = "/v2/namespaces/{ns}/query";

@@ -6,7 +6,7 @@ use crate::format::access::Role;
 
 /// The permission that a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Permission {
+pub(crate) enum Permission {
     /// None: probes, scrapers and a browser that loads the console carry no key.
     Public,
     /// Any valid key.

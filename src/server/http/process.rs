@@ -32,6 +32,7 @@ pub(super) async fn ready(State(state): State<AppState>) -> Response {
 pub(super) struct HealthReply<'a> {
     /// Number of failed anchor checks of the write-ahead log.
     anchor_failures: u64,
+    cache: CacheHealth,
     /// Number of manifests whose stored bytes differ from their state.
     divergence_alarms: u64,
     /// Number of open namespaces.
@@ -40,6 +41,8 @@ pub(super) struct HealthReply<'a> {
     quarantined_objects: u64,
     /// Whether the server accepts requests.
     ready: bool,
+    /// Number of segments, as in `elacsym_segments`.
+    segments: u64,
     /// Either `OK` or `degraded`.
     status: &'static str,
     store: StoreHealth<'a>,
@@ -50,6 +53,18 @@ pub(super) struct HealthReply<'a> {
     unreadable_namespaces: Vec<UnreadableNamespace<'a>>,
     /// The version of the server.
     version: &'static str,
+    /// Size of the logs, as in `elacsym_wal_size_bytes`.
+    wal_bytes: u64,
+}
+
+/// The memory cache.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct CacheHealth {
+    /// Bytes of the cached blocks of segments.
+    block_bytes: u64,
+    /// Bytes for blocks and for decoded indexes.
+    capacity_bytes: u64,
 }
 
 /// The health of the object store.
@@ -107,6 +122,12 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
     });
     let body = HealthReply {
         anchor_failures: health.anchor_failures,
+        cache: CacheHealth {
+            block_bytes: health.cache_block_bytes,
+            capacity_bytes: health.cache_capacity_bytes,
+        },
+        segments: health.segments,
+        wal_bytes: health.wal_bytes,
         divergence_alarms: health.divergence_alarms,
         namespaces_open: health.namespaces_open,
         quarantined_objects: health.quarantined_objects,
@@ -132,6 +153,7 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
 
 /// All metrics in the Prometheus text format.
 pub(super) async fn metrics(State(state): State<AppState>) -> Reply {
+    state.update_metrics().await;
     let content_type = (
         header::CONTENT_TYPE,
         "text/plain; version=0.0.4; charset=utf-8",

@@ -54,8 +54,8 @@ use super::openapi::{
 use super::paths::*;
 use super::permission::Permission::{self, InBody, InPath, Key, Operator, Owner, Public};
 use super::{
-    AppState, admin, bulk, console, data_plane, documents, history, keys, maintenance, openapi,
-    operations, process, stream, unserved, vecstore,
+    AppState, admin, bulk, console, data_plane, documents, history, keys, maintenance, mcp,
+    openapi, operations, process, stream, unserved, vecstore,
 };
 
 /// A method on a path, and the permission that it needs.
@@ -182,6 +182,12 @@ fn table() -> Table {
         }
         GET LIMITS, Key, admin::limits, "limits", "Returns the hard limits (extension)." {
             .reply::<BTreeMap<String, u64>>(200)
+        }
+        POST MCP, Key, mcp::serve, "mcp", "Answers a message of the Model Context Protocol (extension)." {
+            .body::<Map<String, Value>>().reply::<Map<String, Value>>(200).status(202)
+        }
+        PUT EXPORT, InPath(Write), data_plane::create, "create", "Creates the namespace with a schema; 409 if it has one (extension)." {
+            .idempotent().body::<WriteRequest>().reply::<WriteReply>(200)
         }
         GET NAMESPACES, Key, data_plane::list, "list", "Lists namespaces, sorted by name." {
             .query("prefix", &text()).query("cursor", &text()).query("page_size", &range(1, 1_000)).reply::<Namespaces>(200)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, header};
-use futures::TryFutureExt;
+use futures::{FutureExt, TryFutureExt};
 use hyper::rt::Executor;
 use hyper_util::rt::TokioIo;
 use hyper_util::server::conn::auto::Builder;
@@ -38,9 +38,14 @@ const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// Backoff after `accept` runs out of file descriptors or memory.
 const ACCEPT_BACKOFF_MS: u64 = 1_000;
 
-/// Executor for HTTP/2 streams. A connection may carry a hundred at once, so they are spread over all the runtime's workers.
+/// Executor for the HTTP/2 streams of one connection. A lone stream stays on the connection's thread, which saves waking another.
+/// A connection may carry a hundred at once, so the others are spread over all the runtime's workers.
 #[derive(Debug, Clone)]
-struct StreamExecutor(Handle);
+struct StreamExecutor {
+    workers: Handle,
+    /// The permit to run on the connection's thread.
+    local_slot: Arc<Semaphore>,
+}
 
 impl<F> Executor<F> for StreamExecutor
 where
@@ -49,7 +54,10 @@ where
 {
     fn execute(&self, stream: F) {
         // The stream ends with its connection.
-        self.0.spawn(stream);
+        match Arc::clone(&self.local_slot).try_acquire_owned() {
+            Ok(permit) => Handle::current().spawn(stream.inspect(move |_| drop(permit))),
+            Err(_) => self.workers.spawn(stream),
+        };
     }
 }
 
@@ -96,11 +104,6 @@ pub async fn serve(
         max_connections,
         idle_timeout_ms,
     } = listener.into();
-    let mut builder = Builder::new(StreamExecutor(Handle::current()));
-    // Above the limit of `authorize`, whose response names the cause.
-    builder
-        .http2()
-        .max_header_list_size(2 * HEADER_BYTES_MAX as u32);
     let (connection_slots, refusals) = (
         Arc::new(Semaphore::new(max_connections)),
         Arc::new(Semaphore::new(REFUSALS_MAX)),
@@ -133,7 +136,7 @@ pub async fn serve(
             };
             let connection = Connection {
                 router: router.clone(),
-                builder: builder.clone(),
+                workers: Handle::current(),
                 tls: tls.as_ref().map(Tls::acceptor),
                 watcher: graceful.watcher(),
                 stop_signal: stop_signal.clone(),
@@ -182,7 +185,7 @@ pub async fn serve(
 /// The means to serve one connection.
 struct Connection {
     router: Router,
-    builder: Builder<StreamExecutor>,
+    workers: Handle,
     tls: Option<TlsAcceptor>,
     watcher: Watcher,
     stop_signal: Shutdown,
@@ -205,9 +208,15 @@ impl Connection {
                 .oneshot(without_region(request.map(Body::new)))
                 .inspect_ok(move |_| drop(request_guard))
         });
-        let connection = self
-            .builder
-            .serve_connection_with_upgrades(TokioIo::new(transport), service);
+        let mut builder = Builder::new(StreamExecutor {
+            workers: self.workers,
+            local_slot: Arc::new(Semaphore::new(1)),
+        });
+        // Above the limit of `authorize`, whose response names the cause.
+        builder
+            .http2()
+            .max_header_list_size(2 * HEADER_BYTES_MAX as u32);
+        let connection = builder.serve_connection_with_upgrades(TokioIo::new(transport), service);
         self.watcher.watch(connection.into_owned()).await
     }
 }

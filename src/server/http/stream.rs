@@ -17,6 +17,7 @@ use super::AppState;
 use super::browser::SUBPROTOCOL;
 use super::error::Problem;
 use super::extract::{Namespace, StartTime};
+use super::observe::report_stream_error;
 use crate::error::{Error, ErrorKind, Result};
 use crate::query::reply::QueryResponse;
 use crate::runtime::clock::within_ms;
@@ -242,14 +243,7 @@ where
 }
 
 pub(super) fn error_message(service: &Service, route: &'static str, error: &Error) -> Utf8Bytes {
-    let request_id = format!("{:032x}", service.entropy().next_u128());
-    service
-        .metrics()
-        .http
-        .count_error(route, error.code().name());
-    if super::error::status(error.kind()).is_server_error() {
-        tracing::warn!(request_id, error = error.chain(), "streamed query failed");
-    }
+    let request_id = report_stream_error(service, route, error);
     serde_json::to_string(&ErrorReply::new(error, &request_id))
         .unwrap_or_default()
         .into()

@@ -7,7 +7,9 @@ use axum::response::Response;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::estimate::EstimateReply;
 use elacsym_api::wire::query::reply::encode;
-use elacsym_api::wire::vecstore::{self as wire, VECTOR, VecStoreCompaction, VecStoreResults};
+use elacsym_api::wire::vecstore::{
+    self as wire, DEFAULT_NAMESPACE, VecStoreCompaction, VecStoreResults, VecStoreStats,
+};
 use elacsym_api::wire::write::documents::{BatchReply, failure_to_error, labels, operations_write};
 use elacsym_api::{Action, Caller, Payload, Tenant};
 use serde_json::{Value, json};
@@ -18,15 +20,13 @@ use super::error::{Problem, Reply};
 use super::extract::{PathName, StartTime};
 use super::stream::Upgrade;
 use super::writer::Writer;
-use crate::error::{Code, Error, Result};
+use crate::error::Result;
 use crate::query::reply::QueryResponse;
 use crate::query::request::QueryRequest;
 use crate::tenancy::existing;
 use crate::types::NamespaceName;
 use crate::types::document::{Document, RawValue, WriteOutcome};
 use crate::types::operation::{DocumentOperation, OperationFailure, OperationKind};
-
-const DEFAULT_NAMESPACE: &str = "default";
 
 /// The caller and the action of a request that may name its namespace in the body.
 #[derive(Clone)]
@@ -100,12 +100,9 @@ pub(super) async fn batch_upsert(
     let labels = labels(&batch);
     let outcome =
         existing(writer.commit_records(&target.admit(name)?, batch).await)?.unwrap_or_default();
-    let errors = outcome.failures.into_iter().filter_map(|(index, failure)| {
-        let (kind, id) = labels.get(index)?;
-        Some(format!("{id}: {}", failure.into_error(*kind, id).message()))
-    });
+    let n_inserted = outcome.rows_upserted.unwrap_or(0);
     Ok(Json(
-        json!({"inserted": outcome.rows_upserted.unwrap_or(0), "updated": 0, "errors": errors.collect::<Vec<_>>()}),
+        json!({"inserted": n_inserted, "updated": 0, "errors": wire::failure_messages(&labels, outcome)}),
     ))
 }
 
@@ -217,19 +214,8 @@ pub(super) async fn compact(target: Target, payload: Payload) -> Reply<Json<VecS
 }
 
 /// `GET /v1/stats`.
-pub(super) async fn stats(target: Target) -> Reply<Json<Value>> {
-    let stats = existing(target.admit(None)?.stats().await)?;
-    let (n_active_rows, n_deleted_rows) = stats
-        .as_ref()
-        .map_or((0, 0), |stats| (stats.rows, stats.soft_deleted_rows));
-    Ok(Json(json!({
-        "total_vectors": n_active_rows + n_deleted_rows,
-        "active_vectors": n_active_rows,
-        "deleted_vectors": n_deleted_rows,
-        "deleted_count": n_deleted_rows,
-        "dimension": stats.as_ref().and_then(|stats| stats.dimensions.get(VECTOR)).unwrap_or(&0),
-        "storage_bytes": stats.as_ref().map_or(0, |stats| stats.stored_bytes()),
-    })))
+pub(super) async fn stats(target: Target) -> Reply<Json<VecStoreStats>> {
+    Ok(Json(target.admit(None)?.record_stats().await?))
 }
 
 /// The variants of a query.
@@ -248,35 +234,7 @@ async fn run(target: Target, payload: Payload, mode: Mode) -> Result<QueryRespon
         explain_rows: mode == Mode::Explanations,
         ..request
     };
-    let tenant = target.admit(name)?;
-    let name = tenant.name();
-    let response = match existing(tenant.query(&mut request).await) {
-        // A namespace from the admin API has no vector attribute until its first write.
-        Err(error)
-            if error.code() == Code::InvalidRequest
-                && tenant.describe().await?.schema.id_kind.is_none() =>
-        {
-            None
-        }
-        response => response?,
-    };
-    let response = response.unwrap_or_default();
-    let weighs_text = request
-        .fuse
-        .is_some_and(|fuse| fuse.weights.last() != Some(&0.0));
-    if weighs_text
-        && response
-            .reports
-            .iter()
-            .flat_map(|report| &report.interpretation)
-            .any(|search| search.fields.is_empty())
-    {
-        return Err(Error::invalid(format!(
-            "`text_query` has no attribute to search: send {{\"text\": {{\"type\": \"string\", \"full_text_search\": true}}}} to \
-             POST /v1/namespaces/{name}/schema, with the name of your metadata field"
-        )));
-    }
-    Ok(response)
+    target.admit(name)?.query_records(&mut request).await
 }
 
 async fn respond(

@@ -66,13 +66,13 @@ impl Writer {
         tenant.write(batch, self.key).await
     }
 
-    /// Commits VecStore's records, which have one type of number. Errors: as `Tenant::write_widening`.
+    /// Commits VecStore's records, which have one type of number. Errors: as `Tenant::write_records`.
     pub(super) async fn commit_records(
         &self,
         tenant: &Tenant,
         mut batch: WriteBatch,
     ) -> Result<WriteOutcome> {
         batch.bytes = self.body_bytes;
-        tenant.write_widening(batch, self.key).await
+        tenant.write_records(batch, self.key).await
     }
 }

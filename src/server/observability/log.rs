@@ -97,7 +97,7 @@ fn parse_rust_log(filter: &str) -> std::result::Result<EnvFilter, String> {
     if let Some((level, word)) = misspelling.filter(|(_, word)| !LEVELS.contains(&word.as_str())) {
         return Err(format!("`{word}`: expected `{level}`?"));
     }
-    let parsed_filter = EnvFilter::builder().parse(silence_foyer(&targets::expand(filter)));
+    let parsed_filter = EnvFilter::builder().parse(silence_libraries(&targets::expand(filter)));
     parsed_filter.map_err(|error| format!("`{filter}`: {error}"))
 }
 
@@ -116,19 +116,19 @@ fn parse_filter(level: &str) -> Result<EnvFilter> {
         return Err(invalid_filter());
     }
     EnvFilter::builder()
-        .parse(silence_foyer(&targets::expand(level)))
+        .parse(silence_libraries(&targets::expand(level)))
         .map_err(|error| invalid_filter().with_source(error))
 }
 
-/// Silences foyer's open and close messages, unless the filter names foyer explicitly.
-fn silence_foyer(filter: &str) -> String {
+/// Silences foyer's open and close messages and rmcp's copies of requests, unless the filter names them explicitly.
+fn silence_libraries(filter: &str) -> String {
     let is_verbose = |word: &str| {
         ["info", "debug"]
             .iter()
             .any(|level| level.eq_ignore_ascii_case(word))
     };
     if filter.split(',').map(str::trim).any(is_verbose) {
-        format!("foyer=warn,{filter}")
+        format!("foyer=warn,rmcp=error,{filter}")
     } else {
         filter.to_owned()
     }

@@ -9,6 +9,7 @@ mod environment;
 mod keys;
 pub mod load;
 pub mod sections;
+mod server;
 mod source;
 mod units;
 pub mod validate;
@@ -28,6 +29,7 @@ pub use sections::{
     QuerySettings, RemoteSettings, RetentionSettings, ServerSettings, StorageSettings,
     TailSettings, VectorIndexSettings, WalSettings,
 };
+pub use server::{GrpcListen, McpMode};
 pub use values::{ConsoleMode, Freshness, KeyDigest, LogFormat, Price, Secret};
 
 /// The resolved, immutable settings. Serialises in the shape of the file, with secrets redacted.

@@ -1,63 +1,11 @@
 //! The settings sections. Each field documents its unit and the reason for its default.
 
-use std::net::{Ipv4Addr, SocketAddr};
-
 use serde::Serialize;
 
-use super::values::{ConsoleMode, Freshness, LogFormat, Secret};
+use super::values::{Freshness, LogFormat, Secret};
 use crate::types::limits;
 
-/// `[server]`: the HTTP server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct ServerSettings {
-    /// Address and port. Default 127.0.0.1:3000: not exposed to the network.
-    pub listen: SocketAddr,
-    /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
-    pub max_body_bytes: u64,
-    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 1 GiB: one
-    /// maximum-size body, which parses into up to three times its size.
-    pub max_inflight_body_bytes: u64,
-    /// Temporary files of all Parquet and Arrow uploads together, bytes. Default 32 GiB: several of the largest shards that
-    /// data sets come in.
-    pub max_spool_bytes: u64,
-    /// Request timeout, milliseconds. Default 60 s: a cold query over a large namespace takes seconds.
-    pub request_timeout_ms: u64,
-    /// Time to drain in-flight requests at shutdown, milliseconds. Default 20 s: orchestrators kill after 30 s.
-    pub shutdown_grace_ms: u64,
-    /// Threshold for logging slow requests, milliseconds. Default 500: rare on a warm node.
-    pub slow_request_ms: u64,
-    /// Open connections, above which new ones are refused. Default 10,000: each holds a file descriptor and buffers.
-    pub max_connections: usize,
-    /// Time after which a connection without a running request or response traffic is closed, milliseconds. Default 75 s: above
-    /// the 60 s of common load balancers.
-    pub idle_timeout_ms: u64,
-    /// The web console. Default `on`: it can do nothing that the API does not allow.
-    pub console: ConsoleMode,
-    /// Origins whose pages may call the API from a browser, or `*`. Default none: only the server's own pages.
-    pub allowed_origins: Vec<String>,
-    /// Host names at which a server without keys answers, or `*`. Default none: only `localhost` and IP addresses, which no
-    /// foreign page can make its own through DNS.
-    pub allowed_hosts: Vec<String>,
-}
-
-impl Default for ServerSettings {
-    fn default() -> Self {
-        Self {
-            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)),
-            max_body_bytes: limits::REQUEST_BODY_BYTES_MAX as u64,
-            max_inflight_body_bytes: 1 << 30,
-            max_spool_bytes: 32 << 30,
-            request_timeout_ms: 60_000,
-            shutdown_grace_ms: 20_000,
-            slow_request_ms: 500,
-            max_connections: 10_000,
-            idle_timeout_ms: 75_000,
-            console: ConsoleMode::On,
-            allowed_origins: Vec::new(),
-            allowed_hosts: Vec::new(),
-        }
-    }
-}
+pub use super::server::ServerSettings;
 
 /// `[storage]`: the bucket, timeouts and retries.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -131,11 +79,22 @@ impl Default for LogSettings {
 }
 
 /// `[metrics]`: the `/metrics` endpoint.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct MetricsSettings {
     /// Whether the twenty busiest namespaces get their own series. Default no: `/metrics` needs no key and would expose
     /// their names.
     pub per_namespace: bool,
+    /// Whether the sizes also cover the namespaces that this server has not opened. Default yes: they would be 0 after a restart.
+    pub census: bool,
+}
+
+impl Default for MetricsSettings {
+    fn default() -> Self {
+        Self {
+            per_namespace: false,
+            census: true,
+        }
+    }
 }
 
 /// Selects the instruction set automatically.
@@ -265,12 +224,16 @@ pub struct RetentionSettings {
     /// Time a superseded state stays readable, milliseconds; the log is retained as long. Default 1 h: enough to page
     /// through a result.
     pub history_ms: u64,
+    /// Size of a namespace's log above which its history ends early, bytes. Default 0: no limit, since cursors and undo rely on
+    /// the time.
+    pub max_log_bytes: u64,
 }
 
 impl Default for RetentionSettings {
     fn default() -> Self {
         Self {
             history_ms: limits::HISTORY_MS,
+            max_log_bytes: 0,
         }
     }
 }

@@ -133,12 +133,26 @@ fn check_access(settings: &Settings, problems: &mut Vec<String>) {
     if tls.client_ca.is_some() && tls.cert.is_none() {
         problems.push("`tls.client_ca` needs `tls.cert` and `tls.key`".to_owned());
     }
-    if settings.is_open() && !server.listen.ip().is_loopback() {
+    let addresses = [
+        ("listen", Some(server.listen)),
+        ("grpc", server.grpc_address()),
+    ];
+    let mut addresses = addresses
+        .into_iter()
+        .filter_map(|(key, address)| Some((key, address?)));
+    if let Some((key, address)) =
+        addresses.find(|(_, address)| settings.is_open() && !address.ip().is_loopback())
+    {
         problems.push(format!(
-            "`server.listen` is `{}`, open to the network, but `auth.key_digests` is empty: listen on \
-             127.0.0.1, or make a digest with `printf %s KEY | sha256sum` and add its 64 hex digits",
-            server.listen
+            "`server.{key}` is `{address}`, open to the network, but `auth.key_digests` is empty: listen on \
+             127.0.0.1, or make a digest with `printf %s KEY | sha256sum` and add its 64 hex digits"
         ));
+    }
+    if !server.http && server.grpc_address().is_none() {
+        problems.push(
+            "`server.http` and `server.grpc` are both off, which leaves nothing to serve"
+                .to_owned(),
+        );
     }
 }
 

@@ -227,6 +227,10 @@ pub struct WriteBatch {
     pub delete_condition: Option<Condition>,
     /// `create_namespace`: `true` also creates an empty one, `false` never creates one.
     pub create_namespace: Option<bool>,
+    /// Whether the write is refused if the namespace has a schema already.
+    pub must_be_first: bool,
+    /// Whether the text attributes that `operations` add get full-text search.
+    pub indexes_new_text: bool,
     /// `return_affected_ids`.
     pub return_affected_ids: bool,
     /// Estimated bytes of the decoded request, for memory budgets and group limits.

@@ -104,6 +104,18 @@ pub struct Footprint {
 }
 
 impl Quotas {
+    /// The share in use of the fuller of the two quotas of size; `None` without either.
+    pub fn utilization(&self, footprint: Footprint) -> Option<f64> {
+        let sizes = [
+            (footprint.rows, self.max_vectors),
+            (footprint.bytes, self.max_storage_bytes),
+        ];
+        sizes
+            .into_iter()
+            .filter_map(|(used, max)| Some(used as f64 / max?.max(1) as f64))
+            .reduce(f64::max)
+    }
+
     /// Whether a quota limits the size of the namespace.
     pub fn limits_size(&self) -> bool {
         self.max_vectors.is_some() || self.max_storage_bytes.is_some()

@@ -38,6 +38,8 @@ fn rule(route: &Route) -> (Level, bool) {
         ) => (Nobody, false),
         ("GET", "/livez" | "/ready" | "/readyz" | "/health" | "/metrics") => (Nobody, false),
         ("GET", "/v1/namespaces" | "/v1/limits" | "/admin/tiers") => (Stranger, false),
+        // Each tool checks its namespace: tests/protocols/test_permissions.py.
+        ("POST", "/mcp") => (Stranger, false),
         ("POST", "NS/query" | "NS/explain_query" | "NS/_debug/recall") => (Restricted, false),
         (
             "GET",
@@ -69,9 +71,8 @@ fn rule(route: &Route) -> (Level, bool) {
             "NS" | "NS/schema" | "NS/bulk" | "NS/batch" | "NS/async" | "NS/merge" | "NS/snapshots",
         ) => (Writer, true),
         ("POST", "NS/flush" | "NS/compact" | "NS/expire" | "/v1/compact") => (Writer, true),
-        ("PUT" | "PATCH" | "DELETE", "NS/documents/{id}") | ("PUT", "NS/documents/{id}/ttl") => {
-            (Writer, true)
-        }
+        ("PUT" | "PATCH" | "DELETE", "NS/documents/{id}")
+        | ("PUT", "NS" | "NS/documents/{id}/ttl") => (Writer, true),
         (
             "POST",
             "NS/documents/{id}/soft-delete"
@@ -391,7 +392,7 @@ async fn alternative_path_spellings_and_methods_do_not_bypass_authorization() {
         ("GET", "/v1/namespaces/mine/../theirs/schema", 404),
         ("GET", "/console/../v1/namespaces/theirs/schema", 404),
         ("GET", "/v1/stats?namespace=theirs&namespace=mine", 403),
-        ("PUT", "/v1/namespaces/theirs", 501),
+        ("PUT", "/v1/namespaces/theirs", 403),
     ] {
         assert_eq!(
             server.call(&key, method, path, Value::Null).await.status,

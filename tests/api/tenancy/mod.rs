@@ -6,6 +6,7 @@ mod claims;
 mod commands;
 mod connections;
 mod creation;
+mod gauges;
 mod history;
 mod keys;
 mod matrix;

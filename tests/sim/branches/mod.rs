@@ -69,6 +69,7 @@ pub(crate) fn options(world: &World) -> NodeOptions {
                 age_ms: 1_000 * HOUR_MS,
                 keep_blocks: 0,
                 history_ms: 0,
+                max_log_bytes: 0,
                 block_slots: random.between(2, 16) as u32,
             },
             compaction: Compaction {

@@ -62,6 +62,7 @@ impl Plan {
                     age_ms: HOUR_MS,
                     keep_blocks: 0,
                     history_ms: 0,
+                    max_log_bytes: 0,
                     block_slots: random.between(2, 8) as u32,
                 },
                 compaction: Compaction {

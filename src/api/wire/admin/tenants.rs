@@ -244,7 +244,7 @@ impl TenantView {
 }
 
 /// Unix seconds.
-pub(crate) fn unix_seconds(time: Timestamp) -> i64 {
+pub fn unix_seconds(time: Timestamp) -> i64 {
     time.0.div_euclid(1_000)
 }
 

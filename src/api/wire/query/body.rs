@@ -44,7 +44,7 @@ pub struct ResponseFormat {
 }
 
 impl ResponseFormat {
-    pub(crate) fn row_format(self, response: &QueryResponse) -> RowFormat<'_> {
+    pub fn row_format(self, response: &QueryResponse) -> RowFormat<'_> {
         RowFormat {
             encoding: self.encoding,
             nesting: (!self.is_flat).then_some(&response.nesting),
@@ -61,7 +61,7 @@ pub fn parse_query(body: &[u8], meter: &Meter) -> Result<QueryBody> {
 }
 
 /// Like [`parse_query`], for the fields of a body.
-pub(crate) fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
+pub fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
     let (query, unknown_fields) = SingleQuery::read_known("", entries)?;
     let options = &query.options;
     let consistency = options.consistency.get()?;

@@ -26,6 +26,9 @@ pub struct EstimateReply {
     estimated_nodes_visited: u64,
     /// Whether a filter makes a vector search examine more candidates.
     will_overfetch: bool,
+    /// The share of the documents that the filter keeps; absent without a filter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    selectivity: Option<f64>,
     /// Ways to make the query cheaper.
     recommendations: Vec<String>,
     /// Milliseconds on this server, as its cache is.
@@ -82,6 +85,7 @@ impl EstimateReply {
             estimated_distance_calculations: estimate.work.distances(),
             estimated_nodes_visited: estimate.work.nodes(),
             will_overfetch,
+            selectivity: estimate.selectivity,
             recommendations: recommendations(&estimate),
             estimated_duration_ms: round(estimate.duration_ms),
             cold: estimate.cold.into(),

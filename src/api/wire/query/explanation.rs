@@ -13,7 +13,7 @@ use crate::types::DistanceMetric;
     derive(schemars::JsonSchema),
     schemars(rename = "Explanation")
 )]
-pub(crate) struct ExplanationView<'a> {
+pub struct ExplanationView<'a> {
     /// The index of the query in `queries`.
     query: usize,
     /// The row's rank in that query, from 1.
@@ -78,7 +78,7 @@ pub(crate) fn to_score(dist: Dist, metric: Option<DistanceMetric>) -> f64 {
 }
 
 impl<'a> ExplanationView<'a> {
-    pub(crate) fn new(explanation: &'a Explanation) -> Self {
+    pub fn new(explanation: &'a Explanation) -> Self {
         let (profile, work) = (&*explanation.profile, explanation.profile.work);
         let conditions = |is_satisfied: bool| {
             let outcomes = profile.conditions.iter().zip(&explanation.satisfies);

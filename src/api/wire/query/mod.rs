@@ -5,7 +5,7 @@ pub mod body;
 pub(crate) mod compute;
 pub(crate) mod distance;
 pub mod estimate;
-pub(crate) mod explanation;
+pub mod explanation;
 pub mod export;
 pub(crate) mod limit;
 pub mod multi;

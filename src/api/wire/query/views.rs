@@ -103,7 +103,7 @@ impl Serialize for RowView<'_> {
     derive(schemars::JsonSchema),
     schemars(inline, with = "serde_json::Map<String, Json>")
 )]
-pub(crate) struct ObjectView<'a> {
+pub struct ObjectView<'a> {
     /// Sorted by name, so the attributes of an inner object are adjacent.
     attributes: &'a [(Arc<str>, Value)],
     /// The length of the path with its trailing dot.
@@ -112,7 +112,7 @@ pub(crate) struct ObjectView<'a> {
 }
 
 impl<'a> ObjectView<'a> {
-    pub(crate) fn new(attributes: &'a [(Arc<str>, Value)], format: RowFormat<'a>) -> Self {
+    pub fn new(attributes: &'a [(Arc<str>, Value)], format: RowFormat<'a>) -> Self {
         Self {
             attributes,
             prefix_len: 0,
@@ -120,46 +120,62 @@ impl<'a> ObjectView<'a> {
         }
     }
 
-    fn add_to<M: SerializeMap>(self, map: &mut M) -> Result<(), M::Error> {
-        let RowFormat { encoding, nesting } = self.format;
-        let nesting = nesting.filter(|nesting| !nesting.is_empty());
-        let key = |path: &'a str| path.get(self.prefix_len..).unwrap_or_default();
-        let nested_name = |name: &'a str| {
-            nesting?
+    /// The fields by name. The API leaves missing attributes out.
+    pub fn fields(mut self) -> impl Iterator<Item = (&'a str, Field<'a>)> {
+        let fields = std::iter::from_fn(move || self.take_field());
+        fields.filter(|(_, field)| !matches!(field, Field::Value(Value::Null)))
+    }
+
+    fn take_field(&mut self) -> Option<(&'a str, Field<'a>)> {
+        let (name, value) = self.attributes.first()?;
+        let nesting = self.format.nesting.filter(|nesting| !nesting.is_empty());
+        let object_path = nesting.and_then(|nesting| {
+            nesting
                 .ancestors(name, Container::Object)
                 .find(|path| path.len() >= self.prefix_len)
-        };
-        let mut remaining_attributes = self.attributes;
-        while let [(name, value), later @ ..] = remaining_attributes {
-            if let Some(path) = nested_name(name) {
-                let n_nested_attributes = remaining_attributes
-                    .iter()
-                    .take_while(|(attribute_name, _)| is_below(attribute_name, path))
-                    .count();
-                let attributes = remaining_attributes
-                    .split_off(..n_nested_attributes)
-                    .unwrap_or_default();
-                map.serialize_entry(
-                    key(path),
-                    &Self {
-                        attributes,
-                        prefix_len: path.len() + 1,
-                        ..self
-                    },
-                )?;
-                continue;
-            }
-            let is_list = nesting.is_some_and(|nesting| nesting.get(name) == Some(Container::List));
-            match is_list.then(|| stored_objects(value)).flatten() {
-                Some(objects) => map.serialize_entry(key(name), &objects)?,
-                // The API leaves missing attributes out.
-                None if *value == Value::Null => {}
-                None => map.serialize_entry(key(name), &ValueView { value, encoding })?,
-            }
-            remaining_attributes = later;
+        });
+        let key = object_path
+            .unwrap_or(name)
+            .get(self.prefix_len..)
+            .unwrap_or_default();
+        if let Some(path) = object_path {
+            let n_nested_attributes = self
+                .attributes
+                .iter()
+                .take_while(|(attribute_name, _)| is_below(attribute_name, path))
+                .count();
+            let attributes = self.attributes.split_off(..n_nested_attributes)?;
+            return Some((
+                key,
+                Field::Object(Self {
+                    attributes,
+                    prefix_len: path.len() + 1,
+                    ..*self
+                }),
+            ));
         }
-        Ok(())
+        self.attributes.split_off_first();
+        let is_list = nesting.is_some_and(|nesting| nesting.get(name) == Some(Container::List));
+        let objects = is_list.then(|| stored_objects(value)).flatten();
+        Some((key, objects.map_or(Field::Value(value), Field::Objects)))
     }
+
+    fn add_to<M: SerializeMap>(self, map: &mut M) -> Result<(), M::Error> {
+        let encoding = self.format.encoding;
+        self.fields().try_for_each(|(key, field)| match field {
+            Field::Value(value) => map.serialize_entry(key, &ValueView { value, encoding }),
+            Field::Object(object) => map.serialize_entry(key, &object),
+            Field::Objects(objects) => map.serialize_entry(key, &objects),
+        })
+    }
+}
+
+/// A field of an object.
+pub enum Field<'a> {
+    Value(&'a Value),
+    Object(ObjectView<'a>),
+    /// A list of objects, as it was written.
+    Objects(Vec<&'a RawValue>),
 }
 
 impl Serialize for ObjectView<'_> {
@@ -182,7 +198,7 @@ fn stored_objects(value: &Value) -> Option<Vec<&RawValue>> {
     objects.collect()
 }
 
-fn fragment_view(fragment: &Fragment) -> Json {
+pub fn fragment_view(fragment: &Fragment) -> Json {
     let mut view = json!({"text": fragment.text});
     if let Some(location) = &fragment.place {
         let offset_pair = |range: &Range<usize>| [range.start, range.end];
@@ -333,7 +349,7 @@ impl Serialize for ValueView<'_> {
 }
 
 /// Formats as `2024-03-02T00:00:00.000000000Z`, or as raw milliseconds if out of calendar range.
-fn format_datetime(time: Timestamp) -> String {
+pub fn format_datetime(time: Timestamp) -> String {
     DateTime::from_timestamp_millis(time.0).map_or_else(
         || time.0.to_string(),
         |time| time.to_rfc3339_opts(SecondsFormat::Nanos, true),

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Deserializer;
 use serde::de::{DeserializeSeed, MapAccess, Visitor};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::by_filter::FilterPatch;
 use super::condition::ConditionExpr;
@@ -131,6 +131,40 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
     } else {
         Ok(WriteBody::Fork(fork))
     }
+}
+
+/// Parses a write that must be the first of its namespace. Errors: as [`parse_write`].
+pub fn parse_creation(body: &[u8], meter: &Meter) -> Result<WriteBatch> {
+    match parse_write(body, meter)? {
+        WriteBody::Batch(batch)
+            if batch.schema.is_some() && batch.create_namespace != Some(false) =>
+        {
+            Ok(WriteBatch {
+                create_namespace: Some(true),
+                must_be_first: true,
+                ..*batch
+            })
+        }
+        _ => Err(Error::invalid(
+            "expected the `schema` of the new namespace, such as {\"schema\": {\"id\": \"uint\"}}",
+        )),
+    }
+}
+
+/// Builds a write from its documents and its other fields. An empty list is absent. Errors: as [`parse_write`].
+pub fn build_write(
+    options: &Map<String, Value>,
+    upserts: Vec<Document>,
+    patches: Vec<Document>,
+    deletes: Vec<RawValue>,
+) -> Result<WriteBatch> {
+    let fields = Write {
+        upsert_rows: (!upserts.is_empty()).then_some(upserts),
+        patch_rows: (!patches.is_empty()).then_some(patches),
+        deletes: (!deletes.is_empty()).then_some(deletes),
+        ..Write::read("", options)?
+    };
+    into_batch(fields, 0)
 }
 
 impl Write {

@@ -67,20 +67,36 @@ pub(crate) fn build_batch(
     operations: Vec<Document>,
     options: &Map<String, Value>,
 ) -> Result<WriteBatch> {
-    let batch = Batch {
+    let mut batch = Batch {
         operations,
         ..Batch::read("", options)?
     };
-    let operations = batch.operations.into_iter().enumerate();
+    let operations = std::mem::take(&mut batch.operations)
+        .into_iter()
+        .enumerate();
     let operations = operations.map(|(index, record)| {
         parse_operation(record).map_err(|error| error.within(&format!("`operations[{index}]`")))
     });
-    Ok(WriteBatch {
-        schema: batch.schema.map(|schema| schema.0),
-        distance_metric: batch.distance_metric.map(|metric| metric.0),
-        ttl_seconds: batch.ttl_seconds.map(|ttl| ttl.0),
-        ..operations_write(operations.collect::<Result<_>>()?)
-    })
+    Ok(batch.into_write(operations.collect::<Result<_>>()?))
+}
+
+/// Builds the write for operations and the other fields of a batch. Errors: as for a write.
+pub fn build_operations(
+    operations: Vec<DocumentOperation>,
+    options: &Map<String, Value>,
+) -> Result<WriteBatch> {
+    Ok(Batch::read("", options)?.into_write(operations))
+}
+
+impl Batch {
+    fn into_write(self, operations: Vec<DocumentOperation>) -> WriteBatch {
+        WriteBatch {
+            schema: self.schema.map(|schema| schema.0),
+            distance_metric: self.distance_metric.map(|metric| metric.0),
+            ttl_seconds: self.ttl_seconds.map(|ttl| ttl.0),
+            ..operations_write(operations)
+        }
+    }
 }
 
 fn parse_operation(mut record: Document) -> Result<DocumentOperation> {

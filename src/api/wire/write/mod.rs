@@ -1,6 +1,7 @@
 //! Writes, single documents and bulk loads. Read `body.rs` first, then `rows.rs`.
 
 pub mod body;
+pub mod builder;
 pub(crate) mod bulk;
 pub(crate) mod by_filter;
 pub(crate) mod condition;

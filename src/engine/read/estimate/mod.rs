@@ -1,7 +1,7 @@
-//! Predicts the cost of a query from the log's state and the cache, without I/O.
+//! Predicts the cost of a query from the log's state and the cache. Only the count of a filter's matches reads the store.
 //!
 //! The model replays the reads of a query on each segment's layout. Rows, terms and clusters, which only the data could name, get
-//! pseudo-random stand-ins. Must not know: the store. Read `model.rs` for the steps of a query, then `trace.rs` for their requests.
+//! pseudo-random stand-ins. Read `model.rs` for the steps of a query, then `trace.rs` for their requests.
 
 mod model;
 mod trace;
@@ -15,8 +15,11 @@ use self::trace::{Stage, Trace};
 use self::vector_index::IndexReads;
 use super::bind::{BoundSubquery, PreparedSubquery, bind_all};
 use super::scan::policy;
+use super::scan::selectivity::{Matches, count_matches};
+use super::source::Source;
 use super::vector::inputs::NearestQuery;
 use super::vector::plan::{VectorPlan, usable_indexes};
+use crate::boxed;
 use crate::error::Result;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, Prefetch, Repetition, View, not_found};
@@ -72,20 +75,65 @@ pub struct Estimate {
     pub is_filtered: bool,
     /// The smallest share of rows that the filter of an approximate vector search keeps; `None` without such a search.
     pub vector_selectivity: Option<f64>,
+    /// The smallest share of rows that a filter keeps; `None` without a filter.
+    pub selectivity: Option<f64>,
+}
+
+/// The source of a filter's selectivity.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Basis {
+    /// The statistics of the segments, which take values to be equally frequent.
+    Statistics,
+    /// The attribute indexes, which may have to be read.
+    Counts,
+}
+
+/// Counts the matches of each subquery's filter. `None` where statistics must do: also after an error, which a query would report.
+async fn count_all(
+    namespace: &Namespace,
+    view: &Arc<View>,
+    subqueries: &[PreparedSubquery<'_>],
+    basis: Basis,
+) -> Vec<Option<Matches>> {
+    let mut counts = Vec::new();
+    for subquery in subqueries {
+        let count = async {
+            // Counting the words of a search box would be most of the search.
+            let filter = subquery
+                .bound
+                .filter()
+                .filter(|_| basis == Basis::Counts && subquery.translation.is_none())?;
+            let visibility = namespace
+                .visibility(view, namespace.cutoffs(view))
+                .await
+                .ok()?;
+            count_matches(&Source::new(view, visibility, &namespace.shared), filter)
+                .await
+                .ok()
+        };
+        counts.push(count.await);
+    }
+    counts
 }
 
 /// Estimates a request on the view that this node last saw. Errors: `InvalidRequest` as for the query; `NotFound`.
-pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<Estimate> {
+#[boxed]
+pub(crate) async fn estimate(
+    namespace: &Namespace,
+    request: &QueryRequest,
+    basis: Basis,
+) -> Result<Estimate> {
     let (view, shared) = (namespace.view(), &namespace.shared);
     if view.state.life != Lifecycle::Live {
         return Err(not_found(&namespace.name));
     }
     let subqueries = bind_all(request, &policy::visible_schema(request, &view.schema))?;
+    let counts = count_all(namespace, &view, &subqueries, basis).await;
     let is_remote = shared.bucket.kind() == StoreKind::Http;
     let prefetch = Prefetch::for_request(request, &view.schema);
     let replay = |is_cold| {
         let index_reads = IndexReads::new(is_remote, is_cold);
-        Replay::run(&view, &subqueries, index_reads, |reader| {
+        Replay::run(&view, &subqueries, &counts, index_reads, |reader| {
             Trace::new(reader, &view.schema, &prefetch, is_remote, is_cold)
         })
     };
@@ -140,6 +188,7 @@ pub(crate) fn estimate(namespace: &Namespace, request: &QueryRequest) -> Result<
             .iter()
             .any(|prepared| prepared.plain.filter().is_some()),
         vector_selectivity: cold.vector_selectivity,
+        selectivity: cold.selectivity,
     })
 }
 
@@ -193,6 +242,7 @@ struct Replay {
     work: SearchWork,
     /// Rows that are scored or aggregated one by one, vectors aside.
     scanned_rows: u64,
+    selectivity: Option<f64>,
     vector_selectivity: Option<f64>,
 }
 
@@ -200,6 +250,7 @@ impl Replay {
     fn run<'a>(
         view: &'a View,
         subqueries: &[PreparedSubquery<'_>],
+        counts: &[Option<Matches>],
         index_reads: IndexReads,
         trace: impl Fn(&'a SegmentReader) -> Trace<'a>,
     ) -> Self {
@@ -212,7 +263,7 @@ impl Replay {
             index_reads,
             ..Self::default()
         };
-        for prepared in subqueries {
+        for (prepared, count) in subqueries.iter().zip(counts) {
             if let Some(translation) = &prepared.translation {
                 let n_rows = view.segments.iter().map(|reader| reader.segment().rows);
                 let n_rows = n_rows.sum::<u64>().max(1) as f64;
@@ -231,7 +282,7 @@ impl Replay {
                 .map(|facet| BoundSubquery::Totals(Arc::clone(facet)))
                 .collect::<Vec<_>>();
             for subquery in [&prepared.bound].into_iter().chain(&facets) {
-                replay.add(view, subquery, &mut models, scale);
+                replay.add(view, subquery, *count, &mut models, scale);
             }
         }
         let scaled_sum = |count: fn(&Trace<'_>) -> u64| {
@@ -280,20 +331,39 @@ impl Replay {
         &mut self,
         view: &View,
         subquery: &BoundSubquery,
+        count: Option<Matches>,
         models: &mut [SegmentModel<'_>],
         scale: f64,
     ) {
-        let matching_rows: Vec<f64> = models
+        let mut matching_rows: Vec<f64> = models
             .iter()
             .map(|model| model.matching(subquery.filter()))
             .collect();
-        let segment_matches = scale * matching_rows.iter().sum::<f64>();
-        let selectivity = match (subquery.filter(), live_rows(view) - view.tail.live_rows) {
+        let predicted_matches = scale * matching_rows.iter().sum::<f64>();
+        let tail_share = match (subquery.filter(), live_rows(view) - view.tail.live_rows) {
             (None, _) => 1.0,
             (Some(_), 0) => model::TAIL_SELECTIVITY,
-            (Some(_), rows) => (segment_matches / rows as f64).min(1.0),
+            (Some(_), rows) => (predicted_matches / rows as f64).min(1.0),
         };
-        let tail_matches = selectivity * view.tail.live_rows as f64;
+        let matches = count.unwrap_or(Matches {
+            in_segments: predicted_matches,
+            in_tail: tail_share * view.tail.live_rows as f64,
+        });
+        let (segment_matches, tail_matches) = (matches.in_segments, matches.in_tail);
+        for (rows, model) in matching_rows
+            .iter_mut()
+            .zip(&*models)
+            .filter(|(rows, _)| **rows > 0.0)
+        {
+            *rows = (*rows * (segment_matches / predicted_matches)).min(model.matching(None));
+        }
+        let selectivity = matches.share_of(live_rows(view));
+        let lower = |lowest: &mut Option<f64>| {
+            *lowest = Some(lowest.map_or(selectivity, |lowest| lowest.min(selectivity)))
+        };
+        if subquery.filter().is_some() {
+            lower(&mut self.selectivity);
+        }
         let total_matching = (segment_matches + tail_matches).max(1.0);
         let plan = self.probe_indexes(view, subquery, &matching_rows);
         let positions = (0..).step_by(sample_step(view));
@@ -310,12 +380,7 @@ impl Replay {
                 if matches!(query.rank, BoundRank::Vector { exact: false, .. })
                     && query.filter.is_some()
                 {
-                    self.vector_selectivity = Some(
-                        self.vector_selectivity
-                            .map_or(selectivity, |previous_selectivity| {
-                                previous_selectivity.min(selectivity)
-                            }),
-                    );
+                    lower(&mut self.vector_selectivity);
                 }
             }
             // Posting lists and sorted indexes skip most rows.

@@ -13,6 +13,7 @@ use crate::query::{BoundQuery, BoundRank};
 use crate::read::bind::{BoundSubquery, PreparedSubquery};
 use crate::read::scan::plan::{FilterUse, choose};
 use crate::read::scan::prune::prune_segments;
+use crate::read::scan::selectivity::count_matches;
 use crate::read::source::{Part, Source};
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::plan::{Strategy, VectorPlan, usable_indexes};
@@ -71,6 +72,14 @@ pub(in crate::read) async fn describe(
         }
         if source.is_restricted {
             continue;
+        }
+        if let Some(filter) = filter {
+            let share = count_matches(source, filter).await?.share_of(rows);
+            write_line(
+                &mut text,
+                1,
+                format_args!("selectivity: {share:.4} of the rows match, by their indexes"),
+            );
         }
         write_line(
             &mut text,

@@ -10,6 +10,7 @@ pub(super) mod plan;
 pub(super) mod policy;
 pub(super) mod prune;
 pub(super) mod segment;
+pub(super) mod selectivity;
 pub(super) mod tail;
 pub(super) mod top;
 

@@ -57,7 +57,7 @@ pub(in crate::read) async fn restrict(
     Ok(source)
 }
 
-async fn in_tail(source: &Source, filter: BoundFilter) -> Result<TailRows> {
+pub(super) async fn in_tail(source: &Source, filter: BoundFilter) -> Result<TailRows> {
     if source.tail.chunks.is_empty() {
         return Ok(TailRows::default());
     }

@@ -21,7 +21,7 @@ pub use schema::{bind_schema, lists_to_cast};
 pub(super) use validator::Validator;
 
 use self::vectors::NewVectors;
-use crate::error::{Error, Fact, Result};
+use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::{self, BoundFilter};
 use crate::rows::{Cast, PatchedAttribute, raw};
 use crate::types::condition::Condition;
@@ -84,6 +84,15 @@ pub fn bind(
     format_level: u16,
 ) -> Result<BoundWrite> {
     check_request_fields(write)?;
+    if write.must_be_first && *current_schema != NamespaceSchema::default() {
+        let message =
+            "the namespace already exists: write to it, change its schema, or delete it first";
+        return Err(Error::new(
+            ErrorKind::Conflict,
+            Code::NamespaceExists,
+            message,
+        ));
+    }
     let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), write.casts_lists)?;
     let normalized_write = normalize::write(&mut new_schema, write, now)?;
     let write = normalized_write.as_deref().unwrap_or(write);

@@ -8,7 +8,7 @@ use super::vectors::NewVectors;
 use super::{rows, schema};
 use crate::error::Result;
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
-use crate::types::{DocId, NamespaceSchema, Timestamp};
+use crate::types::{AttributeType, DocId, FullText, NamespaceSchema, ScalarType, Timestamp};
 
 /// The label of a document in error messages.
 const DOCUMENT_LABEL: &str = "document";
@@ -60,6 +60,9 @@ impl<'a> Validator<'a> {
             attributes,
         }];
         infer::infer(&mut new_schema, DOCUMENT_LABEL, &documents, &mut integers)?;
+        if self.write.indexes_new_text {
+            index_new_text(&self.schema, &mut new_schema);
+        }
         self.new_vectors.admit(&self.schema, &mut new_schema)?;
         finalize(&mut new_schema, self.write)?;
         let mut set_rows = is_patch.then(BTreeMap::new);
@@ -73,6 +76,17 @@ impl<'a> Validator<'a> {
         (self.schema, self.integers) = (new_schema, integers);
         let [document] = documents;
         Ok(document.attributes)
+    }
+}
+
+/// Gives full-text search to the text attributes that were inferred just now. They stay filterable.
+fn index_new_text(old_schema: &NamespaceSchema, new_schema: &mut NamespaceSchema) {
+    for (name, attribute) in &mut new_schema.attributes {
+        if attribute.kind == AttributeType::Scalar(ScalarType::String)
+            && old_schema.get(name).is_none()
+        {
+            attribute.full_text = Some(FullText::default());
+        }
     }
 }
 

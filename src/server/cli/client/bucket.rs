@@ -56,6 +56,10 @@ impl BucketClient {
         Ok(Self { service, node })
     }
 
+    pub(in crate::cli) async fn caller(&self) -> Result<Caller> {
+        self.service.authenticate(None).await
+    }
+
     /// Shuts down the engine.
     pub(super) async fn close(self) {
         self.node.finish().await;
@@ -81,7 +85,7 @@ impl BucketClient {
     }
 
     async fn run(&self, call: Call<'_>) -> Result<Value> {
-        let caller = self.service.authenticate(None).await?;
+        let caller = self.caller().await?;
         match call {
             Call::ListNamespaces { prefix, cursor } => {
                 let parameters = Parameters::from_iter([
@@ -109,7 +113,7 @@ impl BucketClient {
     }
 
     async fn run_import(&self, import: ImportCall<'_>) -> Result<Value> {
-        let caller = self.service.authenticate(None).await?;
+        let caller = self.caller().await?;
         let tenant = caller.admit(import.namespace.clone(), Action::Write)?;
         let options = ImportOptions::parse(import.parameters)?;
         let upload = Upload {
@@ -253,9 +257,7 @@ async fn parse<T: Send + 'static>(
     body: &Value,
     parser: fn(&[u8], &Meter) -> Result<T>,
 ) -> Result<T> {
-    let payload = caller.payload(body.to_string().into()).await?;
-    let (request, _reservation) = payload.parse(parser).await?;
-    Ok(request)
+    Ok(caller.parse(body, parser).await?.0)
 }
 
 async fn wait_for(operation: &Operation) -> Result<Value> {

@@ -15,8 +15,7 @@ use serde_json::Value;
 use self::bucket::BucketClient;
 pub(super) use self::call::{Call, ImportCall, NamespaceCall, OperatorCall};
 pub(super) use self::retry::sleep;
-use self::server::ServerClient;
-pub(super) use self::server::import_path;
+pub(super) use self::server::{ServerClient, import_path};
 pub(super) use self::target::{ServerArgs, TargetArgs};
 use super::startup;
 use crate::error::Result;
@@ -31,12 +30,10 @@ pub(super) enum Client {
 impl Client {
     /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
     async fn open(target: &TargetArgs) -> Result<Self> {
-        if !target.settings.is_any_set() {
-            return ServerClient::new(target).map(Self::Server);
+        match target.bucket_settings()? {
+            None => ServerClient::new(target).map(Self::Server),
+            Some(settings) => BucketClient::open(settings).await.map(Self::Bucket),
         }
-        BucketClient::open(target.settings.load(&[])?)
-            .await
-            .map(Self::Bucket)
     }
 
     /// Shuts down the in-process engine, if any.

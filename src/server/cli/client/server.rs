@@ -21,6 +21,7 @@ const POLL_MS: u64 = 500;
 type Request<'a> = (Method, String, Option<&'a Value>);
 
 /// The client of a server.
+#[derive(Clone)]
 pub(in crate::cli) struct ServerClient {
     http: reqwest::Client,
     url: String,
@@ -67,6 +68,16 @@ impl ServerClient {
         }
         self.send(request.body(reqwest::Body::wrap_stream(import.stream)))
             .await
+    }
+
+    /// Sends a message of MCP, in the last revision that needs no headers for its contents.
+    pub(in crate::cli) async fn send_mcp(&self, message: &Value) -> Result<Value> {
+        let request = self
+            .request(Method::POST, crate::mcp::PATH)
+            .header("content-type", "application/json")
+            .header("accept", "application/json, text/event-stream")
+            .header("mcp-protocol-version", "2025-11-25");
+        self.send(request.body(message.to_string())).await
     }
 
     /// Waits for the operation that a response names, if it names one, and returns the result.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use crate::cli::SettingsArgs;
+use crate::config::Settings;
 use crate::error::{Error, Result};
 use crate::store;
 
@@ -89,4 +90,14 @@ pub(in crate::cli) struct TargetArgs {
     /// With --storage-url, the bucket is opened directly, without a server
     #[command(flatten)]
     pub(super) settings: SettingsArgs,
+}
+
+impl TargetArgs {
+    /// The settings, if the target is a bucket. Errors: `InvalidRequest`.
+    pub(in crate::cli) fn bucket_settings(&self) -> Result<Option<Settings>> {
+        self.settings
+            .is_any_set()
+            .then(|| self.settings.load(&[]))
+            .transpose()
+    }
 }

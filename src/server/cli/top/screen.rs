@@ -78,7 +78,7 @@ fn server_lines(now: &Scrape, rates: &Scrape) -> Vec<String> {
             format_bytes(gauge("elacsym_cache_code_bytes"))
         ),
         format!(
-            "open      namespaces {}, rows {}, segments {} ({})",
+            "data      namespaces {}, rows {}, segments {} ({})",
             format_count(gauge("elacsym_namespaces")),
             format_count(gauge("elacsym_rows")),
             format_count(gauge("elacsym_segments")),

@@ -1,4 +1,4 @@
-//! Metrics computed from the open namespaces at each scrape: total sizes, and series for the busiest namespaces.
+//! Metrics computed at each scrape: total sizes, and series for the busiest and the fullest namespaces.
 
 use prometheus::{CounterVec, GaugeVec, Opts};
 
@@ -9,7 +9,50 @@ use crate::types::NamespaceName;
 /// Number of namespaces that get their own series.
 const BUSIEST_NAMESPACES: usize = 20;
 
-/// The size of an open namespace, and its requests since this server opened it.
+/// The namespaces that a server knows.
+#[derive(Debug)]
+pub struct Inventory {
+    /// The size of each.
+    pub usages: Vec<Usage>,
+    /// The share in use of a quota of size, for those that have one.
+    pub quota_utilizations: Vec<(NamespaceName, f64)>,
+    /// Whether the last census found all namespaces of the store.
+    pub is_complete: bool,
+    /// Whether series may name namespaces.
+    pub shows_names: bool,
+}
+
+impl Inventory {
+    /// Renders the metrics of [`render`], and those of quotas.
+    pub fn render(mut self) -> Result<String> {
+        let mut registrar = Registrar::default();
+        let completeness = registrar.gauge(
+            "elacsym_census_complete",
+            "1 if the size metrics cover all namespaces of the store.",
+        )?;
+        completeness.set(self.is_complete.into());
+        let utilizations = gauges(
+            &mut registrar,
+            "elacsym_namespace_quota_utilization_ratio",
+            "Share in use of the quota of documents or of storage, whichever is higher.",
+            &["namespace"],
+        )?;
+        self.quota_utilizations
+            .sort_by(|(_, a), (_, b)| b.total_cmp(a));
+        self.quota_utilizations.truncate(if self.shows_names {
+            BUSIEST_NAMESPACES
+        } else {
+            1
+        });
+        for (name, utilization) in &self.quota_utilizations {
+            let label = if self.shows_names { name.as_str() } else { "" };
+            utilizations.with_label_values(&[label]).set(*utilization);
+        }
+        Ok(render(&self.usages)? + &registrar.render())
+    }
+}
+
+/// The size of a namespace, and its requests since this server opened it.
 #[derive(Debug, Clone)]
 pub struct Usage {
     /// The namespace name.
@@ -20,7 +63,7 @@ pub struct Usage {
     pub vectors: u64,
     /// Live segments.
     pub segments: u64,
-    /// Log bytes, starting at the block of the last flush.
+    /// Bytes of the log; without a census, only from the block of the last flush on.
     pub wal_bytes: u64,
     /// Bytes of Parquet files.
     pub document_bytes: u64,
@@ -79,7 +122,7 @@ const SIZE_GAUGES: [SizeGauge; 4] = [
     (
         "elacsym_wal_size_bytes",
         "elacsym_namespace_wal_size_bytes",
-        "Log bytes, starting at the block of the last flush.",
+        "Bytes of the log.",
         |usage| usage.wal_bytes,
     ),
 ];
@@ -105,7 +148,7 @@ fn totals(registrar: &mut Registrar, usages: &[Usage]) -> Result<()> {
     registrar
         .gauge(
             "elacsym_namespaces",
-            "Open live namespaces, which the size metrics cover.",
+            "Live namespaces that the size metrics cover.",
         )?
         .set(usages.len() as i64);
     for (name, _, help, size) in SIZE_GAUGES {

@@ -17,6 +17,7 @@ pub struct WriteMetrics {
     upsert_seconds: Histogram,
     rows: [IntCounter; 3],
     batches: [IntCounter; 3],
+    operations: [IntCounter; 2],
 }
 
 impl WriteMetrics {
@@ -31,7 +32,13 @@ impl WriteMetrics {
             "Write requests and bulk loads, by result.",
             &["result"],
         )?;
+        let operations = registrar.counters(
+            "elacsym_document_operations_total",
+            "Operations in acknowledged batches and on single documents, by result.",
+            &["result"],
+        )?;
         Ok(Self {
+            operations: ["ok", "failed"].map(|result| operations.with_label_values(&[result])),
             upserts: registrar
                 .counter("elacsym_upserts_total", "Acknowledged writes with upserts.")?,
             deletes: registrar
@@ -64,6 +71,13 @@ impl WriteMetrics {
         self.deletes
             .inc_by(u64::from(outcome.rows_deleted.is_some()));
         self.count_rows(outcome);
+    }
+
+    /// Counts the operations of an acknowledged batch.
+    pub fn count_operations(&self, n_operations: usize, outcome: &WriteOutcome) {
+        let ([ok, failed], n_failures) = (&self.operations, outcome.failures.len());
+        ok.inc_by(n_operations.saturating_sub(n_failures) as u64);
+        failed.inc_by(n_failures as u64);
     }
 
     /// Counts the documents of a purge.

@@ -1,0 +1,92 @@
+//! The flags of `elacsym serve`, VecStore's among them, as settings.
+
+use std::path::Path;
+
+use clap::Args;
+
+use super::SettingsArgs;
+use crate::config::{self, Settings, StorageSettings};
+use crate::error::Result;
+
+#[derive(Debug, Args)]
+pub(super) struct ServeArgs {
+    #[command(flatten)]
+    settings: SettingsArgs,
+    /// Address and port to listen on; port 0 picks a free one
+    #[arg(long, value_name = "ADDR:PORT")]
+    listen: Option<String>,
+    /// Load 2,000 sample records into namespace `tate`, once, and print queries to try
+    #[arg(long)]
+    pub(super) demo: bool,
+    /// Port for HTTP, on the configured address
+    #[arg(long, value_name = "PORT", conflicts_with = "listen")]
+    http_port: Option<u16>,
+    /// Port for gRPC [default: 50051 if HTTP is on 127.0.0.1:3000 or off, otherwise none]
+    #[arg(long, value_name = "PORT")]
+    grpc_port: Option<u16>,
+    /// Serve only HTTP
+    #[arg(long)]
+    no_grpc: bool,
+    /// Serve only gRPC, and so no console and no metrics
+    #[arg(long, conflicts_with = "no_grpc")]
+    no_http: bool,
+    /// Log at level debug
+    #[arg(long)]
+    debug: bool,
+    /// VecStore's name for --storage-url; its variable DB_PATH applies if no store is configured and ./elacsym-data does not exist
+    #[arg(short, long, value_name = "PATH", conflicts_with = "storage_url")]
+    db_path: Option<String>,
+    /// VecStore's name for --storage-url with tenants; overrides --db-path
+    #[arg(long, value_name = "PATH", conflicts_with = "storage_url")]
+    namespace_root: Option<String>,
+    /// Has no effect: namespaces are always on
+    #[arg(long)]
+    namespaces: bool,
+    /// Refuse VecStore's records with other dimensions [default: those of a namespace's first vector]
+    #[arg(long, value_name = "N")]
+    dimension: Option<usize>,
+}
+
+impl ServeArgs {
+    /// Errors: `InvalidRequest` for invalid settings.
+    pub(super) fn load(&self) -> Result<Settings> {
+        let store_flag = self
+            .namespace_root
+            .as_ref()
+            .or(self.db_path.as_ref())
+            .or(self.settings.storage_url.as_ref());
+        let settings = self.load_with_store(store_flag.cloned())?;
+        // Other programs use that name too, so it must not move a server away from its data.
+        let has_no_store = store_flag.is_none()
+            && settings.storage.url == StorageSettings::default().url
+            && !Path::new(&settings.storage.url).exists();
+        match config::load::environment()
+            .find(|(name, path)| has_no_store && name == "DB_PATH" && !path.is_empty())
+        {
+            Some((_, path)) => self.load_with_store(Some(path.to_string_lossy().into_owned())),
+            None => Ok(settings),
+        }
+    }
+
+    fn load_with_store(&self, url: Option<String>) -> Result<Settings> {
+        let switch = |is_set: bool, value: &str| is_set.then(|| value.to_owned());
+        let mut settings = self.settings.load(&[
+            ("storage.url", &url),
+            ("server.listen", &self.listen),
+            ("server.http", &switch(self.no_http, "false")),
+            (
+                "server.grpc",
+                &switch(self.no_grpc, "off").or(self.grpc_port.map(|port| port.to_string())),
+            ),
+            (
+                "server.vecstore_dimension",
+                &self.dimension.map(|dimension| dimension.to_string()),
+            ),
+            ("log.level", &switch(self.debug, "info,elacsym=debug")),
+        ])?;
+        if let Some(port) = self.http_port {
+            settings.server.listen.set_port(port);
+        }
+        Ok(settings)
+    }
+}

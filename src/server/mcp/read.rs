@@ -1,0 +1,329 @@
+//! The tools that read.
+
+use elacsym_api::wire::namespace::metadata::{list_view, parse_list};
+use elacsym_api::wire::parameters::Parameters;
+use elacsym_api::wire::query::body::parse_query;
+use elacsym_api::wire::query::reply::encode_query;
+use elacsym_api::{Action, Caller, Tenant};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+use super::bound::{fit, skip_text};
+use crate::error::{Error, Result};
+use crate::types::document::RawValue;
+use crate::types::{AttributeType, IdKind, NamespaceName, NamespaceSchema};
+
+const DOCUMENTS_MAX: usize = 50;
+const GROUPS_MAX: usize = 200;
+const NAMES_PER_PAGE: &str = "200";
+/// The length of texts in a list of results, and in documents that were asked for by id.
+const PREVIEW_CHARS: usize = 600;
+const DOCUMENT_CHARS: usize = 32_000;
+
+/// Lists the namespaces that you may read. A namespace is a collection of documents.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListNamespaces {
+    /// The start of the names.
+    #[serde(default)]
+    prefix: String,
+    /// The `next_cursor` of the previous page.
+    #[serde(default)]
+    cursor: String,
+}
+
+pub(super) async fn list_namespaces(caller: Caller, arguments: ListNamespaces) -> Result<Json> {
+    let parameters = Parameters::from_iter([
+        ("prefix", &*arguments.prefix),
+        ("cursor", &arguments.cursor),
+        ("page_size", NAMES_PER_PAGE),
+    ]);
+    let page = caller
+        .list_namespaces(&parse_list(parameters.pairs())?)
+        .await?;
+    let mut result = json!(list_view(&page));
+    result["namespaces"] = page.names.iter().map(NamespaceName::as_str).collect();
+    Ok(result)
+}
+
+/// Returns the number of documents in a namespace, and its attributes. Words of a search are looked for in the `searchable` ones;
+/// filters, sorts, facets and groups can use the `filterable` ones.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DescribeNamespace {
+    namespace: String,
+}
+
+pub(super) async fn describe_namespace(
+    caller: Caller,
+    arguments: DescribeNamespace,
+) -> Result<Json> {
+    let description = admit(&caller, &arguments.namespace)?.describe().await?;
+    let attributes = description
+        .schema
+        .attributes
+        .iter()
+        .filter(|(name, _)| !name.starts_with('$'));
+    let attributes = attributes.map(|(name, attribute)| {
+        json!({"name": name, "type": attribute.kind.to_string(), "searchable": attribute.full_text.is_some(), "filterable": attribute.filterable})
+    });
+    let id_type = description.schema.id_kind.map(IdKind::name);
+    let result = json!({"document_count": description.rows, "id_type": id_type, "attributes": attributes.collect::<Json>()});
+    fit(&result, "attributes", PREVIEW_CHARS)
+}
+
+/// Searches documents by keywords, best first, and corrects typos. Without a query, lists those that match the filter. Long texts
+/// are cut; get_documents returns more of them.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Search {
+    namespace: String,
+    /// Words as in a search box. Also: "exact phrase", +required, -excluded, attribute:word.
+    query: Option<String>,
+    /// An SQL condition, such as: year >= 1900 AND artist IN ('Blake', 'Turner') AND tags CONTAINS 'sea'
+    filter: Option<String>,
+    /// Attributes whose most frequent values are counted among all matches.
+    #[serde(default)]
+    facets: Vec<String>,
+    /// An attribute to sort by, instead of relevance.
+    sort_by: Option<String>,
+    #[serde(default)]
+    descending: bool,
+    /// The attributes to return. Defaults to all.
+    #[serde(default)]
+    attributes: Vec<String>,
+    /// The number of documents, at most 50. Defaults to 10.
+    limit: Option<usize>,
+    /// The number of documents to skip.
+    offset: Option<usize>,
+}
+
+pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
+    let tenant = admit(&caller, &arguments.namespace)?;
+    let limit = check_count("`limit`", arguments.limit.unwrap_or(10), DOCUMENTS_MAX)?;
+    let sort_by = arguments
+        .sort_by
+        .or_else(|| arguments.query.is_none().then(|| "id".to_owned()));
+    let mut body = json!({
+        "search": arguments.query,
+        "filters": arguments.filter,
+        "facets": arguments.facets,
+        "rank_by": sort_by.map(|attribute| json!([attribute, if arguments.descending { "desc" } else { "asc" }])),
+        "limit": limit,
+        "offset": arguments.offset,
+    });
+    select_attributes(
+        &mut body,
+        &tenant.describe().await?.schema,
+        arguments.attributes,
+    )?;
+    let mut response = query(&tenant, &body).await?;
+    let mut result =
+        json!({"documents": take_documents(&mut response), "total": response["total"]});
+    add_remarks(&mut result, &response);
+    fit(&result, "documents", PREVIEW_CHARS)
+}
+
+/// A document id.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected an id: a whole number or text")]
+pub(super) enum Id {
+    Number(u64),
+    Text(String),
+}
+
+impl Id {
+    /// The id as a namespace with this kind of ids has it: models mix up `7` and `"7"`.
+    pub(super) fn to_json(&self, kind: Option<IdKind>) -> Json {
+        match (self, kind) {
+            (Self::Number(number), Some(IdKind::String)) => number.to_string().into(),
+            (Self::Number(number), _) => (*number).into(),
+            (Self::Text(text), Some(IdKind::Uint)) => RawValue::id_of_text(text).to_json(),
+            (Self::Text(text), Some(IdKind::Uuid)) => text.to_ascii_lowercase().into(),
+            (Self::Text(text), _) => text.as_str().into(),
+        }
+    }
+}
+
+/// Returns documents by id. The fewer you ask for, the less their texts are cut.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GetDocuments {
+    namespace: String,
+    /// The ids, at most 50.
+    ids: Vec<Id>,
+    /// The attributes to return. Defaults to all.
+    #[serde(default)]
+    attributes: Vec<String>,
+    /// The characters to skip in long texts, to read on after a cut.
+    #[serde(default)]
+    text_offset: usize,
+}
+
+pub(super) async fn get_documents(caller: Caller, arguments: GetDocuments) -> Result<Json> {
+    let tenant = admit(&caller, &arguments.namespace)?;
+    let limit = check_count("the number of `ids`", arguments.ids.len(), DOCUMENTS_MAX)?;
+    let schema = tenant.describe().await?.schema;
+    let mut ids: Vec<Json> = arguments
+        .ids
+        .iter()
+        .map(|id| id.to_json(schema.id_kind))
+        .collect();
+    let mut body = json!({"filters": ["id", "In", ids], "limit": limit});
+    select_attributes(&mut body, &schema, arguments.attributes)?;
+    let mut documents = take_documents(&mut query(&tenant, &body).await?);
+    ids.retain(|id| documents.iter().all(|document| document["id"] != *id));
+    documents
+        .iter_mut()
+        .for_each(|document| skip_text(document, arguments.text_offset));
+    fit(
+        &json!({"documents": documents, "not_found": ids}),
+        "documents",
+        DOCUMENT_CHARS,
+    )
+}
+
+#[derive(Deserialize, JsonSchema, Default, Clone, Copy)]
+#[serde(rename_all = "lowercase")]
+enum Function {
+    #[default]
+    Count,
+    Sum,
+    Avg,
+    Min,
+    Max,
+}
+
+/// Counts documents, or computes the sum, average, minimum or maximum of an attribute. Groups are in the order of their keys; for
+/// the most frequent values, use the facets of search.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Aggregate {
+    namespace: String,
+    /// Defaults to count.
+    #[serde(default)]
+    function: Function,
+    /// The attribute, for all functions but count.
+    attribute: Option<String>,
+    /// Attributes to group by.
+    #[serde(default)]
+    group_by: Vec<String>,
+    /// Words that documents must match, as in search.
+    query: Option<String>,
+    /// An SQL condition, as in search.
+    filter: Option<String>,
+    /// The number of groups, at most 200. Defaults to 50.
+    limit: Option<usize>,
+    /// The number of groups to skip.
+    #[serde(default)]
+    offset: usize,
+}
+
+pub(super) async fn aggregate(caller: Caller, arguments: Aggregate) -> Result<Json> {
+    let tenant = admit(&caller, &arguments.namespace)?;
+    let function = match arguments.function {
+        Function::Count => "Count",
+        Function::Sum => "Sum",
+        Function::Avg => "Avg",
+        Function::Min => "Min",
+        Function::Max => "Max",
+    };
+    let (label, expression) = match (arguments.function, arguments.attribute) {
+        (Function::Count, None) => ("count(*)".to_owned(), json!([function])),
+        (_, None) => {
+            return Err(Error::invalid(
+                "`attribute` is missing: every function but count needs one",
+            ));
+        }
+        (_, Some(attribute)) => (
+            format!("{}({attribute})", function.to_ascii_lowercase()),
+            json!([function, attribute]),
+        ),
+    };
+    let limit = check_count("`limit`", arguments.limit.unwrap_or(50), GROUPS_MAX)?;
+    let mut body = json!({"aggregate_by": {label: expression}, "search": arguments.query, "filters": arguments.filter});
+    if !arguments.group_by.is_empty() {
+        let schema = tenant.describe().await?.schema;
+        let key = |name: String| match schema.get(&name).map(|attribute| attribute.kind) {
+            Some(AttributeType::Array(_)) => json!({&name: ["ForEachUnique", name]}),
+            _ => name.into(),
+        };
+        body["group_by"] = arguments.group_by.into_iter().map(key).collect();
+        (body["limit"], body["offset"]) = (limit.into(), arguments.offset.into());
+    }
+    let mut response = query(&tenant, &body).await?;
+    let mut result = match response["aggregation_groups"].take() {
+        Json::Array(groups) => json!({"may_have_more": groups.len() == limit, "groups": groups}),
+        _ => response["aggregations"].take(),
+    };
+    add_remarks(&mut result, &response);
+    fit(&result, "groups", PREVIEW_CHARS)
+}
+
+fn admit(caller: &Caller, namespace: &str) -> Result<Tenant> {
+    caller.admit(NamespaceName::parse(namespace)?, Action::Read)
+}
+
+fn check_count(subject: &str, count: usize, max: usize) -> Result<usize> {
+    if (1..=max).contains(&count) {
+        return Ok(count);
+    }
+    Err(Error::invalid(format!(
+        "{subject}: expected 1 to {max}, found {count}; ask for the rest in further calls"
+    )))
+}
+
+/// Makes a query return the attributes in `names`, or else all, but never vectors.
+fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<String>) -> Result<()> {
+    let vectors = schema.attributes.iter().filter(|(_, attribute)| {
+        attribute.kind.is_vector() || attribute.kind == AttributeType::Sparse
+    });
+    let mut vectors = vectors.map(|(name, _)| name);
+    if names.is_empty() {
+        body["exclude_attributes"] = vectors.map(String::as_str).collect();
+    } else if let Some(name) = vectors.find(|name| names.contains(name)) {
+        return Err(Error::invalid(format!(
+            "`attributes`: `{name}` is a vector, which no tool returns"
+        )));
+    } else {
+        body["include_attributes"] = names.into();
+    }
+    Ok(())
+}
+
+async fn query(tenant: &Tenant, body: &Json) -> Result<Json> {
+    let (mut body, _reservation) = tenant.caller().parse(body, parse_query).await?;
+    let response = tenant.run_query(&mut body).await?;
+    let text = tenant
+        .caller()
+        .charge_response(encode_query(&response, body.format, 0)?)?;
+    serde_json::from_slice(&text)
+        .map_err(|error| Error::internal("cannot read the response").with_source(error))
+}
+
+/// Takes the rows without their scores: the order says as much.
+fn take_documents(response: &mut Json) -> Vec<Json> {
+    let mut rows = response["rows"]
+        .as_array_mut()
+        .map(std::mem::take)
+        .unwrap_or_default();
+    for row in rows.iter_mut().filter_map(Json::as_object_mut) {
+        row.remove("$dist");
+    }
+    rows
+}
+
+/// Adds facets, corrections and warnings, where a response has any.
+fn add_remarks(result: &mut Json, response: &Json) {
+    let search = &response["search"];
+    for (name, value) in [
+        ("facets", &response["facets"]),
+        ("corrections", &search["corrections"]),
+        ("warnings", &search["warnings"]),
+    ] {
+        if ![Json::Null, json!({}), json!([])].contains(value) {
+            result[name] = value.clone();
+        }
+    }
+}

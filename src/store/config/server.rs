@@ -1,0 +1,182 @@
+//! The settings of the server's protocols.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use serde::Serialize;
+
+use super::source::RawValue;
+use super::values::{ConsoleMode, Value};
+use crate::types::limits;
+
+const DEFAULT_GRPC_PORT: u16 = 50_051;
+
+/// `[server]`: the protocols, and the limits of their requests.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ServerSettings {
+    /// Address and port. Default 127.0.0.1:3000: not exposed to the network.
+    pub listen: SocketAddr,
+    /// Maximum request body size, bytes, both as sent and decoded. Default: the hard limit, which it may not exceed.
+    pub max_body_bytes: u64,
+    /// Memory budget for in-flight request bodies, their parsed form and large responses, bytes. Default 1 GiB: one
+    /// maximum-size body, which parses into up to three times its size.
+    pub max_inflight_body_bytes: u64,
+    /// Temporary files of all Parquet and Arrow uploads together, bytes. Default 32 GiB: several of the largest shards that
+    /// data sets come in.
+    pub max_spool_bytes: u64,
+    /// Request timeout, milliseconds. Default 60 s: a cold query over a large namespace takes seconds.
+    pub request_timeout_ms: u64,
+    /// Time to drain in-flight requests at shutdown, milliseconds. Default 20 s: orchestrators kill after 30 s.
+    pub shutdown_grace_ms: u64,
+    /// Threshold for logging slow requests, milliseconds. Default 500: rare on a warm node.
+    pub slow_request_ms: u64,
+    /// Open connections, above which new ones are refused. Default 10,000: each holds a file descriptor and buffers.
+    pub max_connections: usize,
+    /// Time after which a connection without a running request or response traffic is closed, milliseconds. Default 75 s: above
+    /// the 60 s of common load balancers.
+    pub idle_timeout_ms: u64,
+    /// The web console. Default `on`: it can do nothing that the API does not allow.
+    pub console: ConsoleMode,
+    /// Origins whose pages may call the API from a browser, or `*`. Default none: only the server's own pages.
+    pub allowed_origins: Vec<String>,
+    /// Host names at which a server without keys answers, or `*`. Default none: only `localhost` and IP addresses, which no
+    /// foreign page can make its own through DNS.
+    pub allowed_hosts: Vec<String>,
+    /// Whether HTTP is served. Default yes.
+    pub http: bool,
+    /// The place of gRPC. Default `auto`: further servers on a machine need no second port.
+    pub grpc: GrpcListen,
+    /// The tools of assistants. Default `read_only`: a document may talk a model into a write.
+    pub mcp: McpMode,
+    /// Whether `GET /admin/namespaces` returns an object, as in VecStore's guide. Default no: a bare list, as from its server.
+    pub vecstore_wrap_list: bool,
+    /// The dimensions of VecStore's records. Default 0: those of each namespace's first vector.
+    pub vecstore_dimension: usize,
+}
+
+impl Default for ServerSettings {
+    fn default() -> Self {
+        Self {
+            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 3_000)),
+            max_body_bytes: limits::REQUEST_BODY_BYTES_MAX as u64,
+            max_inflight_body_bytes: 1 << 30,
+            max_spool_bytes: 32 << 30,
+            request_timeout_ms: 60_000,
+            shutdown_grace_ms: 20_000,
+            slow_request_ms: 500,
+            max_connections: 10_000,
+            idle_timeout_ms: 75_000,
+            console: ConsoleMode::On,
+            allowed_origins: Vec::new(),
+            allowed_hosts: Vec::new(),
+            http: true,
+            grpc: GrpcListen::Auto,
+            mcp: McpMode::ReadOnly,
+            vecstore_wrap_list: false,
+            vecstore_dimension: 0,
+        }
+    }
+}
+
+impl ServerSettings {
+    /// The address for gRPC, if it is served.
+    pub fn grpc_address(&self) -> Option<SocketAddr> {
+        let port = match self.grpc {
+            GrpcListen::Auto if !self.http || self.listen == Self::default().listen => {
+                DEFAULT_GRPC_PORT
+            }
+            GrpcListen::Auto | GrpcListen::Off => return None,
+            GrpcListen::Port(port) => port,
+            GrpcListen::Address(address) => return Some(address),
+        };
+        Some(SocketAddr::new(self.listen.ip(), port))
+    }
+}
+
+/// The place where gRPC is served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GrpcListen {
+    /// Port 50051 if HTTP is on its default address or off; otherwise nowhere.
+    Auto,
+    /// Nowhere.
+    Off,
+    /// A port on the IP address of HTTP.
+    #[serde(untagged)]
+    Port(u16),
+    /// An address of its own.
+    #[serde(untagged)]
+    Address(SocketAddr),
+}
+
+impl Value for GrpcListen {
+    const EXPECTED_FORM: &'static str = "`auto`, `off`, a port, or an IP address and port";
+    fn read(value: &RawValue) -> Option<Self> {
+        match value.text() {
+            Some("auto") => Some(Self::Auto),
+            Some("off") => Some(Self::Off),
+            Some(text) => text
+                .parse()
+                .map(Self::Port)
+                .or(text.parse().map(Self::Address))
+                .ok(),
+            None => u16::read(value).map(Self::Port),
+        }
+    }
+}
+
+/// The tools that assistants get through the Model Context Protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum McpMode {
+    /// No tool that changes data, whatever the key allows.
+    ReadOnly,
+    /// All tools that the key allows.
+    ReadWrite,
+    /// Not served.
+    Off,
+}
+
+impl Value for McpMode {
+    const EXPECTED_FORM: &'static str = "`read_only`, `read_write` or `off`";
+    fn read(value: &RawValue) -> Option<Self> {
+        match value.text()? {
+            "read_only" => Some(Self::ReadOnly),
+            "read_write" => Some(Self::ReadWrite),
+            "off" => Some(Self::Off),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::resolve;
+
+    #[test]
+    fn grpc_starts_by_itself_only_beside_the_default_http_address_or_without_http() {
+        for (flags, expected) in [
+            ("", "127.0.0.1:50051"),
+            ("listen=127.0.0.1:3001", "none"),
+            ("listen=127.0.0.2:3001 http=false", "127.0.0.2:50051"),
+            ("listen=127.0.0.2:3001 grpc=7", "127.0.0.2:7"),
+            ("grpc=127.0.0.3:7", "127.0.0.3:7"),
+            ("grpc=off", "none"),
+            ("grpc=off http=false", "nothing to serve"),
+            ("grpc=0.0.0.0:7", "open to the network"),
+            ("grpc=on", "expected `auto`, `off`"),
+        ] {
+            let pairs = flags.split(' ').filter_map(|flag| flag.split_once('='));
+            let pairs: Vec<_> = pairs
+                .map(|(key, value)| (format!("server.{key}"), value.to_owned()))
+                .collect();
+            let found = match resolve(None, [], &pairs) {
+                Ok(settings) => settings
+                    .server
+                    .grpc_address()
+                    .map_or("none".to_owned(), |address| address.to_string()),
+                Err(error) => error.message().to_owned(),
+            };
+            assert!(found.contains(expected), "{flags}: {found}");
+        }
+    }
+}
