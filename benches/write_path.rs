@@ -92,6 +92,26 @@ fn main() {
         );
     }
 
+    for n_rows in [10, 100] {
+        let (mut times, mut peer_times) = (Vec::new(), Vec::new());
+        for _ in 0..ROUNDS {
+            for _ in 0..BATCHES_A_ROUND {
+                let rows = body(&mut next_id, n_rows, base64);
+                times.push(timed(|| write(&client, &url, "singles", &rows)));
+            }
+            if let Some(qdrant) = &mut qdrant {
+                peer_times.extend(qdrant.upserts(n_rows, BATCHES_A_ROUND));
+            }
+        }
+        report(&format!("{n_rows} durable rows x 128, base64"), &mut times);
+        if qdrant.is_some() {
+            report(
+                &format!("{n_rows} durable rows, Qdrant in process"),
+                &mut peer_times,
+            );
+        }
+    }
+
     let began = Instant::now();
     thread::scope(|scope| {
         for writer in 0..WRITERS {

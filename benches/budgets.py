@@ -1,0 +1,140 @@
+"""Runs a fixed workload, and fails if a figure exceeds its baseline in budgets.json by more than its tolerance.
+
+Counts of requests and bytes are the same on every machine. CPU is relative to compressing the same text with zlib in
+the same run, and needs a release build.
+"""
+
+import argparse
+import json
+import re
+import sys
+import tempfile
+import time
+import zlib
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from vectors.processes import folder_bytes
+from vectors.report import table
+from vectors.server import ADMIN, NAMESPACE, Server, encoded
+
+BASELINE = Path(__file__).with_suffix(".json")
+# Background reads may overtake those of a query, and processors differ in more than speed.
+TOLERANCES = {"counts": 1.25, "cpu": 2.0}
+SETTINGS = {"metrics.census": "false"}
+N_ROWS = 10_000
+Row = Mapping[str, Any]
+Figures = Iterator[tuple[str, float]]
+
+
+def make_rows() -> list[Row]:
+    random = np.random.default_rng(1)
+    vectors = random.standard_normal((50, 64))[np.arange(N_ROWS) % 50] + 0.3 * random.standard_normal((N_ROWS, 64))
+    texts = [" ".join(f"w{word}" for word in words) for words in random.zipf(1.3, (N_ROWS, 20)) % 5_000]
+    return [{"id": n, "vector": encoded(vectors[n]), "text": texts[n], "shop": n % 97} for n in range(N_ROWS)]
+
+
+def make_queries(row: Row) -> dict[str, str]:
+    nearest = {"rank_by": ["vector", "ANN", row["vector"]], "limit": 10}
+    text = {"rank_by": ["text", "BM25", "w7 w50 w300"], "limit": 10}
+    queries = {
+        "vector": nearest,
+        "filtered vector": {**nearest, "filters": ["shop", "Lt", 10]},
+        "text": text,
+        "hybrid": {"queries": [nearest, text], "rerank_by": ["RRF"]},
+        "by id": {"filters": ["id", "Eq", 5], "limit": 1, "include_attributes": True},
+        "groups": {"aggregate_by": {"n": ["Count"]}, "group_by": ["shop"]},
+    }
+    return {name: json.dumps(query) for name, query in queries.items()}
+
+
+def load(server: Server, rows: list[Row]) -> None:
+    schema = {"text": {"type": "string", "full_text_search": True}}
+    server.client.ask(
+        "POST", NAMESPACE, json.dumps({"upsert_rows": rows, "schema": schema, "distance_metric": "cosine_distance"})
+    )
+    server.client.ask("POST", f"{ADMIN}/compact")
+
+
+def store_writes(server: Server) -> tuple[float, float]:
+    """Returns the requests and the bytes with which the server has created objects."""
+    text = server.client.exchange("GET", "/metrics", "").decode()
+
+    def total(unit: str) -> float:
+        values = re.findall(rf'^elacsym_store_{unit}_total{{operation="create".*}} (\S+)$', text, re.MULTILINE)
+        assert values, f"no metric of store {unit}"
+        return sum(map(float, values))
+
+    return total("requests"), total("bytes")
+
+
+def measure_counts(binary: str, store: str, rows: list[Row]) -> Figures:
+    yield "stored bytes", folder_bytes(store)
+    for name, query in make_queries(rows[0]).items():
+        with Server(binary, store, SETTINGS) as server:
+            cost = server.client.ask("POST", f"{NAMESPACE}/query", query)["performance"]
+            yield f"cold {name}, requests", cost["store_gets"]
+            yield f"cold {name}, bytes", cost["store_bytes"]
+    with Server(binary, store, SETTINGS) as server:
+        server.client.ask("POST", NAMESPACE, json.dumps({"upsert_rows": rows[:1]}))
+        for size in (1, 10, 100, 1_000):
+            before = store_writes(server)
+            server.client.ask("POST", NAMESPACE, json.dumps({"upsert_rows": rows[:size]}))
+            for unit, end, start in zip(("requests", "bytes"), store_writes(server), before, strict=True):
+                yield f"write of {size}, {unit}", end - start
+
+
+def measure_cpu(binary: str, store: str, rows: list[Row]) -> Figures:
+    text = " ".join(row["text"] for row in rows[:100]).encode()
+    cases = [(f"warm {name}", "/query", query) for name, query in make_queries(rows[0]).items()]
+    cases += [(f"write of {size}", "", json.dumps({"upsert_rows": rows[:size]})) for size in (1, 10, 100)]
+
+    def relative_cpu(server: Server, path: str, body: str) -> float:
+        server_start = server.cpu_seconds()
+        for _ in range(200):
+            server.client.exchange("POST", NAMESPACE + path, body)
+        seconds, start = server.cpu_seconds() - server_start, time.process_time()
+        for _ in range(200):
+            zlib.compress(text)
+        return seconds / (time.process_time() - start)
+
+    with Server(binary, store, SETTINGS) as server:
+        for name, path, body in cases:
+            yield f"{name}, CPU", round(sorted(relative_cpu(server, path, body) for _ in range(5))[2], 3)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("server")
+    parser.add_argument("--counts", action="store_true", help="leave out the CPU")
+    parser.add_argument("--save", action="store_true", help="make this run the baseline")
+    arguments, rows = parser.parse_args(), make_rows()
+    with tempfile.TemporaryDirectory() as store:
+        with Server(arguments.server, store, SETTINGS) as server:
+            load(server, rows)
+        measured = {"counts": dict(measure_counts(arguments.server, store, rows))}
+        if not arguments.counts:
+            measured["cpu"] = dict(measure_cpu(arguments.server, store, rows))
+    baseline = json.loads(BASELINE.read_text())
+    if arguments.save:
+        baseline |= measured
+        BASELINE.write_text(json.dumps(baseline, indent=2) + "\n")
+    lines = [
+        [
+            name,
+            f"{value:,}",
+            f"{baseline[kind][name]:,}",
+            "over budget" if value > TOLERANCES[kind] * baseline[kind][name] else "",
+        ]
+        for kind, figures in measured.items()
+        for name, value in figures.items()
+    ]
+    print(table(["figure", "measured", "baseline", ""], lines, 1))
+    if any(line[-1] for line in lines):
+        sys.exit("budgets: a figure is over budget; if that is intended, run again with --save")
+
+
+if __name__ == "__main__":
+    main()

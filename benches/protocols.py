@@ -1,0 +1,91 @@
+"""Measures the server's CPU for the same vector queries over gRPC and over HTTP with base64, in turns."""
+
+import argparse
+import importlib
+import json
+import statistics
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from vectors.loading import load_in_bulk
+from vectors.processes import wait_idle
+from vectors.report import table
+from vectors.server import ADMIN, NAME, NAMESPACE, Server, bodies
+
+PROTO = Path(__file__).parents[1] / "proto"
+DIMENSIONS = 768
+ROUNDS = 9
+QUERIES = 500
+
+
+def generate_messages() -> Any:
+    with tempfile.TemporaryDirectory() as folder:
+        command = [sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTO}", f"--python_out={folder}"]
+        subprocess.run([*command, *PROTO.glob("elacsym/v1/*.proto")], check=True)
+        sys.path.insert(0, folder)
+        return importlib.import_module("elacsym.v1.search_pb2")
+
+
+def microseconds(server: Server, send: Callable[[bytes], bytes], requests: Sequence[bytes]) -> float:
+    before = server.cpu_seconds()
+    for request in requests:
+        send(request)
+    return (server.cpu_seconds() - before) / len(requests) * 1e6
+
+
+def compare(server: Server, messages: Any, n_rows: int) -> list[list[str]]:
+    assert server.process.stdout
+    channel = importlib.import_module("grpc").insecure_channel(server.process.stdout.readline().split()[-1].decode())
+    over_grpc = channel.unary_unary("/elacsym.v1.SearchService/Query")
+    over_http = partial(server.client.exchange, "POST", f"{NAMESPACE}/query")
+    vectors = np.random.default_rng(1).standard_normal((n_rows + QUERIES, DIMENSIONS), dtype=np.float32)
+    load_in_bulk(server.client, vectors[:n_rows], {}, "cosine_distance")
+    server.client.ask("POST", f"{ADMIN}/compact")
+    wait_idle(server.process, server.claimed)
+    lines = []
+    for include in ([], ["vector"]):
+        plain = [
+            json.dumps(json.loads(body) | {"vector_encoding": "base64"}).encode()
+            for body in bodies(vectors[n_rows:], 10, include=include)
+        ]
+        queries = (
+            {"rank_by": {"ann": {"vector": vector}}, "limit": 10, "include_attributes": include}
+            for vector in vectors[n_rows:].tolist()
+        )
+        typed = [messages.QueryRequest(namespace=NAME, query=query).SerializeToString() for query in queries]
+        for body, message in zip(plain, typed, strict=True):
+            rows = messages.QueryResponse.FromString(over_grpc(message)).results[0].rows
+            assert len(rows) == len(json.loads(over_http(body))["rows"]) == 10
+        rounds = [
+            (microseconds(server, over_http, plain), microseconds(server, over_grpc, typed)) for _ in range(ROUNDS)
+        ]
+        ratios = [grpc / http for http, grpc in rounds]
+        costs = [f"{statistics.median(column):.0f}" for column in zip(*rounds, strict=True)]
+        spread = f"{statistics.median(ratios):.2f} ({min(ratios):.2f}, {max(ratios):.2f})"
+        lines.append([f"{n_rows:,}", "vectors" if include else "ids", *costs, spread])
+    channel.close()
+    return lines
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("server")
+    parser.add_argument("--rows", type=int, nargs="+", default=[10, 10_000])
+    arguments, messages, lines = parser.parse_args(), generate_messages(), []
+    for n_rows in arguments.rows:
+        with (
+            tempfile.TemporaryDirectory() as store,
+            Server(arguments.server, store, {"server.grpc": "127.0.0.1:0"}) as server,
+        ):
+            lines += compare(server, messages, n_rows)
+    print(table(["rows", "returns", "HTTP, microseconds", "gRPC", "gRPC / HTTP (min, max)"], lines, 2))
+
+
+if __name__ == "__main__":
+    main()
