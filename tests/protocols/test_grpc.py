@@ -7,6 +7,7 @@ import threading
 import grpc
 import pytest
 from clients import BY_ID, WITH_KEYS, Node, document, fails, row_json
+from collector import Collector
 from elacsym.v1.query_pb2 import Change
 from google.protobuf.json_format import MessageToDict
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
@@ -251,3 +252,14 @@ def test_administrative_responses_have_the_values_of_the_http_api(processes):
     server.call("Admin.DeleteNamespace", BOOKS)
     assert [namespace.id for namespace in server.call("ListNamespaces", {}).namespaces] == ["draft"]
     assert any("AdminService/DeleteNamespace" in line and "books" in line for line in server.log().splitlines())
+
+
+def test_spans_of_a_call_are_exported_under_the_callers_span(processes):
+    trace, caller = "ab" * 16, "cd" * 8
+    with Collector() as collector:
+        server = Node(processes, environment=collector.settings())
+        server.call("Write", BOOKS | {"upsert_rows": [document(1)]}, traceparent=f"00-{trace}-{caller}-01")
+        server.stop()
+    (root,) = (span for span in collector.spans if span.parent_span_id.hex() == caller)
+    assert root.name.endswith("elacsym.v1.SearchService/Write")
+    assert "/write/commit/store.create" in collector.paths(bytes.fromhex(trace))
