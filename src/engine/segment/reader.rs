@@ -15,11 +15,8 @@ use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
 use crate::lsm::Segment;
 use crate::runtime::ComputePool;
-use crate::store::cache::{
-    Admission, Assembly, BlockCache, CacheLimits, CachedFile, Purpose, Shortcuts,
-};
+use crate::store::cache::{Admission, Assembly, BlockCache, CachedFile, Purpose, Shortcuts};
 use crate::store::{Bucket, StoreKind};
-use crate::telemetry::Metrics;
 use crate::types::DocId;
 
 /// Id blocks per fetch. At 64 KiB each, a large lookup holds at most 32 MiB.
@@ -85,26 +82,11 @@ impl SegmentReader {
         }))
     }
 
-    /// A reader of the same segment that neither uses nor fills the node's cache.
-    pub(crate) fn with_private_cache(&self, n_bytes: u64) -> Result<Self> {
-        let Inner {
-            bucket,
-            compute,
-            segment,
-            ..
-        } = &*self.0;
-        let cache = BlockCache::new(
-            Arc::clone(bucket),
-            None,
-            CacheLimits::of_total(n_bytes),
-            Metrics::new()?.cache,
-        );
-        Ok(Self::new(
-            Arc::clone(bucket),
-            Arc::new(cache),
-            Arc::clone(compute),
-            Arc::clone(segment),
-        ))
+    /// A reader of the same segment, with another cache over its bucket.
+    pub(crate) fn with_cache(&self, cache: impl FnOnce(Arc<dyn Bucket>) -> BlockCache) -> Self {
+        let inner = Inner::clone(&self.0);
+        let cache = Arc::new(cache(Arc::clone(&inner.bucket)));
+        Self::new(inner.bucket, cache, inner.compute, inner.segment)
     }
 
     /// Returns a copy that runs CPU work on the background threads.

@@ -10,6 +10,8 @@ use crate::error::Result;
 use crate::filter::{BoundFilter, Verdict};
 use crate::namespace::{predicted_selectivity, with_segment_context};
 use crate::read::source::{Part, Source};
+use crate::store::cache::{BlockCache, CacheLimits};
+use crate::telemetry::Metrics;
 
 /// Segments whose matches are counted, among those that their statistics leave in doubt. They stand for the others.
 const COUNTED_SEGMENTS_MAX: usize = 4;
@@ -68,7 +70,13 @@ fn isolate_cold_segments(parts: &mut [(Part, Verdict)]) -> Result<()> {
         .iter_mut()
         .filter(|(part, _)| part.reader.cached().is_none())
     {
-        part.reader = part.reader.with_private_cache(PRIVATE_CACHE_BYTES)?;
+        let (limits, metrics) = (
+            CacheLimits::of_total(PRIVATE_CACHE_BYTES),
+            Metrics::new()?.cache,
+        );
+        part.reader = part
+            .reader
+            .with_cache(|bucket| BlockCache::new(bucket, None, limits, metrics));
     }
     Ok(())
 }
