@@ -71,7 +71,10 @@ test("the API reference finds operations by their fields, and its examples are a
     await call(server, "POST", `/v1/namespaces/scratch/${kind}`, { name: "scratch" });
   await call(server, "POST", "/v1/admin/keys", { name: "scratch", role: "read", namespaces: ["scratch"] });
   await type(page, "Search operations and fields", "UPSERT_ROWS");
-  assert.deepEqual(await texts(page, ".operation:visible > summary > code"), ["/v2/namespaces/{ns}"]);
+  assert.deepEqual(await texts(page, ".operation:visible > summary > code"), [
+    "/v2/namespaces/{ns}",
+    "/v1/namespaces/{ns}",
+  ]);
   await type(page, "Search operations and fields", "");
   // These need a file, a token, a deleted namespace or a WebSocket, or take away the document that others need.
   const operations = await page
@@ -89,7 +92,8 @@ test("the API reference finds operations by their fields, and its examples are a
       // Reads suggest the demo's namespace, which has no such document or backup.
       for (const ns of await operation.getByLabel("ns", { exact: true }).all()) await ns.fill("scratch");
     }
-    for (const input of await operation.locator("input:invalid").all()) await input.fill("scratch");
+    const name = (await operation.innerText()).includes("Creates the namespace with") ? "created" : "scratch";
+    for (const input of await operation.locator("input:invalid").all()) await input.fill(name);
     await click(operation, "Send");
     assert.match(await operation.locator(".notice").textContent(), /^Response 20[02]/, await operation.innerText());
   }

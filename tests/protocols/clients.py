@@ -90,7 +90,7 @@ class Node(Server):
         return [row_json(row) for row in self.call("Query", {"namespace": namespace, "query": BY_ID}).results[0].rows]
 
     def mcp(self, message, **headers):
-        return self.http("POST", "/mcp", message, accept="application/json, text/event-stream", **headers)
+        return self.http("POST", "/mcp", message, **headers)
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{FromRequest, Request, State};
+use axum::http::{HeaderValue, header};
 use bytes::Bytes;
 use elacsym_api::{Caller, Payload};
 use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
@@ -35,7 +36,12 @@ pub(super) async fn serve(
         )
         .into());
     }
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
+    // The library insists on both types, which curl and browsers do not name. The response is JSON anyway.
+    parts.headers.insert(
+        header::ACCEPT,
+        HeaderValue::from_static("application/json, text/event-stream"),
+    );
     let payload = Payload::from_request(Request::from_parts(parts.clone(), body), &state).await?;
     let (message, _reservation) = payload.parse(admit_message).await?;
     // `browser.rs` has checked the host and the origin.

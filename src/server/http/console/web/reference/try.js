@@ -27,6 +27,8 @@ const EXAMPLES = {
   explain: QUERY,
   estimate: QUERY,
   write: { upsert_rows: [{ id: 1, title: "Moby-Dick" }] },
+  create: { schema: { id: "uint", ...TITLE } },
+  mcp: { jsonrpc: "2.0", id: 1, method: "tools/list" },
   recall: { num: 10, top_k: 10 },
   updateSchema: TITLE,
   updateMetadata: { read_only: false },
