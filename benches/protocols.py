@@ -29,7 +29,7 @@ def generate_messages() -> Any:
         command = [sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTO}", f"--python_out={folder}"]
         subprocess.run([*command, *PROTO.glob("elacsym/v1/*.proto")], check=True)
         sys.path.insert(0, folder)
-        return importlib.import_module("elacsym.v1.search_pb2")
+        return importlib.import_module("elacsym.v1.query_pb2")
 
 
 def microseconds(server: Server, send: Callable[[bytes], bytes], requests: Sequence[bytes]) -> float:
