@@ -1,4 +1,7 @@
-"""Measures the server's CPU for the same vector queries over gRPC and over HTTP with base64, in turns."""
+"""Measures the server's CPU for the same vector queries over gRPC and over HTTP with base64, in turns.
+
+gRPC goes through grpcio. HTTP goes through the official Python client, and through a bare socket with three headers.
+"""
 
 import argparse
 import importlib
@@ -21,7 +24,7 @@ from vectors.server import ADMIN, NAME, NAMESPACE, Server, bodies
 PROTO = Path(__file__).parents[1] / "proto"
 DIMENSIONS = 768
 ROUNDS = 9
-QUERIES = 500
+QUERIES = 300
 
 
 def generate_messages() -> Any:
@@ -32,7 +35,7 @@ def generate_messages() -> Any:
         return importlib.import_module("elacsym.v1.query_pb2")
 
 
-def microseconds(server: Server, send: Callable[[bytes], bytes], requests: Sequence[bytes]) -> float:
+def microseconds(server: Server, send: Callable[[bytes], object], requests: Sequence[bytes]) -> float:
     before = server.cpu_seconds()
     for request in requests:
         send(request)
@@ -44,6 +47,13 @@ def compare(server: Server, messages: Any, n_rows: int) -> list[list[str]]:
     channel = importlib.import_module("grpc").insecure_channel(server.process.stdout.readline().split()[-1].decode())
     over_grpc = channel.unary_unary("/elacsym.v1.SearchService/Query")
     over_http = partial(server.client.exchange, "POST", f"{NAMESPACE}/query")
+    client = importlib.import_module("turbopuffer").Turbopuffer(
+        api_key="none", base_url=f"http://127.0.0.1:{server.port}"
+    )
+
+    def over_client(body: bytes) -> object:
+        return client.namespace(NAME).query(**json.loads(body))
+
     vectors = np.random.default_rng(1).standard_normal((n_rows + QUERIES, DIMENSIONS), dtype=np.float32)
     load_in_bulk(server.client, vectors[:n_rows], {}, "cosine_distance")
     server.client.ask("POST", f"{ADMIN}/compact")
@@ -62,13 +72,13 @@ def compare(server: Server, messages: Any, n_rows: int) -> list[list[str]]:
         for body, message in zip(plain, typed, strict=True):
             rows = messages.QueryResponse.FromString(over_grpc(message)).results[0].rows
             assert len(rows) == len(json.loads(over_http(body))["rows"]) == 10
-        rounds = [
-            (microseconds(server, over_http, plain), microseconds(server, over_grpc, typed)) for _ in range(ROUNDS)
-        ]
-        ratios = [grpc / http for http, grpc in rounds]
-        costs = [f"{statistics.median(column):.0f}" for column in zip(*rounds, strict=True)]
-        spread = f"{statistics.median(ratios):.2f} ({min(ratios):.2f}, {max(ratios):.2f})"
-        lines.append([f"{n_rows:,}", "vectors" if include else "ids", *costs, spread])
+        ways = [(over_grpc, typed), (over_client, plain), (over_http, plain)]
+        rounds = [[microseconds(server, send, requests) for send, requests in ways] for _ in range(ROUNDS)]
+        line = [f"{n_rows:,}", "vectors" if include else "ids", f"{statistics.median(one[0] for one in rounds):.0f}"]
+        for way in (1, 2):
+            ratios = [one[0] / one[way] for one in rounds]
+            line.append(f"{statistics.median(ratios):.2f} ({min(ratios):.2f}, {max(ratios):.2f})")
+        lines.append(line)
     channel.close()
     return lines
 
@@ -84,7 +94,7 @@ def main() -> None:
             Server(arguments.server, store, {"server.grpc": "127.0.0.1:0"}) as server,
         ):
             lines += compare(server, messages, n_rows)
-    print(table(["rows", "returns", "HTTP, microseconds", "gRPC", "gRPC / HTTP (min, max)"], lines, 2))
+    print(table(["rows", "returns", "gRPC, microseconds", "relative to the client", "to the bare socket"], lines, 2))
 
 
 if __name__ == "__main__":
