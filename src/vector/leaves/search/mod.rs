@@ -58,6 +58,8 @@ impl JointSearch {
 
     /// For each index, the leaves that [`Self::scan`] needs next; `None` once the search is complete.
     pub fn next_round(&mut self) -> Option<Vec<Vec<u32>>> {
+        self.shortlist
+            .widen(self.scans.iter().map(|scan| scan.work().codes).sum());
         let stops = self.apply_stop_rule();
         let scans = self.scans.iter_mut().zip(stops);
         let round: Vec<Vec<u32>> = scans.map(|(scan, stop)| scan.start_round(stop)).collect();

@@ -18,6 +18,8 @@ const CANDIDATES_PER_ROW: usize = 8;
 const EXTRA_CANDIDATES: f64 = 1_024.0;
 /// Below the default miss rate the extra candidates grow, up to this factor, so that the limit does not cap the recall.
 const MAX_EXTRA_GROWTH: f64 = 16.0;
+/// A long scan may have this share of its codes as extra candidates. In data without clusters, so many are within their error.
+const EXTRA_SHARE_OF_CODES: f64 = 1.0 / 40.0;
 
 /// A row that passed the scan.
 #[derive(Debug, Clone, Copy)]
@@ -64,6 +66,8 @@ pub(super) struct Shortlist {
     /// The position of each row in `hits`.
     positions: HashMap<u64, u32, FixedState>,
     max_candidates: usize,
+    /// The factor on the extra candidates for the miss rate.
+    growth: f64,
     /// Once the list has overflowed, the smallest estimate that it dropped.
     overflow_distance: f32,
     /// Hits that the filter tested, and that it let pass.
@@ -85,10 +89,20 @@ impl Shortlist {
             hits: Vec::with_capacity(capacity),
             positions: HashMap::with_capacity_and_hasher(capacity, FixedState::default()),
             max_candidates: CANDIDATES_PER_ROW * k + (growth * EXTRA_CANDIDATES) as usize,
+            growth,
             overflow_distance: f32::INFINITY,
             n_tested: 0,
             n_matched: 0,
         }
+    }
+
+    /// Raises the limit of candidates for a search that has scanned `n_codes`.
+    pub(super) fn widen(&mut self, n_codes: u64) {
+        let n_extra = (self.growth * EXTRA_SHARE_OF_CODES * n_codes as f64)
+            .min(MAX_EXTRA_GROWTH * EXTRA_CANDIDATES);
+        self.max_candidates = self
+            .max_candidates
+            .max(CANDIDATES_PER_ROW * self.k() + n_extra as usize);
     }
 
     pub(super) fn k(&self) -> usize {

@@ -46,6 +46,13 @@ fn recall_holds_on_random_data_and_with_few_probes_on_clustered_data() {
 }
 
 #[test]
+fn recall_holds_if_thousands_of_rows_are_within_the_error_of_their_codes() {
+    let noise = TestIndex::new(Cosine, Numbers(1).take(80_000 * 128), 128);
+    let outcome = noise.ten_nearest(&Numbers(2).take(100 * 128));
+    assert!(outcome.recall >= 0.975, "{outcome:?}");
+}
+
+#[test]
 fn search_with_a_lower_miss_rate_probes_more_leaves_and_meets_it() {
     let queries = texts(200, DIMS, WORDS, 2);
     let outcomes = [0.1, 0.02, 0.005, 0.0].map(|miss_rate| {
