@@ -17,7 +17,7 @@ const ACTOR: &str = "(library)";
 ///
 /// ```
 /// use elacsym_api::{Namespaces, Quotas};
-/// use elacsym_engine::{Document, Options};
+/// use elacsym_engine::{Document, Options, Write};
 ///
 /// # #[tokio::main]
 /// # async fn main() -> elacsym_engine::Result<()> {
@@ -25,8 +25,8 @@ const ACTOR: &str = "(library)";
 /// let quotas = Quotas { max_vectors: Some(1), ..Quotas::default() };
 /// let acme = tenants.create("acme", "Acme Inc.", Some(quotas)).await?;
 ///
-/// acme.upsert([Document::new(1)]).await?;
-/// assert!(acme.upsert([Document::new(2)]).await.is_err());
+/// acme.write(Write::new().upsert([Document::new(1)])).await?;
+/// assert!(acme.write(Write::new().upsert([Document::new(2)])).await.is_err());
 /// assert_eq!(tenants.stats("acme").await?.usage.upserts, 1);
 /// tenants.close().await;
 /// # Ok(())
