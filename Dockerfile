@@ -2,7 +2,8 @@
 # and requires an API key:
 #
 #   docker build -t elacsym .
-#   docker run -p 127.0.0.1:3000:3000 -e ELACSYM_AUTH__KEY_DIGESTS="$(printf %s KEY | sha256sum | cut -d' ' -f1)" elacsym
+#   docker run -p 127.0.0.1:3000:3000 -p 127.0.0.1:50051:50051 \
+#       -e ELACSYM_AUTH__KEY_DIGESTS="$(printf %s KEY | sha256sum | cut -d' ' -f1)" elacsym
 
 FROM rust:1.95-slim-trixie AS build
 WORKDIR /src
@@ -17,8 +18,9 @@ COPY --from=build /out/elacsym /usr/local/bin/elacsym
 COPY --from=build --chown=nonroot:nonroot /out/data /var/lib/elacsym
 COPY --from=build --chown=nonroot:nonroot /out/cache /var/cache/elacsym
 ENV ELACSYM_SERVER__LISTEN=0.0.0.0:3000 \
+    ELACSYM_SERVER__GRPC=50051 \
     ELACSYM_STORAGE__URL=file:///var/lib/elacsym
-EXPOSE 3000
+EXPOSE 3000 50051
 HEALTHCHECK --interval=10s --timeout=3s --start-period=10s CMD ["elacsym", "health"]
 ENTRYPOINT ["elacsym"]
 CMD ["serve"]

@@ -1,6 +1,7 @@
 # Elacsym on a local MinIO bucket, with dashboards, alerts and traces: docker compose up
 #
 #   http://127.0.0.1:3000   Elacsym; the key is "elacsym-key"
+#   127.0.0.1:50051         its gRPC port
 #   http://127.0.0.1:3001   Grafana
 #   http://127.0.0.1:9090   Prometheus and its alerts
 #   http://127.0.0.1:16686  Jaeger
@@ -57,9 +58,10 @@ services:
       OTEL_EXPORTER_OTLP_ENDPOINT: http://jaeger:4318
     ports:
       - "127.0.0.1:3000:3000"
+      - "127.0.0.1:50051:50051"
     volumes:
       - cache:/var/cache/elacsym
-    # Longer than server.shutdown_grace_ms.
+    # Longer than server.shutdown_grace.
     stop_grace_period: 30s
     restart: unless-stopped
 

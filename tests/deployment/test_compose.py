@@ -16,9 +16,11 @@ from urllib.parse import urlencode
 import pytest
 import yaml
 from collector import Collector
-from processes import BINARY, Processes, Server, eventually, free_address, http
+from processes import BINARY, ROOT, Processes, Server, eventually, free_address, grpc_is_serving, http
 
-ROOT = Path(__file__).parents[2]
+IMAGE = (ROOT / "Dockerfile").read_text()
+IMAGE_SETTINGS = dict(re.findall(r"(ELACSYM_\w+)=(\S+)", IMAGE.split("\nENV ")[1]))
+LISTENERS = ["minio:9000", "minio:9001", "elacsym:3000", "elacsym:50051", "prometheus:9090"]
 DASHBOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
 
 
@@ -46,22 +48,29 @@ def services(processes, environment=None):
 class Stack:
     def __init__(self, processes, collector):
         self.processes, self.collector, self.services = processes, collector, services(processes)
-        self.addresses = {
-            name: free_address() for name in ("minio:9000", "minio:9001", "elacsym:3000", "prometheus:9090")
-        }
+        self.addresses = {name: free_address() for name in LISTENERS}
         self.addresses["jaeger:4318"] = f"127.0.0.1:{collector.http.server_port}"
         assert {name.split(":")[0] for name in self.addresses} <= set(self.services)
         self.start("minio", ["minio"])
         eventually(lambda: http(f"http://{self.addresses['minio:9000']}/minio/health/cluster")[0] == 200)
         assert self.start("make-bucket", []).wait(60) == 0
-        image = (ROOT / "Dockerfile").read_text()
-        settings = dict(re.findall(r"(ELACSYM_\w+)=(\S+)", image.split("\nENV ")[1]))
-        self.server = Server(self.start("elacsym", [BINARY, "serve"], settings), key="elacsym-key")
-        _, *check = json.loads(re.search(r"^HEALTHCHECK .* CMD (.*)", image, re.M)[1])
-        assert self.start("elacsym", [BINARY, *check], settings).wait(60) == 0
+        self.server = self.serve("elacsym")
+        _, *check = json.loads(re.search(r"^HEALTHCHECK .* CMD (.*)", IMAGE, re.M)[1])
+        assert self.start("elacsym", [BINARY, *check], IMAGE_SETTINGS).wait(60) == 0
         self.start("prometheus", ["prometheus", "--web.listen-address=:9090"])
         (source,) = read("grafana/provisioning/datasources/prometheus.yml")["datasources"]
         self.prometheus = self.on_loopback(source["url"], "grafana")
+
+    def serve(self, name):
+        _, port = self.addresses[f"{name}:{IMAGE_SETTINGS['ELACSYM_SERVER__GRPC']}"].split(":")
+        settings = IMAGE_SETTINGS | {"ELACSYM_SERVER__GRPC": port}
+        return Server(self.start(name, [BINARY, "serve"], settings), key="elacsym-key")
+
+    def published(self, name, port):
+        """Returns the address behind a port of the host."""
+        (found,) = [found for found in self.services[name]["ports"] if found["published"] == str(port)]
+        assert found["host_ip"] == "127.0.0.1"
+        return self.addresses[f"{name}:{found['target']}"]
 
     def on_loopback(self, text, service):
         """Replaces addresses; one that no service listens on is an error."""
@@ -172,6 +181,10 @@ def test_metrics_pass_promtool_and_traces_arrive(stack):
         ["promtool", "check", "metrics"], input=http(f"{stack.server.url}/metrics")[1], text=True, check=True
     )
     assert eventually(lambda: stack.collector.named("commit"))
+
+
+def test_grpc_is_served_and_published_on_loopback(stack):
+    assert grpc_is_serving(stack.published("elacsym", 50051))
 
 
 def test_top_shows_the_load(stack):
