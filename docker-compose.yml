@@ -7,6 +7,12 @@
 #   http://127.0.0.1:16686  Jaeger
 #   http://127.0.0.1:9001   MinIO's console; user "elacsym", password "elacsym-secret"
 #
+# For three servers behind HAProxy: docker compose --profile fleet up
+#
+#   http://127.0.0.1:8080   all three, routed by namespace
+#   127.0.0.1:50052         likewise for gRPC
+#   http://127.0.0.1:8404   HAProxy's view of them, at /stats
+#
 # To use another store, set S3_ENDPOINT and, as needed, S3_BUCKET, S3_REGION, S3_ACCESS_KEY_ID and S3_SECRET_ACCESS_KEY.
 #
 # All ports are bound to loopback. Change the key and passwords before exposing them.
@@ -39,7 +45,7 @@ services:
       - -c
       - mc alias set store http://minio:9000 elacsym elacsym-secret && mc mb --ignore-existing store/elacsym
 
-  elacsym:
+  elacsym: &server
     build: .
     depends_on:
       make-bucket:
@@ -62,6 +68,43 @@ services:
     volumes:
       - cache:/var/cache/elacsym
     # Longer than server.shutdown_grace.
+    stop_grace_period: 30s
+    restart: unless-stopped
+
+  elacsym-2:
+    <<: *server
+    profiles: [fleet]
+    ports: []
+    volumes:
+      - cache-2:/var/cache/elacsym
+
+  elacsym-3:
+    <<: *server
+    profiles: [fleet]
+    ports: []
+    volumes:
+      - cache-3:/var/cache/elacsym
+
+  haproxy:
+    image: haproxy:3.0
+    profiles: [fleet]
+    depends_on: [elacsym, elacsym-2, elacsym-3]
+    environment:
+      HTTP_BIND: ":8080"
+      GRPC_BIND: ":50052"
+      STATUS_BIND: ":8404"
+      HTTP_SERVER_1: elacsym:3000
+      HTTP_SERVER_2: elacsym-2:3000
+      HTTP_SERVER_3: elacsym-3:3000
+      GRPC_SERVER_1: elacsym:50051
+      GRPC_SERVER_2: elacsym-2:50051
+      GRPC_SERVER_3: elacsym-3:50051
+    ports:
+      - "127.0.0.1:8080:8080"
+      - "127.0.0.1:50052:50052"
+      - "127.0.0.1:8404:8404"
+    volumes:
+      - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
     stop_grace_period: 30s
     restart: unless-stopped
 
@@ -94,4 +137,6 @@ services:
 volumes:
   bucket:
   cache:
+  cache-2:
+  cache-3:
   metrics:

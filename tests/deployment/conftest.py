@@ -1,5 +1,6 @@
 import pytest
 from collector import Collector
+from fronts import NameServer
 from processes import Processes, eventually, free_address, http
 from proxy import KEY, SECRET, Proxy
 
@@ -14,6 +15,13 @@ def processes(tmp_path):
 def collector():
     with Collector() as collector:
         yield collector
+
+
+@pytest.fixture
+def dns():
+    with NameServer() as server:
+        yield server
+        server.shutdown()
 
 
 @pytest.fixture(scope="session")

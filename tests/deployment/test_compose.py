@@ -16,11 +16,15 @@ from urllib.parse import urlencode
 import pytest
 import yaml
 from collector import Collector
+from fronts import HAPROXY_CONFIG, HAProxy
 from processes import BINARY, ROOT, Processes, Server, eventually, free_address, grpc_is_serving, http
 
 IMAGE = (ROOT / "Dockerfile").read_text()
 IMAGE_SETTINGS = dict(re.findall(r"(ELACSYM_\w+)=(\S+)", IMAGE.split("\nENV ")[1]))
-LISTENERS = ["minio:9000", "minio:9001", "elacsym:3000", "elacsym:50051", "prometheus:9090"]
+FLEET = {"COMPOSE_PROFILES": "fleet"}
+PEERS = ["elacsym-2", "elacsym-3"]
+LISTENERS = ["minio:9000", "minio:9001", "prometheus:9090", "haproxy:8080", "haproxy:50052", "haproxy:8404"]
+LISTENERS += [f"{name}:{port}" for name in ["elacsym", *PEERS] for port in (3000, 50051)]
 DASHBOARDS = sorted((ROOT / "grafana/dashboards").glob("*.json"))
 
 
@@ -47,7 +51,7 @@ def services(processes, environment=None):
 
 class Stack:
     def __init__(self, processes, collector):
-        self.processes, self.collector, self.services = processes, collector, services(processes)
+        self.processes, self.collector, self.services = processes, collector, services(processes, FLEET)
         self.addresses = {name: free_address() for name in LISTENERS}
         self.addresses["jaeger:4318"] = f"127.0.0.1:{collector.http.server_port}"
         assert {name.split(":")[0] for name in self.addresses} <= set(self.services)
@@ -75,7 +79,7 @@ class Stack:
     def on_loopback(self, text, service):
         """Replaces addresses; one that no service listens on is an error."""
         return re.sub(
-            r"(?:0\.0\.0\.0|([a-z]*)):(\d{4})\b",
+            r"(?:0\.0\.0\.0|([a-z][a-z\d-]*)?):(\d{4,5})\b",
             lambda found: self.addresses[f"{found[1] or service}:{found[2]}"],
             text,
         )
@@ -98,9 +102,9 @@ class Stack:
         path = self.processes.folder / name / volume["target"].lstrip("/")
         path.parent.mkdir(parents=True, exist_ok=True)
         if volume["type"] == "bind":
-            path.write_text(
-                self.on_loopback(Path(volume["source"]).read_text(), name).replace("interval: 10s", "interval: 1s")
-            )
+            # Only Docker's DNS knows the names of services.
+            text = re.sub(r"dns_sd_configs: .*", "", Path(volume["source"]).read_text())
+            path.write_text(self.on_loopback(text, name).replace("interval: 10s", "interval: 1s"))
         return str(path)
 
     def series(self, query):
@@ -191,6 +195,28 @@ def test_top_shows_the_load(stack):
     screen = stack.processes.run([BINARY, "top", "--url", stack.server.url, "-d", "1", "-n", "5"])
     assert re.search(r"^queries +[1-9][\d.]* +[\d.]+ m?s", screen, re.M), screen
     assert re.search(r" 3,00\d +\d  books$", screen, re.M), screen
+
+
+def test_fleet_profile_serves_one_bucket_from_three_servers(processes, collector, dns):
+    stack = Stack(processes, collector)
+    assert set(stack.services) - set(services(processes)) == {*PEERS, "haproxy"}
+    assert len({stack.services[name]["volumes"][0]["source"] for name in ["elacsym", *PEERS]}) == 3
+    for name in PEERS:
+        assert not stack.services[name].get("ports")
+        stack.serve(name)
+    service = stack.services["haproxy"]
+    assert Path(service["volumes"][0]["source"]) == HAPROXY_CONFIG
+    variables = {name: stack.on_loopback(value, "haproxy") for name, value in service["environment"].items()}
+    front = HAProxy(processes, dns, variables)
+    front.wait_for(3)
+    stack.server.write(1)
+    for _ in range(30):
+        url = f"http://{stack.published('haproxy', 8080)}/v1/namespaces"
+        assert "books" in http(url, headers={"authorization": f"Bearer {stack.server.key}"})[1]
+        assert grpc_is_serving(stack.published("haproxy", 50052))
+    for protocol, port in (("http", 3000), ("grpc", 50051)):
+        assert all(front.requests(protocol)[stack.addresses[f"{name}:{port}"]] for name in ["elacsym", *PEERS])
+    processes.run(["promtool", "check", "config", ROOT / "grafana/prometheus.yml"])
 
 
 def test_every_alert_has_a_passing_test_and_a_runbook(processes):
