@@ -1,0 +1,21 @@
+{{- if .Values.serviceMonitor.enabled }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "elacsym.metadata" . | nindent 2 }}
+    {{- with .Values.serviceMonitor.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  # The alerts expect job="elacsym".
+  jobLabel: app.kubernetes.io/name
+  targetLabels: [app.kubernetes.io/component]
+  selector:
+    matchLabels:
+      {{- include "elacsym.labels" . | nindent 6 }}
+    # Not the clients' Service, which would count the query pool twice.
+    matchExpressions:
+      - {key: app.kubernetes.io/component, operator: In, values: [query, indexer]}
+  endpoints:
+    - {port: http, path: /metrics, interval: {{ .Values.serviceMonitor.interval }}}
+{{- end }}
