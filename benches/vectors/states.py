@@ -291,8 +291,11 @@ class Run:
             write_all(server)
             self.settle(server)
             for _ in self.rounds(server):
-                fresh_server.client.reconnect()
                 for queries in self.dataset.kinds:
+                    # Enough queries without a write start a merge of the remaining segments.
+                    self.wait_for_maintenance(server)
+                    fresh_server.client.reconnect()
+                    server.client.reconnect()
                     self.record(WARM, queries.kind, fresh_server.process, over_http(fresh_server, queries))
                     row = self.record(f"warm, after {name}", queries.kind, server.process, over_http(server, queries))
                     row.note = f"{server.stats()['tail']['rows']:,} rows unflushed"
