@@ -148,3 +148,17 @@ groups:
         annotations:
           summary: '{{ or $labels.namespace "A namespace" }} has reached its quota'
           runbook: docs/alerts.md#namespacequotaexceeded
+      - alert: ElacsymServerDisconnected
+        expr: elacsym_fleet_servers{status="Disconnected"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach another server"
+          runbook: docs/alerts.md#elacsymserverdisconnected
+      - alert: ElacsymServerLagging
+        expr: elacsym_fleet_lag_seconds > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} stays behind the commits of other servers"
+          runbook: docs/alerts.md#elacsymserverlagging

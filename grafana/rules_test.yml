@@ -175,3 +175,27 @@ tests:
             exp_annotations:
               summary: A namespace has reached its quota
               runbook: docs/alerts.md#namespacequotaexceeded
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_fleet_servers{status="Disconnected",job="elacsym",instance="good"}', values: "0x56 1x3"}
+      - {series: 'elacsym_fleet_servers{status="Disconnected",job="elacsym",instance="bad"}', values: "1x60"}
+    alert_rule_test:
+      - alertname: ElacsymServerDisconnected
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, status: Disconnected, severity: warning}
+            exp_annotations:
+              summary: bad cannot reach another server
+              runbook: docs/alerts.md#elacsymserverdisconnected
+  - interval: 1m
+    input_series:
+      - {series: 'elacsym_fleet_lag_seconds{job="elacsym",instance="good"}', values: "0.5x60"}
+      - {series: 'elacsym_fleet_lag_seconds{job="elacsym",instance="bad"}', values: "30x60"}
+    alert_rule_test:
+      - alertname: ElacsymServerLagging
+        eval_time: 1h
+        exp_alerts:
+          - exp_labels: {job: elacsym, instance: bad, severity: warning}
+            exp_annotations:
+              summary: bad stays behind the commits of other servers
+              runbook: docs/alerts.md#elacsymserverlagging

@@ -44,6 +44,7 @@ def longest_chain(exchanges: Iterable[Exchange]) -> int:
 class Proxy:
     def __init__(self, store_port: int, delay_seconds: float) -> None:
         self.store_port, self.delay_seconds = store_port, delay_seconds
+        self.write_delay_seconds = delay_seconds
         self.exchanges: list[Exchange] = []
         self.loop = asyncio.new_event_loop()
         # A cold query opens hundreds of connections at once, and one that is dropped waits for a second.
@@ -53,8 +54,15 @@ class Proxy:
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self.thread.start()
 
+    async def delay(self, request: bytes) -> None:
+        await asyncio.sleep(self.write_delay_seconds if request.startswith(b"PUT") else self.delay_seconds)
+
     async def relay(self, from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
-        from_store, to_store = await asyncio.open_connection("127.0.0.1", self.store_port, limit=CHUNK)
+        try:
+            from_store, to_store = await asyncio.open_connection("127.0.0.1", self.store_port, limit=CHUNK)
+        except ConnectionError:
+            to_client.close()
+            return
         current: Exchange | None = None
 
         async def requests() -> None:
@@ -64,7 +72,7 @@ class Proxy:
                     if current is None or current.size:
                         current = Exchange(time.monotonic())
                         self.exchanges.append(current)
-                        await asyncio.sleep(self.delay_seconds)
+                        await self.delay(chunk)
                     to_store.write(chunk)
                     await to_store.drain()
 

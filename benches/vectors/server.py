@@ -90,9 +90,11 @@ class Client:
 class Server:
     """Elacsym on a store, which is a folder or a URL."""
 
-    def __init__(self, binary: str, store: str | Path, settings: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, binary: str, store: str | Path, settings: Mapping[str, str] | None = None, port: int = 0
+    ) -> None:
         url = str(store) if "://" in str(store) else f"file://{store}"
-        command = [binary, "serve", "--listen", "127.0.0.1:0", "--storage-url", url]
+        command = [binary, "serve", "--listen", f"127.0.0.1:{port}", "--storage-url", url]
         command += [f"--set={key}={value}" for key, value in {**SETTINGS, **(settings or {})}.items()]
         environment = os.environ | dict.fromkeys(("NO_PROXY", "no_proxy"), "127.0.0.1")
         self.process = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE)

@@ -49,11 +49,12 @@ pub mod tenancy;
 pub mod wire;
 
 use elacsym_engine::{
-    config, db, engine, error, filter, format, query, rows, runtime, store, telemetry, text, types,
+    config, db, engine, error, filter, fleet, format, query, rows, runtime, store, telemetry, text,
+    types,
 };
 
 pub use elacsym_engine::types::quota::Quotas;
 pub use service::{
-    Action, Body, Caller, Feed, Namespaces, NodeHealth, Operator, Owner, Payload, Reservation,
-    Service, ServiceParts, Tenant,
+    Action, Body, Caller, Feed, Namespaces, NodeHealth, Operator, Owner, Payload, PeerCaller,
+    Reservation, Service, ServiceParts, Tenant,
 };

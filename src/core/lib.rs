@@ -3,6 +3,7 @@
 //! Programs that embed Elacsym depend on `elacsym-engine`. The protocol is in `lsm/apply.rs`, `lsm/append.rs` and `lsm/advance.rs`.
 
 pub mod filter;
+pub mod fleet;
 pub mod format;
 pub mod index;
 pub mod lsm;

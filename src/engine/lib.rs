@@ -18,6 +18,7 @@ pub mod manifest;
 mod namespace;
 #[doc(hidden)]
 pub mod node;
+mod peers;
 mod read;
 mod repair;
 #[doc(hidden)]
@@ -31,7 +32,9 @@ mod write;
 use elacsym_macros::boxed;
 
 #[doc(hidden)]
-pub use elacsym_core::{error, filter, format, index, lsm, query, rows, text, types, vector};
+pub use elacsym_core::{
+    error, filter, fleet, format, index, lsm, query, rows, text, types, vector,
+};
 #[doc(hidden)]
 pub use elacsym_store::{config, runtime, store, telemetry};
 

@@ -1,8 +1,11 @@
 //! Recall of vector searches at any size, dimension and length of vectors.
 
+use std::sync::Arc;
+
 use axum::Router;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use elacsym::store::local::LocalBucket;
 use elacsym::types::DistanceMetric;
 use elacsym::types::limits::VECTOR_INDEX_ROWS_MIN;
 use elacsym::vector::{PreparedQuery, TopK};
@@ -25,10 +28,20 @@ pub(super) fn base64(vector: &[f32]) -> String {
 
 /// Writes vectors, `[rows, dims]`; a row's id is its number.
 async fn write(app: &Router, metric: DistanceMetric, vectors: &[f32], dims: usize) {
+    write_from(0, app, metric, vectors, dims).await;
+}
+
+async fn write_from(
+    first_id: usize,
+    app: &Router,
+    metric: DistanceMetric,
+    vectors: &[f32],
+    dims: usize,
+) {
     // Half the request size limit of these tests.
     let rows_at_once = 100_000 / dims;
     let batches = vectors.chunks(rows_at_once * dims);
-    for (first, batch) in (0..).step_by(rows_at_once).zip(batches) {
+    for (first, batch) in (first_id..).step_by(rows_at_once).zip(batches) {
         let rows = batch.chunks_exact(dims);
         let ids: Vec<usize> = (first..first + rows.len()).collect();
         let body = json!({
@@ -125,6 +138,35 @@ async fn recall_meets_its_target_across_sizes_and_dimensions() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn recall_holds_in_many_unmerged_segments_on_a_local_disk() {
+    let (n_segments, segment_rows, dims) = (33, 600, 32);
+    let vectors = mixture::clustered(n_segments * segment_rows + QUERIES, dims, 7);
+    let sample = Sample::new(DistanceMetric::EuclideanSquared, dims, vectors);
+    let folder = tempfile::tempdir().expect("a folder");
+    let bucket = LocalBucket::open(folder.path()).await.expect("a bucket");
+    let mut rig = Rig::on(Arc::new(bucket), |options| {
+        options.compaction.enabled = false
+    });
+    for (number, vectors) in sample.vectors.chunks(segment_rows * dims).enumerate() {
+        write_from(
+            number * segment_rows,
+            &rig.app,
+            sample.metric,
+            vectors,
+            dims,
+        )
+        .await;
+        flush(&rig.app).await;
+    }
+    // The first segment loses most of its rows, and the second a few.
+    let gone: Vec<u32> = (100..700).collect();
+    rig.write(json!({"deletes": gone})).await;
+    rig.restart().await;
+    let recall = sample.recall(&rig.app, None, &gone).await;
+    assert!(recall >= 0.97, "{recall}");
 }
 
 /// A sentinel value, a broken embedding or an unnormalised vector affects only its own row.

@@ -38,6 +38,12 @@ test("the health page follows the metrics, and draws the log, a flush and a comp
   await audit(page, "health");
 });
 
+test("the servers page lists this server as connected", async (t) => {
+  const page = await visit(t, await serve(t), "/console#/servers");
+  await page.getByRole("row", { name: /127\.0\.0\.1:\d+ all Connected/ }).waitFor();
+  await audit(page, "servers");
+});
+
 test("quantiles are interpolated, and counter increases allow for resets", async (t) => {
   const page = await visit(t, await serve(t, {}, []));
   const found = await page.evaluate(async () => {

@@ -5,6 +5,7 @@
 #![allow(missing_docs)]
 
 pub mod link;
+pub mod network;
 pub mod node;
 pub mod random;
 pub mod seeds;

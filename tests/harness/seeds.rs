@@ -33,7 +33,7 @@ pub struct Outcome {
 }
 
 /// Runs a simulation on a virtual clock, which advances when all tasks are idle.
-pub fn in_virtual_time(simulation: impl Future<Output = Outcome>) -> Outcome {
+pub fn in_virtual_time<T>(simulation: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)

@@ -28,6 +28,7 @@ use elacsym::background::BackgroundOptions;
 use elacsym::engine::{Compaction, GarbageCollection};
 use elacsym::store::StoreKind;
 use harness::link::Faults;
+use harness::network::Network;
 use harness::node::{FlushOptions, NodeOptions};
 use harness::seeds::{Outcome, SeedCounts, in_virtual_time, run_seeds};
 use harness::store::{Store, StoreDefect};
@@ -57,7 +58,10 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 34] = [
+const EVENTS: [&str; 37] = [
+    "write forwarded",
+    "shard scanned",
+    "mask sent",
     "write",
     "batch",
     "bulk load",
@@ -105,6 +109,8 @@ struct Simulation {
     has_vectors: bool,
     /// The first may be killed, and is then replaced.
     servers: [Server; 2],
+    /// The network, if the servers forward writes and share searches.
+    network: Option<Arc<Network>>,
     workload: Workload,
     round: u64,
     /// The states that explain everything seen so far. They differ only in what no read has shown yet.
@@ -178,6 +184,7 @@ fn simulate(seed: u64, keep_trace: bool) -> Outcome {
             store,
             options,
             has_vectors: seed % 4 == 3,
+            network: seed.is_multiple_of(3).then(|| Network::new(&world, 100)),
             round: 0,
             possible: vec![Model::default()],
             secrets: Mutex::default(),

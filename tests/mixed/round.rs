@@ -4,9 +4,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use elacsym::engine::BulkLoad;
+use elacsym::error::Error;
 use elacsym::runtime::clock::sleep_ms;
+use elacsym::tenancy::existing;
 use elacsym::types::document::{Document, RawValue, WriteBatch};
+use elacsym::types::role::ServerRole;
 use elacsym::types::{DistanceMetric, NamespaceName};
+use harness::network::{DISCOVERY_MS, Network};
 use harness::trap::Trap;
 
 use super::call::{Action, Call, Edit, Key, Route, vector_of};
@@ -43,7 +47,27 @@ impl Simulation {
         Ok(())
     }
 
+    /// Lets the servers find each other, and shards every namespace.
+    async fn connect(&self, network: &Arc<Network>) -> Result<(), Error> {
+        for server in &self.servers {
+            network.join(&server.node, ServerRole::All);
+        }
+        sleep_ms(DISCOVERY_MS).await;
+        let engine = &self.servers[1].node.engine;
+        for name in engine.list("", None, 1_000).await?.names {
+            if engine.distribution(&name).num_shards.is_none() {
+                existing(engine.set_shards(&name, Some(2)).await)?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn play(&mut self, plan: &Plan) -> Verdict {
+        if let Some(network) = &self.network {
+            self.connect(network)
+                .await
+                .map_err(|error| format!("sharding: {}", error.chain()))?;
+        }
         let victim = Arc::clone(&self.servers[0].node);
         if let Fault::Kill {
             nth_create,
@@ -72,6 +96,7 @@ impl Simulation {
         let (events, ()) = futures::join!(futures::future::join_all(clients), stall);
         self.world.set_stormy(false);
         *self.world.delays.lock() = &[];
+        self.network.iter().for_each(|network| network.stop_pings());
         sleep_ms(SETTLE_MS).await;
         if matches!(plan.fault, Fault::Kill { .. }) && self.world.trap.lock().take().is_none() {
             self.world.count("kill");

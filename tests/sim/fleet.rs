@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::cache::Disk;
+use elacsym_engine::types::role::ServerRole;
+use harness::network::{DISCOVERY_MS, Network};
 use harness::node::{Node, NodeOptions};
 use harness::store::Store;
 use harness::world::World;
@@ -32,6 +34,8 @@ pub(crate) struct Fleet {
     disk: Option<Arc<dyn Disk>>,
     blows: NodeFaults,
     places: Mutex<Vec<Member>>,
+    /// The network that the nodes join, and the role at each place.
+    network: Mutex<Option<(Arc<Network>, [ServerRole; 3])>>,
 }
 
 #[derive(Debug)]
@@ -56,6 +60,7 @@ impl Fleet {
             disk,
             blows,
             places: Mutex::default(),
+            network: Mutex::default(),
         });
         for place in 0..n_nodes {
             fleet.places.lock().push(Member {
@@ -80,7 +85,37 @@ impl Fleet {
             self.disk.clone(),
             label,
         );
+        if let Some((network, roles)) = &*self.network.lock() {
+            network.join(&node, roles[place]);
+        }
         self.places.lock()[place].node = Some(node);
+    }
+
+    /// Lets the nodes, and those that replace them, forward writes, share searches and delegate jobs.
+    pub(crate) async fn connect(&self) {
+        use ServerRole::{All, Indexer, Query};
+        let network = Network::new(
+            &self.world,
+            self.world.choose(|random| random.pick(&[0, 50, 200])),
+        );
+        let roles = self.world.choose(|random| {
+            random.pick(&[[All; 3], [Query, Query, Indexer], [Indexer, Query, All]])
+        });
+        for (node, role) in self.live_nodes().iter().zip(roles) {
+            network.join(node, role);
+        }
+        *self.network.lock() = Some((network, roles));
+        sleep_ms(DISCOVERY_MS).await;
+    }
+
+    /// Cuts the nodes off from each other for good.
+    pub(crate) async fn disconnect(&self) {
+        let Some((network, _)) = self.network.lock().take() else {
+            return;
+        };
+        network.set_partitioned(true);
+        sleep_ms(DISCOVERY_MS).await;
+        network.stop_pings();
     }
 
     /// A node outside the fleet.

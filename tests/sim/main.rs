@@ -22,6 +22,7 @@ mod objects;
 mod past;
 mod register;
 mod run;
+mod servers;
 mod shape;
 mod vectors;
 
@@ -48,7 +49,16 @@ const VECTOR_SEEDS: SeedCounts = SeedCounts {
 /// Seeds within which a broken store must be detected.
 const SEEDS_OF_CONTROL: u64 = 40;
 /// Faults that must occur in a default run.
-const FAULTS: [&str; 41] = [
+const FAULTS: [&str; 50] = [
+    "write forwarded",
+    "approval refused",
+    "job delegated",
+    "turn awaited",
+    "call late",
+    "call twice",
+    "answer lost",
+    "connection reset",
+    "link cut",
     "refused",
     "request lost",
     "reply lost",

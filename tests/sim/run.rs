@@ -181,6 +181,10 @@ async fn simulate_in(seed: u64, broken: StoreDefect, keep_trace: bool) -> Outcom
     if plan.n_keepers > 0 {
         keepers.begin().await;
     }
+    // Hours of pings would take too long.
+    if broken == StoreDefect::None && plan.lull_ms == 0 && seed % 2 == 1 {
+        fleet.connect().await;
+    }
     world.set_stormy(true);
     {
         let suffering = Tasks::default();
@@ -192,6 +196,7 @@ async fn simulate_in(seed: u64, broken: StoreDefect, keep_trace: bool) -> Outcom
     }
     world.set_stormy(false);
     world.note(format_args!("the storm is over"));
+    fleet.disconnect().await;
     sleep_ms(SETTLE_MS).await;
     if broken == StoreDefect::None {
         come_to_rest(&world, &store, &fleet).await;
@@ -299,6 +304,10 @@ async fn conclude(
         world.count_many(
             "unknown commit",
             node.metrics.wal.unknown_outcomes_total.get(),
+        );
+        world.count_many(
+            "turn awaited",
+            node.metrics.fleet.turn_wait_seconds.get_sample_count(),
         );
         let finder = &node.metrics.finder;
         world.count_many("hint put", finder.hints_put_total.get());

@@ -20,6 +20,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("lsm",              "BASE rows"),
     ("query",            "BASE rows text vector index filter"),
     ("format",           "BASE rows text vector index lsm"),
+    ("fleet",            "BASE filter index lsm query"),
     // IO
     ("telemetry",        "BASE config"),
     ("runtime",          "BASE config telemetry"),
@@ -27,13 +28,14 @@ const LAYERS: &[(&str, &str)] = &[
     // Storage
     ("STORAGE",          "CORE IO"),
     // Engine
-    ("namespace",        "CORE IO STORAGE"),
-    ("read maintain",    "CORE IO STORAGE namespace"),
-    ("write",            "CORE IO namespace read maintain"),
+    ("peers",            "CORE IO"),
+    ("namespace",        "CORE IO STORAGE peers"),
+    ("read maintain",    "CORE IO STORAGE peers namespace"),
+    ("write",            "CORE IO peers namespace read maintain"),
     ("catalog",          "CORE IO STORAGE namespace maintain"),
     ("repair",           "CORE IO STORAGE namespace maintain catalog"),
     ("history",          "CORE IO STORAGE namespace read maintain write catalog"),
-    ("engine",           "CORE IO namespace read maintain write catalog repair history"),
+    ("engine",           "CORE IO peers namespace read maintain write catalog repair history"),
     ("background",       "CORE IO engine"),
     ("node",             "CORE IO engine background"),
     ("db",               "CORE IO engine background node"),
@@ -41,15 +43,15 @@ const LAYERS: &[(&str, &str)] = &[
     ("tests",            ""),
     // Service. `files` needs `format` to import segment files. `wire` needs `runtime` for the memory meter, and `text` for highlights.
     ("files",            "BASE rows format"),
-    ("access",           "BASE config runtime store filter format"),
+    ("access",           "BASE config runtime store filter format fleet"),
     ("tenancy",          "BASE config runtime store query format engine access"),
-    ("wire",             "BASE config runtime text filter query format engine files access tenancy"),
+    ("wire",             "BASE config runtime text filter query format fleet engine files access tenancy"),
     ("import",           "BASE config runtime query engine db files tenancy wire"),
-    ("service",          "BASE ENGINE config telemetry runtime query format access tenancy wire import"),
+    ("service",          "BASE ENGINE config telemetry runtime query format fleet access tenancy wire import"),
     // Server. `observability` needs `runtime` for a timer.
     ("observability",    "BASE config telemetry runtime"),
     ("mcp",              "BASE config telemetry tenancy wire service"),
-    ("http",             "BASE config telemetry runtime query format engine access tenancy wire import service mcp"),
+    ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service mcp"),
     ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service http"),
     ("cli",              "CORE IO STORAGE ENGINE API observability mcp http grpc"),
 ];
@@ -58,7 +60,7 @@ const LAYERS: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const GROUPS: &[(&str, &str)] = &[
     ("BASE",    "error types"),
-    ("CORE",    "BASE rows vector text filter index lsm query format"),
+    ("CORE",    "BASE rows vector text filter index lsm query format fleet"),
     ("IO",      "config telemetry runtime store"),
     ("STORAGE", "wal manifest segment"),
     ("ENGINE",  "engine background node db"),

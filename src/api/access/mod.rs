@@ -6,6 +6,7 @@
 mod authenticator;
 mod claims;
 mod directory;
+mod identity;
 mod jwks;
 mod keyring;
 mod keys;
@@ -26,3 +27,4 @@ use crate::error::{Code, Error, ErrorKind};
 fn unauthenticated(message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
 }
+pub use self::identity::Identity;

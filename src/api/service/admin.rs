@@ -14,6 +14,7 @@ use crate::types::NamespaceName;
 use crate::types::quota::Quotas;
 use crate::wire::admin::keys::{AuditLog, KeyQuotasView, KeyView, Keys};
 use crate::wire::admin::page::Page;
+use crate::wire::admin::replication::ReplicationReply;
 use crate::wire::admin::tenants::{
     QuotasUpdate, TenantStatsReply, TenantView, Tenants, TotalsReply,
 };
@@ -67,6 +68,18 @@ impl Owner {
 }
 
 impl Operator {
+    /// Returns the status of all servers, from memory.
+    pub fn replication(&self) -> Call<'_, ReplicationReply> {
+        let service = self.0.service();
+        async move {
+            Ok(ReplicationReply::new(
+                service.engine().replication(),
+                service.clock().now(),
+            ))
+        }
+        .boxed()
+    }
+
     /// Creates a namespace with a record; without `quotas`, in the default tier.
     pub fn create_tenant(
         &self,

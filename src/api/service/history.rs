@@ -11,7 +11,7 @@ use super::action::{Action, check_operator};
 use super::tenant::Tenant;
 use crate::engine::{
     BackupList, BackupReport, CopyReport, Engine, Merge, Operation, Report, Snapshot, Undo,
-    Versions,
+    Versions, after_commit,
 };
 use crate::error::Result;
 use crate::query::request::Point;
@@ -38,10 +38,14 @@ impl Tenant {
         self.perform(Action::Write, async move {
             self.check_source(&copy).await?;
             self.begin(|engine, name| async move {
-                engine
-                    .copy(&name, &copy.source, &copy.location)
-                    .await
-                    .map(Report::Copy)
+                let report = engine.copy(&name, &copy.source, &copy.location).await?;
+                if copy.num_shards.is_some() {
+                    engine
+                        .set_shards(&name, copy.num_shards)
+                        .await
+                        .map_err(after_commit)?;
+                }
+                Ok(Report::Copy(report))
             })
         })
     }

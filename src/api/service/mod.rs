@@ -15,6 +15,7 @@ mod manager;
 mod namespace;
 mod node;
 mod payload;
+mod peers;
 mod queries;
 mod records;
 mod tenant;
@@ -29,6 +30,7 @@ pub use feed::Feed;
 pub use manager::Namespaces;
 pub use node::{NodeHealth, Service, ServiceParts};
 pub use payload::{Body, Payload, Reservation};
+pub use peers::PeerCaller;
 pub use tenant::Tenant;
 
 /// An operation in progress.

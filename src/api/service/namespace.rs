@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
+use serde_json::Value;
+
 use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::describe::{Description, Stats};
-use crate::engine::{Operation, WarmProgress, after_commit};
+use crate::engine::{Distribution, Operation, WarmProgress, after_commit};
 use crate::error::Result;
 use crate::query::reply::SubqueryResult;
 use crate::query::request::{Aggregate, QueryRequest, Subquery};
@@ -27,6 +30,23 @@ impl Tenant {
                 self.engine().bring_up_to_date(self.name());
             }
             Ok(description)
+        })
+    }
+
+    /// Returns the shards and replicas, as of the last description. Needs [`Action::Read`].
+    pub fn distribution(&self) -> Call<'_, Distribution> {
+        self.perform(Action::Read, async move {
+            Ok(self.engine().distribution(self.name()))
+        })
+    }
+
+    /// Sets or removes the number of shards. Needs [`Action::Manage`].
+    pub fn set_shards(&self, num_shards: Option<u32>) -> Call<'_, ()> {
+        self.perform(Action::Manage, async move {
+            self.engine()
+                .set_shards(self.name(), num_shards)
+                .await
+                .map(drop)
         })
     }
 
@@ -93,6 +113,26 @@ impl Tenant {
     pub fn operation(&self, token: &str) -> Result<Arc<Operation>> {
         self.check(Action::Inspect)?;
         self.engine().operation(self.name(), token)
+    }
+
+    /// Lets other servers answer the polls of an operation, with what `render` makes of it. Holding the operation is permission enough.
+    pub fn share_operation(
+        &self,
+        operation: &Arc<Operation>,
+        render: fn(&Operation) -> Value,
+    ) -> Call<'_, ()> {
+        self.engine()
+            .share_operation(Arc::clone(operation), render)
+            .map(Ok)
+            .boxed()
+    }
+
+    /// Finds what a server has shared of an operation. Needs [`Action::Inspect`].
+    pub fn shared_operation<'a>(&'a self, token: &'a str) -> Call<'a, Value> {
+        self.perform(
+            Action::Inspect,
+            self.engine().shared_operation(self.name(), token),
+        )
     }
 
     pub(super) async fn visible_description(&self) -> Result<Description> {

@@ -144,7 +144,7 @@ impl Payload {
             share,
         } = self;
         let span = Span::child("parse");
-        span.number("elacsym.bytes", bytes.len());
+        span.set_number("elacsym.bytes", bytes.len());
         let held_bytes = permits.iter().map(Permit::bytes).sum();
         let meter = Meter::new(
             budget,

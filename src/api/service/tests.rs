@@ -174,6 +174,9 @@ fn cases() -> Vec<Case> {
         tenant!(Operator, Suspension, restore_snapshot("missing", Some(&name("other")))),
         tenant!(Admin, ReadOnly, delete_snapshot("missing")),
         tenant!(Admin, ReadOnly, begin_undo(parse(parse_undo, json!({"since": {"seq": 0}, "dry_run": true})))),
+        tenant!(Admin, ReadOnly, set_shards(Some(2))),
+        tenant!(Restricted, Suspension, distribution(), debug),
+        tenant!(Reader, Suspension, shared_operation("0")),
         tenant!(Admin, ReadOnly, update_metadata(parse(parse_settings, json!({})))),
         tenant!(Admin, ReadOnly, update_compaction(parse(parse_settings, json!({})))),
         tenant!(Admin, ReadOnly, set_synonyms(&[])),
@@ -188,6 +191,7 @@ fn cases() -> Vec<Case> {
         operator!(set_status(&name("new"), TenantStatus::Active)),
         operator!(delete_tenant(&name("new"))),
         operator!(totals()),
+        operator!(replication()),
         operator!(audit_log(page())),
         operator!(keys(page())),
         operator!(create_key(new_key("new").0, new_key("new").1)),
@@ -292,7 +296,8 @@ async fn every_operation_enforces_its_role_and_the_tenant_status() {
                 assert_ne!(error_kind, Some(ErrorKind::Internal), "{context}");
                 if case.level == Restricted && level >= Restricted && !is_blocked {
                     let text = result.expect(&context);
-                    let shows_hidden = level > Restricted && case.method != "explain";
+                    let shows_hidden =
+                        level > Restricted && !["explain", "distribution"].contains(&case.method);
                     assert_eq!(text.contains(HIDDEN), shows_hidden, "{context}");
                 } else if level == Stranger {
                     assert!(result.is_err() || !context.contains("acme"), "{context}");
@@ -324,7 +329,7 @@ fn access_matrix_covers_every_service_operation() {
         }
     }
     // These reach no data, or only lead to the others.
-    let exempt_methods = "admit author caller charge_response check_any_namespace name operator owner parse payload rate receive renew service";
+    let exempt_methods = "admit author caller charge_response check_any_namespace name operator owner parse payload rate receive renew service share_operation";
     let cases = cases();
     let covered_operations = cases
         .iter()

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
-use crate::engine::{FlushOutcome, IdempotencyKey, Operation};
-use crate::error::Result;
+use crate::engine::{FlushOutcome, IdempotencyKey, Operation, after_commit};
+use crate::error::{Error, Result};
 use crate::tenancy::{check_batch, existing};
 use crate::types::NamespaceSchema;
 use crate::types::document::{RawAttributes, SchemaSpec, WriteBatch, WriteOutcome};
@@ -99,13 +99,38 @@ impl Tenant {
 
     async fn commit(&self, batch: WriteBatch, key: Option<IdempotencyKey>) -> Result<WriteOutcome> {
         let n_operations = batch.operations.as_ref().map_or(0, Vec::len);
-        let outcome = self.engine().write(self.name(), batch, key).await?;
+        let new_shards = self.check_shards(batch.num_shards).await?;
+        let outcome = self
+            .engine()
+            .write_or_forward(self.name(), batch, key)
+            .await?;
+        if new_shards.is_some() {
+            self.engine()
+                .set_shards(self.name(), new_shards)
+                .await
+                .map_err(after_commit)?;
+        }
         self.caller()
             .service()
             .metrics()
             .write
             .count_operations(n_operations, &outcome);
         Ok(outcome)
+    }
+
+    /// Returns the `num_shards` of a write if the namespace has none. Errors: `InvalidRequest` if it has another.
+    async fn check_shards(&self, requested: Option<u32>) -> Result<Option<u32>> {
+        let current = || self.engine().distribution(self.name()).num_shards;
+        let Some(requested) = requested.filter(|_| requested != current()) else {
+            return Ok(None);
+        };
+        match existing(self.engine().describe(self.name()).await)?.and(current()) {
+            None => Ok(Some(requested)),
+            Some(current) if current == requested => Ok(None),
+            Some(current) => Err(Error::invalid(format!(
+                "`sharding.num_shards`: expected the namespace's {current}, found {requested}: change it by updating the metadata"
+            ))),
+        }
     }
 
     async fn stored_bytes(&self) -> Result<u64> {

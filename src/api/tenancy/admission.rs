@@ -45,12 +45,12 @@ impl Tenancy {
     /// Counts a request against the rate limit, if there is one.
     pub fn take_token(&self, name: &NamespaceName, quotas: &Quotas) -> Option<RateStatus> {
         let limit = quotas.max_requests_per_second?;
-        Some(self.limiter.lock().take(
-            name,
-            limit,
-            self.servers.count(),
-            self.engine.clock().monotonic_us(),
-        ))
+        let n_servers = self.servers.count_for(&self.engine, name);
+        Some(
+            self.limiter
+                .lock()
+                .take(name, limit, n_servers, self.engine.clock().monotonic_us()),
+        )
     }
 
     /// Counts a query against the concurrency quota, if there is one. Errors: `QuotaExceeded`.
@@ -62,10 +62,11 @@ impl Tenancy {
         let Some(limit) = quotas.max_concurrent_queries else {
             return Ok(None);
         };
+        let n_servers = self.servers.count_for(&self.engine, name);
         if self.limiter.lock().begin_query(
             name,
             limit,
-            self.servers.count(),
+            n_servers,
             self.engine.clock().monotonic_us(),
         ) {
             return Ok(Some(QueryPermit(Arc::clone(&self.limiter), name.clone())));

@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::error::Result;
 use crate::format::usage::{SERVERS, server_key};
 use crate::store::Bucket;
-use crate::types::Entropy;
+use crate::types::{Entropy, NamespaceName};
 
 /// Interval between calls of `tick`, milliseconds. Some stores accept only one write a second for a key.
 pub(super) const TICK_MS: u64 = 1_000;
@@ -43,9 +43,15 @@ impl Servers {
         }
     }
 
-    /// The number of servers, at least 1.
-    pub(super) fn count(&self) -> u64 {
-        self.count.load(Ordering::Relaxed)
+    /// Records a request, and returns the number of servers that divide its namespace's quotas: at least 1.
+    pub(super) fn count_for(&self, engine: &Engine, name: &NamespaceName) -> u64 {
+        let n_running = self.count.load(Ordering::Relaxed);
+        let n_sharing = engine.claim_quota_share(name, n_running);
+        if self.is_count_fixed {
+            n_running
+        } else {
+            n_sharing
+        }
     }
 
     /// Writes a heartbeat and counts the recent ones, if that is due. Errors: `Unavailable`; the count then stays.

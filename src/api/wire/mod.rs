@@ -13,6 +13,7 @@ pub mod namespace;
 pub mod operation;
 pub mod parameters;
 pub mod query;
+mod sharding;
 pub mod status;
 #[cfg(test)]
 mod tests;

@@ -55,6 +55,10 @@ impl RefNew {
 }
 
 impl Template for RefNew {
+    fn source(&self) -> Option<(&str, &Value)> {
+        Some((&self.root, &self.json))
+    }
+
     fn references(&self) -> &[String] {
         &self.references
     }

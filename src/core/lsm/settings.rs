@@ -15,6 +15,8 @@ const MAX_SEGMENTS: &str = "compaction.max_segments";
 const DEAD_ROWS: &str = "compaction.dead_rows";
 const DEAD_PERCENT: &str = "compaction.dead_percent";
 const PURGE_SOFT_DELETED: &str = "compaction.purge_soft_deleted";
+/// The key of the number of shards.
+pub const SHARDS: &str = "shards";
 /// The key of the search box's synonyms.
 pub const SYNONYMS: &str = "synonyms";
 /// The prefix of the keys that merges of a branch keep. They are no settings.
@@ -31,7 +33,7 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
     let is_on = |name: &str| config.get(name).is_some_and(|value| value == FLAG_ON);
     Settings {
         read_only: is_on(READ_ONLY),
-        pinning: parse_setting(config, PINNING).map(|replicas| Pinning { replicas }),
+        pinning: replicas(config).map(|replicas| Pinning { replicas }),
         merging: MergeSettings {
             enabled: parse_setting(config, COMPACTION_ENABLED),
             max_segments: parse_setting(config, MAX_SEGMENTS),
@@ -40,6 +42,16 @@ pub fn of_config(config: &BTreeMap<String, String>) -> Settings {
             purge_soft_deleted: parse_setting(config, PURGE_SOFT_DELETED),
         },
     }
+}
+
+/// The number of shards, if one is set.
+pub fn num_shards(config: &BTreeMap<String, String>) -> Option<u32> {
+    parse_setting(config, SHARDS)
+}
+
+/// The number of replicas, if the namespace is pinned.
+pub fn replicas(config: &BTreeMap<String, String>) -> Option<u32> {
+    parse_setting(config, PINNING)
 }
 
 /// The settings that a branch, copy or backup inherits: all but the pinning, which costs servers memory.

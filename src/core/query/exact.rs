@@ -1,5 +1,7 @@
 //! Order-independent float summation.
 
+use serde::{Deserialize, Serialize};
+
 /// Values from 2^900 up are scaled down and summed separately, to avoid intermediate overflow.
 const LARGE_VALUE_MIN: f64 = f64::from_bits((900 + 1_023) << 52);
 /// The scale factor, 2^-100, and its inverse.
@@ -12,7 +14,8 @@ const STICKY_BIT: f64 = f64::from_bits((1_023 - 160) << 52);
 ///
 /// Segments and threads add in different orders; the same numbers must give the same sum. It keeps a few
 /// floats that do not overlap (Shewchuk's expansion): rarely more than three.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ExactSum {
     terms: Vec<f64>,
     large: Vec<f64>,

@@ -5,6 +5,8 @@ mod score;
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::plan::Plan;
 use super::search::SearchQuery;
 use crate::text::HighlightOptions;
@@ -16,7 +18,8 @@ use crate::types::{DistanceMetric, NamespaceId, Timestamp, WalSeq};
 pub use score::{Curve, ScoreExpr};
 
 /// The ranking of a query.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum RankBy {
     /// Nearest vectors by ascending distance: `kNN` if `exact`, otherwise `ANN`.
     Vector {
@@ -36,7 +39,8 @@ pub enum RankBy {
 }
 
 /// A value computed for each result row.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Compute {
     /// The distance of a vector attribute from a vector, by the namespace's metric.
     VectorDist {
@@ -59,7 +63,8 @@ pub enum Compute {
 }
 
 /// A limit on result rows per group.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct LimitPer {
     /// The grouping attributes; missing values compare equal.
     pub attributes: Vec<String>,
@@ -68,7 +73,8 @@ pub struct LimitPer {
 }
 
 /// A sort key.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct OrderKey {
     /// Attribute name, or `id`.
     pub attribute: String,
@@ -77,7 +83,7 @@ pub struct OrderKey {
 }
 
 /// The attributes returned with each row. The id is always returned.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Include {
     /// None.
     #[default]
@@ -91,7 +97,8 @@ pub enum Include {
 }
 
 /// The read consistency level.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Consistency {
     /// Sees every write acknowledged before the request arrived.
     #[default]
@@ -109,7 +116,7 @@ pub enum Consistency {
 }
 
 /// The pagination mode of a query.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Paging {
     /// No pagination.
     #[default]
@@ -163,7 +170,8 @@ impl From<WalSeq> for Point {
 }
 
 /// A row query.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Query {
     /// The ranking.
     pub rank_by: RankBy,
@@ -190,7 +198,7 @@ pub struct Query {
 }
 
 /// An aggregate function.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Fold {
     /// The number of rows.
     Count,
@@ -207,7 +215,8 @@ pub enum Fold {
 }
 
 /// A component of the group key.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct GroupBy {
     /// The label in the response.
     pub label: String,
@@ -218,7 +227,8 @@ pub struct GroupBy {
 }
 
 /// An aggregation query, optionally grouped.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Aggregate {
     /// The aggregate functions with their labels; 1 to 8.
     pub folds: Vec<(String, Fold)>,

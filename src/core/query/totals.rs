@@ -6,11 +6,13 @@
 mod accumulator;
 mod groups;
 mod indexed;
+mod partial;
 mod sketch;
 #[cfg(test)]
 mod tests;
 
 pub use indexed::IndexedTotals;
+pub use partial::{PartialTotals, UnboundTotals};
 
 use std::sync::Arc;
 
@@ -70,6 +72,7 @@ struct BoundGroup {
 /// An aggregation bound to a schema.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BoundTotals {
+    request: Aggregate,
     folds: Vec<BoundFold>,
     labels: Arc<[Arc<str>]>,
     groups: Vec<BoundGroup>,
@@ -125,6 +128,7 @@ impl BoundTotals {
             filter
         };
         Ok(Self {
+            request: aggregate.clone(),
             folds: aggregate
                 .folds
                 .iter()

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use super::analyzer::Analyzer;
 use crate::types::Analysis;
 use crate::types::tokens::QueryTokens;
 
 /// The unit of fragmentation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FragmentBy {
     /// The whole text is one fragment.
     None,
@@ -36,7 +38,7 @@ impl FragmentBy {
 }
 
 /// The unit of text offsets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum OffsetUnit {
     /// Bytes of UTF-8.
     Utf8,
@@ -93,7 +95,8 @@ impl OffsetConverter<'_> {
 }
 
 /// Options for selecting and reporting fragments.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct HighlightOptions {
     /// The unit of fragmentation.
     pub by: FragmentBy,

@@ -49,7 +49,7 @@ impl Engine {
         // Check that the namespace exists, and open it.
         self.describe(name).await?;
         let namespace = self.catalog.require(name).await?;
-        Ok(self.shared.warm(name, namespace.view()))
+        Ok(self.warm_everywhere(&namespace))
     }
 
     /// Evicts the files of a namespace from the cache, memory and disk: the next query reads them from the store.

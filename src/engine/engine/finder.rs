@@ -33,7 +33,7 @@ pub enum AttendOutcome {
     Flushed,
     /// The flush succeeded, but more rows arrived meanwhile.
     FlushedInPart,
-    /// This node is already flushing the namespace, or is draining.
+    /// This node or its indexer is already flushing the namespace, or is draining.
     Busy,
 }
 
@@ -151,7 +151,7 @@ impl Engine {
         if namespace.id() != id || flushed_seq_if_dirty(&view).is_none() {
             return Ok(Attempt::Done(AttendOutcome::Nothing));
         }
-        if !maintain::flush_unless_running(&namespace).await? {
+        if namespace.delegate_flush() || !maintain::flush_unless_running(&namespace).await? {
             return Ok(Attempt::Done(AttendOutcome::Busy));
         }
         self.shared.metrics.finder.flushes_total.inc();

@@ -9,6 +9,7 @@ mod census;
 pub mod describe;
 mod expiry;
 mod finder;
+mod fleet;
 pub mod fsck;
 mod health;
 mod history;
@@ -36,6 +37,7 @@ use crate::types::{NamespaceName, NamespaceSchema};
 
 pub use self::bulk::BulkLoad;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
+pub use self::fleet::{Distribution, PinningStatus, Replication};
 pub use self::operations::{Operation, OperationOutcome, Report};
 pub use self::watch::Progress;
 pub use self::widen::Widener;
@@ -53,6 +55,7 @@ pub use crate::namespace::{
     QuotaSource, RecentMerges, RemoteOptions, VectorIndexOptions, WarmProgress, World, WriteLimits,
 };
 pub use crate::namespace::{Creation, CreationGuard, with_creation_guard};
+pub use crate::peers::{Peer, Transport};
 pub use crate::read::{Estimate, StoreCost};
 pub use crate::rows::Fields;
 pub use crate::rows::raw::datetime as parse_datetime;

@@ -1,7 +1,7 @@
 //! Long-running operations that a client can start and poll.
 //!
-//! Only the node running an operation tracks it, until a while after it ends. Its effects are in the log, so a crash loses
-//! the result but not the work.
+//! The node running an operation tracks it until a while after it ends, and `fleet/operations.rs` tells the others. Its effects are in
+//! the log, so a crash loses the result but not the work.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -53,8 +53,8 @@ pub enum Report {
 /// Work that may outlast its request.
 #[derive(Debug)]
 pub struct Operation {
-    id: u128,
-    namespace: NamespaceName,
+    pub(super) id: u128,
+    pub(super) namespace: NamespaceName,
     /// Whether it is a compaction.
     pub is_compaction: bool,
     /// Start time, by this node's clock.

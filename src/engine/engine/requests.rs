@@ -18,6 +18,13 @@ use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::write;
 
+/// The server that commits a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Committer {
+    ThisServer,
+    Preferred,
+}
+
 impl Engine {
     /// The idempotency keys that an open namespace remembers, as of this node's last read or write.
     pub fn remembered_keys(&self, name: &NamespaceName) -> Vec<u128> {
@@ -36,6 +43,29 @@ impl Engine {
     #[boxed]
     pub async fn write(
         &self,
+        name: &NamespaceName,
+        batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Result<WriteOutcome> {
+        self.write_by(Committer::ThisServer, name, batch, key).await
+    }
+
+    /// Like `write`, but through the namespace's preferred server if that is another. This node's view may then lack the write until
+    /// its next strong read.
+    #[boxed]
+    pub async fn write_or_forward(
+        &self,
+        name: &NamespaceName,
+        batch: WriteBatch,
+        key: Option<IdempotencyKey>,
+    ) -> Result<WriteOutcome> {
+        self.write_by(Committer::Preferred, name, batch, key).await
+    }
+
+    #[boxed]
+    async fn write_by(
+        &self,
+        committer: Committer,
         name: &NamespaceName,
         mut batch: WriteBatch,
         key: Option<IdempotencyKey>,
@@ -56,6 +86,11 @@ impl Engine {
                     None => self.catalog.find_or_create(name).await?,
                 },
             };
+            if committer == Committer::Preferred
+                && let Some(outcome) = write::forward(&namespace, &request).await?
+            {
+                return Ok(Attempt::Done(outcome));
+            }
             let result = write::write(&namespace, request.clone()).await;
             let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
             Attempt::from_outcome(namespace, result)

@@ -20,8 +20,27 @@ impl Engine {
     /// Errors: `NotFound`, `Unavailable`, `OutcomeUnknown`. Cancel safe: the change may still happen.
     #[boxed]
     pub async fn configure(&self, name: &NamespaceName, change: SettingsChange) -> Result<WalSeq> {
-        self.commit_settings(name, settings::to_config(change))
-            .await
+        let seq = self
+            .commit_settings(name, settings::to_config(change))
+            .await?;
+        if change.pinning.flatten().is_some() {
+            self.mark_pinned(name).await;
+        }
+        Ok(seq)
+    }
+
+    /// Sets or removes the number of servers that share a namespace's searches. Errors: as `configure`.
+    #[boxed]
+    pub async fn set_shards(
+        &self,
+        name: &NamespaceName,
+        num_shards: Option<u32>,
+    ) -> Result<WalSeq> {
+        let change = BTreeMap::from([(
+            settings::SHARDS.to_owned(),
+            num_shards.map(|count| count.to_string()),
+        )]);
+        self.commit_settings(name, change).await
     }
 
     /// Returns the synonyms of the search box. Errors: `NotFound`, `Unavailable`.

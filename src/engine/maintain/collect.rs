@@ -22,6 +22,7 @@ use super::manifests::{create_manifest, list_manifests, load_manifest, put_manif
 use super::truncate::{finish_log_cleanup, truncate_log};
 use crate::boxed;
 use crate::error::{Code, Error, Result};
+use crate::fleet::messages::DelegatedJob;
 use crate::format::path;
 use crate::format::references::{Reachability, References};
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
@@ -86,7 +87,10 @@ pub(crate) fn consider_collection(namespace: &Arc<Namespace>) {
 
 /// Starts a pass as soon as the backoff allows.
 pub(crate) fn collect_soon(namespace: &Arc<Namespace>) {
-    if namespace.shared.options.gc.enabled && !namespace.shared.shutdown.is_triggered() {
+    if namespace.shared.options.gc.enabled
+        && !namespace.shared.shutdown.is_triggered()
+        && !namespace.delegate(DelegatedJob::Collect)
+    {
         spawn_job(
             namespace,
             |handle| &handle.collector.job,

@@ -154,7 +154,8 @@ fn flush_after(
 #[boxed]
 async fn flush_in_background(namespace: &Arc<Namespace>) {
     // A running flush may predate the newest rows, which are scheduled below.
-    if let Err(error) = flush_unless_running(namespace).await
+    if !namespace.delegate_flush()
+        && let Err(error) = flush_unless_running(namespace).await
         && error.code() == Code::NamespaceNotFound
     {
         return;
@@ -220,8 +221,8 @@ async fn flush_all(namespace: &Arc<Namespace>) -> Result<FlushOutcome> {
                     .commit_spans
                     .select(|seq| view.state.flushed_seq.0 < seq && seq <= view.seq.0);
                 let span = Span::job("flush", links);
-                span.text("db.namespace", &namespace.name)
-                    .number("elacsym.rows", view.tail.live_rows);
+                span.set_text("db.namespace", &namespace.name)
+                    .set_number("elacsym.rows", view.tail.live_rows);
                 namespace.segment_spans.push(claim.0, &span);
                 let flush_outcome = match span.scope(flush_claimed(namespace, claim, &view)).await {
                     Ok(flush_outcome) => flush_outcome,

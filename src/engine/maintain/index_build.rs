@@ -21,6 +21,7 @@ use super::suspects::{is_index_damaged, record_repair};
 use super::upload::put_new;
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Result};
+use crate::fleet::messages::DelegatedJob;
 use crate::format::path;
 use crate::format::segment::{self as codec, RebuiltIndex};
 use crate::lsm::entry::ClaimKind;
@@ -70,6 +71,10 @@ pub(super) enum BuildOutcome {
 pub(super) fn consider_index_build(namespace: &Arc<Namespace>, view: &View) {
     let is_due = view.state.life == Lifecycle::Live && needs_index(namespace, view);
     if !is_due || namespace.shared.shutdown.is_triggered() {
+        return;
+    }
+    // Only this server knows its suspects.
+    if !namespace.builder.suspects.has_any() && namespace.delegate(DelegatedJob::Upkeep) {
         return;
     }
     spawn_job(

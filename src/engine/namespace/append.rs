@@ -49,7 +49,11 @@ impl LogGuard<'_> {
             self.catch_up().await?;
             return Ok((AppendAttempt::Again, due_work));
         }
+        if self.await_turn().await? {
+            return Ok((AppendAttempt::Again, due_work));
+        }
         let mut log = self.take().await?;
+        let began_us = namespace.shared.clock.monotonic_us();
         let (from_seq, anchor) = (log.state.seq.next(), log.state.anchor());
         let append_status = namespace
             .wal
@@ -61,6 +65,13 @@ impl LogGuard<'_> {
             .record_outcome(&append_status, body.len());
         let attempt = match append_status {
             Ok(AppendStatus::Committed(header)) => {
+                self.record_won_slot(began_us);
+                namespace
+                    .shared
+                    .metrics
+                    .fleet
+                    .committed_bytes_total
+                    .inc_by(header.body_bytes);
                 if body.len() >= EVICT_BYTES_MIN {
                     self.evict_hint(header.slot);
                 }
@@ -85,6 +96,7 @@ impl LogGuard<'_> {
             Ok(AppendStatus::Lost) => {
                 namespace.shared.metrics.wal.lost_slots_total.inc();
                 self.keep(log);
+                self.record_lost_slot().await;
                 self.resolve_lost_slot(batch, from_seq, anchor)
                     .boxed()
                     .await?

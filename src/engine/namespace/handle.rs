@@ -15,7 +15,9 @@ use super::log::Log;
 use super::node::Account;
 use super::node::NodeState;
 use super::queue::CommitQueue;
+use super::sharing::DelegatedJobs;
 use super::thesaurus::CachedThesaurus;
+use super::turns::Contention;
 use super::usage::Activity;
 use super::view::View;
 use crate::error::{Code, Error, ErrorKind, Fact};
@@ -37,6 +39,8 @@ pub(crate) struct Namespace {
     pub(super) log: AsyncMutex<Option<Log>>,
     view: ArcSwap<View>,
     pub(super) queue: CommitQueue,
+    pub(super) contention: Contention,
+    pub(super) delegated_jobs: DelegatedJobs,
     pub(super) probe: ProbeRounds,
     pub(super) deletes: DeletedRows,
     pub(super) thesaurus: CachedThesaurus,
@@ -72,6 +76,8 @@ impl Namespace {
             view: ArcSwap::from_pointee(View::from_log(&log, None, &shared)),
             log: AsyncMutex::new(Some(log)),
             queue: CommitQueue::default(),
+            contention: Contention::default(),
+            delegated_jobs: DelegatedJobs::default(),
             probe: ProbeRounds::default(),
             deletes: DeletedRows::default(),
             thesaurus: CachedThesaurus::default(),

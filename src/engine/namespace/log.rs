@@ -7,6 +7,7 @@ use tokio::sync::MutexGuard;
 
 use super::handle::{Namespace, not_found};
 use super::open::open_log;
+use super::turns::Turn;
 use super::view::View;
 use crate::error::{Error, ErrorKind, Fact, Result};
 use crate::format::{Slot, path};
@@ -79,6 +80,7 @@ pub(crate) struct CatchUpOutcome {
 pub(crate) struct LogGuard<'a> {
     pub(super) namespace: &'a Namespace,
     log: MutexGuard<'a, Option<Log>>,
+    pub(super) turn: Turn,
 }
 
 impl LogGuard<'_> {
@@ -193,6 +195,7 @@ impl Namespace {
         LogGuard {
             namespace: self,
             log: self.log.lock().await,
+            turn: Turn::default(),
         }
     }
 
@@ -219,9 +222,19 @@ impl Namespace {
             .wal
             .replication_lag_seconds
             .observe(lag_ms as f64 / 1e3);
+        let metrics = &self.shared.metrics.fleet;
+        metrics
+            .replayed_entries_total
+            .inc_by(adopted_slots.len() as u64);
+        metrics.replayed_bytes_total.inc_by(
+            adopted_slots
+                .iter()
+                .map(|(slot, _)| slot.header.body_bytes)
+                .sum(),
+        );
         let span = Span::child("log.replay");
-        span.number("elacsym.first_seq", first_header.seq.0)
-            .number("elacsym.seq", last_header.seq.0);
+        span.set_number("elacsym.first_seq", first_header.seq.0)
+            .set_number("elacsym.seq", last_header.seq.0);
         Some(span)
     }
 

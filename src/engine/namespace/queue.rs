@@ -2,12 +2,15 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::handle::Namespace;
 use crate::error::{Error, Result};
+use crate::lsm::entry::Id16;
+use crate::peers::Peer;
 use crate::telemetry::Span;
 use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::limits;
@@ -33,6 +36,16 @@ pub(crate) struct WriteRequest {
 pub(crate) struct WriteReply {
     pub(crate) sender: oneshot::Sender<Result<WriteOutcome>>,
     pub(crate) span: Span,
+    pub(crate) forwarder: Option<Forwarder>,
+}
+
+/// The server that has forwarded a write, and must approve each slot for it.
+#[derive(Debug)]
+pub(crate) struct Forwarder {
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) ticket: Id16,
+    pub(crate) delivery: Id16,
+    pub(crate) n_attempts: AtomicU32,
 }
 
 /// Requests waiting for the next commit.

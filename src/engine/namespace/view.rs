@@ -138,6 +138,11 @@ impl View {
         self.reads.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts as many reads as make a merge of small segments due, on another server's word.
+    pub(crate) fn note_many_reads(&self) {
+        self.reads.store(u64::MAX / 2, Ordering::Relaxed);
+    }
+
     /// Returns the merge due under the node's policy and the namespace's settings.
     pub(crate) fn due_compaction(&self, compaction: &Compaction) -> Option<CompactionScope> {
         let reads_threshold = *self.compact_after_reads.get_or_init(|| {

@@ -9,7 +9,7 @@ use crate::filter::{BoundFilter, Columns};
 use crate::lsm::indexing;
 use crate::namespace::View;
 use crate::query::order::OrderBy;
-use crate::query::request::{QueryRequest, Subquery};
+use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::search::{StoredSpellings, Translation};
 use crate::query::{self, BoundQuery, BoundRank, BoundTotals};
 use crate::types::{NamespaceSchema, limits};
@@ -18,6 +18,8 @@ use crate::types::{NamespaceSchema, limits};
 pub(super) struct PreparedSubquery<'a> {
     /// The subquery after its search box was applied.
     pub(super) plain: Cow<'a, Subquery>,
+    /// The query that is bound in its place, if the search box ranks by tiers.
+    pub(super) tiered_query: Option<Box<Query>>,
     pub(super) bound: BoundSubquery,
     pub(super) translation: Option<Box<Translation>>,
     /// The aggregations behind the facets.
@@ -51,7 +53,16 @@ impl<'a> PreparedSubquery<'a> {
             facets: facets.unwrap_or_default(),
             plain,
             translation,
+            tiered_query: None,
         })
+    }
+
+    /// The query behind `bound`. Errors: `Internal` if it asks for no rows.
+    pub(super) fn row_query(&self) -> Result<&Query> {
+        match (self.tiered_query.as_deref(), &*self.plain) {
+            (Some(query), _) | (None, Subquery::Rows(query)) => Ok(query),
+            _ => Err(Error::internal("the subquery asks for no rows")),
+        }
     }
 }
 

@@ -3,12 +3,12 @@
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::aggregate::totals;
 use super::bind::{BoundSubquery, PreparedSubquery};
 use super::output::{ScanStats, SubqueryOutput};
 use super::recall::sample::sample_recall;
+use super::shards::root;
 use super::source::Source;
-use super::{explain, recall, search, search_box};
+use super::{explain, recall, search_box};
 use crate::error::Result;
 use crate::namespace::Namespace;
 use crate::query::facets::{self, Facet, FacetCounts};
@@ -106,8 +106,10 @@ async fn run_search<'a>(
 ) -> Result<ReportedOutput> {
     let prepared = search_box::bind_with_spellings(source, subquery, prepared);
     let mut prepared = Span::child("spell").scope(prepared).await?;
-    if let Some(bound) = search_box::bind_with_tiers(source, &search.base, &prepared).await? {
-        prepared.bound = bound;
+    if let Some((query, bound)) =
+        search_box::bind_with_tiers(source, &search.base, &prepared).await?
+    {
+        (prepared.tiered_query, prepared.bound) = (Some(Box::new(query)), bound);
     }
     let facets = count_facets(source, search.facets.as_deref(), &prepared);
     let (output, facets) =
@@ -135,9 +137,9 @@ async fn count_facets(
         return Ok(None);
     };
     // The total goes first, so that the others find the filter's matches cached.
-    let total = totals::run(source, total).await?.result.count();
+    let total = root::aggregate(source, total).await?.result.count();
     let counts = facets.iter().zip(by_value).map(|(facet, plan)| async move {
-        let (facet, groups) = (facet.clone(), totals::run(source, plan).await?.result);
+        let (facet, groups) = (facet.clone(), root::aggregate(source, plan).await?.result);
         source
             .compute
             .run(move || facets::most_frequent(facet, groups))
@@ -163,7 +165,7 @@ async fn run_explained(
     let mut output = run_subquery(
         namespace,
         explaining_source.as_deref().unwrap_or(source),
-        &subquery.bound,
+        subquery,
     )
     .await?;
     if let Some(source) = explaining_source {
@@ -176,26 +178,29 @@ async fn run_explained(
 async fn run_subquery(
     namespace: &Namespace,
     source: &Source,
-    bound: &BoundSubquery,
+    subquery: &PreparedSubquery<'_>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
+    let bound = &subquery.bound;
     let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
     let output = match bound {
         BoundSubquery::Rows(query) => {
-            let output = span.scope(search::run(source, query)).await?;
+            let output = span
+                .scope(root::find_rows(source, subquery.row_query()?, query))
+                .await?;
             if output.stats.is_approximate {
                 sample_recall(namespace, source, query, &output.result);
             }
             output.map(SubqueryResult::Rows)
         }
-        BoundSubquery::Totals(plan) => span.scope(totals::run(source, plan)).await?,
+        BoundSubquery::Totals(plan) => span.scope(root::aggregate(source, plan)).await?,
         BoundSubquery::Recall(measurement) => {
             span.scope(recall::measure::run(source, measurement))
                 .await?
         }
     };
     let kind = bound.kind();
-    span.text("elacsym.kind", kind)
-        .number("elacsym.segments", output.stats.segments_searched);
+    span.set_text("elacsym.kind", kind)
+        .set_number("elacsym.segments", output.stats.segments_searched);
     let seconds = namespace.shared.clock.seconds_since(began_us);
     namespace
         .shared

@@ -4,7 +4,8 @@
 //! Read `QueryRunner` first, then `view.rs`, `bind.rs`, `execute.rs`, `search.rs`, `merge.rs`, `fetch.rs`. All of them read a
 //! `source/`. `scan/` filters and sorts, `vector/` finds the nearest rows, `text/` loads posting lists, `aggregate/` counts and sums.
 //! `matching.rs` serves writes by filter, `changes/` differences between states, `explain/` plans and explanations, `estimate/`
-//! predicted costs, `recall/` recall measurement, and `warmup.rs` loads hot vectors into memory.
+//! predicted costs, `recall/` recall measurement, `shards/` queries on several servers, and
+//! `warmup.rs` loads hot vectors into memory.
 //!
 //! Rare branches are boxed: a future is as large as its largest branch, and every query moves it several times.
 
@@ -23,6 +24,7 @@ mod recall;
 mod scan;
 mod search;
 mod search_box;
+mod shards;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -58,6 +60,7 @@ pub(crate) use self::estimate::{Basis, estimate};
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
 pub(crate) use self::matching::matching_ids;
+pub(crate) use self::shards::leaf::{answer_rerank, answer_scan};
 
 /// The execution of one query request.
 pub(crate) struct QueryRunner<'a> {

@@ -44,29 +44,36 @@ pub(super) async fn run(
         future::try_join(pin!(tail::scan(source, query, f64::INFINITY)), segments).await?
     };
     stats.is_approximate = segments.iter().any(SegmentTop::is_by_codes);
-    let (ranked_rows, next_page) = match (tail, segments) {
-        (tail::TailTop::Nearest(tail), segments) => {
-            let ranked_rows = merge_nearest_with_ids(source, query, tail, segments).await?;
-            (ranked_rows, None)
-        }
-        (
-            tail::TailTop::Ordered {
-                top_rows, order, ..
-            },
-            segments,
-        ) => {
-            let (winners, next_page) = merge_ordered(query, &order, top_rows, segments);
-            (Winners::Ranked(winners), next_page)
-        }
-    };
+    let (winners, next) = merge(source, query, tail, segments).await?;
     Ok(SubqueryOutput {
-        result: fetch::rows(source, query, ranked_rows).await?,
-        next: next_page,
+        result: fetch::rows(source, query, winners).await?,
+        next,
         stats,
     })
 }
 
-async fn scan_segments(
+/// Returns the best rows of all, and the sort key after which the next page begins.
+pub(super) async fn merge(
+    source: &Source,
+    query: &BoundQuery,
+    tail: tail::TailTop,
+    segments: Vec<SegmentTop>,
+) -> Result<(Winners, Option<Arc<[u8]>>)> {
+    Ok(match tail {
+        tail::TailTop::Nearest(tail) => (
+            merge_nearest_with_ids(source, query, tail, segments).await?,
+            None,
+        ),
+        tail::TailTop::Ordered {
+            top_rows, order, ..
+        } => {
+            let (winners, next_page) = merge_ordered(query, &order, top_rows, segments);
+            (Winners::Ranked(winners), next_page)
+        }
+    })
+}
+
+pub(super) async fn scan_segments(
     source: &Source,
     parts: Vec<(Part, Verdict)>,
     query: &BoundQuery,
@@ -77,7 +84,18 @@ async fn scan_segments(
         return scans.buffered(SEGMENT_CONCURRENCY).try_collect().await;
     }
     match NearestQuery::from_query(query) {
-        Some(nearest) => vector::search::scan(source, parts, query, nearest).await,
+        Some(nearest) => {
+            vector::search::scan(
+                source,
+                parts,
+                query,
+                NearestQuery {
+                    spread: source.spread.as_deref(),
+                    ..nearest
+                },
+            )
+            .await
+        }
         None => Ok(Vec::new()),
     }
 }

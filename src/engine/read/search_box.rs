@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 
 use super::bind::{BoundSubquery, PreparedSubquery};
-use super::search;
+use super::shards::root;
 use super::source::Source;
 use super::text::{typos, variants};
 use crate::boxed;
@@ -89,7 +89,7 @@ pub(super) async fn bind_with_tiers(
     source: &Source,
     base: &Subquery,
     prepared: &PreparedSubquery<'_>,
-) -> Result<Option<BoundSubquery>> {
+) -> Result<Option<(Query, BoundSubquery)>> {
     let (Some(tiers), Subquery::Rows(base), Subquery::Rows(query)) =
         (tiers_of(prepared), base, &*prepared.plain)
     else {
@@ -119,9 +119,12 @@ pub(super) async fn bind_with_tiers(
         false => find_rows(source, Tiers::without_tiers(query)).await?,
     };
     let (tiers, query, schema) = (tiers.clone(), query.clone(), Arc::clone(&source.schema));
-    let bind = move || query::bind(&tiers.apply(&query, &schema, &windows, &best_rows), &schema);
-    let bound = source.compute.run(bind).await??;
-    Ok(Some(BoundSubquery::Rows(Arc::new(bound))))
+    let bind = move || {
+        let query = tiers.apply(&query, &schema, &windows, &best_rows);
+        let bound = BoundSubquery::Rows(Arc::new(query::bind(&query, &schema)?));
+        Ok(Some((query, bound)))
+    };
+    source.compute.run(bind).await?
 }
 
 async fn find_all_rows(source: &Source, queries: Vec<Query>) -> Result<Vec<Row>> {
@@ -134,5 +137,5 @@ async fn find_all_rows(source: &Source, queries: Vec<Query>) -> Result<Vec<Row>>
 
 async fn find_rows(source: &Source, query: Query) -> Result<Vec<Row>> {
     let bound = Arc::new(query::bind(&query, &source.schema)?);
-    Ok(search::run(source, &bound).await?.result)
+    Ok(root::find_rows(source, &query, &bound).await?.result)
 }

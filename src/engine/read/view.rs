@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::bind::{bind_all, check_unindexed_scan};
 use super::output::{ScanStats, SubqueryOutput};
 use super::scan::policy;
-use super::source::Source;
+use super::source::{Source, Spread};
 use super::warmup::spawn_warmup;
 use super::{execute, explain};
 use crate::boxed;
@@ -70,6 +70,10 @@ pub(super) async fn run_view(
         .with_plan(request.plan)
         .with_target_recall(request.target_recall)
         .with_explanations(request.explain_rows);
+    // Explanations count the work of one server.
+    if !request.explain_rows {
+        source.spread = Spread::new(namespace, view);
+    }
     if subqueries.iter().any(|query| query.translation.is_some()) {
         source.thesaurus = namespace.thesaurus(view).await?;
     }

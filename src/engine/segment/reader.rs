@@ -302,7 +302,7 @@ impl SegmentReader {
         &self.0.column_trigger
     }
 
-    pub(super) fn bucket(&self) -> &dyn Bucket {
+    pub(crate) fn bucket(&self) -> &dyn Bucket {
         &*self.0.bucket
     }
 

@@ -59,7 +59,22 @@ impl Section {
     }
 }
 
+/// The exclusive right to load codes, given back on drop so that a cancelled search does not keep them from loading.
+#[derive(Debug)]
+pub(crate) struct CodesLoad<'a>(&'a ResidentCodes);
+
+impl Drop for CodesLoad<'_> {
+    fn drop(&mut self) {
+        self.0.is_loading.store(false, Ordering::Release);
+    }
+}
+
 impl ResidentCodes {
+    /// Claims the load of all codes, unless one is under way.
+    pub(crate) fn begin_load(&self) -> Option<CodesLoad<'_>> {
+        (!self.is_loading.swap(true, Ordering::AcqRel)).then(|| CodesLoad(self))
+    }
+
     /// Whether all codes are in memory.
     pub fn is_whole(&self) -> bool {
         self.whole_sections.is_some()

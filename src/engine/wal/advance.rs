@@ -1,10 +1,19 @@
 //! Catching up with the log: drives `lsm::Advance` against the bucket.
 
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+
 use super::{Proof, ReadSlot, Wal};
 use crate::error::{Error, Fact, Result};
 use crate::format::{Slot, path};
 use crate::lsm::{Advance, AdvanceEvent, AdvanceStep, ApplyOutcome, State};
-use crate::types::WalSeq;
+use crate::store::StoreKind;
+use crate::types::{SlotName, WalSeq};
+
+/// Slots after which a remote log is read in growing windows. One at a time, a reader might never catch up with a busy writer.
+const READ_AHEAD_AFTER_SLOTS: usize = 3;
+const READ_AHEAD_SLOTS_MAX: u64 = 64;
 
 /// The outcome of catching up.
 #[derive(Debug)]
@@ -24,30 +33,63 @@ pub enum AdvanceOutcome {
 
 impl Wal {
     /// Advances `state` to the end of the log. `proof` must belong to it or to an earlier state. Costs one GET per slot
-    /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock.
+    /// applied, one for the first missing slot, and one for the anchor unless the proof is fresh by the store's clock. Reading
+    /// ahead adds up to twice as many that find nothing.
     ///
     /// Errors: `Unavailable`; `Corrupted` naming a corrupt slot, which is never skipped. Cancel safe: nothing changes.
     pub async fn advance(&self, state: State, proof: Proof) -> Result<AdvanceOutcome> {
-        self.run(Advance::begin(state), proof).await
+        self.run(state, WalSeq(u64::MAX), proof).await
     }
 
     /// Like `advance`, but stops at slot `until_seq`.
     pub async fn advance_until(&self, state: State, until_seq: WalSeq) -> Result<AdvanceOutcome> {
-        let advance = Advance::begin_until(state, until_seq);
-        self.run(advance, Proof::default()).await
+        self.run(state, until_seq, Proof::default()).await
+    }
+
+    /// Returns a slot from `read_ahead`, or reads `n_slots` from it on at once. Those past the end of its block are just missing.
+    async fn read_with_next(
+        &self,
+        slot: SlotName,
+        n_slots: u32,
+        read_ahead: &mut BTreeMap<SlotName, Result<ReadSlot>>,
+    ) -> Result<ReadSlot> {
+        if n_slots > 1 && !read_ahead.contains_key(&slot) {
+            let names =
+                (slot.idx..slot.idx.saturating_add(n_slots)).map(|idx| SlotName { idx, ..slot });
+            let slots = join_all(names.clone().map(|name| self.find_slot(name))).await;
+            *read_ahead = names.zip(slots).collect();
+        }
+        match read_ahead.remove(&slot) {
+            Some(outcome) => outcome,
+            None => self.find_slot(slot).await,
+        }
     }
 
     async fn run(
         &self,
-        (mut advance, mut step): (Advance, AdvanceStep),
+        state: State,
+        until_seq: WalSeq,
         mut proof: Proof,
     ) -> Result<AdvanceOutcome> {
+        let (mut advance, mut step) = Advance::begin_until(state, until_seq);
         let mut adopted_slots = Vec::new();
         let mut missing_date = None;
         let mut rejection = None;
+        let mut read_ahead = BTreeMap::new();
+        let window = |advance: &Advance, n_adopted: usize| match self.bucket.kind() {
+            StoreKind::Http if n_adopted >= READ_AHEAD_AFTER_SLOTS => {
+                (until_seq.0 - advance.tentative().seq.0)
+                    .min(2 * n_adopted as u64)
+                    .min(READ_AHEAD_SLOTS_MAX) as u32
+            }
+            _ => 1,
+        };
         loop {
             step = match step {
-                AdvanceStep::ReadSlot { slot } => match self.find_slot(slot).await? {
+                AdvanceStep::ReadSlot { slot } => match self
+                    .read_with_next(slot, window(&advance, adopted_slots.len()), &mut read_ahead)
+                    .await?
+                {
                     ReadSlot::Found(slot) => match advance.found(&slot.header, &slot.entry) {
                         Ok((applied, next)) => {
                             adopted_slots.push((*slot, applied));
@@ -61,7 +103,10 @@ impl Wal {
                     },
                     ReadSlot::Missing { store_date } => {
                         missing_date = store_date;
-                        let is_fresh = self.is_fresh(proof, store_date);
+                        // In a window, earlier slots may have been read after this one, so its date proves nothing about them.
+                        let was_read_last = adopted_slots.len() < READ_AHEAD_AFTER_SLOTS
+                            || self.bucket.kind() != StoreKind::Http;
+                        let is_fresh = was_read_last && self.is_fresh(proof, store_date);
                         advance.step(AdvanceEvent::Missing { fresh: is_fresh })
                     }
                 },

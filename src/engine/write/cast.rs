@@ -53,7 +53,7 @@ pub(super) async fn write_with_casts(
         batch: Arc::new(cast_batch),
         key: request.key,
     };
-    let write_result = submit(namespace, request).await;
+    let write_result = submit(namespace, request, None).await;
     write_result.map_err(|error| match error.code() {
         Code::ByFilterTooMuch => too_many_to_cast_error(namespace, &name, kind),
         _ => error,

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use super::forward::seek_approval;
 use super::gather::gather;
 use super::group::{self, Disposition, Group, Outcomes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::entry::Id16;
 use crate::maintain;
 use crate::namespace::{
-    AppendAttempt, Log, LogGuard, MissingObject, Namespace, WriteRequest, classify_missing,
-    ensure_effective, is_missing,
+    AppendAttempt, Log, LogGuard, MissingObject, Namespace, WriteReply, WriteRequest,
+    classify_missing, ensure_effective, is_missing,
 };
 use crate::telemetry::Span;
 use crate::telemetry::metrics::AppendOutcome;
@@ -23,11 +24,15 @@ pub(super) async fn commit_group(
     namespace: &Arc<Namespace>,
     guard: &mut LogGuard<'_>,
     requests: &Arc<[WriteRequest]>,
+    replies: &[WriteReply],
 ) -> Result<Outcomes> {
     let mut is_caught_up = false;
     for _ in 0..limits::LOST_SLOTS_MAX {
         let log = guard.get_live().await?;
-        let batch = Id16(namespace.shared.entropy.next_u128());
+        let (seq, batch) = (
+            log.state.seq.next(),
+            Id16(namespace.shared.entropy.next_u128()),
+        );
         let inputs = match gather(namespace, log, requests).await {
             Ok(inputs) => inputs,
             Err(error) => {
@@ -75,6 +80,16 @@ pub(super) async fn commit_group(
         let Some(commit) = commit else {
             return Ok(group::outcomes(dispositions, WalSeq(0)));
         };
+        let withdrawn = seek_approval(replies, &dispositions, seq, batch).await;
+        if !withdrawn.is_empty() {
+            // The other requests have seen the effects of these, so they are deferred.
+            let outcome = |position| {
+                withdrawn
+                    .contains(&position)
+                    .then(|| Err(Error::unavailable("the forwarder withdrew the write")))
+            };
+            return Ok((0..replies.len()).map(outcome).collect());
+        }
         let (attempt, due_work) = guard
             .append(Some(batch), commit.entry, commit.effects, commit.body)
             .await?;
@@ -83,7 +98,7 @@ pub(super) async fn commit_group(
             ensure_effective(seq, apply_outcome)?;
             namespace
                 .commit_spans
-                .push(seq.0, Span::current().number("elacsym.seq", seq.0));
+                .push(seq.0, Span::current().set_number("elacsym.seq", seq.0));
             for disposition in &dispositions {
                 if let Disposition::Applies(outcome) = disposition {
                     namespace.account.add_write(outcome);

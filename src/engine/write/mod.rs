@@ -10,6 +10,7 @@ mod bulk;
 mod cast;
 mod commit;
 mod creation;
+mod forward;
 mod gather;
 mod group;
 mod operations;
@@ -34,7 +35,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lsm::Entry;
 use crate::lsm::state::Lifecycle;
 use crate::maintain;
-use crate::namespace::{Namespace, WriteReply, WriteRequest};
+use crate::namespace::{Forwarder, Namespace, WriteReply, WriteRequest};
 use crate::runtime::CpuShare;
 use crate::telemetry::Span;
 use crate::types::WalSeq;
@@ -43,6 +44,7 @@ use crate::types::document::WriteOutcome;
 pub(crate) use self::authors::Selection;
 pub(crate) use self::bulk::{Run, RunBuffer, commit_run, draft_segment, needs_log};
 pub(crate) use self::creation::check_first_write;
+pub(crate) use self::forward::forward;
 pub(crate) use self::replace::{Replacement, replace};
 
 /// Writes one request: resolves once it is durable and visible to every strong read.
@@ -52,7 +54,7 @@ pub(crate) async fn write(
     namespace: &Arc<Namespace>,
     request: WriteRequest,
 ) -> Result<WriteOutcome> {
-    match submit(namespace, request.clone()).await {
+    match submit(namespace, request.clone(), None).await {
         Err(refusal) if refusal.kind() == ErrorKind::InvalidRequest => {
             write_with_casts(namespace, request, refusal).await
         }
@@ -61,7 +63,11 @@ pub(crate) async fn write(
 }
 
 /// Queues a request and waits for its outcome. The commit runs on its own task.
-async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<WriteOutcome> {
+pub(crate) async fn submit(
+    namespace: &Arc<Namespace>,
+    request: WriteRequest,
+    forwarder: Option<Forwarder>,
+) -> Result<WriteOutcome> {
     let shared = &namespace.shared;
     namespace.touch();
     Span::child("admission")
@@ -71,6 +77,7 @@ async fn submit(namespace: &Arc<Namespace>, request: WriteRequest) -> Result<Wri
     let reply = WriteReply {
         sender,
         span: Span::child("write"),
+        forwarder,
     };
     if namespace.enqueue(request, reply)? {
         shared
@@ -94,10 +101,10 @@ async fn drain_queue(namespace: Arc<Namespace>) {
         };
         let outcomes = {
             let span = Span::shared("commit", replies.iter().map(|reply| &reply.span));
-            span.number("elacsym.requests", requests.len());
+            span.set_number("elacsym.requests", requests.len());
             let began_ms = namespace.shared.clock.monotonic_ms();
             let result = span
-                .scope(commit_group(&namespace, &mut guard, &requests))
+                .scope(commit_group(&namespace, &mut guard, &requests, &replies))
                 .await;
             let n_answered = result
                 .as_ref()

@@ -4,15 +4,16 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use elacsym_api::access::Identity;
 use elacsym_api::{Service, ServiceParts};
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use tokio::net::TcpListener;
 
 use super::{demo, startup};
 use crate::config::{ConsoleMode, GrpcListen, ServerSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
-use crate::http::{self, Listener, Tls};
+use crate::http::{self, Listener, Tls, peers};
 use crate::observability::{log, otlp};
 use crate::runtime::clock::within_ms;
 use crate::runtime::shutdown::listen_for_signals;
@@ -49,6 +50,7 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
 
     let event_loops = EventLoops::start(0)?;
     let (http_socket, grpc_socket) = bind_sockets(&settings.server).await?;
+    let identity = join_fleet(&settings, &node, http_socket.as_ref()).await?;
     let shutdown = Shutdown::new();
     let signals = listen_for_signals(shutdown.clone())?;
     if tls.is_none()
@@ -79,8 +81,13 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
 
     node.start_background(&settings);
     let service = Service::new(app);
+    let http_router = peers::with_route(
+        http::service_router(service.clone()),
+        service.clone(),
+        identity,
+    );
     let ports = [
-        (http_socket, tls, http::service_router(service.clone())),
+        (http_socket, tls, http_router),
         (grpc_socket, grpc_tls, grpc::router(service)),
     ];
     let server = join_all(ports.into_iter().filter_map(|(socket, tls, router)| {
@@ -96,6 +103,8 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     // Requests that drain still need current keys, so this task outlasts them.
     let (background_tasks, background_tenancy) = (Tasks::default(), Arc::clone(&tenancy));
     background_tasks.spawn(async move { background_tenancy.run().await });
+    let (fleet_tasks, engine) = (Tasks::default(), node.engine().clone());
+    fleet_tasks.spawn(async move { engine.run_fleet().await });
     let has_stopped = tokio::select! {
         _ = &mut server => true,
         () = signals => false,
@@ -104,16 +113,40 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let grace_ms = settings.server.shutdown_grace_ms;
     // One deadline covers in-flight requests, the work they started, dirty hints, disk cache writes and usage.
     let finish_shutdown = async {
-        if !has_stopped {
-            server.await;
-        }
+        let open_requests = OptionFuture::from((!has_stopped).then_some(server));
+        futures::join!(node.engine().hand_over(), open_requests);
         node.finish().await;
+        drop(fleet_tasks);
+        node.engine().leave_fleet().await;
         tenancy.finish().await;
     };
     if within_ms(grace_ms, finish_shutdown).await.is_none() {
         tracing::warn!(grace_ms, "stopped with requests still open");
     }
     Ok(())
+}
+
+/// Makes the server's identity, and announces it unless the settings forbid that.
+async fn join_fleet(
+    settings: &Settings,
+    node: &Node,
+    http_socket: Option<&Socket>,
+) -> Result<Arc<Identity>> {
+    let identity = Arc::new(Identity::new(&*node.world().entropy)?);
+    if settings.fleet.enabled {
+        let record = peers::own_record(
+            &settings.fleet,
+            &identity,
+            http_socket.map(|(_, address)| *address),
+        )?;
+        let client = peers::PeerClient::new(
+            Arc::clone(&identity),
+            Tls::load(&settings.tls).await?,
+            Arc::clone(&node.world().clock),
+        );
+        node.engine().join_fleet(record, Arc::new(client)).await;
+    }
+    Ok(identity)
 }
 
 /// A listening socket and its address.

@@ -49,7 +49,7 @@ async fn respond(service: Service, request: Request) -> Result<Response, Infalli
         |method| (method.path, method.permission, method.kind),
     );
     let observation = Observation::begin(&service, &request, path, permission, kind);
-    observation.span().text("rpc.system.name", "grpc");
+    observation.span().set_text("rpc.system.name", "grpc");
     let deadline_ms = request
         .headers()
         .get("grpc-timeout")

@@ -6,6 +6,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use elacsym_api::wire::admin::keys::AuditLog;
 use elacsym_api::wire::admin::page::Page;
+use elacsym_api::wire::admin::replication::{Replicas, ReplicationReply};
 use elacsym_api::wire::admin::tenants::{self, TenantStatsReply, TenantView, Tenants, TotalsReply};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::status::Status;
@@ -17,6 +18,7 @@ use super::authorize::HEADER_BYTES_MAX;
 use super::error::Reply;
 use super::extract::Namespace;
 use super::paths::VS_TENANTS;
+use super::unserved::check_enabled;
 use crate::types::limits;
 
 /// `POST /v1/admin/namespaces`.
@@ -117,4 +119,22 @@ pub(super) async fn limits(State(state): State<AppState>) -> Json<Value> {
         "max_subqueries": limits::SUBQUERIES_MAX,
         "max_vector_attributes": limits::VECTOR_ATTRIBUTES_MAX,
     }))
+}
+
+/// `GET /v1/admin/replication`.
+pub(super) async fn replication(
+    State(state): State<AppState>,
+    operator: Operator,
+) -> Reply<Json<ReplicationReply>> {
+    check_enabled(
+        state.settings().replication_status,
+        "server.replication_status",
+    )?;
+    Ok(Json(operator.replication().await?))
+}
+
+/// `GET /v1/admin/replication/replicas`.
+pub(super) async fn replicas(state: State<AppState>, operator: Operator) -> Reply<Json<Replicas>> {
+    let Json(ReplicationReply { replicas, .. }) = replication(state, operator).await?;
+    Ok(Json(Replicas { replicas }))
 }

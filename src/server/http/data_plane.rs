@@ -10,7 +10,7 @@ use elacsym_api::wire::namespace::metadata::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
 };
 use elacsym_api::wire::namespace::schema::parse_schema_body;
-use elacsym_api::wire::namespace::settings::parse_settings;
+use elacsym_api::wire::namespace::settings::parse_metadata_update;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::body::parse_query;
 use elacsym_api::wire::query::estimate::EstimateReply;
@@ -30,6 +30,8 @@ use super::operations::Preferences;
 use super::stream::{self, WantsEvents, run_query};
 use super::writer::Writer;
 use super::{AppState, feed, history};
+use crate::engine::after_commit;
+use crate::engine::describe::Description;
 use crate::telemetry::Span;
 
 /// `POST /v2/namespaces/{ns}`.
@@ -184,27 +186,34 @@ pub(super) async fn update_schema(tenant: Tenant, payload: Payload) -> Reply {
 
 /// `GET /v1/namespaces/{ns}/metadata`.
 pub(super) async fn metadata_v1(tenant: Tenant) -> Reply {
-    Ok(Json(metadata_view(
-        &tenant.metadata().await?,
-        MetadataVersion::V1,
-    ))
-    .into_response())
+    metadata_reply(&tenant, &tenant.metadata().await?, MetadataVersion::V1).await
 }
 
 /// `GET /v2/namespaces/{ns}/metadata`.
 pub(super) async fn metadata_v2(tenant: Tenant) -> Reply {
-    Ok(Json(metadata_view(
-        &tenant.metadata().await?,
-        MetadataVersion::V2,
-    ))
-    .into_response())
+    metadata_reply(&tenant, &tenant.metadata().await?, MetadataVersion::V2).await
 }
 
 /// `PATCH /v1/namespaces/{ns}/metadata`: updates the metadata and returns it in full.
 pub(super) async fn update_metadata(tenant: Tenant, payload: Payload) -> Reply {
-    let (change, _reservation) = payload.parse(parse_settings).await?;
-    let description = tenant.update_metadata(change).await?;
-    Ok(Json(metadata_view(&description, MetadataVersion::V2)).into_response())
+    let ((change, sharding), _reservation) = payload.parse(parse_metadata_update).await?;
+    let description = match sharding {
+        None => tenant.update_metadata(change).await?,
+        Some(sharding) => {
+            tenant.set_shards(sharding.0).await?;
+            tenant.update_metadata(change).await.map_err(after_commit)?
+        }
+    };
+    metadata_reply(&tenant, &description, MetadataVersion::V2).await
+}
+
+async fn metadata_reply(
+    tenant: &Tenant,
+    description: &Description,
+    version: MetadataVersion,
+) -> Reply {
+    let distribution = tenant.distribution().await?;
+    Ok(Json(metadata_view(description, version).with_distribution(distribution)).into_response())
 }
 
 /// `GET /v1/namespaces/{ns}/hint_cache_warm`: starts warming the cache and reports progress.

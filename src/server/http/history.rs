@@ -8,7 +8,7 @@ use elacsym_api::wire::history::requests::{
     Backups, BranchReply, CheckpointView, RestoreReply, Snapshots, encode_versions, parse_backup,
     parse_backup_restore, parse_merge, parse_snapshot, parse_snapshot_restore, parse_undo,
 };
-use elacsym_api::wire::operation::{OperationHandle, OperationState};
+use elacsym_api::wire::operation::OperationHandle;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::status::Status;
 use elacsym_api::wire::write::reply::copy_reply;
@@ -18,7 +18,7 @@ use super::AppState;
 use super::body::charged_json;
 use super::error::Reply;
 use super::extract::{PathName, StartTime};
-use super::operations::{Preferences, respond};
+use super::operations::{Preferences, hand_out, respond};
 use crate::error::{Error, Result};
 use crate::query::request::Point;
 use crate::types::WalSeq;
@@ -54,10 +54,7 @@ pub(super) async fn fork(
 /// `POST /v2/namespaces/{ns}/async`: starts a copy.
 pub(super) async fn start_copy(tenant: Tenant, payload: Payload) -> Reply<Json<OperationHandle>> {
     let (copy, _reservation) = payload.parse(parse_copy).await?;
-    Ok(Json(OperationHandle {
-        status: OperationState::Running,
-        token: tenant.begin_copy(copy).await?.token(),
-    }))
+    hand_out(&tenant, &tenant.begin_copy(copy).await?).await
 }
 
 /// `POST /v1/namespaces/{ns}/snapshots`.

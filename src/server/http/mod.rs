@@ -24,6 +24,7 @@ mod observe;
 mod openapi;
 mod operations;
 mod paths;
+pub(crate) mod peers;
 mod permission;
 mod process;
 mod region;

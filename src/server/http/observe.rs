@@ -195,11 +195,11 @@ impl<'a> Observation<'a> {
         let method = known_method(method);
         self.span
             .rename(format_args!("{method} {route}"))
-            .text("http.request.method", method)
-            .text("http.route", route)
-            .number("http.response.status_code", status)
-            .text("db.namespace", namespace)
-            .text("elacsym.request_id", request_id);
+            .set_text("http.request.method", method)
+            .set_text("http.route", route)
+            .set_number("http.response.status_code", status)
+            .set_text("db.namespace", namespace)
+            .set_text("elacsym.request_id", request_id);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Responses to work that may outlast its request: the result if it ends in time, otherwise 202 and an operation to poll.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::FromRequestParts;
@@ -12,11 +13,13 @@ use elacsym_api::wire::operation::{
     OperationError, OperationHandle, OperationResult, OperationState, OperationStatus, ReportView,
 };
 use elacsym_api::wire::status::ErrorReply;
+use serde_json::{Value, json};
 
 use super::AppState;
 use super::error::{Reply, status_code};
 use super::extract::PathName;
 use crate::engine::{Operation, OperationOutcome};
+use crate::error::Result;
 use crate::runtime::clock::within_ms;
 
 /// Longest wait for an operation, milliseconds. The clients of the API time out after a minute.
@@ -68,7 +71,7 @@ impl Preferences {
 }
 
 /// Waits up to `wait_ms` for an operation. With 0, responds with 202 even if it has ended.
-pub(super) async fn respond(tenant: &Tenant, operation: &Operation, wait_ms: u64) -> Reply {
+pub(super) async fn respond(tenant: &Tenant, operation: &Arc<Operation>, wait_ms: u64) -> Reply {
     let final_outcome = match wait_ms {
         0 => None,
         wait_ms => within_ms(wait_ms, operation.ended()).await,
@@ -76,10 +79,7 @@ pub(super) async fn respond(tenant: &Tenant, operation: &Operation, wait_ms: u64
     if let Some(final_outcome) = final_outcome {
         return Ok(Json(ReportView::from_outcome(operation, &final_outcome)?).into_response());
     }
-    let handle = Json(OperationHandle {
-        status: OperationState::Running,
-        token: operation.token(),
-    });
+    let handle = hand_out(tenant, operation).await?;
     if operation.is_compaction {
         // The clients would poll it, and expect another shape of result.
         return Ok((StatusCode::ACCEPTED, handle).into_response());
@@ -101,14 +101,48 @@ pub(super) async fn respond(tenant: &Tenant, operation: &Operation, wait_ms: u64
         .into_response())
 }
 
+/// Returns the token of an operation, once any server can answer its polls.
+pub(super) async fn hand_out(
+    tenant: &Tenant,
+    operation: &Arc<Operation>,
+) -> Reply<Json<OperationHandle>> {
+    let render = |operation: &Operation| match render_status(operation) {
+        Ok(body) => json!({"status": 200, "body": body}),
+        Err(error) => {
+            json!({"status": status_code(&error), "body": ErrorReply::new(&error, &operation.token())})
+        }
+    };
+    tenant.share_operation(operation, render).await?;
+    Ok(Json(OperationHandle {
+        status: OperationState::Running,
+        token: operation.token(),
+    }))
+}
+
 /// `GET /v1/namespaces/{ns}/operations/{token}`: the status of an operation that returned 202.
 pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
-    let operation = tenant.operation(&token)?;
+    if let Ok(operation) = tenant.operation(&token) {
+        return Ok(Json(render_status(&operation)?).into_response());
+    }
+    let response = tenant.shared_operation(&token).await?;
+    let status = response["status"]
+        .as_u64()
+        .and_then(|status| StatusCode::from_u16(status.try_into().ok()?).ok());
+    Ok((
+        status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+        Json(&response["body"]),
+    )
+        .into_response())
+}
+
+/// Errors: that of a compaction. Other operations report theirs in the status.
+fn render_status(operation: &Operation) -> Result<Value> {
+    let token = operation.token();
     let final_outcome = operation.has_ended();
     let result = match final_outcome.as_deref() {
         None => None,
         Some(final_outcome) if operation.is_compaction => Some(OperationResult::Compaction(
-            ReportView::from_outcome(&operation, final_outcome)?,
+            ReportView::from_outcome(operation, final_outcome)?,
         )),
         Some(OperationOutcome {
             outcome: Err(error),
@@ -120,7 +154,7 @@ pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
             },
         }),
         Some(final_outcome) => Some(OperationResult::Success {
-            success: ReportView::from_outcome(&operation, final_outcome)?,
+            success: ReportView::from_outcome(operation, final_outcome)?,
         }),
     };
     let reply = OperationStatus {
@@ -135,5 +169,5 @@ pub(super) async fn status(tenant: Tenant, PathName(token): PathName) -> Reply {
         start_time: operation.began_at.to_rfc3339(),
         result,
     };
-    Ok(Json(reply).into_response())
+    Ok(json!(reply))
 }

@@ -60,6 +60,8 @@ pub(super) const KEYS: &str = "/v1/admin/keys";
 pub(super) const KEY: &str = "/v1/admin/keys/{name}";
 pub(super) const KEY_QUOTAS: &str = "/v1/admin/keys/{name}/quotas";
 pub(super) const KEY_ROTATE: &str = "/v1/admin/keys/{name}/rotate";
+pub(super) const REPLICATION: &str = "/v1/admin/replication";
+pub(super) const REPLICAS: &str = "/v1/admin/replication/replicas";
 pub(super) const AUDIT: &str = "/v1/admin/audit";
 // VecStore's addresses.
 pub(super) const VS_TENANTS: &str = "/admin/namespaces";

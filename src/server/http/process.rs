@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::AppState;
 use super::authorize::bearer;
 use super::error::{Problem, Reply};
+use super::unserved::check_enabled;
 use crate::error::Error;
 
 /// 200 as long as the process responds.
@@ -153,6 +154,7 @@ pub(super) async fn health(State(state): State<AppState>, headers: HeaderMap) ->
 
 /// All metrics in the Prometheus text format.
 pub(super) async fn metrics(State(state): State<AppState>) -> Reply {
+    check_enabled(state.settings().metrics, "server.metrics")?;
     state.update_metrics().await;
     let content_type = (
         header::CONTENT_TYPE,

@@ -12,6 +12,7 @@ use elacsym_api::Action::{Inspect, Maintain, Manage, Read, Write};
 #[cfg(test)]
 use elacsym_api::wire::{
     admin::keys::{AuditLog, KeyQuotasUpdate, KeyQuotasView, KeyRequest, KeyView, Keys, Rotation},
+    admin::replication::{Replicas, ReplicationReply},
     admin::tenants::{
         NewTenant, QuotasUpdate, QuotasView, StatusUpdate, TenantStatsReply, TenantView, Tenants,
         TotalsReply,
@@ -407,6 +408,12 @@ fn table() -> Table {
         }
         GET TIERS, Key, admin::tiers, "tiers", "Returns the quotas of each tier (admin)." {
             .reply::<BTreeMap<String, QuotasView>>(200)
+        }
+        GET REPLICATION, Operator, admin::replication, "replication", "Returns this server's lag and the status of all servers (admin)." {
+            .reply::<ReplicationReply>(200)
+        }
+        GET REPLICAS, Operator, admin::replicas, "replicas", "Lists the servers of the bucket with their status (admin)." {
+            .reply::<Replicas>(200)
         }
         GET AUDIT, Operator, admin::audit, "audit", "Lists the changes to keys and tenants, newest first (admin)." {
             .query("cursor", &text()).query("page_size", &range(1, 1_000)).reply::<AuditLog>(200)

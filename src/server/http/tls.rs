@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use sha2::{Digest, Sha256};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::config::TlsSettings;
 use crate::error::{Code, Error, ErrorKind, Result};
@@ -68,6 +70,34 @@ impl Tls {
         }
     }
 
+    /// Builds a client for the other servers from the current files. It shows the same certificate that it expects: servers behind
+    /// one name share one, which names none of their addresses. Errors: as `load`.
+    pub(super) async fn peer_connector(&self) -> Result<TlsConnector> {
+        let files = Files::read(&self.settings)
+            .await?
+            .ok_or_else(|| Error::internal("TLS has no files"))?;
+        let (chain, provider) = (
+            certificates("tls.cert", &files.cert)?,
+            rustls::crypto::ring::default_provider(),
+        );
+        let verifier =
+            SameCertificate(chain[0].clone(), provider.signature_verification_algorithms);
+        let key = files.private_key()?;
+        let config = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .and_then(|builder| {
+                builder
+                    .dangerous()
+                    .with_custom_certificate_verifier(Arc::new(verifier))
+                    .with_client_auth_cert(chain, key)
+            })
+            .map_err(|error| {
+                invalid_setting("tls.key", "cannot be used to call other servers")
+                    .with_source(error)
+            })?;
+        Ok(Arc::new(config).into())
+    }
+
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         Arc::clone(&self.config_and_digest.lock().0).into()
     }
@@ -97,6 +127,17 @@ impl Files {
             .into()
     }
 
+    fn private_key(&self) -> Result<PrivateKeyDer<'static>> {
+        // The parser's error could quote a line of the key.
+        let key = PrivateKeyDer::from_pem_slice(without_bom(&self.key));
+        key.map_err(|_| {
+            invalid_setting(
+                "tls.key",
+                "has no private key: expected unencrypted PEM, beginning with `-----BEGIN`",
+            )
+        })
+    }
+
     fn config(&self) -> Result<Arc<ServerConfig>> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -115,14 +156,7 @@ impl Files {
                 })?)
             }
         };
-        // The parser's error could quote a line of the key.
-        let key = PrivateKeyDer::from_pem_slice(without_bom(&self.key));
-        let key = key.map_err(|_| {
-            invalid_setting(
-                "tls.key",
-                "has no private key: expected unencrypted PEM, beginning with `-----BEGIN`",
-            )
-        })?;
+        let key = self.private_key()?;
         let config = builder.with_single_cert(certificates("tls.cert", &self.cert)?, key);
         let mut config = config.map_err(|error| {
             invalid_setting(
@@ -133,6 +167,50 @@ impl Files {
         })?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(Arc::new(config))
+    }
+}
+
+/// Accepts one certificate, from whoever proves to have its key.
+#[derive(Debug)]
+struct SameCertificate(CertificateDer<'static>, WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for SameCertificate {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if *certificate != self.0 {
+            return Err(rustls::Error::General(
+                "expected the same certificate as in `tls.cert`".into(),
+            ));
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls12_signature(message, certificate, signature, &self.1)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls13_signature(message, certificate, signature, &self.1)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.1.supported_schemes()
     }
 }
 

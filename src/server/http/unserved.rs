@@ -6,13 +6,9 @@ use axum::http::StatusCode;
 use super::error::Problem;
 use crate::error::{Code, Error, ErrorKind};
 
-/// Paths reserved for a later version, from turbopuffer's API and Elacsym's own.
-pub(super) const RESERVED_PATHS: [&str; 4] = [
-    "/v1/namespaces/{ns}/query",
-    "/v1/namespaces/{ns}/vectors",
-    "/v1/admin/replication",
-    "/v1/admin/replication/replicas",
-];
+/// Paths reserved for a later version, from turbopuffer's API.
+pub(super) const RESERVED_PATHS: [&str; 2] =
+    ["/v1/namespaces/{ns}/query", "/v1/namespaces/{ns}/vectors"];
 
 /// 501, naming the feature by its path.
 pub(super) async fn not_implemented(path: MatchedPath, request: Request) -> Problem {
@@ -32,4 +28,16 @@ pub(super) async fn wrong_method(path: MatchedPath, request: Request) -> Problem
     let message = format!("{} has no method {}", path.as_str(), request.method());
     let error = Error::new(ErrorKind::InvalidRequest, Code::MethodNotAllowed, message);
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, error)
+}
+
+/// Refuses a route that a setting has turned off, with 404.
+pub(super) fn check_enabled(is_enabled: bool, setting: &str) -> Result<(), Error> {
+    if is_enabled {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::NotFound,
+        Code::NoSuchRoute,
+        format!("this route is turned off by `{setting}`"),
+    ))
 }

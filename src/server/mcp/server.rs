@@ -135,7 +135,7 @@ impl ServerHandler for ToolServer {
             );
             return Err(ErrorData::invalid_params(message, None));
         };
-        self.span.text("gen_ai.tool.name", &request.name);
+        self.span.set_text("gen_ai.tool.name", &request.name);
         let call = self
             .span
             .scope(tool.call(&self.caller, request.arguments.unwrap_or_default()));

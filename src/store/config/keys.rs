@@ -102,6 +102,8 @@ pub(super) const KEYS: &[Key] = keys![
     server.http,
     server.grpc,
     server.mcp,
+    server.metrics,
+    server.replication_status,
     server.vecstore_wrap_list,
     server.vecstore_dimension,
     storage.url,
@@ -199,6 +201,10 @@ pub(super) const KEYS: &[Key] = keys![
     query.max_concurrent,
     query.max_queue_ms: Milliseconds as max_queue,
     query.memory_bytes: Bytes as memory,
+    fleet.enabled,
+    fleet.role,
+    fleet.advertise_host,
+    fleet.advertise_port,
 ];
 
 /// Finds a key by either of its dotted names.

@@ -6,6 +6,7 @@
 
 mod access;
 mod environment;
+mod fleet;
 mod keys;
 pub mod load;
 pub mod sections;
@@ -22,6 +23,7 @@ use serde::Serialize;
 
 pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSettings};
 pub use environment::Environment;
+pub use fleet::FleetSettings;
 pub use load::{from_options, load, resolve};
 pub use sections::{
     AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
@@ -83,6 +85,8 @@ pub struct Settings {
     pub cache: CacheSettings,
     /// Query admission.
     pub query: QuerySettings,
+    /// The other servers of the bucket.
+    pub fleet: FleetSettings,
     /// Cloud provider and OpenTelemetry variables.
     #[serde(skip)]
     pub environment: Environment,

@@ -47,6 +47,10 @@ pub struct ServerSettings {
     pub grpc: GrpcListen,
     /// The tools of assistants. Default `read_only`: a document may talk a model into a write.
     pub mcp: McpMode,
+    /// Whether `/metrics` is served. Default yes.
+    pub metrics: bool,
+    /// Whether `/v1/admin/replication` is served. Default yes.
+    pub replication_status: bool,
     /// Whether `GET /admin/namespaces` returns an object, as in VecStore's guide. Default no: a bare list, as from its server.
     pub vecstore_wrap_list: bool,
     /// The dimensions of VecStore's records. Default 0: those of each namespace's first vector.
@@ -71,6 +75,8 @@ impl Default for ServerSettings {
             http: true,
             grpc: GrpcListen::Auto,
             mcp: McpMode::ReadOnly,
+            metrics: true,
+            replication_status: true,
             vecstore_wrap_list: false,
             vecstore_dimension: 0,
         }

@@ -108,6 +108,11 @@ impl FairSemaphore {
         self.0.state.lock().n_waiting
     }
 
+    /// The current number of permits that are taken. For metrics only.
+    pub fn in_use(&self) -> usize {
+        self.0.limits.total - self.0.state.lock().n_free
+    }
+
     fn permit(&self, key: u64) -> FairPermit {
         let semaphore = self.clone();
         FairPermit { semaphore, key }

@@ -101,11 +101,11 @@ impl TelemetryLayer {
         summary: impl FnOnce(&T) -> (&'static str, usize) + Send,
     ) -> T {
         let (span, began_us) = (Span::client(name), self.clock.monotonic_us());
-        let response = span.text("elacsym.key", key).scope(request).await;
+        let response = span.set_text("elacsym.key", key).scope(request).await;
         let (operation, (outcome, n_bytes)) =
             (name.trim_start_matches("store."), summary(&response));
-        span.text("elacsym.outcome", outcome)
-            .number("elacsym.bytes", n_bytes);
+        span.set_text("elacsym.outcome", outcome)
+            .set_number("elacsym.bytes", n_bytes);
         if matches!(outcome, "refused" | "failed" | "unknown") {
             span.fail(outcome);
         }

@@ -4,6 +4,7 @@
 
 mod cache;
 mod compaction;
+mod fleet;
 mod gc;
 mod history;
 mod query;
@@ -19,6 +20,7 @@ use prometheus::{
 
 pub use cache::{CacheMetrics, DiskRead};
 pub use compaction::CompactionMetrics;
+pub use fleet::FleetMetrics;
 pub use gc::GcMetrics;
 pub use history::{BackupOperation, HistoryMetrics, HistoryOperation};
 pub use query::QueryMetrics;
@@ -67,6 +69,8 @@ pub struct Metrics {
     pub history: HistoryMetrics,
     /// Discovery of work left by other nodes.
     pub finder: FinderMetrics,
+    /// The work among servers.
+    pub fleet: FleetMetrics,
     /// Corrupt objects.
     pub damage: DamageMetrics,
     registrar: Registrar,
@@ -91,6 +95,7 @@ impl Metrics {
             gc: GcMetrics::new(&mut registrar)?,
             history: HistoryMetrics::new(&mut registrar)?,
             finder: FinderMetrics::new(&mut registrar)?,
+            fleet: FleetMetrics::new(&mut registrar)?,
             damage: DamageMetrics::new(&mut registrar)?,
             registrar,
         })

@@ -23,6 +23,9 @@ fn record_everything(metrics: &Metrics) {
     metrics.compaction.count("asked", true);
     metrics.wal.observe_append(AppendOutcome::Committed, 0.1, 3);
     metrics.query.observe("vector", 0.02, 1_000);
+    let fleet = &metrics.fleet;
+    fleet.servers.with_label_values(&["Connected"]).set(1);
+    fleet.calls_total.with_label_values(&["scan", "ok"]).inc();
 }
 
 #[test]
@@ -35,6 +38,8 @@ fn every_metric_name_ends_in_its_unit() {
         "_requests",
         "_namespaces",
         "_segments",
+        "_servers",
+        "_entries",
         "_ratio",
     ];
     let metrics = metrics();

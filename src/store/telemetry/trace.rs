@@ -64,6 +64,16 @@ impl Span {
         )
     }
 
+    /// Starts a child of another server's span. Without a valid `traceparent` it is empty.
+    pub fn continuing(name: &'static str, traceparent: Option<&str>) -> Self {
+        match traceparent.and_then(|text| text.parse().ok()) {
+            Some(value) => {
+                Self::server(name, &HeaderMap::from_iter([(TRACEPARENT.clone(), value)]))
+            }
+            None => Self::default(),
+        }
+    }
+
     /// Starts the span of a flush or a merge, which is sampled if it has links. Outside of a sampled request it begins a trace.
     pub fn job(name: &'static str, links: Vec<Link>) -> Self {
         let parent = match Self::current().0 {
@@ -160,16 +170,28 @@ impl Span {
 
     /// Sets a string attribute.
     #[inline]
-    pub fn text(&self, key: &'static str, value: impl Display) -> &Self {
+    pub fn set_text(&self, key: &'static str, value: impl Display) -> &Self {
         self.record(|span| span.set_attribute(KeyValue::new(key, value.to_string())))
     }
 
     /// Sets an integer attribute.
     #[inline]
-    pub fn number(&self, key: &'static str, value: impl TryInto<i64>) -> &Self {
+    pub fn set_number(&self, key: &'static str, value: impl TryInto<i64>) -> &Self {
         self.record(|span| {
             span.set_attribute(KeyValue::new(key, value.try_into().unwrap_or(i64::MAX)))
         })
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `set_text`"]
+    pub fn text(&self, key: &'static str, value: impl Display) -> &Self {
+        self.set_text(key, value)
+    }
+
+    #[doc(hidden)]
+    #[deprecated = "use `set_number`"]
+    pub fn number(&self, key: &'static str, value: impl TryInto<i64>) -> &Self {
+        self.set_number(key, value)
     }
 
     /// Renames the span.
@@ -179,7 +201,7 @@ impl Span {
 
     /// Marks the span as failed. Takes a code rather than a message, which might quote a document.
     pub fn fail(&self, code: &'static str) -> &Self {
-        self.text("error.type", code)
+        self.set_text("error.type", code)
             .record(|span| span.set_status(Status::error(code)))
     }
 
@@ -227,6 +249,16 @@ impl Links {
             links.truncate(LINKS_MAX - 1);
             links.push_front((seq, span.span_context().clone()));
         });
+    }
+
+    /// The position and the `traceparent` of the newest span.
+    pub fn newest(&self) -> Option<(u64, String)> {
+        let links = self.0.lock();
+        let (seq, span) = links.front()?;
+        Some((
+            *seq,
+            format!("00-{}-{}-01", span.trace_id(), span.span_id()),
+        ))
     }
 
     /// Returns links to the spans whose positions match `is_covered`.

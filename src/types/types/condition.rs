@@ -31,4 +31,9 @@ pub trait Template: Debug + Send + Sync {
     ///
     /// Errors: `Malformed` or `InvalidRequest` if a value is invalid for its placeholder.
     fn filter(&self, new: &dyn Fn(&str) -> RawValue) -> Result<Filter>;
+
+    /// The path in the request and the JSON that it was parsed from, if it was.
+    fn source(&self) -> Option<(&str, &serde_json::Value)> {
+        None
+    }
 }

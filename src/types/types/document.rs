@@ -5,6 +5,8 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use super::condition::Condition;
 use super::filter::Filter;
 use super::operation::{DocumentOperation, OperationFailure};
@@ -12,7 +14,8 @@ use super::system::Purge;
 use super::{AttributeType, DistanceMetric, FullTextChange, IdKind, NamespaceSchema};
 
 /// An untyped request value: JSON's types, with number lists kept flat because most of them are vectors.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum RawValue {
     /// `null`.
     Null,
@@ -125,7 +128,8 @@ impl fmt::Display for RawValue {
 pub type RawAttributes = Vec<(Arc<str>, RawValue)>;
 
 /// A document in an upsert or patch: its id and its attributes in input order, including nulls.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Document {
     /// The id as sent: `Int`, `Uint` or `String`.
     pub id: RawValue,
@@ -134,7 +138,8 @@ pub struct Document {
 }
 
 /// An attribute's schema declaration in a request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct AttributeSpec {
     /// The declared type.
     pub kind: AttributeType,
@@ -171,7 +176,8 @@ impl AttributeSpec {
 }
 
 /// The `schema` part of a request.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct SchemaSpec {
     /// The declared kind of id.
     pub id_kind: Option<IdKind>,
@@ -181,8 +187,9 @@ pub struct SchemaSpec {
     pub drops: BTreeSet<String>,
 }
 
-/// An atomic write request.
-#[derive(Debug, Clone, Default)]
+/// An atomic write request. Its serialized form lacks the conditions, which only a higher layer can parse.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct WriteBatch {
     /// Documents to insert or replace in full.
     pub upserts: Vec<Document>,
@@ -220,10 +227,13 @@ pub struct WriteBatch {
     pub default_metric: Option<DistanceMetric>,
     /// `upsert_condition`: evaluated per id against the current document; a missing document is
     /// inserted unconditionally.
+    #[serde(skip)]
     pub upsert_condition: Option<Condition>,
     /// `patch_condition`: evaluated per id against the current document.
+    #[serde(skip)]
     pub patch_condition: Option<Condition>,
     /// `delete_condition`: evaluated per id against the current document; a missing document is skipped.
+    #[serde(skip)]
     pub delete_condition: Option<Condition>,
     /// `create_namespace`: `true` also creates an empty one, `false` never creates one.
     pub create_namespace: Option<bool>,
@@ -231,6 +241,8 @@ pub struct WriteBatch {
     pub must_be_first: bool,
     /// Whether the text attributes that `operations` add get full-text search.
     pub indexes_new_text: bool,
+    /// `sharding.num_shards`, which is set after the write unless the namespace has it.
+    pub num_shards: Option<u32>,
     /// `return_affected_ids`.
     pub return_affected_ids: bool,
     /// Estimated bytes of the decoded request, for memory budgets and group limits.
@@ -283,7 +295,8 @@ impl WriteBatch {
 }
 
 /// Deletes all documents that a filter matches.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct DeleteByFilter {
     /// Selects the documents.
     pub filter: Filter,
@@ -292,7 +305,8 @@ pub struct DeleteByFilter {
 }
 
 /// Patches all documents that a filter matches.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct PatchByFilter {
     /// Selects the documents.
     pub filter: Filter,
@@ -303,7 +317,8 @@ pub struct PatchByFilter {
 }
 
 /// The result of a write.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct WriteOutcome {
     /// The sequence of the commit.
     pub seq: super::WalSeq,

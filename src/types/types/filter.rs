@@ -2,11 +2,13 @@
 
 use std::ops::Bound;
 
+use serde::{Deserialize, Serialize};
+
 use super::document::RawValue;
 use super::tokens::QueryTokens;
 
 /// A comparison that takes one value, `null` included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CompareOp {
     /// Equal; with `null`: missing.
     Eq,
@@ -47,7 +49,7 @@ impl CompareOp {
 }
 
 /// A predicate on list elements; a missing list counts as empty.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ListOp {
     /// Any element equals the operand.
     Contains,
@@ -96,7 +98,7 @@ impl ListOp {
 }
 
 /// A pattern match on a string or the elements of a string list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PatternOp {
     /// The whole text matches a glob.
     Glob,
@@ -133,7 +135,7 @@ impl PatternOp {
 }
 
 /// A predicate on the tokens of a text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TokenOp {
     /// Contains all query tokens.
     All,
@@ -187,7 +189,8 @@ impl Filter {
 pub type TermRange = (Bound<String>, Bound<String>);
 
 /// A filter tree.
-#[derive(Debug, Clone, PartialEq, Hash)]
+#[derive(Debug, Clone, PartialEq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Filter {
     /// Conjunction; an empty list is true.
     And(Vec<Filter>),

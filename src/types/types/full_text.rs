@@ -265,7 +265,8 @@ impl FullText {
 }
 
 /// A partial update of full-text settings; omitted options are unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct FullTextChange {
     /// The tokenizer.
     pub tokenizer: Option<Tokenizer>,

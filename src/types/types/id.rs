@@ -10,8 +10,17 @@ use super::limits;
 use crate::error::{Code, Error, Result};
 
 /// A namespace's public name: `[A-Za-z0-9-_.]{1,128}`, not `.` or `..`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String")]
 pub struct NamespaceName(Arc<str>);
+
+impl TryFrom<String> for NamespaceName {
+    type Error = Error;
+
+    fn try_from(name: String) -> Result<Self> {
+        Self::parse(&name)
+    }
+}
 
 impl NamespaceName {
     /// Validates a name. Errors: `InvalidRequest`.
@@ -84,7 +93,7 @@ impl IdKind {
 }
 
 /// A document's id. The order is that of `order by id`: numbers by value, uuids and text by bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DocId {
     /// Unsigned 64-bit integer.
     Uint(u64),

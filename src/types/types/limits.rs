@@ -118,6 +118,8 @@ pub const TAIL_BYTES_MAX: u64 = 256 << 20;
 pub const BATCH_IDS_KEPT: usize = 1_024;
 /// Maximum number of writes queued for a namespace's next commit; further ones get 503.
 pub const WRITE_QUEUE_MAX: usize = 4_096;
+/// Maximum `num_shards` of a namespace (the public API's limit).
+pub const SHARDS_MAX: u32 = 256;
 /// Lost commit races after which a write fails with 503: another node is writing much faster.
 pub const LOST_SLOTS_MAX: u32 = 64;
 /// Requests with an `Idempotency-Key` remembered in the state.

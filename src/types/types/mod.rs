@@ -17,6 +17,7 @@ pub mod operation;
 pub mod order_bits;
 pub mod policy;
 pub mod quota;
+pub mod role;
 pub mod schema;
 pub mod segment;
 pub mod settings;

@@ -2,11 +2,13 @@
 
 use std::fmt::Display;
 
+use serde::{Deserialize, Serialize};
+
 use super::document::Document;
 use crate::error::{Code, Error, ErrorKind};
 
 /// The kind of an operation. All but `Upsert` fail if the document does not exist.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationKind {
     /// Inserts or replaces a document.
     Upsert,
@@ -43,7 +45,8 @@ impl OperationKind {
 }
 
 /// An operation on one document.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct DocumentOperation {
     /// The kind.
     pub kind: OperationKind,
@@ -52,7 +55,7 @@ pub struct DocumentOperation {
 }
 
 /// The reason an operation had no effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationFailure {
     /// The document does not exist, or has expired.
     NotFound,

@@ -26,7 +26,7 @@ pub struct MergeSettings {
     pub purge_soft_deleted: Option<bool>,
 }
 
-/// A request to keep a namespace warm on some servers. Stored and reported, but not yet acted on.
+/// A request to keep a namespace warm on some servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Pinning {
     /// Number of servers; at least 1.

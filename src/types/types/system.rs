@@ -1,5 +1,7 @@
 //! System attributes: timestamps that hide a document. A schema gains each on first use and never loses it.
 
+use serde::{Deserialize, Serialize};
+
 use super::{AttrId, NamespaceSchema, Timestamp};
 
 /// The time from which a document is hidden.
@@ -20,7 +22,7 @@ pub fn is_expiry_field(name: &str) -> bool {
 }
 
 /// A set of hidden documents to delete permanently.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purge {
     /// Documents that expire at or before this time.
     Expired(Timestamp),

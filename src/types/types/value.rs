@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::Timestamp;
 
 /// The type of one array element or of a scalar attribute.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ScalarType {
     /// UTF-8 text, ordered by bytes.
     String,

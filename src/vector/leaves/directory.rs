@@ -6,8 +6,12 @@ use super::block::block_bytes;
 use super::centroids::{Centroids, group_biases};
 use super::stop::{self, CALIBRATED_MISS_RATES, Patience};
 use crate::error::{Error, Result};
+use crate::ivf::DEFAULT_MISS_RATE;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits, Space, scaled_to, scan_bytes};
 use crate::types::DistanceMetric;
+
+/// The codes that a typical search must scan for its index to count as unselective. A shorter scan is cheap in any case.
+const UNSELECTIVE_CODES_MIN: usize = 40_000;
 
 /// The space, the centroids, and the position of each leaf.
 ///
@@ -57,6 +61,14 @@ impl Directory {
         let patience = self.patience.for_miss_rate(miss_rate.max(f64::EPSILON));
         let probes = stop::typical_probes(patience, neighbours as f32);
         (probes.ceil() as usize).clamp(1, self.leaves())
+    }
+
+    /// Whether the rows have so little structure that a typical search scans a large part of them, and reranks thousands.
+    pub fn is_unselective(&self) -> bool {
+        let n_probes = self.typical_probes(stop::CALIBRATED_K as f64, DEFAULT_MISS_RATE);
+        let n_codes =
+            self.first_blocks[self.leaves()] as usize * BLOCK_ROWS * n_probes / self.leaves();
+        n_codes >= UNSELECTIVE_CODES_MIN.max(self.rows as usize / 2)
     }
 
     /// The mean number of leaves that hold a row, counting padding, within the limits of a build.

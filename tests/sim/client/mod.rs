@@ -203,7 +203,7 @@ impl Client {
         for _ in 0..=REPEATS_MAX {
             let (name, batch) = (name_of(namespace), batch.clone());
             heard = self
-                .call(async move |engine: Engine| engine.write(&name, batch, key).await)
+                .call(async move |engine: Engine| engine.write_or_forward(&name, batch, key).await)
                 .await;
             lost |= matches!(heard, Err(CallError::Lost));
             if !lost || heard.is_ok() || key.is_none() {

@@ -215,7 +215,7 @@ impl Keeper {
             return heard.map(|seq| (seq, RequestOutcome::default()));
         }
         let batch = batch_of(request);
-        let ask = async move |engine: Engine| engine.write(&name(), batch, key).await;
+        let ask = async move |engine: Engine| engine.write_or_forward(&name(), batch, key).await;
         let heard = self.client.call(ask).await;
         heard.map(|outcome| (outcome.seq, done_of(&outcome)))
     }

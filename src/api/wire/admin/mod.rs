@@ -2,4 +2,5 @@
 
 pub mod keys;
 pub mod page;
+pub mod replication;
 pub mod tenants;

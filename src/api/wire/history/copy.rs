@@ -83,6 +83,7 @@ pub struct CopyRequest {
     pub source: NamespaceName,
     pub location: Location,
     pub api_key: Option<String>,
+    pub num_shards: Option<u32>,
 }
 
 /// Leaves out the key.
@@ -120,6 +121,7 @@ impl NameOr<CopySource> {
                 }
             },
             api_key: options.source_api_key,
+            num_shards: None,
         })
     }
 }

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Serialize;
 
 use super::full_text::FullTextConfig;
+use crate::engine::Distribution;
 use crate::engine::describe::{Description, NamespacePage};
 use crate::error::{Error, Result};
 use crate::types::{
@@ -167,6 +168,9 @@ pub struct Metadata {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     read_only: bool,
     schema: SchemaReply,
+    /// Present if the namespace has a number of shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sharding: Option<ShardingConfig>,
     /// An alias for `last_write_at`.
     updated_at: String,
 }
@@ -208,6 +212,49 @@ enum IndexState {
 struct PinningConfig {
     /// Number of replicas requested.
     replicas: u32,
+    /// Present if the server works with the others of its bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<PinningStatus>,
+}
+
+/// The replicas of a pinned namespace.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct PinningStatus {
+    /// Replicas for which there are servers.
+    replicas: usize,
+    /// Replicas that are warm.
+    ready_replicas: usize,
+    /// The share of their servers' query permits in use, 0 to 1.
+    utilization: f64,
+    /// The time of these figures in RFC 3339 format.
+    updated_at: String,
+}
+
+/// The sharding of a namespace.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+struct ShardingConfig {
+    /// The number of servers that share its searches.
+    num_shards: u32,
+}
+
+impl Metadata {
+    /// Adds the sharding and the status of the pinning.
+    pub fn with_distribution(mut self, distribution: Distribution) -> Self {
+        self.sharding = distribution
+            .num_shards
+            .map(|num_shards| ShardingConfig { num_shards });
+        if let Some(pinning) = &mut self.pinning {
+            pinning.status = distribution.pinning.map(|status| PinningStatus {
+                replicas: status.replicas,
+                ready_replicas: status.ready_replicas,
+                utilization: status.utilization,
+                updated_at: status.updated_at.to_rfc3339(),
+            });
+        }
+        self
+    }
 }
 
 /// Renders the metadata of a namespace.
@@ -234,7 +281,9 @@ pub fn metadata_view(description: &Description, version: MetadataVersion) -> Met
         last_write_at: description.last_write_at.to_rfc3339(),
         pinning: settings.pinning.map(|pinning| PinningConfig {
             replicas: pinning.replicas,
+            status: None,
         }),
+        sharding: None,
         read_only: settings.read_only,
         schema: metadata_schema(&description.schema),
         updated_at: description.last_write_at.to_rfc3339(),

@@ -1,4 +1,4 @@
-//! Namespace metadata updates: `read_only` and `pinning`.
+//! Namespace metadata updates: `read_only`, `pinning` and `sharding`.
 
 use std::num::NonZeroU32;
 
@@ -9,14 +9,17 @@ use crate::runtime::Meter;
 use crate::types::settings::{Pinning, SettingsChange};
 use crate::wire::json::fields::{Explicit, FromJson, Lazy, Object, object};
 use crate::wire::json::reader::{invalid, parse_object, wrong_type};
+use crate::wire::sharding::{ShardSettings, num_shards};
 
 object! {
     /// A change to a namespace's settings. Omitted fields stay as they are.
     pub struct MetadataUpdate {
         /// Whether to reject writes.
         read_only: Explicit<bool>,
-        /// Pins the namespace; null or false unpins it. The setting is only stored and reported.
+        /// Pins the namespace; null or false unpins it.
         pinning: Explicit<PinningUpdate>,
+        /// Changes the number of shards at once; null removes it (extension).
+        sharding: Explicit<ShardingUpdate>,
     }
 }
 
@@ -33,12 +36,40 @@ const DEFAULT_REPLICAS: u32 = 1;
 
 /// Parses a metadata update. Errors: `Malformed` for wrong shapes; `InvalidRequest` for unknown fields or zero replicas.
 pub fn parse_settings(body: &[u8], meter: &Meter) -> Result<SettingsChange> {
+    Ok(parse_metadata_update(body, meter)?.0)
+}
+
+/// Like [`parse_settings`], and returns the new sharding if there is one.
+pub fn parse_metadata_update(
+    body: &[u8],
+    meter: &Meter,
+) -> Result<(SettingsChange, Option<ShardingUpdate>)> {
     let update = MetadataUpdate::read("", &parse_object(body, meter)?)?;
-    Ok(SettingsChange {
+    let change = SettingsChange {
         read_only: update.read_only.0,
         pinning: update.pinning.0.map(|pinning| pinning.0),
         ..SettingsChange::default()
-    })
+    };
+    Ok((change, update.sharding.0))
+}
+
+/// The new number of shards, if any.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(inline, with = "Option<ShardSettings>")
+)]
+pub struct ShardingUpdate(pub Option<u32>);
+
+impl FromJson<'_> for ShardingUpdate {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        num_shards(
+            (!value.is_null())
+                .then(|| ShardSettings::from_json(path, value))
+                .transpose()?,
+        )
+        .map(Self)
+    }
 }
 
 /// The new pinning, if any.

@@ -23,6 +23,7 @@ use crate::wire::json::reader::{
 };
 use crate::wire::json::value::Names;
 use crate::wire::namespace::schema::SchemaUpdate;
+use crate::wire::sharding::{ShardSettings, num_shards};
 
 object! {
     /// An atomic write: all of its operations apply, or none.
@@ -51,10 +52,12 @@ object! {
         return_affected_ids: Option<bool>,
         /// The lifetime of upserted and patched documents without `$ttl_seconds` or `$expires_at` (extension).
         ttl_seconds: Option<Ttl>,
-        /// Creates the namespace as a copy of another. Excludes all other fields.
+        /// Creates the namespace as a copy of another. Excludes all other fields but `sharding`.
         copy_from_namespace: Option<NameOr<CopySource>>,
         /// Creates the namespace as a branch of another, without copying data. Excludes all other fields.
         branch_from_namespace: Option<NameOr<BranchSource>>,
+        /// Shards a namespace that has no number of shards yet. Another number is refused.
+        sharding: Option<ShardSettings>,
         /// Has no effect: backpressure always applies.
         disable_backpressure: Option<bool>,
         @streamed {
@@ -81,7 +84,7 @@ const COPY_FIELD: &str = "copy_from_namespace";
 const BRANCH_FIELD: &str = "branch_from_namespace";
 
 /// API fields that this version rejects as unsupported.
-const UNSUPPORTED_FIELDS: [&str; 2] = ["encryption", "sharding"];
+const UNSUPPORTED_FIELDS: [&str; 1] = ["encryption"];
 
 /// The request in the body of a write.
 #[derive(Debug)]
@@ -116,7 +119,16 @@ pub fn parse_write(body: &[u8], meter: &Meter) -> Result<WriteBody> {
         fields.branch_from_namespace.take(),
     ) {
         (None, None) => return Ok(WriteBody::Batch(Box::new(into_batch(fields, body.len())?))),
-        (Some(copy), None) => (COPY_FIELD, Fork::Copy(copy.into_copy(COPY_FIELD)?)),
+        (Some(copy), None) => {
+            let mut copy = copy.into_copy(COPY_FIELD)?;
+            copy.num_shards = num_shards(fields.sharding.take())?;
+            (COPY_FIELD, Fork::Copy(copy))
+        }
+        (None, Some(_)) if fields.sharding.is_some() => {
+            return Err(Error::invalid(
+                "a branch has the `sharding` of its source: change it by updating the metadata",
+            ));
+        }
         (None, Some(branch)) => (BRANCH_FIELD, Fork::Branch(branch.into_name(BRANCH_FIELD)?)),
         (Some(_), Some(_)) => {
             return Err(Error::invalid(format!(
@@ -212,6 +224,7 @@ fn into_batch(fields: Write, body_bytes: usize) -> Result<WriteBatch> {
         create_namespace: fields.create_namespace,
         return_affected_ids: fields.return_affected_ids.unwrap_or(false),
         bytes: body_bytes,
+        num_shards: num_shards(fields.sharding)?,
         ttl_seconds: fields.ttl_seconds.map(|ttl| ttl.0),
         ..WriteBatch::default()
     };

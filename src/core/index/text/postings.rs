@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use super::list::List;
 use super::{ListLocation, TermInfos, TextIndex};
@@ -50,7 +51,8 @@ impl Lengths {
 }
 
 /// BM25 corpus statistics over all live rows.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Corpus {
     /// The number of rows with at least one token.
     pub texts: u64,

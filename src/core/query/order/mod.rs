@@ -14,6 +14,7 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
+use serde::{Deserialize, Serialize};
 
 use columns::KeyColumns;
 pub use per_group::{BoundPer, cut};
@@ -176,7 +177,7 @@ pub(super) fn not_found(name: &str) -> Error {
 }
 
 /// A row's encoded sort key, comparable across batches under the same order.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SortKey(Box<[u8]>);
 
 impl SortKey {

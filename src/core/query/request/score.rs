@@ -1,11 +1,14 @@
 //! Scoring expressions, before binding to a schema.
 
+use serde::{Deserialize, Serialize};
+
 use crate::types::document::RawValue;
 use crate::types::filter::{Filter, TokenOp};
 use crate::types::tokens::QueryTokens;
 
 /// A scoring expression. Scores are never negative.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum ScoreExpr {
     /// 1 where the filter matches, else 0.
     Filter(Filter),
@@ -81,7 +84,8 @@ pub enum ScoreExpr {
 }
 
 /// The shape of `Saturate` and `Decay`.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Curve {
     /// The input at which the curve is 0.5; positive.
     pub midpoint: f64,

@@ -1,12 +1,15 @@
 //! Mergeable aggregate accumulators.
 
+use serde::{Deserialize, Serialize};
+
 use super::sketch::Sketch;
 use crate::query::exact::ExactSum;
 use crate::query::reply::Total;
 use crate::types::{ScalarType, Timestamp, order_bits};
 
 /// The state of one aggregate for one group.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) enum Accumulator {
     Count(u64),
     Integers(i128),

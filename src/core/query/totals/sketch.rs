@@ -5,19 +5,23 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::types::order_bits;
 
 /// Bits that select a bucket: sign, exponent and ten mantissa bits.
 const BUCKET_BITS: u32 = 1 + 11 + 10;
 
 /// A sparse histogram.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(super) struct Sketch {
     buckets: BTreeMap<u32, Bucket>,
 }
 
 /// A histogram bucket.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Bucket {
     n_values: u64,
     min: f64,

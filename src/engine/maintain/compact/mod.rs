@@ -27,6 +27,7 @@ use super::suspects::consider_repair;
 use super::vector_index::{BuildReason, build_due_indexes};
 use crate::boxed;
 use crate::error::{Code, Error, Result};
+use crate::fleet::messages::DelegatedJob;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
 use crate::lsm::state::Lifecycle;
@@ -90,7 +91,11 @@ pub(super) fn consider_compaction(namespace: &Arc<Namespace>, view: &View) {
     if view.state.life != Lifecycle::Live || namespace.shared.shutdown.is_triggered() {
         return;
     }
-    if namespace.due_compaction(view).is_some() {
+    let job = namespace.due_compaction(view).map(|scope| match scope {
+        CompactionScope::Small => DelegatedJob::MergeSmall,
+        CompactionScope::Due | CompactionScope::All => DelegatedJob::Upkeep,
+    });
+    if job.is_some_and(|job| !namespace.delegate(job)) {
         spawn_job(
             namespace,
             |handle| &handle.compactor.job,
@@ -278,8 +283,8 @@ async fn compact_next(
         .segment_spans
         .select(|seq| job.inputs.iter().any(|input| input.claim.0 == seq));
     let span = Span::job("merge", links);
-    span.text("db.namespace", &namespace.name)
-        .number("elacsym.segments", job.inputs.len());
+    span.set_text("db.namespace", &namespace.name)
+        .set_number("elacsym.segments", job.inputs.len());
     namespace.segment_spans.push(claim.0, &span);
     let outcome = span
         .scope(run_claimed_compaction(namespace, claim, &view, &job))

@@ -27,6 +27,7 @@ use super::segment_claims::{
 use super::suspects::consider_repair;
 use crate::boxed;
 use crate::error::{Code, Error, Result};
+use crate::fleet::messages::DelegatedJob;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::state::Lifecycle;
 use crate::lsm::vector_policy::{self, IndexJob};
@@ -55,7 +56,12 @@ pub(super) enum BuildReason {
 
 /// Starts the job if an index is due to be built or dropped, unless it is running.
 pub(super) fn consider_vector_index(namespace: &Arc<Namespace>, view: &View) {
-    if is_due(namespace, view) {
+    // Only this server knows which files it found damaged.
+    let is_delegated = || {
+        namespace.vector_builder.damaged_files.lock().is_empty()
+            && namespace.delegate(DelegatedJob::Upkeep)
+    };
+    if is_due(namespace, view) && !is_delegated() {
         spawn_job(
             namespace,
             |this| &this.vector_builder.job,

@@ -48,6 +48,11 @@ impl Admission {
         })
     }
 
+    /// The share of the permits that are taken.
+    pub(crate) fn utilization(&self) -> f64 {
+        self.permits.in_use() as f64 / self.limits.total.max(1) as f64
+    }
+
     fn rejection_error(&self, rejection: Rejection, name: &NamespaceName) -> Error {
         let SemaphoreLimits {
             total,

@@ -11,7 +11,7 @@ mod recall_sample;
 mod warm;
 mod writable;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::{self, BoxFuture, FutureExt};
@@ -33,6 +33,7 @@ use super::results::ResultCache;
 use crate::error::{Error, Result};
 use crate::format::{corrupt, path};
 use crate::lsm::{Segment, State};
+use crate::peers::Fleet;
 use crate::runtime::MemoryBudget;
 use crate::runtime::compute::ComputePool;
 use crate::runtime::shutdown::Shutdown;
@@ -91,6 +92,8 @@ pub(crate) struct NodeState {
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tasks: Tasks,
+    /// The other servers, once this node has joined them.
+    pub(crate) fleet: OnceLock<Arc<Fleet>>,
     pub(crate) writable: WriteHealth,
     /// Dirty namespaces to announce to other nodes.
     pub(crate) dirty: DirtyNotes,
@@ -148,6 +151,7 @@ impl NodeState {
             compute: world.compute,
             metrics: world.metrics,
             tasks: Tasks::default(),
+            fleet: OnceLock::new(),
             writable: WriteHealth::default(),
             dirty: DirtyNotes::default(),
             quarantine: Quarantine::default(),

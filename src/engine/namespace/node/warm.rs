@@ -9,8 +9,10 @@ use parking_lot::Mutex;
 
 use super::NodeState;
 use crate::error::Result;
+use crate::fleet::{STRIPE_ROWS, stripe_key};
 use crate::namespace::view::View;
-use crate::segment::{SegmentFile, VectorIndexReader};
+use crate::peers::{Member, Shards};
+use crate::segment::{SegmentFile, VectorIndexReader, leaves_fit};
 use crate::store::cache::Admission;
 use crate::types::NamespaceName;
 
@@ -36,7 +38,7 @@ pub struct WarmProgress {
 /// A warm-up pass over the files of a namespace.
 #[derive(Debug)]
 struct WarmupPass {
-    /// Hashes of the index files, which change with flushes, merges and builds.
+    /// Hashes of the index files, which change with flushes, merges and builds, and the ids of the servers that share them.
     segments: Vec<u128>,
     bytes_total: u64,
     bytes_ready: AtomicU64,
@@ -93,14 +95,20 @@ impl WarmupPasses {
         &self,
         name: &NamespaceName,
         view: &View,
+        shards: Option<&Shards>,
         capacity_bytes: u64,
         now_ms: u64,
     ) -> (Arc<WarmupPass>, bool) {
         let segments = view.state.segments.iter();
         let indexes = view.vector_indexes.iter();
+        let members = shards.iter().flat_map(|shards| shards.placement.servers());
         let hashes: Vec<u128> = segments
             .map(|segment| segment.index.hash)
             .chain(indexes.map(|reader| reader.index().directory.hash))
+            .chain(members.map(|member| match member {
+                Member::Local => 0,
+                Member::Remote(peer) => peer.record.id.0,
+            }))
             .collect();
         let mut passes_by_name = self.passes_by_name.lock();
         passes_by_name.retain(|_, pass| {
@@ -134,19 +142,30 @@ impl WarmupPasses {
 }
 
 impl NodeState {
-    /// Starts a pass over a view's files unless one is current, and reports its progress.
-    pub(crate) fn warm(self: &Arc<Self>, name: &NamespaceName, view: Arc<View>) -> WarmProgress {
+    /// Starts a pass over a view's files, or this server's share of them, unless one is current, and reports its progress.
+    pub(crate) fn warm(
+        self: &Arc<Self>,
+        name: &NamespaceName,
+        view: Arc<View>,
+        shards: Option<Arc<Shards>>,
+    ) -> WarmProgress {
+        let shards = shards.filter(|shards| !shards.is_local());
         let now_ms = self.clock.monotonic_ms();
         let capacity_bytes = self.cache.room_bytes();
-        let (pass, is_new) = self
-            .warmup_passes
-            .find_or_begin(name, &view, capacity_bytes, now_ms);
+        let (pass, is_new) = self.warmup_passes.find_or_begin(
+            name,
+            &view,
+            shards.as_deref(),
+            capacity_bytes,
+            now_ms,
+        );
         if is_new {
             let (shared, pass, name) = (Arc::clone(self), Arc::clone(&pass), name.clone());
             self.tasks.spawn(async move {
-                if let Err(error) = shared.load_files(&view, &pass).await {
-                    let error = error.chain();
-                    tracing::warn!(namespace = %name, error, "cache warm-up failed");
+                match shared.load_files(&view, shards.as_deref(), &pass).await {
+                    // The total includes the shares of other servers.
+                    Ok(()) => pass.bytes_ready.store(pass.bytes_total, Ordering::Relaxed),
+                    Err(error) => tracing::warn!(namespace = %name, error = error.chain(), "cache warm-up failed"),
                 }
                 pass.at_ms
                     .store(shared.clock.monotonic_ms(), Ordering::Relaxed);
@@ -188,18 +207,66 @@ impl NodeState {
         Ok(())
     }
 
+    /// Reads the full vectors that this server reranks, as far as there is room.
+    async fn load_stripes(&self, view: &View, shards: &Shards, pass: &WarmupPass) -> Result<()> {
+        for reader in view.segments.iter() {
+            let segment = reader.segment();
+            for first_row in (0..segment.rows as u32).step_by(STRIPE_ROWS as usize) {
+                if pass.bytes_ready.load(Ordering::Relaxed) >= pass.bytes_total
+                    || self.shutdown.is_triggered()
+                {
+                    return Ok(());
+                }
+                if !shards.holds(stripe_key(segment.parquet.hash, first_row)) {
+                    continue;
+                }
+                for (_, attribute) in view.schema.vectors() {
+                    let n_bytes = reader
+                        .warm_vectors(
+                            attribute.id,
+                            first_row..first_row.saturating_add(STRIPE_ROWS),
+                        )
+                        .await?;
+                    pass.bytes_ready.fetch_add(n_bytes, Ordering::Relaxed);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the files of a view: vector indexes, the indexes of segments, then documents, as far as there is room.
-    async fn load_files(&self, view: &View, pass: &WarmupPass) -> Result<()> {
+    async fn load_files(
+        &self,
+        view: &View,
+        shards: Option<&Shards>,
+        pass: &WarmupPass,
+    ) -> Result<()> {
         let _permit = self.warmup_passes.acquire().await;
+        let holds = |hash: u128| shards.is_none_or(|shards| shards.holds(hash as u64));
+        let scans_all_leaves = shards.is_none_or(|shards| {
+            shards.includes_this_server() && leaves_fit(&view.vector_indexes, &self.cache)
+        });
         for reader in view.vector_indexes.iter() {
+            if !scans_all_leaves && !holds(reader.index().directory.hash) {
+                continue;
+            }
             match self.load_leaves(reader, pass).await {
                 // The next query reports it for repair, and reads the segments instead.
                 Err(error) if reader.is_damaged_by(&error) => {}
                 outcome => outcome?,
             }
         }
-        for file in [SegmentFile::Index, SegmentFile::Documents] {
+        let mut files = vec![SegmentFile::Index, SegmentFile::Documents];
+        if let Some(shards) = shards.filter(|_| !view.schema.vectors().is_empty()) {
+            self.load_stripes(view, shards, pass).await?;
+            // They consist mostly of the stripes of other servers.
+            files.retain(|file| *file != SegmentFile::Documents);
+        }
+        for file in files {
             for segment in view.segments.iter() {
+                if !holds(segment.segment().parquet.hash) {
+                    continue;
+                }
                 let bytes_ready = pass.bytes_ready.load(Ordering::Relaxed);
                 let capacity_bytes = pass.bytes_total.saturating_sub(bytes_ready);
                 if capacity_bytes == 0 || self.shutdown.is_triggered() {

@@ -29,6 +29,22 @@ pub(in crate::read) async fn run(
     plan: &Arc<BoundTotals>,
 ) -> Result<SubqueryOutput<SubqueryResult>> {
     let (parts, stats) = prune_segments(source, plan.filter.as_ref());
+    let total = aggregate(source, parts, plan).await?;
+    let (result, next) = source.compute.run(move || total.finish()).await??;
+    Ok(SubqueryOutput {
+        result,
+        next,
+        stats,
+    })
+}
+
+/// Aggregates the tail and some segments. Errors and cancel safety: as `run`.
+#[boxed]
+pub(in crate::read) async fn aggregate(
+    source: &Source,
+    parts: Vec<(Part, Verdict)>,
+    plan: &Arc<BoundTotals>,
+) -> Result<Totals> {
     let segments: Vec<_> = parts
         .into_iter()
         .map(|(part, verdict)| aggregate_segment(source, part, verdict, plan))
@@ -42,13 +58,7 @@ pub(in crate::read) async fn run(
         Ok(total)
     };
     let (tail, segments) = future::try_join(aggregate_tail(source, plan), segments).await?;
-    let total = merge_on_pool(source, tail, segments).await?;
-    let (result, next_page) = source.compute.run(move || total.finish()).await??;
-    Ok(SubqueryOutput {
-        result,
-        next: next_page,
-        stats,
-    })
+    merge_on_pool(source, tail, segments).await
 }
 
 /// Merges on the compute pool: there may be thousands of groups.

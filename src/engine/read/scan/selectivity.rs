@@ -11,7 +11,7 @@ use crate::filter::{BoundFilter, Verdict};
 use crate::namespace::{predicted_selectivity, with_segment_context};
 use crate::read::source::{Part, Source};
 use crate::store::cache::{BlockCache, CacheLimits};
-use crate::telemetry::Metrics;
+use crate::telemetry::metrics::CacheMetrics;
 
 /// Segments whose matches are counted, among those that their statistics leave in doubt. They stand for the others.
 const COUNTED_SEGMENTS_MAX: usize = 4;
@@ -72,7 +72,7 @@ fn isolate_cold_segments(parts: &mut [(Part, Verdict)]) -> Result<()> {
     {
         let (limits, metrics) = (
             CacheLimits::of_total(PRIVATE_CACHE_BYTES),
-            Metrics::new()?.cache,
+            CacheMetrics::unregistered()?,
         );
         part.reader = part
             .reader

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::filter::RowMask;
+use crate::fleet::scans::{NearestRows, OrderedRow, ScanResult};
 use crate::query::order::{BoundOrder, OrderTop, SortKey};
 use crate::read::source::{PartId, RowAddress};
 use crate::rows;
@@ -43,6 +44,96 @@ impl SegmentTop {
     pub(in crate::read) fn is_by_codes(&self) -> bool {
         matches!(self, Self::Nearest { by_codes: true, .. })
     }
+}
+
+/// Converts the best rows of the segments with these `numbers` for another server, without those beyond `max_distance`.
+pub(in crate::read) fn into_result(
+    tops: Vec<SegmentTop>,
+    numbers: &[usize],
+    max_distance: f64,
+) -> ScanResult {
+    let position = |segment: usize| numbers.partition_point(|number| *number < segment);
+    let mut result = ScanResult::default();
+    for top in tops {
+        match top {
+            SegmentTop::Nearest {
+                segment_number,
+                top_rows: mut rows,
+                by_codes,
+            } => {
+                rows.retain(|(distance, _)| {
+                    distance.partial_cmp(&max_distance) != Some(std::cmp::Ordering::Greater)
+                });
+                result.nearest.push(NearestRows {
+                    segment: position(segment_number),
+                    rows,
+                    by_codes,
+                });
+            }
+            SegmentTop::Ordered(rows) => {
+                for SortedRow {
+                    key,
+                    address,
+                    id,
+                    group_key,
+                } in rows
+                {
+                    if let RowAddress::Segment { segment, row } = address {
+                        result.ordered.push(OrderedRow {
+                            segment: position(segment),
+                            row,
+                            id,
+                            key,
+                            group_key,
+                        });
+                    }
+                }
+            }
+        }
+    }
+    result
+}
+
+/// Reverses [`into_result`]; `None` if the result names another segment.
+pub(in crate::read) fn from_result(
+    result: ScanResult,
+    numbers: &[usize],
+) -> Option<Vec<SegmentTop>> {
+    let nearest = result.nearest.into_iter().map(
+        |NearestRows {
+             segment,
+             rows,
+             by_codes,
+         }| {
+            Some(SegmentTop::Nearest {
+                segment_number: *numbers.get(segment)?,
+                top_rows: rows,
+                by_codes,
+            })
+        },
+    );
+    let ordered = result.ordered.into_iter().map(
+        |OrderedRow {
+             segment,
+             row,
+             id,
+             key,
+             group_key,
+         }| {
+            Some(SortedRow {
+                key,
+                address: RowAddress::Segment {
+                    segment: *numbers.get(segment)?,
+                    row,
+                },
+                id,
+                group_key,
+            })
+        },
+    );
+    nearest
+        .chain([ordered.collect::<Option<_>>().map(SegmentTop::Ordered)])
+        .collect()
 }
 
 /// Returns the top `k` rows of a batch among those in `mask`.

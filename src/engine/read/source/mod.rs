@@ -5,6 +5,7 @@
 
 mod address;
 mod part;
+mod spread;
 mod tail_rows;
 mod texts;
 
@@ -29,6 +30,7 @@ use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
 pub(super) use self::address::{PartId, RowAddress};
 pub(super) use self::part::{DeferredRanges, Part, divide_cache_budget, find_part};
+pub(super) use self::spread::{Spread, remote_or_local};
 pub(super) use self::tail_rows::TailRows;
 pub(super) use self::texts::{Clause, ScoreColumns, Texts};
 
@@ -62,6 +64,10 @@ pub(crate) struct Source {
     pub(super) texts: Option<Arc<Texts>>,
     /// The synonyms of the namespace, if the request has a search box.
     pub(super) thesaurus: Option<Arc<Thesaurus>>,
+    /// The servers that share the work; `None` if this one does it all.
+    pub(super) spread: Option<Arc<Spread>>,
+    /// The numbers of the segments to read, ascending; `None` for all.
+    pub(super) share: Option<Arc<[usize]>>,
     /// Bytes that its scans may bring into the cache.
     pub(super) scan_bytes: u64,
     /// The work of vector searches; set if result rows carry explanations.
@@ -91,6 +97,8 @@ impl Source {
             warmup: Arc::default(),
             texts: None,
             thesaurus: None,
+            spread: None,
+            share: None,
             scan_bytes: shared.cache.scan_bytes(),
             work: None,
         }
@@ -119,8 +127,29 @@ impl Source {
         let segments = self.segments.iter().map(SegmentReader::in_background);
         Self {
             segments: segments.collect(),
+            spread: None,
             scan_bytes: 0,
             work: None,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a copy with the tail and only these segments, which keep their numbers.
+    pub(super) fn with_share(&self, numbers: &[usize]) -> Self {
+        let has_member = |reader: &&VectorIndexReader| {
+            reader
+                .members()
+                .iter()
+                .any(|member| numbers.binary_search(&member.position).is_ok())
+        };
+        Self {
+            vector_indexes: self
+                .vector_indexes
+                .iter()
+                .filter(has_member)
+                .cloned()
+                .collect(),
+            share: Some(numbers.into()),
             ..self.clone()
         }
     }
@@ -129,6 +158,11 @@ impl Source {
     pub(super) fn parts(&self) -> Vec<Part> {
         let parts = self.segments.iter().zip(self.live_masks.iter()).enumerate();
         parts
+            .filter(|(number, _)| {
+                self.share
+                    .as_ref()
+                    .is_none_or(|share| share.binary_search(number).is_ok())
+            })
             .map(|(segment_number, (reader, live_mask))| Part {
                 segment_number,
                 reader: reader.clone(),

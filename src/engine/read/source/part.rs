@@ -65,7 +65,7 @@ impl Part {
     /// Starts the span of a search in this segment.
     pub(in crate::read) fn span(&self) -> Span {
         let span = Span::child("search.segment");
-        span.text("elacsym.key", &self.reader.segment().parquet.path);
+        span.set_text("elacsym.key", &self.reader.segment().parquet.path);
         span
     }
 

@@ -1,6 +1,6 @@
 //! The loaded text clauses of a query, which score and highlight rows without I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -30,7 +30,8 @@ pub(in crate::read) struct Clause {
     /// The statistics of the visible rows.
     pub(in crate::read) corpus: Corpus,
     pub(in crate::read) chunks: Vec<Postings>,
-    pub(in crate::read) segments: Vec<Postings>,
+    /// By the number of the segment.
+    pub(in crate::read) segments: BTreeMap<usize, Postings>,
     /// The highest k-th score of any part so far, as `f64` bits. Rows that score less cannot be in the result.
     pub(in crate::read) floor: AtomicU64,
 }
@@ -189,7 +190,7 @@ impl Clause {
     pub(in crate::read) fn postings(&self, part: PartId) -> Result<&Postings> {
         let postings = match part {
             PartId::Tail(chunk) => self.chunks.get(chunk),
-            PartId::Segment(segment) => self.segments.get(segment),
+            PartId::Segment(segment) => self.segments.get(&segment),
         };
         postings.ok_or_else(|| Error::internal(format!("{part:?} has no posting lists loaded")))
     }

@@ -1,6 +1,7 @@
 //! Loads the posting lists of text clauses. Scores depend on global document frequencies, so all parts are loaded first,
 //! concurrently.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -9,7 +10,7 @@ use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::boxed;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::index::{Corpus, Postings, Scorer, TextInMemory};
 use crate::lsm::Chunk;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
@@ -34,6 +35,46 @@ pub(in crate::read) async fn with_texts(source: &Source, query: &BoundQuery) -> 
     })
 }
 
+/// Like `with_texts`, for a share of the rows that is scored by the `statistics` of all.
+pub(in crate::read) async fn with_global_texts(
+    source: Source,
+    query: &BoundQuery,
+    statistics: &[Corpus],
+) -> Result<Source> {
+    if query.texts.len() != statistics.len() {
+        return Err(Error::internal(format!(
+            "expected statistics for {} text clauses, found {}",
+            query.texts.len(),
+            statistics.len()
+        )));
+    }
+    if statistics.is_empty() {
+        return Ok(source);
+    }
+    let mut texts = load_texts(&source, &query.texts).await?;
+    for (clause, corpus) in texts.0.iter_mut().zip(statistics) {
+        clause.scorer = Scorer::new(&clause.text.settings, &clause.text.times, corpus);
+        clause.corpus = corpus.clone();
+    }
+    Ok(Source {
+        texts: Some(Arc::new(texts)),
+        ..source
+    })
+}
+
+/// Counts the terms of each text clause in the visible rows. Errors and cancel safety: as `with_texts`.
+pub(in crate::read) async fn count_terms(
+    source: &Source,
+    query: &BoundQuery,
+) -> Result<Vec<Corpus>> {
+    Ok(load_texts(source, &query.texts)
+        .await?
+        .0
+        .into_iter()
+        .map(|clause| clause.corpus)
+        .collect())
+}
+
 #[boxed]
 async fn load_texts(source: &Source, clauses: &[Arc<TextClause>]) -> Result<Texts> {
     // Borrowing futures would not be `Send`.
@@ -52,18 +93,18 @@ pub(super) async fn load_clause(source: Source, text: Arc<TextClause>) -> Result
         .collect();
     let segments = stream::iter(segments).buffered(SEGMENT_CONCURRENCY);
     let (segments, (chunks, mut corpus)) = future::try_join(
-        segments.try_collect::<Vec<Postings>>(),
+        segments.try_collect::<BTreeMap<usize, Postings>>(),
         tail_postings(source.clone(), Arc::clone(&text)),
     )
     .await?;
-    let segment_lists = segments.iter().zip(source.live_masks.iter());
-    let bytes_to_count =
-        segment_lists.map(|(postings, live_mask)| postings.bytes_to_count(live_mask));
+    let bytes_to_count = segments
+        .iter()
+        .map(|(number, postings)| postings.bytes_to_count(&source.live_masks[*number]));
     let n_bytes = bytes_to_count.sum();
     let live_masks = Arc::clone(&source.live_masks);
     let gather = move || {
-        for (postings, live_mask) in segments.iter().zip(live_masks.iter()) {
-            corpus.add(&postings.count(live_mask)?);
+        for (number, postings) in &segments {
+            corpus.add(&postings.count(&live_masks[*number])?);
         }
         Ok(Clause {
             column: text.column,
@@ -85,11 +126,11 @@ pub(super) fn has_match(clause: &Clause, source: &Source) -> Result<bool> {
         .chunks
         .iter()
         .map(|chunk| Arc::new(live_in_chunk(chunk, source)));
-    let parts = clause
+    let segments = clause
         .segments
         .iter()
-        .chain(&clause.chunks)
-        .zip(source.live_masks.iter().cloned().chain(tail_masks));
+        .map(|(number, postings)| (postings, Arc::clone(&source.live_masks[*number])));
+    let parts = segments.chain(clause.chunks.iter().zip(tail_masks));
     for (postings, live_mask) in parts.filter(|(postings, _)| postings.has_text()) {
         if postings
             .matching(false)?
@@ -102,9 +143,12 @@ pub(super) fn has_match(clause: &Clause, source: &Source) -> Result<bool> {
     Ok(false)
 }
 
-async fn segment_postings(part: Part, clause: Arc<TextClause>) -> Result<Postings> {
+async fn segment_postings(part: Part, clause: Arc<TextClause>) -> Result<(usize, Postings)> {
     let postings = read_postings(&part, &clause).await;
-    postings.map_err(|error| with_segment_context(error, part.reader.segment()))
+    Ok((
+        part.segment_number,
+        postings.map_err(|error| with_segment_context(error, part.reader.segment()))?,
+    ))
 }
 
 async fn read_postings(part: &Part, clause: &TextClause) -> Result<Postings> {

@@ -114,7 +114,7 @@ fn nearest_of(
 }
 
 /// Re-ranks distinct candidates, all in `parts` and likeliest first, by their full vectors.
-pub(super) async fn rerank(
+pub(super) async fn rerank_locally(
     parts: &[Part],
     mut candidates: Vec<CandidateRow>,
     nearest: NearestQuery<'_>,

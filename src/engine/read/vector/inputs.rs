@@ -1,6 +1,7 @@
 //! Inputs and limits that the nearest-neighbour searches share.
 
 use crate::query::bind::{BoundQuery, BoundRank};
+use crate::read::source::Spread;
 use crate::types::{AttrId, DistanceMetric};
 
 /// Maximum rows of a segment that are read individually.
@@ -16,7 +17,9 @@ pub(in crate::read) struct NearestQuery<'a> {
     /// Whether to compare every matching vector.
     pub(in crate::read) exact: bool,
     /// Whether only ids are returned. With attributes, they are read from the documents too.
-    pub(super) is_bare: bool,
+    pub(in crate::read) is_bare: bool,
+    /// The servers that hold the full vectors; `None` if this one reads them all.
+    pub(in crate::read) spread: Option<&'a Spread>,
 }
 
 impl<'a> NearestQuery<'a> {
@@ -35,6 +38,7 @@ impl<'a> NearestQuery<'a> {
                 k: query.wanted(),
                 exact: *exact,
                 is_bare: query.is_bare(),
+                spread: None,
             }),
             BoundRank::Order(_) => None,
         }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 
-use super::exact::{CandidateRow, rerank};
+use super::exact::CandidateRow;
 use super::inputs::NearestQuery;
 use super::plan::IndexProbe;
+use super::rerank::rerank;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::read::scan::INLINE_SCAN_BYTES;
@@ -132,7 +133,7 @@ pub(super) async fn search(
         return Ok(Vec::new());
     };
     let span = Span::child("search.clusters");
-    span.number("elacsym.segments", member_parts.len());
+    span.set_number("elacsym.segments", member_parts.len());
     let miss_rate = member_parts
         .iter()
         .map(|part| part.miss_rate(nearest.attribute))

@@ -9,5 +9,6 @@ mod filter;
 pub(super) mod inputs;
 pub(super) mod leaves;
 pub(super) mod plan;
+pub(super) mod rerank;
 pub(super) mod search;
 mod segments;

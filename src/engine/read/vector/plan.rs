@@ -44,13 +44,15 @@ impl IndexProbe {
     }
 }
 
-/// The indexes that can answer a search.
+/// The indexes that can answer a search, and are worth it.
 pub(in crate::read) fn usable_indexes<'a>(
     readers: &'a [VectorIndexReader],
     nearest: NearestQuery<'_>,
 ) -> Vec<&'a VectorIndexReader> {
     let is_usable = |reader: &&VectorIndexReader| {
-        !nearest.exact && reader.serves(nearest.attribute, nearest.metric, nearest.vector.len())
+        !nearest.exact
+            && reader.serves(nearest.attribute, nearest.metric, nearest.vector.len())
+            && !reader.is_known_unselective()
     };
     readers.iter().filter(is_usable).collect()
 }

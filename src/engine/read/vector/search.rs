@@ -121,6 +121,7 @@ async fn open_indexes(
         .await?
         .into_iter()
         .flatten()
+        .filter(|index| !index.reader.is_known_unselective())
         .collect())
 }
 

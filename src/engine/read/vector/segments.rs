@@ -6,9 +6,10 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::exact::{CandidateRow, compare_part, rerank};
+use super::exact::{CandidateRow, compare_part};
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use super::plan::{Strategy, codes_spare_reads};
+use super::rerank::rerank;
 use crate::boxed;
 use crate::error::Result;
 use crate::format::segment::VectorClusters;
@@ -18,6 +19,7 @@ use crate::read::scan::top::SegmentTop;
 use crate::read::source::Part;
 use crate::read::warmup::WarmupJob;
 use crate::segment::{ClusterCodes, Codes, ResidentCodes};
+use crate::store::StoreKind;
 use crate::telemetry::Span;
 use crate::types::AttrId;
 use crate::vector::ivf::{ClusterBytes, ClusterProbe, Clusters, Search, SearchTarget, deviations};
@@ -28,6 +30,11 @@ const FETCHED_CODES_BYTES_MAX: u64 = 16 << 20;
 
 /// The cost of reading one vector by itself, in bytes of codes that could be loaded instead.
 const VECTOR_READ_BYTES: u64 = 16 << 10;
+
+/// Segments from which a search reads a large part of their codes, since it probes the nearest clusters of each.
+const MANY_SEGMENTS: usize = 32;
+/// The codes that a search may load before it runs: about half a second.
+const LOADED_AT_ONCE_BYTES_MAX: u64 = 512 << 20;
 
 /// A segment whose matching rows are to be searched by their codes.
 #[derive(Debug, Clone)]
@@ -43,7 +50,11 @@ struct ClusteredPart {
 #[boxed]
 pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Result<Vec<SegmentTop>> {
     let (mut by_codes, mut by_vectors) = (Vec::with_capacity(parts.len()), Vec::new());
-    for (part, clusters) in parts.iter().zip(open_all(&parts, nearest).await?) {
+    let all_clusters = open_all(&parts, nearest).await?;
+    if parts.len() >= MANY_SEGMENTS {
+        load_codes_at_once(&parts, &all_clusters, nearest.attribute).await;
+    }
+    for (part, clusters) in parts.iter().zip(all_clusters) {
         let Some(clusters) = clusters else {
             by_vectors.push(part.clone());
             continue;
@@ -80,6 +91,38 @@ pub(super) async fn search(parts: Vec<Part>, nearest: NearestQuery<'_>) -> Resul
         future::try_join(exact_scans, search_readable(&parts, by_codes, nearest)).await?;
     tops.extend(tops_by_codes);
     Ok(tops)
+}
+
+/// Loads all codes of unfiltered segments from a local disk, if they fit easily. Reading them cluster by cluster first would copy most
+/// of them twice, and a background load would wait behind the merges of these very segments.
+#[boxed]
+async fn load_codes_at_once(
+    parts: &[Part],
+    clusters: &[Option<Arc<VectorClusters>>],
+    attribute: AttrId,
+) {
+    let n_bytes: u64 = clusters
+        .iter()
+        .flatten()
+        .map(|clusters| clusters.codes_bytes())
+        .sum();
+    let reader = &parts[0].reader;
+    if reader.bucket().kind() != StoreKind::Local
+        || n_bytes > LOADED_AT_ONCE_BYTES_MAX.min(reader.cache().spare_bytes())
+    {
+        return;
+    }
+    for (part, clusters) in parts.iter().zip(clusters) {
+        let codes = part.reader.resident_codes(attribute);
+        if let Some(clusters) = clusters
+            && 2 * part.live_mask.count() > part.live_mask.len()
+            && !codes.is_whole()
+            && let Some(_load) = codes.begin_load()
+        {
+            // The search meets the same error, and works around it.
+            let _ = part.reader.load_codes(attribute, clusters).await;
+        }
+    }
 }
 
 /// Opens the clusters of each segment, concurrently. No future is created if none needs I/O.
@@ -120,7 +163,7 @@ async fn search_readable(
         let segments: Arc<[ClusteredPart]> = indexed.into();
         let span = Span::child("search.clusters");
         let error = match span
-            .number("elacsym.segments", segments.len())
+            .set_number("elacsym.segments", segments.len())
             .scope(search_by_codes(parts, &segments, nearest))
             .await
         {

@@ -205,6 +205,16 @@ impl VectorIndexReader {
         })
     }
 
+    /// Whether the index is open and unselective. The finer codes of its segments then find the same rows at half the cost.
+    pub fn is_known_unselective(&self) -> bool {
+        self.cached_directory().is_some_and(|directory| {
+            directory
+                .0
+                .as_ref()
+                .is_some_and(|leaves| leaves.directory().is_unselective())
+        })
+    }
+
     /// Opens the index, with one round of reads on a cache miss. Concurrent callers share them.
     ///
     /// Errors: `Corrupted` naming the file; `Unavailable`, with code `object_missing` if one is gone. Cancel safe.

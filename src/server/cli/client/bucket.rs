@@ -152,10 +152,10 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
     let elapsed_ms = || clock.monotonic_ms().saturating_sub(started_ms);
     match call {
         NamespaceCall::Schema => to_json(schema_view(&tenant.describe().await?.schema)),
-        NamespaceCall::Metadata => to_json(metadata_view(
-            &tenant.metadata().await?,
-            MetadataVersion::V2,
-        )),
+        NamespaceCall::Metadata => to_json(
+            metadata_view(&tenant.metadata().await?, MetadataVersion::V2)
+                .with_distribution(tenant.distribution().await?),
+        ),
         NamespaceCall::Stats => to_json(StatsReply::from(&tenant.stats().await?)),
         NamespaceCall::Query(body) => {
             let mut query = parse(caller, body, parse_query).await?;

@@ -58,6 +58,7 @@ pub(super) const FILES: &[(&str, &str)] = embed![
     "search/pictures.js",
     "search/query.js",
     "search/state.js",
+    "servers/page.js",
     "styles/base.css",
     "styles/charts.css",
     "styles/layout.css",

@@ -84,6 +84,11 @@ struct Tier {
 }
 
 impl CacheMetrics {
+    /// Creates metrics that no scrape shows, for a private cache. Errors: `Internal`.
+    pub fn unregistered() -> Result<Self> {
+        Self::new(&mut Registrar::default())
+    }
+
     pub(super) fn new(registrar: &mut Registrar) -> Result<Self> {
         let blocks = registrar.counters(
             "elacsym_cache_blocks_total",

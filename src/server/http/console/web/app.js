@@ -12,6 +12,7 @@ import { currentRoute, href } from "./lib/route.js";
 import { mapPage } from "./map/page.js";
 import { referencePage } from "./reference/page.js";
 import { searchPage } from "./search/page.js";
+import { serversPage } from "./servers/page.js";
 import { card } from "./ui/controls.js";
 import { mountHeader } from "./ui/header.js";
 import { listNamespaces, openNamespace } from "./ui/namespaces.js";
@@ -25,6 +26,7 @@ const pages = [
   { name: "data", title: t("data"), render: dataPage },
   { name: "history", title: t("history"), render: withNamespace(historyPage) },
   { name: "access", title: t("access"), render: accessPage },
+  { name: "servers", title: t("servers"), render: serversPage },
   { name: "health", title: t("health"), render: healthPage, isPublic: true },
   { name: "reference", title: t("reference"), render: referencePage, isPublic: true },
 ];

@@ -1,0 +1,68 @@
+//! The calls of other servers. Holding a [`PeerCaller`] proves that one has sent the request.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use super::Call;
+use super::node::Service;
+use super::payload::{Body, Payload};
+use crate::access::Identity;
+use crate::engine::Peer;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::fleet::messages::{PeerRequest, PeerResponse};
+
+/// Bytes of memory for each byte of a call, once decoded.
+const EXPANSION: u64 = 4;
+
+/// Another server of the bucket. No API key stands for one.
+#[derive(Debug)]
+pub struct PeerCaller {
+    service: Service,
+    peer: Arc<Peer>,
+}
+
+impl Service {
+    /// Identifies the sender of a token for this server's `identity`. Errors: `Unauthenticated`.
+    pub fn authenticate_peer(&self, identity: &Identity, token: &str) -> Result<PeerCaller> {
+        let peer = Identity::sender_of(token).and_then(|id| self.engine().find_peer(id));
+        let peer = peer.filter(|peer| identity.verify(&peer.record, token)).ok_or_else(|| {
+            let message = "this route is for the servers of the bucket: expected the token of one with a heartbeat";
+            Error::new(ErrorKind::Unauthenticated, Code::Unauthenticated, message)
+        })?;
+        Ok(PeerCaller {
+            service: self.clone(),
+            peer,
+        })
+    }
+}
+
+impl PeerCaller {
+    /// The token that tells the caller who answers.
+    pub fn reply_token(&self, identity: &Identity) -> Arc<str> {
+        identity.token_for(self.peer.record.id)
+    }
+
+    /// Reads a call within the memory budget, and returns the encoded answer. Errors: `Internal`.
+    pub fn answer(&self, body: Body) -> Call<'_, Vec<u8>> {
+        async move {
+            let parts = self.service.parts();
+            let request = async {
+                let payload = Payload::receive(parts, parts.budget.clone(), None, body).await?;
+                payload
+                    .parse(|bytes, meter| {
+                        meter.charge(EXPANSION * bytes.len() as u64)?;
+                        PeerRequest::decode(bytes)
+                    })
+                    .await
+            };
+            match request.await {
+                Ok((request, _reservation)) => {
+                    parts.engine.answer_peer(&self.peer, request).await.encode()
+                }
+                Err(_) => PeerResponse::Declined.encode(),
+            }
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,194 @@
+//! The calls between servers, as MessagePack with the names of all fields.
+//!
+//! A server declines a call with a field that it does not know, and the caller then does the work. That keeps rolling upgrades safe,
+//! provided that a field is renamed whenever its meaning changes.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::report::ServerReport;
+use super::scans::{Rerank, Scan, ScanResult};
+use super::tickets::Intent;
+use crate::error::{Error, Result};
+use crate::filter::parse_condition;
+use crate::lsm::entry::Id16;
+use crate::types::condition::Condition;
+use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::filter::Filter;
+use crate::types::{NamespaceId, NamespaceName, WalSeq};
+
+/// A call to another server.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum PeerRequest {
+    /// Asks for a report.
+    Ping,
+    /// Says that the caller shuts down, and which of its hot namespaces the receiver takes over.
+    Leave(Vec<NamespaceName>),
+    /// Asks it to load its share of a namespace.
+    Warm(NamespaceName),
+    /// Asks it to commit a write.
+    Write(Box<ForwardedWrite>),
+    /// Asks it to approve a slot for writes that it has forwarded.
+    Intent(Intent),
+    /// Asks an indexer to start background work.
+    Delegate(NamespaceName, NamespaceId, DelegatedJob),
+    /// Asks it to scan segments.
+    Scan(Box<Scan>),
+    /// Asks it for exact distances.
+    Rerank(Box<Rerank>),
+}
+
+/// The answer to a call.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum PeerResponse {
+    /// The work has been started.
+    Accepted,
+    /// The work failed, for whatever reason. The caller repeats it, and so meets any error at first hand.
+    Declined,
+    /// The answer to a ping.
+    Report(Arc<ServerReport>),
+    /// The outcome of a write, and the name of the delivery that it belongs to.
+    Written(WriteOutcome, Id16),
+    /// For each write of an intent, whether it may be committed.
+    Approvals(Vec<bool>),
+    /// The positions of the segments whose masks the scan must bring.
+    MissingMasks(Vec<usize>),
+    /// The result of a scan or a rerank.
+    Scanned(ScanResult),
+}
+
+/// Background work for an indexer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DelegatedJob {
+    /// A flush, unless one has gone beyond this position.
+    Flush(WalSeq),
+    /// The merges and index builds that are due.
+    Upkeep,
+    /// The merge of small segments that many reads have made worthwhile.
+    MergeSmall,
+    /// Garbage collection.
+    Collect,
+}
+
+/// A write for the preferred server of its namespace. The forwarder has admitted it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ForwardedWrite {
+    /// The name.
+    pub name: NamespaceName,
+    /// The incarnation.
+    pub namespace: NamespaceId,
+    /// The forwarder's name for the write.
+    pub ticket: Id16,
+    /// The hashes of its idempotency key and its body.
+    pub key: Option<(u128, u128)>,
+    /// The write.
+    pub batch: PortableBatch,
+}
+
+/// A batch with its conditions in a form that can be sent.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PortableBatch {
+    batch: Arc<WriteBatch>,
+    upsert_condition: PortableCondition,
+    patch_condition: PortableCondition,
+    delete_condition: PortableCondition,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum PortableCondition {
+    Absent,
+    Fixed(Filter),
+    Template(String, serde_json::Value),
+}
+
+impl PortableCondition {
+    fn new(condition: Option<&Condition>) -> Option<Self> {
+        match condition {
+            None => Some(Self::Absent),
+            Some(Condition::Fixed(filter)) => Some(Self::Fixed(filter.clone())),
+            Some(Condition::Referring(template)) => template
+                .source()
+                .map(|(path, json)| Self::Template(path.to_owned(), json.clone())),
+        }
+    }
+
+    fn parse(self) -> Result<Option<Condition>> {
+        match self {
+            Self::Absent => Ok(None),
+            Self::Fixed(filter) => Ok(Some(filter.into())),
+            Self::Template(path, json) => parse_condition(&path, &json).map(Some),
+        }
+    }
+}
+
+impl PortableBatch {
+    /// Wraps a batch; `None` if a condition is an embedder's code.
+    pub fn new(batch: &Arc<WriteBatch>) -> Option<Self> {
+        Some(Self {
+            batch: Arc::clone(batch),
+            upsert_condition: PortableCondition::new(batch.upsert_condition.as_ref())?,
+            patch_condition: PortableCondition::new(batch.patch_condition.as_ref())?,
+            delete_condition: PortableCondition::new(batch.delete_condition.as_ref())?,
+        })
+    }
+
+    /// Returns the batch. Errors: as for a condition in a request.
+    pub fn into_batch(self) -> Result<WriteBatch> {
+        Ok(WriteBatch {
+            upsert_condition: self.upsert_condition.parse()?,
+            patch_condition: self.patch_condition.parse()?,
+            delete_condition: self.delete_condition.parse()?,
+            ..Arc::unwrap_or_clone(self.batch)
+        })
+    }
+}
+
+impl PeerRequest {
+    /// The label in metrics and spans.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Ping => "ping",
+            Self::Leave(_) => "leave",
+            Self::Warm(_) => "warm",
+            Self::Write(_) => "write",
+            Self::Intent(_) => "intent",
+            Self::Delegate(..) => "delegate",
+            Self::Scan(_) => "scan",
+            Self::Rerank(_) => "rerank",
+        }
+    }
+
+    /// Encodes it. Errors: `Internal`.
+    pub fn encode(&self) -> Result<Vec<u8>> {
+        rmp_serde::to_vec_named(self).map_err(encoding_error)
+    }
+
+    /// Decodes a call. Errors: `Malformed`.
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        rmp_serde::from_slice(bytes).map_err(decoding_error)
+    }
+}
+
+impl PeerResponse {
+    /// Encodes it. Errors: `Internal`.
+    pub fn encode(&self) -> Result<Vec<u8>> {
+        rmp_serde::to_vec_named(self).map_err(encoding_error)
+    }
+
+    /// Decodes an answer. Errors: `Malformed`.
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        rmp_serde::from_slice(bytes).map_err(decoding_error)
+    }
+}
+
+fn encoding_error(error: rmp_serde::encode::Error) -> Error {
+    Error::internal("cannot encode a message to another server").with_source(error)
+}
+
+fn decoding_error(error: rmp_serde::decode::Error) -> Error {
+    Error::malformed("cannot decode the message of another server, which may run another release")
+        .with_source(error)
+}

@@ -1,0 +1,156 @@
+//! The parts of a sharded query that its root sends to other servers.
+//!
+//! A part names immutable segments and brings their visible rows and the schema. So the server that runs it need not be at the
+//! root's position in the log, and knows nothing of expiry, history or row filters.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_128_with_seed;
+
+use crate::filter::RowMask;
+use crate::index::Corpus;
+use crate::lsm::{Segment, SegmentId};
+use crate::query::order::SortKey;
+use crate::query::plan::Plan;
+use crate::query::request::Query;
+use crate::query::totals::{PartialTotals, UnboundTotals};
+use crate::types::{
+    AttrId, DistanceMetric, DocId, NamespaceId, NamespaceName, NamespaceSchema, WalSeq,
+};
+
+/// Segments of a namespace. Results name them by their position here.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SegmentList {
+    /// The name.
+    pub name: NamespaceName,
+    /// The incarnation.
+    pub namespace: NamespaceId,
+    /// A position at which all are live.
+    pub seq: WalSeq,
+    /// The id and the hash of the index file of each, ascending.
+    pub segments: Vec<(SegmentId, u128)>,
+}
+
+impl SegmentList {
+    /// The positions of its segments among those of a state; `None` if one is not there.
+    pub fn locate(&self, live_segments: &[Arc<Segment>]) -> Option<Vec<usize>> {
+        let locate = |(id, hash): &(SegmentId, u128)| {
+            let position = live_segments
+                .binary_search_by_key(id, |segment| segment.id)
+                .ok()?;
+            (live_segments[position].index.hash == *hash).then_some(position)
+        };
+        self.segments.iter().map(locate).collect()
+    }
+}
+
+/// The visible rows of a segment. They change far less often than they are needed, so the receiver keeps them by their digest.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum VisibleRows {
+    /// All rows.
+    All,
+    /// The digest of the mask, and its words if the receiver has asked for them.
+    Mask(u128, Option<Vec<u64>>),
+}
+
+impl VisibleRows {
+    /// Describes a mask.
+    pub fn new(mask: &RowMask, with_words: bool) -> Self {
+        if mask.count() == mask.len() {
+            return Self::All;
+        }
+        let digest = xxh3_128_with_seed(bytemuck::cast_slice(mask.words()), mask.len() as u64);
+        Self::Mask(digest, with_words.then(|| mask.words().to_vec()))
+    }
+}
+
+/// A request to scan segments.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scan {
+    /// The segments.
+    pub list: SegmentList,
+    /// The visible rows of each.
+    pub visible_rows: Vec<VisibleRows>,
+    /// The schema that the caller may see.
+    pub schema: Arc<NamespaceSchema>,
+    /// The plan to force.
+    pub plan: Option<Plan>,
+    /// The share of the nearest rows that a search may miss.
+    pub miss_rate: f64,
+    /// The work.
+    pub task: ScanTask,
+}
+
+/// The work on each share of the segments.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum ScanTask {
+    /// Counts the terms of each text clause.
+    Statistics(Arc<Query>),
+    /// Finds the best rows, given the sums of those counts.
+    Rows(Arc<Query>, Arc<[Corpus]>),
+    /// Aggregates.
+    Totals(Arc<UnboundTotals>),
+}
+
+/// The result of a scan or a rerank. Each kind of work fills one field.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ScanResult {
+    /// The counts of each text clause.
+    pub statistics: Vec<Corpus>,
+    /// The nearest rows.
+    pub nearest: Vec<NearestRows>,
+    /// The first rows of an order.
+    pub ordered: Vec<OrderedRow>,
+    /// The aggregates.
+    pub totals: Option<PartialTotals>,
+}
+
+/// The nearest rows of a segment.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NearestRows {
+    /// The position of the segment.
+    pub segment: usize,
+    /// Distances and rows.
+    pub rows: Vec<(f64, u32)>,
+    /// Whether codes selected them.
+    pub by_codes: bool,
+}
+
+/// A row with its place in an order.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OrderedRow {
+    /// The position of the segment.
+    pub segment: usize,
+    /// The row.
+    pub row: u32,
+    /// The id.
+    pub id: DocId,
+    /// The sort key.
+    pub key: SortKey,
+    /// The key for a limit on each group.
+    pub group_key: Box<[u8]>,
+}
+
+/// A request for the exact distances of candidates.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rerank {
+    /// The segments.
+    pub list: SegmentList,
+    /// The position of the segment and the row of each candidate.
+    pub candidates: Vec<(usize, u32)>,
+    /// The vector attribute.
+    pub attribute: AttrId,
+    /// The metric.
+    pub metric: DistanceMetric,
+    /// The query.
+    pub vector: Vec<f32>,
+    /// The number of rows to keep.
+    pub k: usize,
+}

@@ -1,0 +1,126 @@
+//! A node's life among the servers of its bucket: joining, the background loops, and leaving.
+//!
+//! Owns: what a node does for the others. Must not know: sockets, credentials. Read `calls.rs` next.
+
+mod calls;
+mod operations;
+mod pinning;
+mod replication;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::{join, join_all};
+
+use self::replication::Follower;
+use super::Engine;
+use crate::boxed;
+use crate::fleet::messages::PeerRequest;
+use crate::fleet::{ServerId, ServerRecord};
+use crate::peers::{Fleet, PING_INTERVAL_MS, Peer, Transport};
+use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::types::NamespaceName;
+
+pub use self::pinning::{Distribution, PinningStatus};
+pub use self::replication::Replication;
+
+/// The wait for calls that only tell another server something, milliseconds.
+const NOTICE_MS: u64 = 500;
+/// The most recently used namespaces that a server hands over when it leaves.
+const HANDED_OVER_MAX: usize = 32;
+
+impl Engine {
+    /// Announces this node to the other servers, once. The caller then keeps [`run_fleet`](Self::run_fleet) running.
+    #[boxed]
+    pub async fn join_fleet(&self, record: ServerRecord, transport: Arc<dyn Transport>) {
+        let shared = &self.shared;
+        let fleet = Fleet::new(
+            record,
+            transport,
+            Arc::clone(&shared.bucket),
+            Arc::clone(&shared.clock),
+            shared.metrics.fleet.clone(),
+        );
+        let fleet = shared.fleet.get_or_init(|| Arc::new(fleet));
+        fleet.beat().await;
+        Follower::default().step(self, fleet);
+    }
+
+    /// Keeps in touch with the other servers, follows their commits and keeps pinned namespaces warm, for ever. Cancel safe.
+    #[boxed]
+    pub async fn run_fleet(&self) {
+        let Some(fleet) = self.shared.fleet.get() else {
+            return;
+        };
+        let pings = async {
+            let mut follower = Follower::default();
+            loop {
+                let round = async {
+                    fleet.ping_all().await;
+                    follower.step(self, fleet);
+                };
+                join(round, sleep_ms(PING_INTERVAL_MS)).await;
+            }
+        };
+        futures::join!(
+            fleet.run_heartbeats(),
+            pings,
+            self.keep_pinned_warm(fleet),
+            self.sweep_operations()
+        );
+    }
+
+    /// Tells the other servers that this one shuts down, and which of its hot namespaces each should load.
+    #[boxed]
+    pub async fn hand_over(&self) {
+        let Some(fleet) = self.shared.fleet.get() else {
+            return;
+        };
+        let peers = fleet.peers();
+        let mut names_by_server: BTreeMap<ServerId, Vec<NamespaceName>> = BTreeMap::new();
+        for namespace in self.active_namespaces().iter().take(HANDED_OVER_MAX) {
+            let successors = match namespace.shards(&namespace.view()) {
+                // Each finds its own share.
+                Some(_) => peers.to_vec(),
+                None => Vec::from_iter(fleet.successor(&namespace.name)),
+            };
+            for successor in successors {
+                names_by_server
+                    .entry(successor.record.id)
+                    .or_default()
+                    .push(namespace.name.clone());
+            }
+        }
+        let mut notices = Vec::new();
+        for peer in peers.iter() {
+            let names = names_by_server.remove(&peer.record.id).unwrap_or_default();
+            notices.push(notify(Arc::clone(peer), PeerRequest::Leave(names)));
+        }
+        join_all(notices).await;
+    }
+
+    /// Deletes this node's heartbeat.
+    #[boxed]
+    pub async fn leave_fleet(&self) {
+        if let Some(fleet) = self.shared.fleet.get() {
+            fleet.withdraw().await;
+        }
+    }
+
+    /// Finds the server that a call claims to come from. The caller checks the claim against its record.
+    pub fn find_peer(&self, id: ServerId) -> Option<Arc<Peer>> {
+        self.shared.fleet.get()?.caller(id)
+    }
+
+    /// Records a request under a quota, and returns how many of `n_servers` get requests for the namespace.
+    pub fn claim_quota_share(&self, name: &NamespaceName, n_servers: u64) -> u64 {
+        self.shared
+            .fleet
+            .get()
+            .map_or(n_servers, |fleet| fleet.claim_quota_share(name, n_servers))
+    }
+}
+
+async fn notify(peer: Arc<Peer>, request: PeerRequest) {
+    within_ms(NOTICE_MS, peer.call(&request)).await;
+}

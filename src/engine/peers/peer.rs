@@ -1,0 +1,185 @@
+//! Another server, and calls to it. A call ends when the server stops answering pings, so slow work needs no guess at a timeout.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use arc_swap::ArcSwap;
+use futures::future::join_all;
+use tokio::sync::Notify;
+
+use super::{Fleet, Transport, address_key};
+use crate::boxed;
+use crate::fleet::ServerRecord;
+use crate::fleet::messages::{PeerRequest, PeerResponse};
+use crate::fleet::report::{ReplicaStatus, ServerReport};
+use crate::runtime::clock::within_ms;
+use crate::telemetry::Span;
+use crate::telemetry::metrics::FleetMetrics;
+use crate::types::Timestamp;
+
+/// Interval between pings, milliseconds. With their timeout, it bounds the wait for a stalled server.
+pub(crate) const PING_INTERVAL_MS: u64 = 500;
+const PING_TIMEOUT_MS: u64 = 750;
+
+/// Another server with a heartbeat.
+#[derive(Debug)]
+pub struct Peer {
+    /// The contents of its heartbeat.
+    pub record: ServerRecord,
+    pub(super) key: u64,
+    is_reachable: AtomicBool,
+    /// Ends the calls in flight. A `watch` channel would wake them in random order, which a simulation cannot repeat.
+    disconnected: Notify,
+    is_leaving: AtomicBool,
+    report: ArcSwap<ServerReport>,
+    seen_at_ms: AtomicI64,
+    transport: Arc<dyn Transport>,
+    metrics: FleetMetrics,
+}
+
+impl Peer {
+    pub(super) fn new(fleet: &Fleet, record: ServerRecord) -> Self {
+        Self {
+            key: address_key(&record),
+            record,
+            is_reachable: AtomicBool::new(false),
+            disconnected: Notify::new(),
+            is_leaving: AtomicBool::new(false),
+            report: ArcSwap::default(),
+            seen_at_ms: AtomicI64::new(0),
+            transport: Arc::clone(&fleet.transport),
+            metrics: fleet.metrics.clone(),
+        }
+    }
+
+    /// The answer to the last ping that succeeded.
+    pub fn report(&self) -> Arc<ServerReport> {
+        self.report.load_full()
+    }
+
+    /// The status.
+    pub fn status(&self) -> ReplicaStatus {
+        ReplicaStatus::of(
+            self.is_reachable() && !self.is_leaving.load(Ordering::Relaxed),
+            &self.report.load(),
+        )
+    }
+
+    /// The time of its last answer or heartbeat.
+    pub fn seen_at(&self) -> Timestamp {
+        Timestamp(self.seen_at_ms.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn is_reachable(&self) -> bool {
+        self.is_reachable.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_available(&self) -> bool {
+        self.status() != ReplicaStatus::Disconnected
+    }
+
+    pub(crate) fn mark_leaving(&self) {
+        self.is_leaving.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn mark_seen(&self, at: Timestamp) {
+        self.seen_at_ms.fetch_max(at.0, Ordering::Relaxed);
+    }
+
+    /// Makes a call. Any failure is `Declined`, though the server may have done the work. Cancel safe.
+    #[boxed]
+    pub(crate) async fn call(&self, request: &PeerRequest) -> PeerResponse {
+        match request.encode() {
+            Ok(bytes) => self.call_encoded(request.kind(), bytes).await,
+            Err(_) => PeerResponse::Declined,
+        }
+    }
+
+    /// Like `call`, for a request that was too large to encode on the event loop.
+    pub(crate) async fn call_encoded(&self, kind: &'static str, request: Vec<u8>) -> PeerResponse {
+        let span = Span::client("fleet.call");
+        span.set_text("elacsym.kind", kind)
+            .set_text("server.address", &self.record.host);
+        let response = tokio::select! {
+            biased;
+            () = self.until_unreachable() => None,
+            response = span.scope(self.exchange(request)) => response,
+        };
+        let result = match &response {
+            Some(PeerResponse::Declined) => "declined",
+            Some(_) => "ok",
+            None => "unreachable",
+        };
+        span.set_text("elacsym.result", result);
+        self.metrics
+            .calls_total
+            .with_label_values(&[kind, result])
+            .inc();
+        response.unwrap_or(PeerResponse::Declined)
+    }
+
+    async fn until_unreachable(&self) {
+        let disconnected = self.disconnected.notified();
+        if self.is_reachable() {
+            disconnected.await;
+        }
+    }
+
+    async fn exchange(&self, request: Vec<u8>) -> Option<PeerResponse> {
+        let response = self.transport.call(&self.record, request.into()).await;
+        let response = response.and_then(|bytes| PeerResponse::decode(&bytes));
+        if let Err(error) = &response {
+            let ServerRecord { host, port, .. } = &self.record;
+            tracing::debug!(
+                host,
+                port,
+                error = error.chain(),
+                "call to another server failed"
+            );
+        }
+        response.ok()
+    }
+}
+
+impl Fleet {
+    /// Pings all servers once. Cancel safe.
+    #[boxed]
+    pub(crate) async fn ping_all(&self) {
+        let peers = self.peers();
+        let mut pings = Vec::new();
+        // The same address is a former life of this server, or the loopback of another machine.
+        for peer in peers
+            .iter()
+            .filter(|peer| peer.key != self.key && peer.record.port != 0)
+        {
+            pings.push(self.ping(peer));
+        }
+        join_all(pings).await;
+    }
+
+    async fn ping(&self, peer: &Peer) {
+        let response = within_ms(PING_TIMEOUT_MS, async {
+            peer.exchange(PeerRequest::Ping.encode().ok()?).await
+        });
+        let is_reachable = match response.await.flatten() {
+            Some(PeerResponse::Report(report)) => {
+                peer.report.store(report);
+                peer.mark_seen(self.clock.now());
+                true
+            }
+            _ => false,
+        };
+        let ServerRecord { host, port, .. } = &peer.record;
+        match (
+            peer.is_reachable.swap(is_reachable, Ordering::SeqCst),
+            is_reachable,
+        ) {
+            (false, true) => tracing::info!(host, port, "connected to another server"),
+            (true, false) => {
+                peer.disconnected.notify_waiters();
+                tracing::info!(host, port, "another server stopped answering");
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The leaf's side: finds the root's segments in its own view, and scans them with the root's masks.
+
+use std::sync::Arc;
+
+use super::task;
+use crate::boxed;
+use crate::error::{Error, Result};
+use crate::filter::RowMask;
+use crate::fleet::messages::PeerResponse;
+use crate::fleet::scans::{Rerank, Scan, ScanResult, SegmentList, VisibleRows};
+use crate::namespace::{Namespace, ReportDue, View, Visibility};
+use crate::read::merge::kth_in_segments;
+use crate::read::scan::top::into_result;
+use crate::read::source::{Source, Spread};
+use crate::read::vector::rerank::rerank_for_peer;
+use crate::read::warmup::spawn_warmup;
+use crate::store::cache::BlockCache;
+
+/// Runs a root's scan. Errors: as for a query; `Unavailable` if a segment has been replaced. Cancel safe.
+#[boxed]
+pub(crate) async fn answer_scan(
+    namespace: &Arc<Namespace>,
+    scan: Scan,
+    report: ReportDue,
+) -> Result<PeerResponse> {
+    let (view, numbers) = locate(namespace, &scan.list).await?;
+    let (mut masks, mut missing_masks) = (empty_masks(&view), Vec::new());
+    for (position, (number, rows)) in numbers.iter().zip(scan.visible_rows).enumerate() {
+        match resolve_mask(
+            &namespace.shared.cache,
+            rows,
+            view.state.segments[*number].rows as usize,
+        ) {
+            Some(mask) => masks[*number] = mask,
+            None => missing_masks.push(position),
+        }
+    }
+    if !missing_masks.is_empty() {
+        return Ok(PeerResponse::MissingMasks(missing_masks));
+    }
+    let source = Source {
+        schema: scan.schema,
+        plan: scan.plan,
+        miss_rate: scan.miss_rate,
+        spread: Spread::new(namespace, &view),
+        ..Source::new(&view, Visibility::all_live(masks.into()), &namespace.shared)
+    };
+    let result = task::run(&source, &numbers, &scan.task).await?;
+    Ok(finish(namespace, &source, report, result))
+}
+
+/// Runs a root's rerank. Errors and cancel safety: as `answer_scan`.
+#[boxed]
+pub(crate) async fn answer_rerank(
+    namespace: &Arc<Namespace>,
+    request: Rerank,
+    report: ReportDue,
+) -> Result<PeerResponse> {
+    let (view, numbers) = locate(namespace, &request.list).await?;
+    let source = Source {
+        share: Some(numbers.as_slice().into()),
+        ..Source::new(
+            &view,
+            Visibility::all_live(empty_masks(&view).into()),
+            &namespace.shared,
+        )
+    };
+    let tops = rerank_for_peer(&source.parts(), &request).await?;
+    let max_distance = kth_in_segments(request.k, &tops);
+    Ok(finish(
+        namespace,
+        &source,
+        report,
+        into_result(tops, &numbers, max_distance),
+    ))
+}
+
+/// Returns a view that has the segments, and their numbers in it. Reads the log only if one is new.
+async fn locate(namespace: &Arc<Namespace>, list: &SegmentList) -> Result<(Arc<View>, Vec<usize>)> {
+    let mut view = namespace.view();
+    if view.seq < list.seq && list.locate(&view.state.segments).is_none() {
+        view = namespace.current_view().await?;
+    }
+    let numbers = list
+        .locate(&view.state.segments)
+        .ok_or_else(|| Error::unavailable("a segment has been replaced"))?;
+    Ok((view, numbers))
+}
+
+/// Placeholders for the segments that are not read.
+fn empty_masks(view: &View) -> Vec<Arc<RowMask>> {
+    std::iter::repeat_n(Arc::new(RowMask::none(0)), view.segments.len()).collect()
+}
+
+/// Finds or builds a mask; `None` if the root must send it.
+fn resolve_mask(cache: &BlockCache, rows: VisibleRows, n_rows: usize) -> Option<Arc<RowMask>> {
+    let key = match &rows {
+        VisibleRows::All => format!("mask/all/{n_rows}"),
+        VisibleRows::Mask(digest, _) => format!("mask/{digest:032x}"),
+    };
+    cache.selected(&key).or_else(|| {
+        let mask = Arc::new(match rows {
+            VisibleRows::All => RowMask::all(n_rows),
+            VisibleRows::Mask(_, words) => RowMask::from_words(words?, n_rows),
+        });
+        cache.keep_selected(
+            &key,
+            Arc::clone(&mask),
+            (size_of_val(mask.words()) + size_of::<RowMask>() + key.len()) as u64,
+        );
+        Some(mask)
+    })
+}
+
+fn finish(
+    namespace: &Arc<Namespace>,
+    source: &Source,
+    report: ReportDue,
+    result: ScanResult,
+) -> PeerResponse {
+    source.unreadable.report_for_repair(namespace, report);
+    spawn_warmup(namespace, &source.warmup, report);
+    PeerResponse::Scanned(result)
+}

@@ -1,0 +1,268 @@
+//! The root's side: deals out the segments, and merges the results with the tail.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::future::{try_join, try_join_all};
+
+use super::task;
+use crate::boxed;
+use crate::error::{Error, Result};
+use crate::fleet::messages::{PeerRequest, PeerResponse};
+use crate::fleet::scans::{Scan, ScanResult, ScanTask, VisibleRows};
+use crate::index::Corpus;
+use crate::lsm::Segment;
+use crate::peers::{Member, Peer};
+use crate::query::reply::{Row, SubqueryResult};
+use crate::query::request::Query;
+use crate::query::totals::UnboundTotals;
+use crate::query::{BoundQuery, BoundTotals};
+use crate::read::aggregate::totals;
+use crate::read::fetch::{self, Winners};
+use crate::read::output::SubqueryOutput;
+use crate::read::scan::prune::prune_segments;
+use crate::read::scan::tail;
+use crate::read::scan::top::{SegmentTop, from_result};
+use crate::read::search;
+use crate::read::source::{Part, RowAddress, Source, Spread, remote_or_local};
+use crate::read::text::postings::{count_terms, with_global_texts};
+use crate::read::vector::inputs::NearestQuery;
+use crate::segment::leaves_fit;
+use crate::types::AttrId;
+
+/// A server, and the numbers of its segments.
+type Share = (Member, Vec<usize>);
+
+/// Runs a query, of which `bound` is the bound form, on the servers of the source. Errors and cancel safety: as `search::run`.
+pub(in crate::read) async fn find_rows(
+    source: &Source,
+    query: &Query,
+    bound: &Arc<BoundQuery>,
+) -> Result<SubqueryOutput<Vec<Row>>> {
+    match &source.spread {
+        Some(spread) if !probes_at_root(source, spread, bound) => {
+            find_rows_in_shares(source, spread, query, bound).await
+        }
+        _ => search::run(source, bound).await,
+    }
+}
+
+/// Aggregates on the servers of the source. Errors and cancel safety: as `totals::run`.
+#[boxed]
+pub(in crate::read) async fn aggregate(
+    source: &Source,
+    plan: &Arc<BoundTotals>,
+) -> Result<SubqueryOutput<SubqueryResult>> {
+    let Some(spread) = &source.spread else {
+        return totals::run(source, plan).await;
+    };
+    let (parts, stats) = prune_segments(source, plan.filter.as_ref());
+    let shares = deal(spread, parts.into_iter().map(|(part, _)| part), None);
+    let task = ScanTask::Totals(Arc::new(UnboundTotals::new(plan)));
+    let (results, mut total) = try_join(
+        run_shares(source, spread, &shares, task),
+        totals::aggregate(source, Vec::new(), plan),
+    )
+    .await?;
+    let merge = move || {
+        for result in results {
+            total.merge_partial(result.totals.ok_or_else(unfit_result)?)?;
+        }
+        total.finish()
+    };
+    let (result, next) = source.compute.run(merge).await??;
+    Ok(SubqueryOutput {
+        result,
+        next,
+        stats,
+    })
+}
+
+/// The attribute that an approximate search ranks by.
+fn indexed_attribute(query: &BoundQuery) -> Option<AttrId> {
+    NearestQuery::from_query(query)
+        .filter(|nearest| !nearest.exact)
+        .map(|nearest| nearest.attribute)
+}
+
+/// Whether the root scans all leaves and shares only the rerank. That saves a call, and spreads the scans of a single index.
+fn probes_at_root(source: &Source, spread: &Spread, query: &BoundQuery) -> bool {
+    let has_index = |attribute| {
+        source
+            .vector_indexes
+            .iter()
+            .any(|reader| reader.index().attribute == attribute)
+    };
+    indexed_attribute(query).is_some_and(has_index)
+        && spread.shards.includes_this_server()
+        && leaves_fit(&source.vector_indexes, &source.cache)
+}
+
+#[boxed]
+async fn find_rows_in_shares(
+    source: &Source,
+    spread: &Spread,
+    query: &Query,
+    bound: &Arc<BoundQuery>,
+) -> Result<SubqueryOutput<Vec<Row>>> {
+    let query = Arc::new(query.clone());
+    let statistics = sum_statistics(source, spread, &query, bound).await?;
+    let (parts, mut stats) = prune_segments(source, bound.filter.as_ref());
+    let shares = deal(
+        spread,
+        parts.into_iter().map(|(part, _)| part),
+        indexed_attribute(bound),
+    );
+    let in_tail = async {
+        let tail = with_global_texts(source.with_share(&[]), bound, &statistics).await?;
+        tail::scan(&tail, bound, f64::INFINITY).await
+    };
+    let task = ScanTask::Rows(query, Arc::clone(&statistics));
+    let (results, tail_top) = try_join(run_shares(source, spread, &shares, task), in_tail).await?;
+    let mut tops = Vec::new();
+    for (result, (_, numbers)) in results.into_iter().zip(&shares) {
+        tops.extend(from_result(result, numbers).ok_or_else(unfit_result)?);
+    }
+    stats.is_approximate = tops.iter().any(SegmentTop::is_by_codes);
+    let (winners, next) = search::merge(source, bound, tail_top, tops).await?;
+    let mut source = source.clone();
+    if !bound.compute.is_empty() {
+        // Scores and highlights need the postings of the winners.
+        source.texts = with_global_texts(
+            source.with_share(&segments_of(&winners)),
+            bound,
+            &statistics,
+        )
+        .await?
+        .texts;
+    }
+    Ok(SubqueryOutput {
+        result: fetch::rows(&source, bound, winners).await?,
+        next,
+        stats,
+    })
+}
+
+/// Sums the term statistics of all visible rows, so that the number of shards never changes a score.
+async fn sum_statistics(
+    source: &Source,
+    spread: &Spread,
+    query: &Arc<Query>,
+    bound: &BoundQuery,
+) -> Result<Arc<[Corpus]>> {
+    if bound.texts.is_empty() {
+        return Ok(Arc::default());
+    }
+    let parts = source
+        .parts()
+        .into_iter()
+        .filter(|part| part.live_mask.count() > 0);
+    let (shares, tail) = (deal(spread, parts, None), source.with_share(&[]));
+    let task = ScanTask::Statistics(Arc::clone(query));
+    let (results, mut sums) = try_join(
+        run_shares(source, spread, &shares, task),
+        count_terms(&tail, bound),
+    )
+    .await?;
+    for result in results {
+        if result.statistics.len() != sums.len() {
+            return Err(unfit_result());
+        }
+        sums.iter_mut()
+            .zip(&result.statistics)
+            .for_each(|(sum, corpus)| sum.add(corpus));
+    }
+    Ok(sums.into())
+}
+
+fn segments_of(winners: &Winners) -> Vec<usize> {
+    let (Winners::Ranked(winners) | Winners::Fetched(winners, _)) = winners;
+    let numbers = winners.iter().filter_map(|winner| match winner.address {
+        RowAddress::Segment { segment, .. } => Some(segment),
+        RowAddress::Tail { .. } => None,
+    });
+    Vec::from_iter(BTreeSet::from_iter(numbers))
+}
+
+/// Deals out segments. In a search of `attribute`, those of one vector index stay together.
+fn deal(
+    spread: &Spread,
+    parts: impl Iterator<Item = Part>,
+    attribute: Option<AttrId>,
+) -> Vec<Share> {
+    let key = |segment: &Segment| {
+        let indexes = segment
+            .vector_indexes
+            .iter()
+            .filter(|indexed| Some(indexed.index.attribute) == attribute);
+        let largest = indexes.max_by_key(|indexed| indexed.rows);
+        largest.map_or(segment.parquet.hash, |indexed| indexed.index.directory.hash) as u64
+    };
+    spread
+        .shards
+        .deal(parts.map(|part| (key(part.reader.segment()), part.segment_number)))
+}
+
+#[boxed]
+async fn run_shares(
+    source: &Source,
+    spread: &Spread,
+    shares: &[Share],
+    task: ScanTask,
+) -> Result<Vec<ScanResult>> {
+    let mut runs = Vec::new();
+    for (member, numbers) in shares {
+        let task = &task;
+        runs.push(async move {
+            let local = task::run(source, numbers, task);
+            match member {
+                Member::Local => local.await,
+                Member::Remote(peer) => {
+                    remote_or_local(call_leaf(peer, source, spread, numbers, task), local).await
+                }
+            }
+        });
+    }
+    try_join_all(runs).await
+}
+
+async fn call_leaf(
+    peer: &Peer,
+    source: &Source,
+    spread: &Spread,
+    numbers: &[usize],
+    task: &ScanTask,
+) -> Option<ScanResult> {
+    let request = |missing_masks: &[usize]| {
+        let masks = numbers
+            .iter()
+            .map(|number| &source.live_masks[*number])
+            .enumerate();
+        PeerRequest::Scan(Box::new(Scan {
+            list: spread.list(
+                numbers
+                    .iter()
+                    .map(|number| source.segments[*number].segment()),
+            ),
+            visible_rows: masks
+                .map(|(position, mask)| VisibleRows::new(mask, missing_masks.contains(&position)))
+                .collect(),
+            schema: Arc::clone(&source.schema),
+            plan: source.plan,
+            miss_rate: source.miss_rate,
+            task: task.clone(),
+        }))
+    };
+    let mut response = peer.call(&request(&[])).await;
+    if let PeerResponse::MissingMasks(positions) = &response {
+        response = peer.call(&request(positions)).await;
+    }
+    match response {
+        PeerResponse::Scanned(result) => Some(result),
+        _ => None,
+    }
+}
+
+fn unfit_result() -> Error {
+    Error::internal("the result of a shard does not fit its request")
+}

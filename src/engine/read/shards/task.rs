@@ -1,0 +1,73 @@
+//! The work on one share of the segments.
+
+use std::sync::Arc;
+
+use crate::boxed;
+use crate::error::Result;
+use crate::fleet::scans::{ScanResult, ScanTask};
+use crate::index::Corpus;
+use crate::lsm::TailView;
+use crate::query::order::cut;
+use crate::query::{self, BoundQuery, BoundRank};
+use crate::read::aggregate::totals::aggregate;
+use crate::read::merge::kth_in_segments;
+use crate::read::scan::prune::prune_segments;
+use crate::read::scan::top::{SegmentTop, SortedRow, into_result};
+use crate::read::search::scan_segments;
+use crate::read::source::Source;
+use crate::read::text::postings::{count_terms, with_global_texts};
+
+/// Runs a task on the segments with these numbers, which ascend. Errors: as for a query. Cancel safe.
+#[boxed]
+pub(super) async fn run(source: &Source, numbers: &[usize], task: &ScanTask) -> Result<ScanResult> {
+    let source = Source {
+        tail: TailView::default(),
+        ..source.with_share(numbers)
+    };
+    Ok(match task {
+        ScanTask::Statistics(query) => ScanResult {
+            statistics: count_terms(&source, &query::bind(query, &source.schema)?).await?,
+            ..ScanResult::default()
+        },
+        ScanTask::Rows(query, statistics) => {
+            let query = query::bind(query, &source.schema)?;
+            let tops = best_rows(source, &query, statistics).await?;
+            let max_distance = kth_in_segments(query.wanted(), &tops);
+            into_result(tops, numbers, max_distance)
+        }
+        ScanTask::Totals(request) => {
+            let plan = Arc::new(request.bind(&source.schema)?);
+            let (parts, _) = prune_segments(&source, plan.filter.as_ref());
+            ScanResult {
+                totals: Some(aggregate(&source, parts, &plan).await?.to_partial()),
+                ..ScanResult::default()
+            }
+        }
+    })
+}
+
+async fn best_rows(
+    source: Source,
+    query: &BoundQuery,
+    statistics: &[Corpus],
+) -> Result<Vec<SegmentTop>> {
+    let source = with_global_texts(source, query, statistics).await?;
+    let (parts, _) = prune_segments(&source, query.filter.as_ref());
+    let tops = scan_segments(&source, parts, query).await?;
+    let BoundRank::Order(order) = &query.rank else {
+        return Ok(tops);
+    };
+    let mut rows = Vec::new();
+    for top in tops {
+        if let SegmentTop::Ordered(segment_rows) = top {
+            rows.extend(segment_rows);
+        }
+    }
+    cut(
+        &mut rows,
+        query.wanted(),
+        order.per.as_ref(),
+        SortedRow::group_key,
+    );
+    Ok(vec![SegmentTop::Ordered(rows)])
+}

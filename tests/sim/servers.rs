@@ -1,0 +1,329 @@
+//! Scenarios of several connected servers, in virtual time.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use elacsym_engine::background::BackgroundOptions;
+use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::fleet::report::ReplicaStatus;
+use elacsym_engine::query::request::Consistency;
+use elacsym_engine::runtime::clock::sleep_ms;
+use elacsym_engine::store::StoreKind;
+use elacsym_engine::types::role::ServerRole::{self, All, Indexer, Query};
+use elacsym_engine::{Pinning, SettingsChange};
+use harness::link::Faults;
+use harness::network::{DISCOVERY_MS, Network};
+use harness::node::{FlushOptions, Node, NodeOptions};
+use harness::seeds::in_virtual_time;
+use harness::store::{Store, StoreDefect};
+use harness::world::World;
+use tokio::task::JoinSet;
+
+use crate::history::Change;
+use crate::shape::{batch_of, name_of, query};
+
+struct Servers {
+    world: Arc<World>,
+    store: Arc<Store>,
+    network: Arc<Network>,
+    nodes: Vec<Arc<Node>>,
+}
+
+impl Servers {
+    /// Starts servers on a store without faults, and creates a namespace.
+    async fn start(seed: u64, roles: &[ServerRole]) -> Self {
+        let world = Arc::new(World::new(seed, false));
+        let (store, network) = (
+            Arc::new(Store::new(StoreKind::Http, StoreDefect::None)),
+            Network::new(&world, 80),
+        );
+        let mut servers = Self {
+            world,
+            store,
+            network,
+            nodes: Vec::new(),
+        };
+        for role in roles {
+            servers.add(*role).await;
+        }
+        insert(&servers.nodes[0], 0).await;
+        servers
+    }
+
+    async fn add(&mut self, role: ServerRole) {
+        let options = NodeOptions {
+            faults: Faults {
+                per_thousand: 0,
+                truncate: 0,
+                standstills: 0,
+            },
+            retries: true,
+            always_check_anchor: false,
+            flush: FlushOptions {
+                bytes: u64::MAX,
+                slots: 32,
+                age_ms: 60_000,
+                keep_blocks: 4,
+                history_ms: 0,
+                max_log_bytes: 0,
+                block_slots: 256,
+            },
+            compaction: Compaction::default(),
+            gc: GarbageCollection::default(),
+            background: BackgroundOptions::default(),
+        };
+        let node = Node::start(
+            &self.world,
+            &self.store,
+            options,
+            None,
+            format!("n{}", self.nodes.len()),
+        );
+        self.network.join(&node, role);
+        self.nodes.push(node);
+        sleep_ms(DISCOVERY_MS).await;
+    }
+
+    /// Has four writers on each of the first `n_nodes` insert new ids without a pause. Returns the durations of all writes.
+    async fn flood(&self, n_nodes: usize, duration_ms: u64) -> Vec<u64> {
+        let (mut writers, end_ms) = (JoinSet::new(), self.world.now_ms() + duration_ms);
+        for writer in 0..4 * n_nodes {
+            let (node, world) = (
+                Arc::clone(&self.nodes[writer % n_nodes]),
+                Arc::clone(&self.world),
+            );
+            writers.spawn(async move {
+                let mut durations = Vec::new();
+                while world.now_ms() < end_ms {
+                    let began_ms = world.now_ms();
+                    insert(
+                        &node,
+                        (end_ms << 24) + ((durations.len() as u64) << 8) + writer as u64,
+                    )
+                    .await;
+                    durations.push(world.now_ms() - began_ms);
+                }
+                durations
+            });
+        }
+        writers.join_all().await.concat()
+    }
+
+    fn flushed_rows(&self) -> Vec<u64> {
+        self.nodes
+            .iter()
+            .map(|node| node.metrics.flush.rows_total.get())
+            .collect()
+    }
+
+    fn status_of(&self, node: usize) -> ReplicaStatus {
+        let peers = self.nodes[0].engine.replication().expect("a fleet").peers;
+        peers
+            .iter()
+            .find(|peer| peer.record.host == self.nodes[node].label)
+            .expect("a heartbeat")
+            .status()
+    }
+}
+
+/// Inserts a new id. A second application would find it, and upsert nothing.
+async fn insert(node: &Node, id: u64) {
+    let outcome = node
+        .engine
+        .write_or_forward(&name_of(0), batch_of(&[(id, Change::Insert(1))]), None)
+        .await;
+    assert_eq!(
+        outcome.expect("a store without faults").rows_upserted,
+        Some(1),
+        "{id}"
+    );
+}
+
+#[test]
+fn forwarded_writes_apply_exactly_once_and_never_fail_on_a_faulty_network() {
+    for seed in 0..4 {
+        in_virtual_time(async {
+            let servers = Servers::start(seed, &[All; 3]).await;
+            servers.world.set_stormy(true);
+            let n_writes = servers.flood(3, 20_000).await.len() as u64;
+            servers.world.set_stormy(false);
+            sleep_ms(10_000).await;
+            assert_eq!(
+                servers.nodes[1]
+                    .engine
+                    .describe(&name_of(0))
+                    .await
+                    .expect("a description")
+                    .rows,
+                n_writes + 1
+            );
+            let n_committed: u64 = servers.world.counts()["write forwarded"];
+            assert!(n_committed > 20, "{n_committed}");
+        });
+    }
+}
+
+#[test]
+fn connected_servers_do_not_race_and_servers_that_are_cut_off_take_turns() {
+    in_virtual_time(async {
+        let servers = Servers::start(1, &[All; 3]).await;
+        servers.flood(3, 3_000).await;
+        assert_eq!(
+            servers
+                .nodes
+                .iter()
+                .map(|node| node.metrics.wal.lost_slots_total.get())
+                .sum::<u64>(),
+            0
+        );
+        servers.network.set_partitioned(true);
+        let longest_ms = servers.flood(3, 10_000).await.into_iter().max();
+        assert!(longest_ms < Some(3_000), "{longest_ms:?}");
+        sleep_ms(10_000).await;
+        assert_eq!(servers.store.n_keys("fleet/turns/"), 0);
+    });
+}
+
+#[test]
+fn query_servers_leave_flushes_and_merges_to_the_indexer_until_it_dies() {
+    in_virtual_time(async {
+        let servers = Servers::start(2, &[Query, Query, Indexer]).await;
+        let n_writes = servers.flood(2, 30_000).await.len() as u64;
+        sleep_ms(150_000).await;
+        assert_eq!(servers.flushed_rows(), [0, 0, n_writes + 1]);
+        let has_merged = servers
+            .nodes
+            .iter()
+            .map(|node| node.metrics.compaction.merges_total.get() > 0);
+        assert_eq!(Vec::from_iter(has_merged), [false, false, true]);
+        servers.nodes[2].crash(&servers.world);
+        let n_writes = servers.flood(2, 1_000).await.len() as u64;
+        sleep_ms(150_000).await;
+        assert_eq!(servers.flushed_rows()[..2].iter().sum::<u64>(), n_writes);
+    });
+}
+
+#[test]
+fn replica_is_syncing_in_a_burst_then_connected_and_disconnected_when_it_stalls() {
+    in_virtual_time(async {
+        let servers = Servers::start(3, &[All, Indexer]).await;
+        let stale = query(
+            None,
+            Consistency::Eventual {
+                max_staleness_seconds: 3_600,
+            },
+        );
+        let seq = async |node: usize| {
+            servers.nodes[node]
+                .engine
+                .query_one(&name_of(0), stale.clone())
+                .await
+                .expect("rows")
+                .coverage
+                .as_of_seq
+        };
+        seq(1).await;
+        let mut statuses = BTreeSet::new();
+        for _ in 0..6 {
+            servers.flood(1, 500).await;
+            statuses.insert(servers.status_of(1).name());
+        }
+        assert!(statuses.contains("Syncing"), "{statuses:?}");
+        sleep_ms(2 * DISCOVERY_MS).await;
+        assert_eq!(
+            (servers.status_of(1), seq(1).await),
+            (ReplicaStatus::Connected, seq(0).await)
+        );
+        servers.nodes[1]
+            .gate
+            .stall_for(&servers.world, "n1", 10_000);
+        sleep_ms(DISCOVERY_MS).await;
+        assert_eq!(servers.status_of(1), ReplicaStatus::Disconnected);
+        servers.nodes[1].crash(&servers.world);
+        sleep_ms(200_000).await;
+        assert_eq!(servers.store.n_keys("fleet/servers/"), 1);
+    });
+}
+
+#[test]
+fn pinned_namespace_is_warm_on_a_new_server_before_its_first_query() {
+    in_virtual_time(async {
+        let mut servers = Servers::start(4, &[All]).await;
+        let (engine, name) = (servers.nodes[0].engine.clone(), name_of(0));
+        let pin = |pinning| SettingsChange {
+            pinning: Some(pinning),
+            ..SettingsChange::default()
+        };
+        engine.flush(&name).await.expect("a flush");
+        engine
+            .configure(&name, pin(Some(Pinning { replicas: 2 })))
+            .await
+            .expect("pinned");
+        let replicas = || {
+            engine
+                .distribution(&name)
+                .pinning
+                .map(|status| (status.replicas, status.ready_replicas))
+        };
+        assert_eq!(replicas(), Some((1, 0)));
+        servers.add(All).await;
+        sleep_ms(DISCOVERY_MS).await;
+        assert_eq!(replicas(), Some((2, 2)));
+        assert_eq!(footers_read_by_query(&servers.nodes[1]).await, 0);
+        engine.configure(&name, pin(None)).await.expect("unpinned");
+        sleep_ms(15_000).await;
+        assert_eq!(
+            (replicas(), servers.store.n_keys("fleet/pinned/")),
+            (None, 0)
+        );
+    });
+}
+
+#[test]
+fn server_that_drains_hands_its_hot_namespace_to_the_next() {
+    in_virtual_time(async {
+        let mut servers = Servers::start(5, &[All]).await;
+        servers.nodes[0]
+            .engine
+            .flush(&name_of(0))
+            .await
+            .expect("a flush");
+        servers.add(All).await;
+        servers.nodes[0].engine.hand_over().await;
+        sleep_ms(DISCOVERY_MS).await;
+        assert_eq!(footers_read_by_query(&servers.nodes[1]).await, 0);
+        servers.add(All).await;
+        assert!(footers_read_by_query(&servers.nodes[2]).await > 0);
+    });
+}
+
+async fn footers_read_by_query(node: &Node) -> u64 {
+    let query = query(
+        None,
+        Consistency::Eventual {
+            max_staleness_seconds: 3_600,
+        },
+    );
+    let before = node.metrics.cache.missed_footers.get();
+    node.engine
+        .query_one(&name_of(0), query)
+        .await
+        .expect("rows");
+    node.metrics.cache.missed_footers.get() - before
+}
+
+#[test]
+fn quota_is_divided_among_the_servers_that_get_requests_or_do_not_answer() {
+    in_virtual_time(async {
+        let servers = Servers::start(6, &[All; 3]).await;
+        let n_sharing = |node: usize| servers.nodes[node].engine.claim_quota_share(&name_of(0), 3);
+        assert_eq!(n_sharing(0), 1);
+        sleep_ms(DISCOVERY_MS).await;
+        assert_eq!(n_sharing(1), 2);
+        sleep_ms(30_000).await;
+        assert_eq!(n_sharing(0), 1);
+        servers.network.set_partitioned(true);
+        sleep_ms(DISCOVERY_MS).await;
+        assert_eq!(n_sharing(0), 3);
+    });
+}
