@@ -15,13 +15,6 @@ from processes import BINARY, Server, eventually, free_address
 DEFAULT_ADDRESS = "127.0.0.1:50051"
 
 
-@pytest.fixture
-def certificate(processes):
-    options = "req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
-    processes.run(["openssl", *options.split(), "-keyout", "key.pem", "-out", "cert.pem"])
-    return processes.folder / "cert.pem"
-
-
 def test_manual_examples_write_and_query_by_reflection_and_with_generated_python(processes, server):
     output = processes.run(["bash", "-ec", manual_block("grpc.md", "sh").replace(DEFAULT_ADDRESS, server.address)])
     for text in ("elacsym.v1.AdminService", "vecstore.VecStoreService", "grpc.health.v1.Health", '"Emma"'):

@@ -1,0 +1,220 @@
+"""Several processes on one directory."""
+
+import json
+import signal
+import time
+from random import Random
+
+import pytest
+from clients import WITH_KEYS, Node
+from collector import Collector
+from fleet import workload
+from processes import eventually
+
+BOOKS = "/v2/namespaces/books"
+ADMIN = "/v1/namespaces/books"
+REPLICATION = "/v1/admin/replication"
+ALONE = "--set=fleet.enabled=false"
+
+
+def statuses(server):
+    return sorted(replica["status"] for replica in server.get(f"{REPLICATION}/replicas")["replicas"])
+
+
+def start(processes, *flags, size=3, environment=None):
+    servers = [Node(processes, WITH_KEYS, *flags, environment=environment) for _ in range(size)]
+    eventually(lambda: all(statuses(server) == ["Connected"] * size for server in servers))
+    return servers
+
+
+def calls(servers, kind, result="ok"):
+    return sum(
+        server.metrics().get(f'elacsym_fleet_calls_total{{kind="{kind}",result="{result}"}}', 0) for server in servers
+    )
+
+
+def update(server, change):
+    status, text = server.http("PATCH", f"{ADMIN}/metadata", change)
+    assert status == 200, text
+    return json.loads(text)
+
+
+def test_sharded_queries_equal_those_of_one_server_under_keys_history_a_pause_and_a_kill(processes):
+    flags = ["--set=compaction.target_rows=1000", "--set=vector_index.min_rows=1000", "--set=cache.result_size=0B"]
+    servers, random, recall = start(processes, *flags), Random(1), workload.Recall()
+    alone, root = Node(processes, WITH_KEYS, ALONE, *flags), servers[0]
+    for first in range(0, 12_000, 1_000):
+        root.post(BOOKS, workload.write(random, range(first, first + 1_000), 12_000) | {"sharding": {"num_shards": 3}})
+        root.operate("flush")
+
+    def compare(count, key=root.key, path=BOOKS, **more):
+        posts = [lambda body, one=one: one.with_key(key).post(f"{path}/query", body | more) for one in (root, alone)]
+        workload.compare(random, count, *posts, recall)
+
+    compare(60)
+    root.post(f"{ADMIN}/snapshots", {"name": "before"})
+    root.operate("compact")
+    root.post(BOOKS, workload.write(random, random.sample(range(12_000), 300), 12_000))
+    compare(100)
+    assert calls([root], "scan") > 50 and calls([root], "rerank") > 0
+    compare(30, as_of={"snapshot": "before"})
+    root.post("/v2/namespaces/draft", {"branch_from_namespace": "books"})
+    compare(30, path="/v2/namespaces/draft")
+    viewer = root.with_new_key("viewer", "read", filter="shelf < 5")
+    eventually(lambda: alone.with_key(viewer.key).query())
+    compare(40, viewer.key)
+    update(root, {"sharding": {"num_shards": 256}})
+    servers[1].process.send_signal(signal.SIGSTOP)
+    compare(20)
+    servers[2].process.kill()
+    compare(20)
+    eventually(lambda: statuses(root) == ["Connected", "Disconnected", "Disconnected"])
+    assert recall.sharded >= 0.95 * recall.total > 0
+
+
+def test_forwarded_write_has_the_response_the_author_and_the_quota_of_a_direct_one(processes):
+    servers = start(processes, size=2)
+    servers[0].post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_vectors": 4}})
+    key = servers[0].with_new_key("loader", "write").key
+    servers[0].post(BOOKS, {"upsert_rows": [{"id": 0, "n": 0}]})
+    newer = {"upsert_condition": ["n", "Lt", {"$ref_new": "n"}], "return_affected_ids": True}
+    writes = [
+        {"upsert_rows": [{"id": 1, "n": 5, "o": {"a": [0.1, 2]}}, {"id": 2**64 - 1, "n": 5}]},
+        {"upsert_rows": [{"id": 1, "n": 4}, {"id": 2**64 - 1, "n": 6}], **newer},
+        {"patch_rows": [{"id": 1, "n": 9}], "patch_condition": ["n", "Eq", 4]},
+        {"deletes": [1], "delete_condition": ["n", "Eq", 4]},
+        {"upsert_rows": [{"id": 1, "n": "text"}]},
+        {"upsert_rows": [{"id": id} for id in range(9)]},
+        {"patch_by_filter": {"filters": ["n", "Gt", 5], "patch": {"n": 7}}, "return_affected_ids": True},
+        {"delete_by_filter": ["n", "Gt", 0]},
+    ]
+    outcomes = []
+    for server in servers:
+        eventually(lambda server=server: server.with_key(key).query())
+    for server in servers:
+        responses = [server.with_key(key).http("POST", BOOKS, write) for write in writes]
+        fields = ("rows_affected", "upserted_ids", "patched_ids", "error")
+        outcomes.append([(status, *map(json.loads(text).get, fields)) for status, text in responses])
+    assert outcomes[0] == outcomes[1]
+    assert [outcome[:2] for outcome in outcomes[0]] == [
+        (200, 2),
+        (200, 1),
+        (200, 0),
+        (200, 0),
+        (400, None),
+        (429, None),
+        (200, 1),
+        (200, 2),
+    ]
+    assert calls(servers, "write") > 0
+    assert servers[0].http("GET", f"{ADMIN}/documents/1/history")[1].count('"loader"') == 4
+    repeats = [server.post(BOOKS, writes[0], **{"idempotency-key": "once"}) for server in servers]
+    assert repeats[0]["seq"] == repeats[1]["seq"]
+
+
+def test_calls_between_servers_refuse_api_keys_and_tokens_made_from_the_heartbeats(processes):
+    server, _ = start(processes, size=2)
+    records = [json.loads(path.read_text()) for path in processes.folder.rglob("fleet/servers/*")]
+    assert len(records) == 2
+    tokens = [f"{record['id']}.{proof}" for record in records for proof in ("", record["public_key"], "A" * 86 + "==")]
+    for token in ["", server.key, *tokens]:
+        assert server.http("POST", "/internal/call", b"\xa4Ping", **{"elacsym-server": token})[0] == 401
+
+
+def test_operation_is_polled_and_a_load_resumed_through_another_server(processes):
+    first, second = start(processes, size=2)
+    first.write(1, 2)
+    copy = {"copy_from_namespace": "books", "sharding": {"num_shards": 4}}
+    token = first.post("/v2/namespaces/copy", copy, 202, prefer="respond-async, wait=0")["token"]
+    path = f"/v1/namespaces/copy/operations/{token}"
+    eventually(lambda: second.get(path)["status"] == "finished")
+    assert second.get(path) == first.get(path)
+    assert second.get("/v1/namespaces/copy/metadata")["sharding"] == {"num_shards": 4}
+    assert second.http("GET", f"{ADMIN}/operations/{token}")[0] == 404
+
+    def load(server):
+        headers = {"content-type": "application/x-ndjson", "idempotency-key": "file"}
+        return json.loads(
+            server.http("POST", "/v1/namespaces/notes/bulk?number_rows=true", b'{"n": 1}\n' * 9, **headers)[1]
+        )
+
+    second.post("/v2/namespaces/notes", {"upsert_rows": [{"id": 100}]})
+    assert load(first)["rows_upserted"] == 9
+    first.post("/v2/namespaces/notes", {"patch_rows": [{"id": 3, "n": 2}]})
+    first.process.kill()
+    assert load(second)["rows_repeated"] == 9
+    assert second.get(path)["status"] == "finished"
+
+
+def test_rate_quota_is_whole_on_the_only_server_that_gets_requests(processes):
+    server, *_ = start(processes)
+    server.post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_requests_per_second": 30}})
+    eventually(lambda: len(list(processes.folder.glob("*/servers/*"))) == 3)
+    time.sleep(2)
+    assert [server.http("GET", f"{ADMIN}/schema")[0] for _ in range(28)] == [200] * 28
+
+
+def test_sharding_and_pinning_appear_in_the_metadata_and_wrong_values_change_nothing(processes):
+    first, second = start(processes, size=2)
+
+    def write(id, sharding):
+        return first.http("POST", BOOKS, {"upsert_rows": [{"id": id}], "sharding": sharding})[0]
+
+    assert [write(9, sharding) for sharding in ({"num_shards": 0}, {"num_shards": 257}, {}, 2)] == [400, 400, 422, 422]
+    assert [write(id, {"num_shards": count}) for id, count in enumerate((2, 2, 3))] == [200, 200, 400]
+    assert second.ids() == [0, 1]
+    assert second.get(f"{ADMIN}/metadata")["sharding"] == {"num_shards": 2}
+    assert "sharding" not in update(second, {"sharding": None, "pinning": {"replicas": 3}})
+    eventually(lambda: first.get(f"{ADMIN}/metadata")["pinning"]["status"]["ready_replicas"] == 2)
+    second.stop()
+    eventually(lambda: first.get(f"{ADMIN}/metadata")["pinning"]["status"]["replicas"] == 1)
+
+
+def test_server_is_lagging_while_it_cannot_read_a_commit_of_another(processes):
+    first, second = start(processes, size=2)
+    first.write(1)
+    assert second.ids() == [1]
+    second.process.send_signal(signal.SIGSTOP)
+    eventually(lambda: "Disconnected" in statuses(first))
+    earlier_slots = set(processes.folder.rglob("wal/*/*"))
+    first.write(2)
+    (slot,) = set(processes.folder.rglob("wal/*/*")) - earlier_slots
+    hidden = slot.rename(processes.folder / "hidden")
+    second.process.send_signal(signal.SIGCONT)
+    eventually(lambda: statuses(first) == ["Connected", "Lagging"])
+    assert second.get(REPLICATION)["stats"]["operations_pending"] == 1
+    hidden.rename(slot)
+    eventually(lambda: statuses(first) == ["Connected"] * 2)
+    assert second.ids() == [1, 2]
+
+
+def test_trace_follows_a_write_to_its_committer_and_to_a_server_that_replays_it(processes):
+    with Collector() as collector:
+        servers = start(
+            processes,
+            size=2,
+            environment=collector.settings() | {"OTEL_BSP_SCHEDULE_DELAY": "50", "OTEL_TRACES_SAMPLER": "always_on"},
+        )
+        for server in servers * 2:
+            server.write(1)
+        for name in ("fleet.answer", "fleet.follow"):
+            trace_id = eventually(lambda name=name: collector.named(name))[0].trace_id
+            eventually(
+                lambda trace_id=trace_id: (
+                    trace_id in [span.trace_id for span in collector.named("POST /v2/namespaces/{ns}")]
+                )
+            )
+
+
+def test_servers_with_one_certificate_connect_over_mutual_tls(processes, certificate):
+    flags = [f"--set=tls.cert={certificate}", "--set=tls.key=key.pem", f"--set=tls.client_ca={certificate}"]
+    servers = [Node(processes, *flags) for _ in range(2)]
+    eventually(lambda: all("connected to another server" in server.log() for server in servers))
+
+
+@pytest.mark.parametrize(
+    ("setting", "path"), [("server.replication_status", REPLICATION), ("server.metrics", "/metrics")]
+)
+def test_setting_turns_a_status_route_off(processes, setting, path):
+    status, text = Node(processes, f"--set={setting}=false").http("GET", path)
+    assert status == 404 and setting in text
