@@ -57,7 +57,7 @@ test("a body with invalid JSON is a bad request", async () => {
 test("an unsupported route is 501 without retries, and an unknown one is 404", async () => {
   const client = context.server.client({ maxRetries: undefined });
   const began = Date.now();
-  for (const path of ["/v1/namespaces/plain/vectors", "/v1/admin/replication"]) {
+  for (const path of ["/v1/namespaces/plain/vectors", "/v1/namespaces/plain/query"]) {
     const error = await refused(client.get(path), sdk.InternalServerError, "not supported", path);
     assert.equal(error.status, 501, path);
     assert.equal(error.error.type, "not_supported", path);

@@ -213,13 +213,15 @@ test("no-op write options are accepted, and unsupported ones refused", async () 
     encryption: { mode: "default" },
   });
   assert.equal(reply.rows_upserted, 1);
-  for (const params of [
-    { encryption: { mode: "customer-managed", key_name: "k" } },
-    { sharding: { num_shards: 2 } },
-  ]) {
-    const error = await refused(ns.write({ upsert_rows: [{ id: 2 }], ...params }), sdk.BadRequestError);
-    assert.equal(error.error.type, "unsupported");
-  }
+  const encryption = { mode: "customer-managed", key_name: "k" };
+  const error = await refused(ns.write({ upsert_rows: [{ id: 2 }], encryption }), sdk.BadRequestError);
+  assert.equal(error.error.type, "unsupported");
+});
+
+test("sharding of a write appears in the metadata", async () => {
+  const ns = context.server.namespace("sharded");
+  await ns.write({ upsert_rows: [{ id: 1 }], sharding: { num_shards: 2 } });
+  assert.deepEqual((await ns.metadata()).sharding, { num_shards: 2 });
 });
 
 test("a refused write changes nothing", async () => {

@@ -153,7 +153,7 @@ def copies_and_branches_work_in_every_form(fixture: Fixture) -> None:
         equal(call(target).rows_affected, 2, str(number))
         equal([row.id for row in target.query(rank_by=BY_ID, limit=9).rows], [1, 2])
     raises(turbopuffer.ConflictError, lambda: target.branch_from(source_namespace="source"), "already exists")
-    raises(turbopuffer.NotFoundError, lambda: target.poll_copy_from(token="token"), "has no operation")
+    raises(turbopuffer.NotFoundError, lambda: target.poll_copy_from(token="token"), "was not found")
 
 
 def async_client_writes_queries_and_deletes(fixture: Fixture) -> None:
