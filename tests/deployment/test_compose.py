@@ -124,6 +124,14 @@ class Stack:
         return eventually(numbers, 120)
 
 
+def forward_a_write(stack):
+    """Starts an indexer for a moment, since a lone server makes no calls to others."""
+    flags = ["--listen=127.0.0.1:0", "--set=fleet.role=indexer", "--set=cache.disk_path=indexer-cache"]
+    indexer = Server(stack.start("elacsym", [BINARY, "serve", *flags]), key=stack.server.key)
+    eventually(lambda: indexer.write(0) and any("fleet_calls_total" in name for name in stack.server.metrics()))
+    indexer.stop()
+
+
 def load(server, stop):
     for n in range(3_000, 4_000):
         server.write(n)
@@ -147,6 +155,7 @@ def stack(tmp_path_factory):
         stack, stop = Stack(processes, collector), threading.Event()
         stack.server.post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_vectors": 10_000}})
         stack.server.write(*range(3_000))
+        forward_a_write(stack)
         loading = pool.submit(load, stack.server, stop)
         yield stack
         stop.set()
