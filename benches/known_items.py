@@ -16,7 +16,6 @@ import shutil
 import socket
 import subprocess
 import tempfile
-import time
 import unicodedata
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -24,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from vectors.processes import Process, cpu_seconds, wait_idle
+from vectors.processes import Process, cpu_seconds, wait_idle, wait_until
 from vectors.report import table
 from vectors.server import ADMIN, NAMESPACE, Server
 
@@ -32,7 +31,6 @@ Record = Mapping[str, Any]
 LIMIT = 10
 FIRST_WORDS = 5
 TYPO_LETTERS_MIN = 5
-WAIT_SECONDS_MAX = 900
 
 
 @dataclass(frozen=True)
@@ -127,15 +125,6 @@ def meilisearch(records: Sequence[Record]) -> Iterator[Engine]:
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
             connection.request(method, path, json.dumps(body) if body else None, {"content-type": "application/json"})
             return json.load(connection.getresponse())
-
-    def wait_until(is_ready: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while time.monotonic() < deadline:
-            with contextlib.suppress(ConnectionError):
-                if is_ready():
-                    return
-            time.sleep(0.2)
-        raise TimeoutError(f"Meilisearch: not ready after {WAIT_SECONDS_MAX} s")
 
     def search(query: Query) -> list[str]:
         body = {"q": query.text, "limit": LIMIT, "attributesToRetrieve": ["id"]}

@@ -6,11 +6,11 @@ import os
 import socket
 import subprocess
 import tempfile
-import time
 import urllib.request
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from vectors.processes import wait_until
 from vectors.proxy import Proxy
 from vectors.remote import Remote, remote_copy
 from vectors.server import Server
@@ -18,23 +18,12 @@ from vectors.server import Server
 HAPROXY = Path(__file__).parents[2] / "deploy/haproxy/haproxy.cfg"
 READ_DELAY_SECONDS = 0.02
 WRITE_DELAY_SECONDS = 0.05
-WAIT_SECONDS_MAX = 600
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as free:
         return int(free.getsockname()[1])
-
-
-def wait_until(check: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError):
-            if check():
-                return
-        time.sleep(0.2)
-    raise TimeoutError(f"still waiting after {WAIT_SECONDS_MAX} s")
 
 
 def metric(server: Server, prefix: str) -> float:

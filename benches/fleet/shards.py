@@ -12,12 +12,12 @@ from typing import Any
 
 from vectors import datasets
 from vectors.loading import load_in_bulk
-from vectors.processes import wait_idle
+from vectors.processes import wait_idle, wait_until
 from vectors.report import table
 from vectors.server import ADMIN, NAMESPACE, Client, Server, bodies
 
 from . import workload
-from .cluster import Cluster, remote_store, wait_until
+from .cluster import Cluster, remote_store
 
 ALONE = {"fleet.enabled": "false"}
 CLIENTS = 8

@@ -1,5 +1,6 @@
 """The CPU, memory and idleness of processes, seen from the outside. Linux only."""
 
+import contextlib
 import multiprocessing
 import statistics
 import time
@@ -20,6 +21,7 @@ WORK_SECONDS = 0.1
 # An index is finished when so many queries in a row have started no work.
 QUIET_QUERIES = 2_000
 WAIT_SECONDS_MAX = 4 * 3600
+READY_SECONDS_MAX = 900
 
 Answer = TypeVar("Answer")
 
@@ -75,6 +77,17 @@ def timed(
         found.append(search(*request))
         taken.append(time.perf_counter() - began)
     return (clock() - before) / len(requests), taken, found
+
+
+def wait_until(check: Callable[[], object]) -> None:
+    """Repeats a check of a server, which may not listen yet, until it holds."""
+    deadline = time.monotonic() + READY_SECONDS_MAX
+    while time.monotonic() < deadline:
+        with contextlib.suppress(OSError):
+            if check():
+                return
+        time.sleep(0.2)
+    raise TimeoutError(f"server: not ready after {READY_SECONDS_MAX} s")
 
 
 def wait_idle(process: Process, claimed: Callable[[], bool] = lambda: False) -> float:
