@@ -159,7 +159,7 @@ impl SegmentReader {
         Ok(vector_ranges.into_vectors(vectors))
     }
 
-    /// Like `row_vectors`, if earlier calls have left all of them in memory.
+    /// Like `row_vectors`, if all of them are in memory.
     pub fn cached_row_vectors(&self, attr: AttrId, rows: &[u32]) -> Option<RowVectors> {
         let files = self.open_in_memory()?;
         let pages = files.footer.vector_pages(attr)?;
@@ -168,11 +168,13 @@ impl SegmentReader {
             rows: Vec::with_capacity(rows.len()),
         };
         for row in rows {
-            let bytes = self.cache().piece(&files.parquet, &pages.range_of(*row)?)?;
+            let bytes = self
+                .cache()
+                .range_in_memory(&files.parquet, &pages.range_of(*row)?)?;
             prefetch(&bytes);
             vectors.rows.push((*row, bytes));
         }
-        self.count_codes(vectors.bytes());
+        self.cache().count_ranges(rows.len(), vectors.bytes());
         Some(vectors)
     }
 

@@ -223,8 +223,10 @@ fn metric_code(metric: DistanceMetric) -> u32 {
 pub struct VectorIndex {
     /// The input of [`VectorClusters::decode`].
     pub clusters: Range<u64>,
-    pub(super) scan_codes: Range<u64>,
-    pub(super) row_codes: Range<u64>,
+    /// The codes that a scan reads.
+    pub scan_codes: Range<u64>,
+    /// The finer codes of its candidates.
+    pub row_codes: Range<u64>,
 }
 
 /// The decoded clusters of a vector attribute.

@@ -9,6 +9,7 @@ mod quotas;
 mod recall_floor;
 mod recall_sample;
 mod warm;
+mod warm_plan;
 mod writable;
 
 use std::sync::{Arc, OnceLock};

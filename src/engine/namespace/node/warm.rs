@@ -1,19 +1,16 @@
-//! Cache warm-up of a namespace, indexes before documents, and eviction.
+//! The running and recent cache warm-ups of namespaces, and eviction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use futures::TryStreamExt;
 use parking_lot::Mutex;
 
 use super::NodeState;
+use super::warm_plan::WarmupPlan;
 use crate::error::Result;
-use crate::fleet::{STRIPE_ROWS, stripe_key};
 use crate::namespace::view::View;
 use crate::peers::{Member, Shards};
-use crate::segment::{SegmentFile, VectorIndexReader, leaves_fit};
-use crate::store::cache::Admission;
 use crate::types::NamespaceName;
 
 /// Time for which a finished warm-up is remembered, in milliseconds. The data may be evicted later.
@@ -25,7 +22,7 @@ const WARM_CONCURRENCY: usize = 2;
 /// The progress of a cache warm-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WarmProgress {
-    /// Bytes to load: all files, capped by the cache's capacity.
+    /// Bytes to load, capped by the cache's capacity. An upper bound until the footers are read.
     pub bytes_total: u64,
     /// Bytes loaded so far.
     pub bytes_ready: u64,
@@ -40,7 +37,7 @@ pub struct WarmProgress {
 struct WarmupPass {
     /// Hashes of the index files, which change with flushes, merges and builds, and the ids of the servers that share them.
     segments: Vec<u128>,
-    bytes_total: u64,
+    bytes_total: AtomicU64,
     bytes_ready: AtomicU64,
     is_done: AtomicBool,
     /// Start time, or end time once done, in monotonic milliseconds.
@@ -65,14 +62,15 @@ impl Default for WarmupPasses {
 
 impl WarmupPass {
     fn progress(&self, now_ms: u64) -> WarmProgress {
-        let bytes_ready = self.bytes_ready.load(Ordering::Relaxed);
         let is_pass_done = self.is_done.load(Ordering::Acquire);
+        let bytes_ready = self.bytes_ready.load(Ordering::Relaxed);
+        let bytes_total = self.bytes_total.load(Ordering::Relaxed);
         let spent_ms = now_ms.saturating_sub(self.at_ms.load(Ordering::Relaxed));
-        let remaining_bytes = u128::from(self.bytes_total.saturating_sub(bytes_ready));
+        let remaining_bytes = u128::from(bytes_total.saturating_sub(bytes_ready));
         let estimated_ms =
             (remaining_bytes * u128::from(spent_ms)).checked_div(u128::from(bytes_ready));
         WarmProgress {
-            bytes_total: self.bytes_total,
+            bytes_total,
             bytes_ready,
             done: is_pass_done,
             remaining_ms: if is_pass_done {
@@ -132,7 +130,7 @@ impl WarmupPasses {
         let pass = Arc::new(WarmupPass {
             is_done: AtomicBool::new(hashes.is_empty()),
             segments: hashes,
-            bytes_total: bytes.fold(0, u64::saturating_add).min(capacity_bytes),
+            bytes_total: AtomicU64::new(bytes.fold(0, u64::saturating_add).min(capacity_bytes)),
             bytes_ready: AtomicU64::new(0),
             at_ms: AtomicU64::new(now_ms),
         });
@@ -162,10 +160,13 @@ impl NodeState {
         if is_new {
             let (shared, pass, name) = (Arc::clone(self), Arc::clone(&pass), name.clone());
             self.tasks.spawn(async move {
-                match shared.load_files(&view, shards.as_deref(), &pass).await {
-                    // The total includes the shares of other servers.
-                    Ok(()) => pass.bytes_ready.store(pass.bytes_total, Ordering::Relaxed),
-                    Err(error) => tracing::warn!(namespace = %name, error = error.chain(), "cache warm-up failed"),
+                let outcome = tokio::select! {
+                    biased;
+                    () = shared.shutdown.triggered() => Ok(()),
+                    outcome = shared.run_pass(&view, shards.as_deref(), &pass) => outcome,
+                };
+                if let Err(error) = outcome {
+                    tracing::warn!(namespace = %name, error = error.chain(), "cache warm-up failed");
                 }
                 pass.at_ms
                     .store(shared.clock.monotonic_ms(), Ordering::Relaxed);
@@ -187,97 +188,15 @@ impl NodeState {
         self.warmup_passes.passes_by_name.lock().remove(name);
     }
 
-    /// Reads the leaves of a vector index, as far as there is room.
-    async fn load_leaves(&self, reader: &VectorIndexReader, pass: &WarmupPass) -> Result<()> {
-        let Some(leaves) = reader.open().await?.leaves else {
-            return Ok(());
-        };
-        let mut bytes_ready = pass.bytes_ready.load(Ordering::Relaxed);
-        let mut runs = leaves.runs(
-            pass.bytes_total.saturating_sub(bytes_ready),
-            Admission::Keep,
-        );
-        while let Some(run) = runs.try_next().await?
-            && !self.shutdown.is_triggered()
-        {
-            bytes_ready += run.iter().map(|(_, leaf)| leaf.len() as u64).sum::<u64>();
-            pass.bytes_ready
-                .store(bytes_ready.min(pass.bytes_total), Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
-    /// Reads the full vectors that this server reranks, as far as there is room.
-    async fn load_stripes(&self, view: &View, shards: &Shards, pass: &WarmupPass) -> Result<()> {
-        for reader in view.segments.iter() {
-            let segment = reader.segment();
-            for first_row in (0..segment.rows as u32).step_by(STRIPE_ROWS as usize) {
-                if pass.bytes_ready.load(Ordering::Relaxed) >= pass.bytes_total
-                    || self.shutdown.is_triggered()
-                {
-                    return Ok(());
-                }
-                if !shards.holds(stripe_key(segment.parquet.hash, first_row)) {
-                    continue;
-                }
-                for (_, attribute) in view.schema.vectors() {
-                    let n_bytes = reader
-                        .warm_vectors(
-                            attribute.id,
-                            first_row..first_row.saturating_add(STRIPE_ROWS),
-                        )
-                        .await?;
-                    pass.bytes_ready.fetch_add(n_bytes, Ordering::Relaxed);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads the files of a view: vector indexes, the indexes of segments, then documents, as far as there is room.
-    async fn load_files(
+    async fn run_pass(
         &self,
         view: &View,
         shards: Option<&Shards>,
         pass: &WarmupPass,
     ) -> Result<()> {
         let _permit = self.warmup_passes.acquire().await;
-        let holds = |hash: u128| shards.is_none_or(|shards| shards.holds(hash as u64));
-        let scans_all_leaves = shards.is_none_or(|shards| {
-            shards.includes_this_server() && leaves_fit(&view.vector_indexes, &self.cache)
-        });
-        for reader in view.vector_indexes.iter() {
-            if !scans_all_leaves && !holds(reader.index().directory.hash) {
-                continue;
-            }
-            match self.load_leaves(reader, pass).await {
-                // The next query reports it for repair, and reads the segments instead.
-                Err(error) if reader.is_damaged_by(&error) => {}
-                outcome => outcome?,
-            }
-        }
-        let mut files = vec![SegmentFile::Index, SegmentFile::Documents];
-        if let Some(shards) = shards.filter(|_| !view.schema.vectors().is_empty()) {
-            self.load_stripes(view, shards, pass).await?;
-            // They consist mostly of the stripes of other servers.
-            files.retain(|file| *file != SegmentFile::Documents);
-        }
-        for file in files {
-            for segment in view.segments.iter() {
-                if !holds(segment.segment().parquet.hash) {
-                    continue;
-                }
-                let bytes_ready = pass.bytes_ready.load(Ordering::Relaxed);
-                let capacity_bytes = pass.bytes_total.saturating_sub(bytes_ready);
-                if capacity_bytes == 0 || self.shutdown.is_triggered() {
-                    return Ok(());
-                }
-                let count = |bytes| {
-                    pass.bytes_ready.fetch_add(bytes, Ordering::Relaxed);
-                };
-                segment.warm(file, capacity_bytes, count).await?;
-            }
-        }
-        Ok(())
+        let plan = WarmupPlan::new(view, shards, &self.cache).await?;
+        pass.bytes_total.store(plan.bytes(), Ordering::Relaxed);
+        plan.load(&pass.bytes_ready).await
     }
 }

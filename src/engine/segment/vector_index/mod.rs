@@ -236,8 +236,14 @@ impl VectorIndexReader {
 
     /// Loads all leaves into contiguous memory, if they fit. Errors: as `open`. Cancel safe.
     pub async fn load_leaves(&self, load: DueLoad) -> Result<()> {
+        load.finish(self.make_resident().await?);
+        Ok(())
+    }
+
+    /// Like `load_leaves`, whether or not it is due. Returns whether they are resident.
+    pub(crate) async fn make_resident(&self) -> Result<bool> {
         let Some(leaves) = self.open().await?.leaves else {
-            return Ok(());
+            return Ok(false);
         };
         let IndexStorage { cache, compute, .. } = &self.0.storage;
         let n_bytes = leaves.directory().leaf_bytes();
@@ -245,8 +251,7 @@ impl VectorIndexReader {
             let resident = Arc::new(leaves.read_all(compute).await?);
             cache.keep_codes(&self.leaves_key(), resident, n_bytes);
         }
-        load.finish(self.resident_leaves().is_some());
-        Ok(())
+        Ok(self.resident_leaves().is_some())
     }
 
     /// All leaves, if they are resident.

@@ -1,0 +1,181 @@
+//! The bytes that a cache warm-up loads, most useful first: vector indexes, the indexes of segments, then documents.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures::stream::{self, StreamExt, TryStreamExt};
+
+use crate::error::Result;
+use crate::fleet::{STRIPE_ROWS, stripe_key};
+use crate::namespace::view::View;
+use crate::peers::Shards;
+use crate::segment::{PART_BYTES, SegmentFile, SegmentReader, VectorIndexReader, leaves_fit};
+use crate::store::cache::{Admission, BlockCache};
+
+/// Reads in flight; few, to leave permits for queries.
+const READ_CONCURRENCY: usize = 4;
+
+/// A range of a segment's file.
+type FilePart = (SegmentReader, SegmentFile, Range<u64>);
+
+/// This server's share of a view, as far as the cache has room.
+#[derive(Debug)]
+pub(super) struct WarmupPlan {
+    /// Each with the bytes of its leaves to load.
+    indexes: Vec<(VectorIndexReader, u64)>,
+    keeps_leaves_resident: bool,
+    parts: Vec<FilePart>,
+    room_bytes: u64,
+    planned_bytes: u64,
+}
+
+impl WarmupPlan {
+    /// Reads the footers of the segments. Errors: from those reads. Cancel safe.
+    pub(super) async fn new(
+        view: &View,
+        shards: Option<&Shards>,
+        cache: &BlockCache,
+    ) -> Result<Self> {
+        let holds = |hash: u128| shards.is_none_or(|shards| shards.holds(hash as u64));
+        let mut plan = Self {
+            indexes: Vec::new(),
+            keeps_leaves_resident: leaves_fit(&view.vector_indexes, cache),
+            parts: Vec::new(),
+            room_bytes: cache.room_bytes(),
+            planned_bytes: 0,
+        };
+        let scans_all_leaves =
+            plan.keeps_leaves_resident && shards.is_none_or(Shards::includes_this_server);
+        for reader in view.vector_indexes.iter() {
+            if scans_all_leaves || holds(reader.index().directory.hash) {
+                let n_bytes =
+                    plan.take_room(reader.index().leaves.iter().map(|file| file.bytes).sum());
+                plan.indexes.push((reader.clone(), n_bytes));
+            }
+        }
+        let striped = shards.filter(|_| !view.schema.vectors().is_empty());
+        let (mut documents, mut spare_codes) = (Vec::new(), Vec::new());
+        for reader in view.segments.iter() {
+            if let Some(shards) = striped {
+                documents.extend(own_stripes(view, reader, shards).await?);
+            }
+            if !holds(reader.segment().parquet.hash) {
+                continue;
+            }
+            if striped.is_none() {
+                let n_bytes = reader.cacheable_bytes(SegmentFile::Documents).await?;
+                documents.push((reader.clone(), SegmentFile::Documents, 0..n_bytes));
+            }
+            let index_part = |range| (reader.clone(), SegmentFile::Index, range);
+            let mut start = 0;
+            for codes in superseded_codes(reader).await? {
+                plan.add(index_part(start..codes.start));
+                start = codes.end;
+                spare_codes.push(index_part(codes));
+            }
+            plan.add(index_part(
+                start..reader.cacheable_bytes(SegmentFile::Index).await?,
+            ));
+        }
+        documents.into_iter().for_each(|part| plan.add(part));
+        // The cache's shards fill unevenly, and a full one evicts what was loaded first.
+        plan.room_bytes -= plan.room_bytes / 8;
+        spare_codes.into_iter().for_each(|part| plan.add(part));
+        Ok(plan)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.planned_bytes
+    }
+
+    /// Loads everything, and counts it in `bytes_ready`. Errors: from the cache. Cancel safe: loaded parts stay cached.
+    pub(super) async fn load(self, bytes_ready: &AtomicU64) -> Result<()> {
+        for (reader, n_bytes) in &self.indexes {
+            match self.load_leaves(reader, *n_bytes).await {
+                // The next query reports it for repair, and reads the segments instead.
+                Err(error) if reader.is_damaged_by(&error) => {}
+                outcome => outcome?,
+            }
+            bytes_ready.fetch_add(*n_bytes, Ordering::Relaxed);
+        }
+        let reads = stream::iter(self.parts).map(|(reader, file, range)| async move {
+            reader.warm(file, range.clone()).await?;
+            bytes_ready.fetch_add(range.end - range.start, Ordering::Relaxed);
+            Ok(())
+        });
+        reads.buffer_unordered(READ_CONCURRENCY).try_collect().await
+    }
+
+    async fn load_leaves(&self, reader: &VectorIndexReader, n_bytes: u64) -> Result<()> {
+        // Searches would soon make a resident copy of leaves in the block cache, and so evict documents.
+        if self.keeps_leaves_resident && reader.make_resident().await? {
+            return Ok(());
+        }
+        if let Some(leaves) = reader.open().await?.leaves {
+            let mut runs = leaves.runs(n_bytes, Admission::Keep);
+            while runs.try_next().await?.is_some() {}
+        }
+        Ok(())
+    }
+
+    fn take_room(&mut self, wanted_bytes: u64) -> u64 {
+        let n_bytes = wanted_bytes.min(self.room_bytes.saturating_sub(self.planned_bytes));
+        self.planned_bytes += n_bytes;
+        n_bytes
+    }
+
+    fn add(&mut self, (reader, file, range): FilePart) {
+        let end = range.start + self.take_room(range.end.saturating_sub(range.start));
+        for start in (range.start..end).step_by(PART_BYTES as usize) {
+            self.parts
+                .push((reader.clone(), file, start..end.min(start + PART_BYTES)));
+        }
+    }
+}
+
+/// The ascending ranges of a segment's own codes that only narrow filters read, because a vector index covers its rows.
+async fn superseded_codes(reader: &SegmentReader) -> Result<Vec<Range<u64>>> {
+    let footer = reader.footer().await?;
+    let indexes = reader.segment().vector_indexes.iter();
+    let mut ranges: Vec<Range<u64>> = indexes
+        .filter_map(|indexed| footer.vector_index(indexed.index.attribute))
+        .flat_map(|sections| [sections.scan_codes, sections.row_codes])
+        .collect();
+    ranges.sort_by_key(|range| range.start);
+    ranges.dedup();
+    Ok(ranges)
+}
+
+/// The full vectors of a segment that this server reranks.
+async fn own_stripes(
+    view: &View,
+    reader: &SegmentReader,
+    shards: &Shards,
+) -> Result<Vec<FilePart>> {
+    let (footer, mut parts) = (reader.footer().await?, Vec::new());
+    for first_row in (0..footer.rows()).step_by(STRIPE_ROWS as usize) {
+        if !shards.holds(stripe_key(reader.segment().parquet.hash, first_row)) {
+            continue;
+        }
+        let rows: Vec<u32> = (first_row..footer.rows())
+            .take(STRIPE_ROWS as usize)
+            .collect();
+        for (_, attribute) in view.schema.vectors() {
+            let pages = footer
+                .vector_pages(attribute.id)
+                .map(|pages| pages.ranges(&rows))
+                .unwrap_or_default();
+            // Only page headers lie between the pages of one row group.
+            for run in
+                pages.chunk_by(|page, next| next.start.abs_diff(page.end) < page.end - page.start)
+            {
+                parts.push((
+                    reader.clone(),
+                    SegmentFile::Documents,
+                    run[0].start..run[run.len() - 1].end,
+                ));
+            }
+        }
+    }
+    Ok(parts)
+}
