@@ -29,6 +29,8 @@ STATES = ("cold", "cold-filter", "small-cache", "restart", "warm", "filters", "w
 # Measured only on request. The first differs from warm only in a set larger than the cache. The others load the set
 # again, and build its index ten times.
 OPTIONAL_STATES = ("new-queries", "churn", "growth")
+# More queries than start a merge of small segments.
+ROWS_PER_MERGING_QUERY = 25
 HISTORY_STEPS = 10
 FIRST_QUERIES = 200
 BURST = 100
@@ -289,16 +291,24 @@ class Run:
         """Lets writes alone lead to the set, in a store of its own, and measures it in turns with the fresh load."""
         with tempfile.TemporaryDirectory(dir=self.folder) as store, self.serve(url=store) as server:
             write_all(server)
+            self.ask_until_merged(server)
             self.settle(server)
             for _ in self.rounds(server):
                 for queries in self.dataset.kinds:
-                    # Enough queries without a write start a merge of the remaining segments.
-                    self.wait_for_maintenance(server)
                     fresh_server.client.reconnect()
                     server.client.reconnect()
                     self.record(WARM, queries.kind, fresh_server.process, over_http(fresh_server, queries))
                     row = self.record(f"warm, after {name}", queries.kind, server.process, over_http(server, queries))
                     row.note = f"{server.stats()['tail']['rows']:,} rows unflushed"
+
+    def ask_until_merged(self, server: Server) -> None:
+        """Many queries without a write start merges of the small segments, which would fall into the rounds."""
+        burst, segments = self.bursts(partial(over_http, server)), None
+        while segments != (segments := server.stats()["segments"]["count"]):
+            server.client.reconnect()
+            for _ in range(len(self.dataset.base) // ROWS_PER_MERGING_QUERY // BURST):
+                burst()
+            self.wait_for_maintenance(server)
 
     def upsert(self, server: Server, ids: Integers) -> None:
         """Writes rows of the set, and waits for the work that follows."""
