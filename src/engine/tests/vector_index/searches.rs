@@ -249,3 +249,24 @@ async fn leaves_of_several_indexes_are_resident_together_or_not_at_all() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn warm_up_makes_leaves_resident_if_they_fit_and_changes_no_result() {
+    let bucket = memory();
+    let writer = indexed(&bucket, ROWS).await;
+    for (cache_bytes, has_room) in [(64 << 20, true), (32 << 10, false)] {
+        let options = EngineOptions {
+            cache_bytes,
+            ..manual()
+        };
+        let engine = server(&bucket, 2, options);
+        engine.warm(&name()).await.expect("it exists");
+        sleep_ms(SETTLED_MS).await;
+        let leaves = view(&engine).await.vector_indexes[0].resident_leaves();
+        assert_eq!(leaves.is_some(), has_room, "{cache_bytes}");
+        for vector in query_vectors() {
+            let query = || nearest(&vector, false, &everything());
+            assert_eq!(ask(&engine, query()).await, ask(&writer, query()).await);
+        }
+    }
+}
