@@ -38,4 +38,4 @@ pub use warm::SegmentFile;
 
 #[cfg(test)]
 pub(crate) mod tests;
-pub(crate) use self::warm::{PART_BYTES, leaves_fit};
+pub(crate) use self::warm::{PART_BYTES, PART_CONCURRENCY, leaves_fit};

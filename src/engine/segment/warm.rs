@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures::stream::{self, StreamExt, TryStreamExt};
+
 use super::reader::{OpenSegment, SegmentReader};
 use super::vector_index::VectorIndexReader;
 use crate::error::Result;
@@ -10,6 +12,9 @@ use crate::store::cache::{Admission, BlockCache, CachedFile};
 
 /// Bytes per request.
 pub(crate) const PART_BYTES: u64 = 4 << 20;
+
+/// Parts in flight; low, to leave permits for queries.
+pub(crate) const PART_CONCURRENCY: usize = 4;
 
 /// A segment file: index or documents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,8 +46,31 @@ impl SegmentReader {
         Ok(self.open_cached().await?.file(file).bytes)
     }
 
+    /// Reads the first `bytes` of a file into the cache, calling `on_loaded` with the size of every part loaded.
+    ///
+    /// Errors: as `footer`, and from the cache. Cancel safe: loaded parts stay cached.
+    pub async fn warm(
+        &self,
+        file: SegmentFile,
+        bytes: u64,
+        on_loaded: impl Fn(u64) + Sync,
+    ) -> Result<()> {
+        let (end, on_loaded) = (bytes.min(self.cacheable_bytes(file).await?), &on_loaded);
+        let starts = (0..end).step_by(PART_BYTES as usize);
+        let range_reads = starts.map(|start| async move {
+            let n_bytes = PART_BYTES.min(end - start);
+            self.warm_range(file, start..start + n_bytes).await?;
+            on_loaded(n_bytes);
+            Ok(())
+        });
+        stream::iter(range_reads)
+            .buffer_unordered(PART_CONCURRENCY)
+            .try_collect()
+            .await
+    }
+
     /// Reads a range of a file into the cache. Errors: as `footer`, and from the cache. Cancel safe.
-    pub(crate) async fn warm(&self, file: SegmentFile, range: Range<u64>) -> Result<()> {
+    pub(crate) async fn warm_range(&self, file: SegmentFile, range: Range<u64>) -> Result<()> {
         let files = self.open_cached().await?;
         let ranges = std::slice::from_ref(&range);
         self.cache()

@@ -9,11 +9,10 @@ use crate::error::Result;
 use crate::fleet::{STRIPE_ROWS, stripe_key};
 use crate::namespace::view::View;
 use crate::peers::Shards;
-use crate::segment::{PART_BYTES, SegmentFile, SegmentReader, VectorIndexReader, leaves_fit};
+use crate::segment::{
+    PART_BYTES, PART_CONCURRENCY, SegmentFile, SegmentReader, VectorIndexReader, leaves_fit,
+};
 use crate::store::cache::{Admission, BlockCache};
-
-/// Reads in flight; few, to leave permits for queries.
-const READ_CONCURRENCY: usize = 4;
 
 /// A range of a segment's file.
 type FilePart = (SegmentReader, SegmentFile, Range<u64>);
@@ -99,11 +98,11 @@ impl WarmupPlan {
             bytes_ready.fetch_add(*n_bytes, Ordering::Relaxed);
         }
         let reads = stream::iter(self.parts).map(|(reader, file, range)| async move {
-            reader.warm(file, range.clone()).await?;
+            reader.warm_range(file, range.clone()).await?;
             bytes_ready.fetch_add(range.end - range.start, Ordering::Relaxed);
             Ok(())
         });
-        reads.buffer_unordered(READ_CONCURRENCY).try_collect().await
+        reads.buffer_unordered(PART_CONCURRENCY).try_collect().await
     }
 
     async fn load_leaves(&self, reader: &VectorIndexReader, n_bytes: u64) -> Result<()> {
