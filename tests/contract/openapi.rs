@@ -128,11 +128,15 @@ fn breaking_changes(old: &Value, new: &Value) -> Vec<String> {
                 (Some(before), false) => {
                     !includes(&before.types, &now.types) || (before.is_required && !now.is_required)
                 }
+                // A field of an object that is a new alternative was in no valid request.
                 (None, true) => {
+                    let parent = path
+                        .rsplit_once(" > ")
+                        .and_then(|(parent, _)| old.get(parent));
                     now.is_required
-                        && path
-                            .rsplit_once(" > ")
-                            .is_some_and(|(parent, _)| old.contains_key(parent))
+                        && parent.is_some_and(|parent| {
+                            parent.types.is_empty() || parent.types.contains("object")
+                        })
                 }
                 (None, false) => false,
             },
@@ -172,6 +176,16 @@ fn removed_routes_stricter_requests_and_looser_responses_are_breaking() {
             true,
         ),
         ("/components/schemas/MultiQuery/required", json!([]), false),
+        (
+            "/components/schemas/MultiQuery/properties/rerank_by",
+            json!({"type": ["array", "null", "object"], "properties": {"new": {}}, "required": ["new"]}),
+            false,
+        ),
+        (
+            "/components/schemas/MultiQuery/properties/fusion",
+            json!({"anyOf": [old["components"]["schemas"]["MultiQuery"]["properties"]["fusion"], {"properties": {"new": {}}, "required": ["new"]}]}),
+            true,
+        ),
         ("/components/schemas/CommitReply/required", json!([]), true),
         (
             "/components/schemas/CommitReply/properties",
