@@ -36,14 +36,14 @@ pub use elacsym_core::{
     error, filter, fleet, format, index, lsm, query, rows, text, types, vector,
 };
 #[doc(hidden)]
-pub use elacsym_store::{config, runtime, store, telemetry};
+pub use elacsym_store::{config, models, runtime, store, telemetry};
 
 #[doc(inline)]
 pub use self::{
     db::{
         Aggregation, Attribute, Backups, Document, Elacsym, Feed, Filter, Group, Groups, Hit,
         Literal, Namespace, Operation, Options, Page, Query, Write, aggregate, asc, at_snapshot,
-        at_time, bm25, desc, hybrid, nearest, order_by, scan, search, search_with,
+        at_time, bm25, desc, hybrid, nearest, nearest_text, order_by, scan, search, search_with,
     },
     engine::describe::{Description, LevelStats, SegmentStats, Stats},
     engine::{
@@ -57,6 +57,7 @@ pub use self::{
     query::request::{AsOf, Consistency, OrderKey, Point, QueryRequest},
     query::search::{Interpretation, SearchBox, SearchField, synonyms::SynonymRule},
     types::document::WriteOutcome,
+    types::embedding::{Embedding, EmbeddingUsage},
     types::operation::OperationFailure,
     types::settings::{
         MergeSettings, MergeSettingsChange, Pinning, Settings as NamespaceSettings, SettingsChange,
@@ -72,12 +73,14 @@ pub use self::{
 pub mod request {
     #[doc(inline)]
     pub use crate::{
+        query::embed::Embed,
         query::facets::Facet,
         query::plan::Plan,
         query::request::{
             Aggregate, Compute, Curve, Fold, Fuse, FuseBy, GroupBy, Include, LimitPer, Paging,
             Query, RankBy, Recall, ScoreExpr, Subquery,
         },
+        query::rerank::Rerank,
         query::search::SearchQuery,
         text::{FragmentBy, HighlightOptions, OffsetUnit},
         types::document::RawValue,

@@ -1,8 +1,9 @@
-//! The effects of Elacsym: object stores and their cache, clocks and threads, metrics and spans, and the settings.
+//! The effects of Elacsym: object stores and their cache, models, clocks and threads, metrics and spans, and the settings.
 //!
 //! Programs that embed Elacsym depend on `elacsym-engine`. Read the `Bucket` trait in `store/mod.rs` first.
 
 pub mod config;
+pub mod models;
 pub mod runtime;
 pub mod store;
 pub mod telemetry;

@@ -45,6 +45,7 @@ mod maintenance;
 mod manual;
 mod memory;
 mod merges;
+mod models;
 mod nested;
 mod openapi;
 mod places;

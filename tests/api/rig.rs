@@ -76,12 +76,18 @@ impl Rig {
 
     /// Starts a cold server on the same store and clock.
     pub(super) fn another(&mut self) -> Self {
+        self.another_with(|_| {})
+    }
+
+    pub(super) fn another_with(&mut self, change: impl FnOnce(&mut EngineOptions)) -> Self {
+        let mut options = self.options.clone();
+        change(&mut options);
         self.seed += 1_000_003;
         let seed = self.seed.wrapping_mul(31) % (1 << 40);
         Self::start(
             Arc::clone(&self.store),
             Arc::clone(&self.clock),
-            self.options.clone(),
+            options,
             seed,
         )
     }

@@ -130,10 +130,19 @@ pub(crate) fn usage() -> UsageRecord {
         store_writes: 9,
         store_bytes_read: 10,
         store_bytes_written: u64::MAX,
+        ..Usage::default()
     };
     UsageRecord {
         folded: [delta_key(NOW, 1)].into(),
         resets: ["gone".into()].into(),
         namespaces: [("acme".into(), usage)].into(),
     }
+}
+
+pub(crate) fn usage_of_models() -> UsageRecord {
+    let mut record = usage();
+    for usage in record.namespaces.values_mut() {
+        (usage.embedding_tokens, usage.reranked_documents) = (11, 12);
+    }
+    record
 }

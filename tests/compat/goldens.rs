@@ -11,6 +11,7 @@ use elacsym::format::wal::{self, Slot};
 use elacsym::format::{deletions, dirty, frame, manifest};
 use elacsym::lsm::State;
 use elacsym::types::SlotHash;
+use elacsym::types::embedding::Embedding;
 
 use super::{access, segment, values, vector_index};
 
@@ -116,6 +117,11 @@ pub(crate) const GOLDENS: &[Golden] = &[
         |bytes| Ok(access::usage() == decode("usage", bytes)?),
     ),
     enveloped(
+        "usage-models",
+        || record::encode(&access::usage_of_models()),
+        |bytes| Ok(access::usage_of_models() == decode("usage", bytes)?),
+    ),
+    enveloped(
         "marker",
         || record::encode(&values::marker()),
         |bytes| Ok(decode::<Marker>("marker", bytes)? == values::marker()),
@@ -173,6 +179,14 @@ pub(crate) const GOLDENS: &[Golden] = &[
         || manifest::encode(&state_with_optional_vector()),
         |bytes| {
             let state = state_with_optional_vector();
+            Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
+        },
+    ),
+    enveloped(
+        "manifest-embedding",
+        || manifest::encode(&state_with_embedding()),
+        |bytes| {
+            let state = state_with_embedding();
             Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
         },
     ),
@@ -304,6 +318,17 @@ fn state_with_optional_vector() -> State {
     let mut state = values::state();
     let half = Arc::make_mut(&mut state.schema).attributes.get_mut("half");
     half.expect("the schema has it").optional = true;
+    state
+}
+
+fn state_with_embedding() -> State {
+    let mut state = state_with_optional_vector();
+    let half = Arc::make_mut(&mut state.schema).attributes.get_mut("half");
+    half.expect("the schema has it").embedding = Some(Embedding {
+        source: "title".to_owned(),
+        model: "openai/small".to_owned(),
+        fingerprint: "0123456789abcdef".to_owned(),
+    });
     state
 }
 

@@ -25,6 +25,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("telemetry",        "BASE config"),
     ("runtime",          "BASE config telemetry"),
     ("store",            "BASE config telemetry runtime"),
+    ("models",           "BASE config telemetry runtime store"),
     // Storage
     ("STORAGE",          "CORE IO"),
     // Engine
@@ -61,7 +62,7 @@ const LAYERS: &[(&str, &str)] = &[
 const GROUPS: &[(&str, &str)] = &[
     ("BASE",    "error types"),
     ("CORE",    "BASE rows vector text filter index lsm query format fleet"),
-    ("IO",      "config telemetry runtime store"),
+    ("IO",      "config telemetry runtime store models"),
     ("STORAGE", "wal manifest segment"),
     ("ENGINE",  "engine background node db"),
     ("API",     "files access tenancy wire import service"),

@@ -42,6 +42,8 @@ const IRREGULAR_PARTICIPLES: &str = "\
 const NOUNS: &[&str] = &[
     "Billing",
     "Clustering",
+    "Embed",
+    "Embedding",
     "Encoding",
     "Feed",
     "Finding",

@@ -97,6 +97,23 @@ fn is_same_document(
     document: Document,
     now: Timestamp,
 ) -> bool {
+    // A vector that a model has added is not in the file.
+    let is_added = |name: &str| {
+        let mut values = document
+            .attributes
+            .iter()
+            .filter(|(_, value)| *value != RawValue::Null);
+        schema
+            .get(name)
+            .is_some_and(|attribute| attribute.embedding.is_some())
+            && !values.any(|(other, _)| **other == *name)
+    };
+    let mut stored_attributes = stored_row.attributes.clone();
+    stored_attributes.retain(|(name, _)| !is_added(name));
+    let plain_schema = schema
+        .has_embeddings()
+        .then(|| schema.clone().without_embeddings());
+    let schema = plain_schema.as_ref().unwrap_or(schema);
     let batch = WriteBatch {
         upserts: vec![document],
         has_upserts: true,
@@ -104,5 +121,5 @@ fn is_same_document(
         ..WriteBatch::default()
     };
     bind(schema, &batch, now, schema.level())
-        .is_ok_and(|bound| has_attributes(&bound.schema, &bound.rows, &stored_row.attributes))
+        .is_ok_and(|bound| has_attributes(&bound.schema, &bound.rows, &stored_attributes))
 }

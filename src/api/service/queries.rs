@@ -7,8 +7,9 @@ use crate::engine::Estimate;
 use crate::error::{Code, Error, Result};
 use crate::query::reply::{Coverage, QueryResponse, Row, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
+use crate::query::rerank::Rerank;
 use crate::runtime::Meter;
-use crate::tenancy::{QueryPermit, check_cost, check_results, relative_cost};
+use crate::tenancy::{QueryPermit, check_cost, check_result_count, check_results, relative_cost};
 use crate::types::document::RawValue;
 use crate::types::nesting::Containers;
 use crate::types::operation::document_not_found;
@@ -30,14 +31,21 @@ impl Tenant {
     /// Runs a query of the JSON format, after evicting the namespace from the cache if it asks for that, which needs
     /// [`Action::Inspect`].
     pub fn run_query<'a>(&'a self, body: &'a mut QueryBody) -> Call<'a, QueryResponse> {
-        if !body.disable_cache {
+        if !body.disable_cache && body.rerank.is_none() {
             return self.query(&mut body.request);
         }
         self.perform(Action::Read, async move {
-            self.check(Action::Inspect)
-                .map_err(|error| error.within("`disable_cache`"))?;
-            self.evict().await?;
-            self.query(&mut body.request).await
+            let (request, rerank) = (&mut body.request, body.rerank.as_ref());
+            if body.disable_cache {
+                self.check(Action::Inspect)
+                    .map_err(|error| error.within("`disable_cache`"))?;
+                self.evict().await?;
+            }
+            if let Some((rerank, max_results)) = rerank.zip(self.quotas().max_results_per_query) {
+                check_result_count(max_results, rerank.max_rows(request))?;
+            }
+            let _permit = self.begin_query(request).await?;
+            self.run_reranked(request, rerank).await
         })
     }
 
@@ -98,11 +106,23 @@ impl Tenant {
 
     /// Runs a request under the caller's policy, after `begin_query`.
     pub(super) async fn run(&self, request: &mut QueryRequest) -> Result<QueryResponse> {
+        self.run_reranked(request, None).await
+    }
+
+    async fn run_reranked(
+        &self,
+        request: &mut QueryRequest,
+        rerank: Option<&Rerank>,
+    ) -> Result<QueryResponse> {
         if self.terms().lock().needs_recheck {
             Box::pin(self.recheck_query(request)).await?;
         }
         request.policy = self.policy();
-        let response = self.engine().query(self.name(), request).await;
+        let (engine, name) = (self.engine(), self.name());
+        let response = match rerank {
+            None => engine.query(name, request).await,
+            Some(rerank) => engine.query_reranked(name, request, rerank).await,
+        };
         match request.policy {
             Some(_) => redact(response),
             None => response,
@@ -163,6 +183,7 @@ fn redact(response: Result<QueryResponse>) -> Result<QueryResponse> {
                 as_of_seq,
                 rows_total,
                 execution_us,
+                embedding,
                 ..
             } = response.coverage;
             Ok(QueryResponse {
@@ -170,6 +191,7 @@ fn redact(response: Result<QueryResponse>) -> Result<QueryResponse> {
                     as_of_seq,
                     rows_total,
                     execution_us,
+                    embedding,
                     ..Coverage::default()
                 },
                 ..response

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::frame::ObjectKind;
+use super::frame::{self, ObjectKind};
 use super::record::Record;
 use crate::types::Timestamp;
 
@@ -53,9 +53,23 @@ pub struct Usage {
     pub store_bytes_read: u64,
     /// Bytes written to the store.
     pub store_bytes_written: u64,
+    /// Tokens that models embedded.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub embedding_tokens: u64,
+    /// Documents that models reranked.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub reranked_documents: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
+fn is_zero(counter: &u64) -> bool {
+    *counter == 0
 }
 
 impl Usage {
+    /// The format level that introduced the counters of models.
+    pub const MODELS_LEVEL: u16 = 7;
+
     /// Adds `more` to every counter.
     pub fn add(&mut self, more: &Self) {
         for (counter, more) in [
@@ -70,6 +84,8 @@ impl Usage {
             (&mut self.store_writes, more.store_writes),
             (&mut self.store_bytes_read, more.store_bytes_read),
             (&mut self.store_bytes_written, more.store_bytes_written),
+            (&mut self.embedding_tokens, more.embedding_tokens),
+            (&mut self.reranked_documents, more.reranked_documents),
         ] {
             *counter = counter.saturating_add(more);
         }
@@ -102,4 +118,13 @@ impl UsageRecord {
 
 impl Record for UsageRecord {
     const KIND: ObjectKind = ObjectKind::Usage;
+
+    fn level(&self) -> u16 {
+        let mut usages = self.namespaces.values();
+        if usages.any(|usage| usage.embedding_tokens > 0 || usage.reranked_documents > 0) {
+            Usage::MODELS_LEVEL
+        } else {
+            frame::LEVEL
+        }
+    }
 }

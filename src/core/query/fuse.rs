@@ -112,7 +112,7 @@ fn scores(list: &[Row], by: FuseBy) -> Vec<f64> {
 }
 
 /// Merges in the same row from another list.
-fn join(row: &mut Row, other: Row) {
+pub(super) fn join(row: &mut Row, other: Row) {
     for (name, value) in other.attributes {
         if let Err(position) = row
             .attributes

@@ -5,6 +5,7 @@
 pub mod bind;
 pub mod compute;
 pub mod cursor;
+pub mod embed;
 pub mod exact;
 pub mod facets;
 pub mod fuse;
@@ -14,6 +15,7 @@ mod page;
 pub mod plan;
 pub mod reply;
 pub mod request;
+pub mod rerank;
 pub mod score;
 pub mod search;
 pub mod totals;

@@ -7,6 +7,7 @@ use super::facets::FacetCounts;
 use super::request::AsOf;
 use super::search::Interpretation;
 use crate::text::Fragment;
+use crate::types::embedding::EmbeddingUsage;
 use crate::types::nesting::Containers;
 use crate::types::{DistanceMetric, DocId, Timestamp, Value, WalSeq};
 use crate::vector::ivf::SearchWork;
@@ -134,6 +135,8 @@ pub struct Coverage {
     pub execution_us: u64,
     /// Whether the result came from the result cache.
     pub is_cached: bool,
+    /// The work of embedding models, if any was called.
+    pub embedding: Option<EmbeddingUsage>,
 }
 
 /// The data omitted from a degraded result.
@@ -257,6 +260,18 @@ pub struct SearchReport {
     pub interpretation: Option<Interpretation>,
     /// The counts of the facets.
     pub facets: Option<FacetCounts>,
+}
+
+impl SearchReport {
+    /// The report of a list that combines the results of several subqueries; `None` if they have none.
+    pub fn combine(reports: Vec<Self>) -> Option<Self> {
+        reports
+            .into_iter()
+            .reduce(|first_report, later_report| Self {
+                interpretation: first_report.interpretation.or(later_report.interpretation),
+                facets: first_report.facets.or(later_report.facets),
+            })
+    }
 }
 
 /// The results of all subqueries of a request, read from one state.

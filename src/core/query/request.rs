@@ -25,7 +25,7 @@ pub enum RankBy {
     Vector {
         /// The vector attribute's name.
         attribute: String,
-        /// The query: `Numbers`, or `String` holding base64 of little-endian f32.
+        /// The query: `Numbers`, `String` holding base64 of little-endian f32, or a text to embed, from `Embed::into_vector`.
         vector: RawValue,
         /// Whether `kNN` was requested, which requires a filter.
         exact: bool,

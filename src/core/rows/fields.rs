@@ -8,6 +8,7 @@ use arrow_array::RecordBatch;
 use super::build::ColumnBuilder;
 use super::{cell, ids, layout};
 use crate::error::{Error, Result};
+use crate::types::embedding::is_blank;
 use crate::types::system::{DELETED_AT, EXPIRES_AT};
 use crate::types::{AttrId, DocId, IdKind, NamespaceSchema, Timestamp, Value};
 
@@ -51,6 +52,20 @@ impl FieldReader {
 pub fn is_hidden(fields: &Fields, now: Timestamp) -> bool {
     let has_expired = matches!(fields.get(EXPIRES_AT), Some(Value::Datetime(time)) if *time <= now);
     has_expired || fields.contains_key(DELETED_AT)
+}
+
+/// Finds an embedded text attribute of a document that lacks its vector. Returns the names of both.
+pub fn unembedded_text<'a>(
+    schema: &'a NamespaceSchema,
+    fields: &Fields,
+) -> Option<(&'a str, &'a str)> {
+    let mut pairs = schema
+        .embeddings()
+        .map(|(target, embedding)| (embedding.source.as_str(), target));
+    pairs.find(|(source, target)| {
+        matches!(fields.get(*source), Some(Value::String(text)) if !is_blank(text))
+            && !fields.contains_key(*target)
+    })
 }
 
 /// The approximate memory of a document, and an upper bound of its logical size.

@@ -391,6 +391,15 @@ pub fn lenient_id(kind: Option<IdKind>, raw: &RawValue) -> Result<DocId> {
     }
 }
 
+/// Converts a vector to the smallest of its request representations, which is cheap to clone.
+pub fn of_vector(vector: &[f32]) -> RawValue {
+    let bytes: Vec<u8> = vector
+        .iter()
+        .flat_map(|number| number.to_le_bytes())
+        .collect();
+    RawValue::String(base64_simd::STANDARD.encode_to_string(bytes).into())
+}
+
 /// Converts an id back to its request representation.
 pub fn of_id(id: &DocId) -> RawValue {
     match id {

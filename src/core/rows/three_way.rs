@@ -1,8 +1,8 @@
 //! Three-way merges of documents and schemas, and reverts that keep later changes. `None` is a missing document.
 
-use super::fields::{Fields, is_hidden};
+use super::fields::{Fields, is_hidden, unembedded_text};
 use crate::error::{Error, Result};
-use crate::types::nesting::{Container, Containers, is_below};
+use crate::types::nesting::{Container, is_below};
 use crate::types::{
     AttributeSchema, AttributeType, DocId, NamespaceSchema, Timestamp, Value, limits, system,
 };
@@ -35,12 +35,13 @@ pub fn resolve(
 
 /// Adds to `ours` the attributes that the branch added, and the options that only the branch changed. No attribute is dropped.
 ///
-/// Errors: `InvalidRequest` naming the attribute if the two disagree about a type.
+/// Errors: `InvalidRequest` naming the attribute if the two disagree about a type or an embedding.
 pub fn merge_schemas(
     base: &NamespaceSchema,
     ours: &NamespaceSchema,
     theirs: &NamespaceSchema,
 ) -> Result<NamespaceSchema> {
+    check_embeddings(ours, theirs)?;
     let mut merged_schema = ours.clone();
     merged_schema.id_kind =
         merge_setting("the type of ids", ours.id_kind, theirs.id_kind, |kind| {
@@ -86,6 +87,7 @@ pub fn merge_schemas(
                         id: our_attribute.id,
                         kind,
                         optional: our_attribute.optional,
+                        embedding: our_attribute.embedding.clone(),
                         ..options.clone()
                     },
                 );
@@ -98,6 +100,26 @@ pub fn merge_schemas(
     merge_containers(&mut merged_schema, base, ours, theirs)?;
     check_lists(&merged_schema, ours, theirs)?;
     Ok(merged_schema)
+}
+
+/// Checks that both sides fill the same vectors in the same way. A merge copies vectors, and calls no model.
+fn check_embeddings(ours: &NamespaceSchema, theirs: &NamespaceSchema) -> Result<()> {
+    for (name, _) in ours.embeddings().chain(theirs.embeddings()) {
+        let [our_embedding, their_embedding] =
+            [ours, theirs].map(|schema| schema.get(name)?.embedding.as_ref());
+        if our_embedding != their_embedding {
+            let [ours, theirs] =
+                [our_embedding, their_embedding].map(|embedding| match embedding {
+                    Some(embedding) => format!(
+                        "the embedding of `{}` by `{}` ({})",
+                        embedding.source, embedding.model, embedding.fingerprint
+                    ),
+                    None => "no embedding".to_owned(),
+                });
+            return Err(mismatch(&format!("attribute `{name}`"), ours, theirs));
+        }
+    }
+    Ok(())
 }
 
 /// Adds the containers that are new in the branch, or that hold an attribute which the merge adds.
@@ -202,6 +224,12 @@ pub fn check_document(
     fields: &Fields,
     ours: Option<&Fields>,
 ) -> Result<()> {
+    if let Some((source, target)) = unembedded_text(merged_schema, fields) {
+        return Err(Error::invalid(format!(
+            "cannot merge: document `{id}`: attribute `{target}`: expected the vector of `{source}`, found nothing: write the \
+             text again in the branch"
+        )));
+    }
     for (name, attribute) in &merged_schema.attributes {
         let value = fields.get(name.as_str());
         let is_stricter = attribute.filterable
@@ -360,17 +388,21 @@ impl Revert {
     /// Keeps the write that produced the next version. A change to a document that an undone write created keeps all of it.
     ///
     /// A write over a hidden document creates it, as it does once a purge has run.
-    pub fn keep(&mut self, version: Option<Fields>, nesting: &Containers) {
+    pub fn keep(&mut self, version: Option<Fields>, schema: &NamespaceSchema) {
         self.has_later_writes |= self.is_touched;
         let is_replaced = std::mem::take(&mut self.is_replaced);
         match (&mut self.reverted_version, &self.actual_version, &version) {
             (Some(reverted_version), Some(before), Some(after))
                 if !is_replaced && (!is_hidden(before, self.now) || is_restore(before, after)) =>
             {
-                // Attributes derived from a list of objects change with it.
+                let differs = |name: &str| before.get(name) != after.get(name);
+                // Attributes derived from a list of objects change with it, and a text and its vector with each other.
                 let is_changed = |name: &str| {
-                    let unit = nesting.source_list(name).unwrap_or(name);
-                    before.get(unit) != after.get(unit)
+                    let mut pairs = schema
+                        .embeddings()
+                        .map(|(target, embedding)| [target, &embedding.source]);
+                    differs(schema.nesting.source_list(name).unwrap_or(name))
+                        || pairs.any(|pair| pair.contains(&name) && pair.into_iter().any(differs))
                 };
                 reverted_version.retain(|name, _| !is_changed(name));
                 let changed_fields = after.iter().filter(|(name, _)| is_changed(name));
@@ -445,7 +477,8 @@ mod tests {
 
     #[test]
     fn revert_undoes_the_chosen_writes_and_keeps_changes_by_other_writes() {
-        let nesting = Containers([("l".to_owned(), Container::List)].into());
+        let mut schema = NamespaceSchema::default();
+        schema.nesting.0.insert("l".to_owned(), Container::List);
         for (versions, expected) in [
             ("a1 b1, !a2 b1", "a1 b1"),
             ("a1 b1, !a2 b1, a2 b2", "a1 b2"),
@@ -464,7 +497,7 @@ mod tests {
             for step in steps {
                 match step.strip_prefix('!') {
                     Some(undone) => revert.undo(version(undone)),
-                    None => revert.keep(version(step), &nesting),
+                    None => revert.keep(version(step), &schema),
                 }
             }
             assert_eq!(revert.reverted_version, version(expected), "{versions}");

@@ -1,6 +1,7 @@
 //! Attribute declarations.
 
 use crate::types::document::AttributeSpec;
+use crate::types::embedding::{EmbedChange, EmbedSpec};
 use crate::types::{AttributeType, FullTextChange, Language, ScalarType, VectorElement};
 
 /// The type and indexes of an attribute, for [`Write::declare`](super::Write::declare). Omitted options stay as they are.
@@ -55,6 +56,27 @@ impl Attribute {
         self
     }
 
+    /// Has a model of the settings embed this string, into a vector attribute named `embed_` and this one's name.
+    pub fn embed(mut self, model: &str) -> Self {
+        self.0.embed = Some(EmbedChange::Declare(EmbedSpec::new(model)));
+        self
+    }
+
+    /// Like [`embed`](Self::embed), into the vector `attribute`. If that is declared too, it decides the dimensions.
+    pub fn embed_into(mut self, model: &str, attribute: &str) -> Self {
+        self.0.embed = Some(EmbedChange::Declare(EmbedSpec {
+            attribute: Some(attribute.to_owned()),
+            ..EmbedSpec::new(model)
+        }));
+        self
+    }
+
+    /// Stops embedding this string. Its vectors stay.
+    pub fn stop_embedding(mut self) -> Self {
+        self.0.embed = Some(EmbedChange::Remove);
+        self
+    }
+
     /// Enables [`Filter::regex`](super::Filter::regex).
     pub fn regex(mut self) -> Self {
         self.0.regex = Some(true);
@@ -73,7 +95,7 @@ impl Attribute {
         self
     }
 
-    /// Sets whether comparisons and orders may use the attribute. On by default, except with full-text search or `regex`.
+    /// Sets whether comparisons and orders may use the attribute. On by default, except with full-text search, `regex` or `embed`.
     pub fn filterable(mut self, filterable: bool) -> Self {
         self.0.filterable = Some(filterable);
         self

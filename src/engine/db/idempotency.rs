@@ -59,7 +59,9 @@ impl ContentHasher {
             batch.create_namespace,
             batch.return_affected_ids,
         );
-        self.add_text(&format!("{selection:?}{options:?}"));
+        // Stores hold digests from before attributes had this option.
+        let options = format!("{options:?}").replace(", embed: None }", " }");
+        self.add_text(&format!("{selection:?}{options}"));
     }
 
     /// Sorts by name: a document that is built from a hash map has another order in each process.

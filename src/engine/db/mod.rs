@@ -39,7 +39,7 @@ pub use self::hit::Hit;
 pub use self::options::Options;
 pub use self::page::{Group, Groups, Page};
 pub use self::query::{
-    Query, asc, bm25, desc, hybrid, nearest, order_by, scan, search, search_with,
+    Query, asc, bm25, desc, hybrid, nearest, nearest_text, order_by, scan, search, search_with,
 };
 pub use self::read_options::{at_snapshot, at_time};
 pub use self::write::Write;

@@ -4,6 +4,7 @@ use super::document::Literal;
 use super::filter::Filter;
 use super::read_options::{PageStart, ReadOptions};
 use crate::error::{Error, Result};
+use crate::query::embed::Embed;
 use crate::query::facets::Facet;
 use crate::query::request::{
     self, Consistency, Fuse, FuseBy, Include, OrderKey, Point, QueryRequest, RANK_CONSTANT, RankBy,
@@ -20,6 +21,15 @@ pub fn nearest(attribute: &str, vector: &[f32]) -> Query {
     Query::new(Ranking::Single(RankBy::Vector {
         attribute: attribute.to_owned(),
         vector: Literal::from(vector).0,
+        exact: false,
+    }))
+}
+
+/// Like [`nearest`], for the embedding of `text`. `attribute` is a string that is [embedded](super::Attribute::embed), or its vector.
+pub fn nearest_text(attribute: &str, text: &str) -> Query {
+    Query::new(Ranking::Single(RankBy::Vector {
+        attribute: attribute.to_owned(),
+        vector: Embed::new(text).into_vector(),
         exact: false,
     }))
 }
@@ -80,7 +90,7 @@ pub fn hybrid(queries: impl IntoIterator<Item = Query>) -> Query {
     Query::new(Ranking::Fusion(queries.into_iter().collect()))
 }
 
-/// A query, started by [`nearest`], [`bm25`], [`search`], [`order_by`], [`scan`] or [`hybrid`].
+/// A query, started by [`nearest`], [`nearest_text`], [`bm25`], [`search`], [`order_by`], [`scan`] or [`hybrid`].
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct Query {

@@ -11,6 +11,7 @@ use crate::engine::Estimate;
 use crate::error::{Error, Result};
 use crate::query::reply::{QueryResponse, SubqueryResult};
 use crate::query::request::{Aggregate, QueryRequest, Subquery};
+use crate::query::rerank::Rerank;
 
 impl Namespace {
     /// Runs a query and returns the hits, best first.
@@ -24,6 +25,28 @@ impl Namespace {
     pub async fn page(&self, query: Query) -> Result<Page> {
         let request = query.into_request()?;
         Ok(Page::new(&request, self.run(&request).await?))
+    }
+
+    /// Runs a query, and orders its hits by a model's score for their `attribute` against `text`. The query must select that
+    /// attribute. Of a [`hybrid`](super::hybrid) query, the hits of all parts are scored instead of fused.
+    pub async fn rerank(
+        &self,
+        query: Query,
+        model: &str,
+        attribute: &str,
+        text: &str,
+    ) -> Result<Vec<Hit>> {
+        let mut request = query.into_request()?;
+        let fuse = request.fuse.take();
+        let rerank = Rerank {
+            model: model.to_owned(),
+            attribute: attribute.to_owned(),
+            query: text.to_owned(),
+            limit: fuse.as_ref().map(|fuse| fuse.limit),
+            offset: fuse.map_or(0, |fuse| fuse.offset),
+        };
+        let response = self.execute_reranked(&request, &rerank).await?;
+        Ok(Page::new(&request, response).hits)
     }
 
     /// Counts the documents that match a filter, or all with `None`.
@@ -48,6 +71,17 @@ impl Namespace {
     pub async fn execute(&self, request: &QueryRequest) -> Result<QueryResponse> {
         check_request(request)?;
         self.run(request).await
+    }
+
+    /// Like [`execute`](Self::execute), but orders the rows of all subqueries by a model, as one result.
+    pub async fn execute_reranked(
+        &self,
+        request: &QueryRequest,
+        rerank: &Rerank,
+    ) -> Result<QueryResponse> {
+        check_request(request)?;
+        let (engine, name) = self.target()?;
+        engine.query_reranked(&name, request, rerank).await
     }
 
     /// Predicts the cost of a request without running it, from the state that this process last read.

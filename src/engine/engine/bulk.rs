@@ -240,11 +240,14 @@ async fn commit_to_log(
             Ok(outcome) => return Ok(outcome),
             Err(error) => error,
         };
-        // Writing a document twice is harmless.
+        // Writing a document twice is harmless. A model has had its own retries, and would be paid again for the whole batch.
         let is_transient = matches!(
             error.kind(),
             ErrorKind::QuotaExceeded | ErrorKind::Unavailable | ErrorKind::OutcomeUnknown
-        ) && error.code() != Code::QuotaExceeded;
+        ) && !matches!(
+            error.code(),
+            Code::QuotaExceeded | Code::ModelRateLimited | Code::ModelUnavailable
+        );
         if !is_transient || clock.monotonic_ms() >= deadline_ms || !engine.ready() {
             return Err(error);
         }

@@ -14,6 +14,7 @@ pub mod fsck;
 mod health;
 mod history;
 mod lifecycle;
+mod models;
 mod operations;
 mod requests;
 mod settings;

@@ -1,13 +1,16 @@
 //! Entry points for writes and queries. Each finds the namespace, retries if the name was rebound, and records metrics.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use super::Engine;
+use super::models::{self, ModelCharge};
 use crate::boxed;
 use crate::catalog::Attempt;
-use crate::error::Result;
+use crate::error::{Code, Result};
 use crate::maintain;
 use crate::namespace::{IdempotencyKey, WriteRequest, not_found};
+use crate::query::embed::has_texts;
 use crate::query::reply::{Coverage, QueryResponse, Reply, SubqueryResult};
 use crate::query::request::{Query, QueryRequest};
 use crate::read::{self, Estimate, QueryRunner};
@@ -16,7 +19,7 @@ use crate::telemetry::Span;
 use crate::telemetry::metrics::usage::{Requests, Tally};
 use crate::types::NamespaceName;
 use crate::types::document::{WriteBatch, WriteOutcome};
-use crate::write;
+use crate::write::{self, embed};
 
 /// The server that commits a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,8 +81,28 @@ impl Engine {
             batch: Arc::new(batch),
             key,
         };
+        let (charge, has_prepared_again) = (OnceLock::new(), AtomicBool::new(false));
         let attempt = || async {
-            let namespace = match self.catalog.find(name).await? {
+            let namespace = self.catalog.find(name).await?;
+            let schema = namespace
+                .as_ref()
+                .map(|namespace| Arc::clone(&namespace.view().schema));
+            let mut request = request.clone();
+            if embed::is_needed(schema.as_deref(), &request.batch) {
+                let meter = &charge
+                    .get_or_init(|| ModelCharge::new(self, name, false))
+                    .meter;
+                request = match (
+                    embed::prepare(&self.shared, name, namespace.as_ref(), &request, meter).await,
+                    &namespace,
+                ) {
+                    (Err(error), Some(namespace)) => {
+                        return Attempt::from_outcome(Arc::clone(namespace), Err(error));
+                    }
+                    (result, _) => result?,
+                };
+            }
+            let namespace = match namespace {
                 Some(namespace) => namespace,
                 None => match write::check_first_write(&self.shared, name, &request.batch)? {
                     Some(failures) => return Ok(Attempt::Done(failures)),
@@ -91,11 +114,23 @@ impl Engine {
             {
                 return Ok(Attempt::Done(outcome));
             }
-            let result = write::write(&namespace, request.clone()).await;
+            let result = write::write(&namespace, request).await;
+            // The refusal has brought this server's view up to date.
+            if result
+                .as_ref()
+                .is_err_and(|error| error.code() == Code::SchemaChanged)
+                && !has_prepared_again.swap(true, Ordering::Relaxed)
+            {
+                return Ok(Attempt::Again);
+            }
             let result = result.inspect_err(|error| maintain::consider_repair(&namespace, error));
             Attempt::from_outcome(namespace, result)
         };
         let result = self.catalog.retry(name, attempt).await;
+        let result = result.map(|outcome| WriteOutcome {
+            embedding: charge.get().and_then(|charge| charge.meter.embedding()),
+            ..outcome
+        });
         let seconds = self.shared.clock.seconds_since(began_us);
         if let Ok(outcome) = &result {
             self.shared.metrics.write.observe(outcome, seconds);
@@ -111,13 +146,16 @@ impl Engine {
 
     /// Runs all subqueries of a request against one state.
     ///
-    /// Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`. Cancel safe.
+    /// Errors: `NotFound`, `InvalidRequest`, `Unavailable`, `Corrupted`; `QuotaExceeded` from a model. Cancel safe.
     #[boxed]
     pub async fn query(
         &self,
         name: &NamespaceName,
         request: &QueryRequest,
     ) -> Result<QueryResponse> {
+        if has_texts(request) {
+            return self.query_with_models(name, request, None).await;
+        }
         let began_us = self.shared.clock.monotonic_us();
         let runner = QueryRunner {
             request,
@@ -193,7 +231,10 @@ impl Engine {
     ) -> Result<Estimate> {
         let attempt = || async {
             let namespace = self.catalog.require(name).await?;
-            let estimate = read::estimate(&namespace, request, basis).await;
+            let estimate = match models::for_estimate(request, &namespace.view().schema) {
+                Ok(request) => read::estimate(&namespace, &request, basis).await,
+                Err(error) => Err(error),
+            };
             Attempt::from_outcome(namespace, estimate)
         };
         self.catalog.retry(name, attempt).await

@@ -13,7 +13,8 @@ use crate::namespace::IdempotencyKey;
 use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::operation::OperationKind;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
-use crate::write::bind::{BoundWrite, bind};
+use crate::write::bind::BoundWrite;
+use crate::write::embed::bind_draft;
 use crate::write::widen::{self, fractional_paths, inexact_integers};
 
 impl Engine {
@@ -138,16 +139,15 @@ impl Widener {
 
     /// Validates a batch for a dry run, and widens `schema` as [`Self::write`] would. Stored values are not checked.
     ///
-    /// Errors: as [`bind`].
+    /// Calls no model. Errors: `InvalidRequest`.
     pub fn dry_run(
         &mut self,
         schema: &mut NamespaceSchema,
         batch: &WriteBatch,
     ) -> Result<BoundWrite> {
-        let format_level = self.engine.shared.options.format_level;
         loop {
             self.check_exact(batch)?;
-            let refusal = match bind(schema, batch, self.engine.shared.clock.now(), format_level) {
+            let refusal = match bind_draft(&self.engine.shared, schema, batch) {
                 Ok(bound) => return Ok(bound),
                 Err(refusal) => refusal,
             };

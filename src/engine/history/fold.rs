@@ -7,8 +7,7 @@ use std::sync::Arc;
 use super::replay::AuthorKey;
 use crate::rows::Fields;
 use crate::rows::three_way::Revert;
-use crate::types::WalSeq;
-use crate::types::nesting::Containers;
+use crate::types::{NamespaceSchema, WalSeq};
 use crate::write::Selection;
 
 /// A commit of an earlier undo.
@@ -57,14 +56,14 @@ impl Fold {
         seq: WalSeq,
         key: Option<&Arc<str>>,
         version: Option<Fields>,
-        nesting: &Containers,
+        schema: &NamespaceSchema,
     ) {
         let is_undone = selects(&self.selections_after, seq, key);
         self.has_effect |= is_undone != selects(&self.selections_before, seq, key);
         if is_undone {
             self.exclude(seq, key, version);
         } else {
-            self.revert.keep(version, nesting);
+            self.revert.keep(version, schema);
         }
     }
 

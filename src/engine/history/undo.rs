@@ -19,6 +19,7 @@ use crate::maintain;
 use crate::namespace::{Namespace, View};
 use crate::query::request::Point;
 use crate::read;
+use crate::rows::fields::unembedded_text;
 use crate::rows::{Fields, convert};
 use crate::types::{DocId, NamespaceSchema, WalSeq};
 use crate::write::{self, Replacement, Selection};
@@ -176,8 +177,10 @@ impl UndoRun<'_> {
     /// Reverts all documents; `false` if the scope is outdated.
     async fn run(&self, report: &mut UndoReport) -> Result<bool> {
         let batches = self.batches();
-        // A value that does not fit its new type must refuse the undo before its first commit.
-        if batches.len() > 1 && !self.scope.conversions.is_empty() && !self.request.dry_run {
+        // A value that does not fit its new type, or a text without its vector, must refuse the undo before its first commit.
+        let may_refuse =
+            !self.scope.conversions.is_empty() || self.namespace.view().schema.has_embeddings();
+        if batches.len() > 1 && may_refuse && !self.request.dry_run {
             for ids in &batches {
                 self.revert(ids, false, &mut UndoReport::default()).await?;
             }
@@ -241,7 +244,7 @@ impl UndoRun<'_> {
                     match self.undo_in(&step) {
                         _ if step.undo().is_some() && header.seq > scope.end => return Ok(false),
                         Some(_) => fold.exclude(header.seq, key, edit.fields),
-                        None => fold.add_write(header.seq, key, edit.fields, &schema.nesting),
+                        None => fold.add_write(header.seq, key, edit.fields, &schema),
                     }
                 }
             }
@@ -311,6 +314,7 @@ impl UndoRun<'_> {
             let unchanged_version = (is_recorded && fold.has_effect).then(|| fold.revert.actual());
             if let Some(version) = fold.revert.change().or(unchanged_version) {
                 version.map_or(Ok(()), |fields| check_types(schema, id, fields))?;
+                version.map_or(Ok(()), |fields| check_embedded(schema, id, fields))?;
                 documents.push((id.clone(), version.cloned()));
             }
         }
@@ -337,4 +341,15 @@ fn check_types(schema: &NamespaceSchema, id: &DocId, fields: &Fields) -> Result<
         }
     }
     Ok(())
+}
+
+/// Checks that a document has no text from before its embedding. An undo calls no model.
+fn check_embedded(schema: &NamespaceSchema, id: &DocId, fields: &Fields) -> Result<()> {
+    match unembedded_text(schema, fields) {
+        None => Ok(()),
+        Some((source, target)) => Err(Error::invalid(format!(
+            "cannot undo: document `{id}`: attribute `{target}`: expected the vector of `{source}`, found a text from before \
+             `embed` was set: undo only later writes, or restore a snapshot"
+        ))),
+    }
 }

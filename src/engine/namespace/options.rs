@@ -1,6 +1,8 @@
 //! Engine options and per-write limits.
 
+use crate::config::ModelSettings;
 use crate::error::{Error, Result};
+use crate::format::frame::NEWEST_LEVEL;
 use crate::lsm::vector_policy::IndexSizes;
 use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
 use crate::store::StoreOptions;
@@ -73,6 +75,8 @@ pub struct EngineOptions {
     pub backup: BackupOptions,
     /// Access to other buckets.
     pub remote: RemoteOptions,
+    /// The models that schemas and queries may name.
+    pub models: Vec<ModelSettings>,
 }
 
 /// Backup settings.
@@ -288,7 +292,7 @@ impl Default for EngineOptions {
     fn default() -> Self {
         Self {
             always_check_anchor: false,
-            format_level: vector_index::LEVEL,
+            format_level: NEWEST_LEVEL,
             maintenance_ms: limits::MAINTENANCE_SECONDS * 1_000,
             expiry_grace_ms: limits::EXPIRY_GRACE_SECONDS * 1_000,
             tail_slow_bytes: limits::TAIL_BYTES_SLOW,
@@ -317,6 +321,7 @@ impl Default for EngineOptions {
             takes_census: false,
             backup: BackupOptions::default(),
             remote: RemoteOptions::default(),
+            models: Vec::new(),
         }
     }
 }

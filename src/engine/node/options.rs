@@ -87,6 +87,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
             prefix: settings.backup.prefix.clone().unwrap_or_default(),
         },
         remote: remote_options(settings),
+        models: settings.models.clone(),
     }
 }
 

@@ -62,11 +62,7 @@ pub(super) async fn run(
         let lists = results.into_iter().map(SubqueryResult::into_rows).collect();
         let rows = source.compute.run(move || query::fuse::fuse(lists, &fuse));
         results = vec![SubqueryResult::Rows(rows.await?)];
-        let merge_reports = |first_report: SearchReport, later_report: SearchReport| SearchReport {
-            interpretation: first_report.interpretation.or(later_report.interpretation),
-            facets: first_report.facets.or(later_report.facets),
-        };
-        reports = Vec::from_iter(reports.into_iter().reduce(merge_reports));
+        reports = Vec::from_iter(SearchReport::combine(reports));
     }
     Ok(SubqueryOutput {
         result: (results, reports),

@@ -11,6 +11,14 @@ use crate::types::operation::OperationKind;
 use crate::types::quota::Footprint;
 use crate::types::{NamespaceName, NamespaceSchema};
 
+/// Whether a write asks for its namespace to be created, or has documents and does not forbid it.
+pub(super) fn may_create(batch: &WriteBatch) -> bool {
+    let mut operations = batch.operations.iter().flatten();
+    let has_documents = !batch.upserts.is_empty()
+        || operations.any(|operation| operation.kind == OperationKind::Upsert);
+    batch.create_namespace.unwrap_or(has_documents)
+}
+
 /// Checks that a write may create its namespace: it is valid, and says so or has documents. Returns the outcome instead if
 /// all of its operations fail.
 pub(crate) fn check_first_write(
@@ -18,10 +26,7 @@ pub(crate) fn check_first_write(
     name: &NamespaceName,
     batch: &WriteBatch,
 ) -> Result<Option<WriteOutcome>> {
-    let mut operations = batch.operations.iter().flatten();
-    let has_documents = !batch.upserts.is_empty()
-        || operations.any(|operation| operation.kind == OperationKind::Upsert);
-    if !batch.create_namespace.unwrap_or(has_documents) {
+    if !may_create(batch) {
         return Err(not_found(name));
     }
     let (empty, now) = (NamespaceSchema::default(), shared.clock.now());

@@ -6,6 +6,7 @@ use arrow_array::RecordBatch;
 
 use super::authors::Authors;
 use super::bind::{self, BoundWrite};
+use super::embed::has_documents;
 use super::gather::{DocumentLookup, GroupInputs};
 use super::operations;
 use super::quota::Growth;
@@ -270,6 +271,9 @@ impl<'a> Draft<'a> {
     ) -> Result<Option<WriteOutcome>> {
         if bound_write.schema_changed {
             check_level(&bound_write.schema, self.inputs.format_level)?;
+            bind::check_stored_texts(&self.schema, &bound_write.schema, || {
+                self.n_rows > 0 || has_documents(self.state, &self.tail.view(self.state.seq))
+            })?;
         }
         let filter_matches = self
             .inputs
@@ -494,10 +498,10 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
     if level <= format_level.max(1) {
         return Ok(());
     }
-    let features = if level == NamespaceSchema::OPTIONAL_VECTORS_LEVEL {
-        "optional vectors"
-    } else {
-        "expiry, soft deletes and objects"
+    let features = match level {
+        NamespaceSchema::EMBEDDINGS_LEVEL => "embeddings",
+        NamespaceSchema::OPTIONAL_VECTORS_LEVEL => "optional vectors",
+        _ => "expiry, soft deletes and objects",
     };
     Err(Error::invalid(format!(
         "{features} need `wal.format_level` {level}, found {format_level}: raise it once all servers on this store are upgraded"

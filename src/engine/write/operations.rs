@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use arrow_array::RecordBatch;
 
-use super::bind::Validator;
+use super::bind::{Validator, check_prepared, embeddings_of};
 use crate::error::{Error, Result};
 use crate::rows::{self, raw};
 use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch, WriteOutcome};
@@ -82,6 +82,7 @@ pub(crate) fn fold(
         changes: BTreeMap::new(),
         now,
     };
+    check_prepared(&folder.validator.schema, write)?;
     let (cutoffs, mut outcome) = (Cutoffs::at(current_schema, now), WriteOutcome::default());
     for (index, operation) in operations.iter().enumerate() {
         let is_upsert = operation.kind == OperationKind::Upsert;
@@ -187,6 +188,7 @@ impl OperationFolder<'_> {
         let mut batch = WriteBatch {
             has_upserts: true,
             is_derived: true,
+            embeddings: embeddings_of(&self.validator.schema),
             ..WriteBatch::default()
         };
         for (id, (_, change)) in self.changes {

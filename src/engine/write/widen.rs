@@ -29,13 +29,37 @@ pub(crate) fn required_change(
     if spec.attributes.is_empty() {
         return spec;
     }
-    let wider_schema = apply_change(schema, &spec);
+    // The document has no vectors for its texts yet.
+    let wider_schema = apply_change(schema, &spec).without_embeddings();
+    let plain_write = write
+        .declares_embedding()
+        .then(|| options_without_embed(write));
+    let write = plain_write.as_ref().unwrap_or(write);
     let validation =
         Validator::new(&wider_schema, write, now, format_level).and_then(|mut validator| {
             let id = raw::lenient_id(schema.id_kind, &document.id)?;
             validator.validate(&id, document.attributes.clone(), is_patch)
         });
     validation.map_or_else(|_| SchemaSpec::default(), |_| spec)
+}
+
+/// The parts of a write that a [`Validator`] reads, without its embeddings.
+fn options_without_embed(write: &WriteBatch) -> WriteBatch {
+    let mut schema = write.schema.clone();
+    for attribute in schema
+        .iter_mut()
+        .flat_map(|spec| spec.attributes.values_mut())
+    {
+        attribute.embed = None;
+    }
+    WriteBatch {
+        schema,
+        ttl_seconds: write.ttl_seconds,
+        distance_metric: write.distance_metric,
+        default_metric: write.default_metric,
+        indexes_new_text: write.indexes_new_text,
+        ..WriteBatch::default()
+    }
 }
 
 /// The types after a change from [`required_change`]. Good for validating only: the real change also renumbers the attributes.

@@ -57,7 +57,7 @@ impl Key {
     }
 }
 
-fn assign<T: Value>(field: &mut T, value: &RawValue) -> Result<(), TypeMismatch> {
+pub(super) fn assign<T: Value>(field: &mut T, value: &RawValue) -> Result<(), TypeMismatch> {
     *field = T::read(value).ok_or_else(|| TypeMismatch {
         expected: T::EXPECTED_FORM.to_owned(),
         found: value.describe(T::IS_PRINTABLE),

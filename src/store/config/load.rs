@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use std::path::Path;
 
 use super::source::{Assignment, Origin, RawValue};
-use super::{LogSettings, Settings, keys, source, validate};
+use super::{LogSettings, Settings, keys, models, source, validate};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
 /// The default settings file, relative to the working directory. Read only if it exists.
@@ -49,11 +49,11 @@ pub fn resolve(
     let environment: Vec<_> = environment.into_iter().collect();
     let rust_log = source::rust_log(&environment);
     let mut settings = defaults(&environment);
-    assignments.extend(source::from_environment(environment));
+    assignments.extend(source::from_environment(environment.iter().cloned()));
     assignments.extend(source::from_flags(flags));
 
     settings.log.rust_log = rust_log.filter(|_| !assignments.iter().any(sets_log_level));
-    apply_and_validate(settings, &assignments, problems)
+    apply_and_validate(settings, &assignments, &environment, problems)
 }
 
 /// Resolves the settings of an embedded engine from (`section.key`, value) pairs and the cloud providers' variables. The
@@ -70,7 +70,12 @@ pub fn from_options<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -
         })
         .collect();
     let environment: Vec<_> = environment().collect();
-    apply_and_validate(defaults(&environment), &assignments, Vec::new())
+    apply_and_validate(
+        defaults(&environment),
+        &assignments,
+        &environment,
+        Vec::new(),
+    )
 }
 
 fn defaults(environment: &[(OsString, OsString)]) -> Settings {
@@ -87,12 +92,14 @@ fn defaults(environment: &[(OsString, OsString)]) -> Settings {
 fn apply_and_validate(
     mut settings: Settings,
     assignments: &[Assignment],
+    environment: &[(OsString, OsString)],
     mut problems: Vec<String>,
 ) -> Result<Settings> {
     for assignment in assignments {
         problems.extend(apply(&mut settings, assignment).err());
         problems.extend(check_single_name(assignment, assignments).err());
     }
+    models::read_keys(&mut settings.models, environment);
     // Cross-key validation would only restate the errors of individual keys.
     if problems.is_empty() {
         problems = validate::violations(&settings);
@@ -111,6 +118,10 @@ fn sets_log_level(assignment: &Assignment) -> bool {
 }
 
 fn apply(settings: &mut Settings, assignment: &Assignment) -> Result<(), String> {
+    if let Some((number, key)) = models::split_name(&assignment.name) {
+        return models::set(&mut settings.models, number, key, &assignment.value)
+            .map_err(|problem| format!("{} {problem}", describe_assignment(assignment)));
+    }
     let Some(key) = keys::find(&assignment.name) else {
         return Err(describe_unknown(assignment));
     };
@@ -144,6 +155,12 @@ fn check_single_name(assignment: &Assignment, assignments: &[Assignment]) -> Res
 }
 
 fn describe_unknown(assignment: &Assignment) -> String {
+    if assignment.name.split('.').next() == Some(models::SECTION) {
+        return format!(
+            "{} is unknown: expected `[[models]]` in a file, or the number of an entry as in `models.0.name`",
+            describe_assignment(assignment)
+        );
+    }
     let nearest_name = match &assignment.origin {
         Origin::Environment { variable } => keys::nearest_name(variable, source::variable_name),
         Origin::File { .. } | Origin::Flag | Origin::Program => {

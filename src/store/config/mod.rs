@@ -9,6 +9,7 @@ mod environment;
 mod fleet;
 mod keys;
 pub mod load;
+mod models;
 pub mod sections;
 mod server;
 mod source;
@@ -25,6 +26,7 @@ pub use access::{AuthSettings, JwtSettings, QuotaSettings, TlsSettings, UsageSet
 pub use environment::Environment;
 pub use fleet::FleetSettings;
 pub use load::{from_options, load, resolve};
+pub use models::{ModelApi, ModelSettings};
 pub use sections::{
     AUTO, BackgroundSettings, BackupSettings, BulkSettings, CacheSettings, CompactionSettings,
     ComputeSettings, FlushSettings, GcSettings, LogSettings, MaintenanceSettings, MetricsSettings,
@@ -87,6 +89,9 @@ pub struct Settings {
     pub query: QuerySettings,
     /// The other servers of the bucket.
     pub fleet: FleetSettings,
+    /// Embedding and reranking models.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub models: Vec<ModelSettings>,
     /// Cloud provider and OpenTelemetry variables.
     #[serde(skip)]
     pub environment: Environment,

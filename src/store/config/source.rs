@@ -5,6 +5,8 @@ use std::ffi::{OsStr, OsString};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::models;
+
 /// A raw value from a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum RawValue {
@@ -177,6 +179,15 @@ pub(super) fn from_file(path: &str, text: &str) -> Result<Vec<Assignment>, Strin
     })?;
     let mut assignments = Vec::new();
     for (section, content) in document.get_ref() {
+        if let Some(entries) = model_entries(section.get_ref(), content.get_ref()) {
+            for (number, entry) in entries.into_iter().enumerate() {
+                for (key, value) in entry {
+                    let name = format!("{}.{number}.{}", models::SECTION, key.get_ref());
+                    assignments.push(assignment(path, text, key, name, value));
+                }
+            }
+            continue;
+        }
         let DeValue::Table(table) = content.get_ref() else {
             assignments.push(assignment(
                 path,
@@ -202,6 +213,15 @@ pub(super) fn from_file(path: &str, text: &str) -> Result<Vec<Assignment>, Strin
         }
     }
     Ok(assignments)
+}
+
+/// The tables of `[[models]]`; `None` for anything else.
+fn model_entries<'a, 'i>(section: &str, content: &'a DeValue<'i>) -> Option<Vec<&'a DeTable<'i>>> {
+    let entries = content.as_array().filter(|_| section == models::SECTION)?;
+    entries
+        .iter()
+        .map(|entry| entry.get_ref().as_table())
+        .collect()
 }
 
 fn is_section(name: &str) -> bool {

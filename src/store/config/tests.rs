@@ -3,6 +3,7 @@ use std::ffi::OsString;
 use super::*;
 use crate::error::{Code, Result};
 
+mod models;
 mod units;
 
 const SAMPLE: &str = include_str!("../../../config/elacsym.toml");
@@ -386,7 +387,7 @@ fn out_of_range_and_conflicting_settings_are_refused() {
             "not encrypted",
         ),
         ("[storage]\nendpoint = \"127.0.0.1:9000\"", "is not a URL"),
-        ("[wal]\nformat_level = 7", "found 7"),
+        ("[wal]\nformat_level = 8", "found 8"),
         ("[vector_index]\nmin_rows = 0", "vector_index.min_rows"),
         ("[backup]\nkeep = 0", "backup.keep"),
         ("[remote]\nregions = [\"eu\"]", "expected `region=URL`"),

@@ -18,9 +18,9 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_digests(&settings.auth, &mut problems);
     check_bodies(&settings.server, &mut problems);
     check_storage(&settings.storage, &mut problems);
-    if !matches!(settings.wal.format_level, 2..=6) {
+    if !matches!(settings.wal.format_level, 2..=7) {
         problems.push(format!(
-            "`wal.format_level` is unknown: expected 2 to 6, found {}",
+            "`wal.format_level` is unknown: expected 2 to 7, found {}",
             settings.wal.format_level
         ));
     }
@@ -30,6 +30,7 @@ pub fn violations(settings: &Settings) -> Vec<String> {
     check_vector_index(&settings.vector_index, &mut problems);
     check_cache(&settings.cache, &mut problems);
     check_remote(&settings.remote, &mut problems);
+    super::models::check(&settings.models, &mut problems);
     let compute = &settings.compute;
     for (key, threads) in [
         ("compute.threads", compute.threads),

@@ -7,6 +7,7 @@ mod compaction;
 mod fleet;
 mod gc;
 mod history;
+mod models;
 mod query;
 mod trace;
 pub mod usage;
@@ -23,6 +24,7 @@ pub use compaction::CompactionMetrics;
 pub use fleet::FleetMetrics;
 pub use gc::GcMetrics;
 pub use history::{BackupOperation, HistoryMetrics, HistoryOperation};
+pub use models::ModelMetrics;
 pub use query::QueryMetrics;
 pub use trace::TraceMetrics;
 pub use write::WriteMetrics;
@@ -71,6 +73,8 @@ pub struct Metrics {
     pub finder: FinderMetrics,
     /// The work among servers.
     pub fleet: FleetMetrics,
+    /// Calls to models.
+    pub models: ModelMetrics,
     /// Corrupt objects.
     pub damage: DamageMetrics,
     registrar: Registrar,
@@ -96,6 +100,7 @@ impl Metrics {
             history: HistoryMetrics::new(&mut registrar)?,
             finder: FinderMetrics::new(&mut registrar)?,
             fleet: FleetMetrics::new(&mut registrar)?,
+            models: ModelMetrics::new(&mut registrar)?,
             damage: DamageMetrics::new(&mut registrar)?,
             registrar,
         })

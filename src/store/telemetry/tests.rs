@@ -26,6 +26,11 @@ fn record_everything(metrics: &Metrics) {
     let fleet = &metrics.fleet;
     fleet.servers.with_label_values(&["Connected"]).set(1);
     fleet.calls_total.with_label_values(&["scan", "ok"]).inc();
+    let models = &metrics.models;
+    models.calls_total.with_label_values(&["m", "ok"]).inc();
+    models.call_seconds.with_label_values(&["m"]).observe(0.1);
+    models.texts_total.with_label_values(&["m"]).inc();
+    models.tokens_total.with_label_values(&["m"]).inc();
 }
 
 #[test]
@@ -127,6 +132,7 @@ fn default_metrics_have_no_namespace_label() {
         "operation",
         "result",
         "trigger",
+        "model",
     ];
     for line in metrics
         .render()

@@ -80,6 +80,16 @@ codes! {
     MethodNotAllowed => "method_not_allowed",
     /// `min_seq` lies beyond the end of the log.
     MinSeqNotReached => "min_seq_not_reached",
+    /// The settings give the model's name to another model than the one that made the stored vectors.
+    ModelChanged => "model_changed",
+    /// The settings have no such model.
+    ModelNotFound => "model_not_found",
+    /// The model's provider asks for fewer calls.
+    ModelRateLimited => "model_rate_limited",
+    /// The model's provider refuses the call, and would do so again.
+    ModelRefused => "model_refused",
+    /// The model's provider failed, or did not answer in time.
+    ModelUnavailable => "model_unavailable",
     /// Another namespace has this name in a different letter case.
     NamespaceCaseConflict => "namespace_case_conflict",
     /// The namespace already exists.
@@ -114,6 +124,8 @@ codes! {
     QuotaExceeded => "quota_exceeded",
     /// The namespace has used up its requests per second.
     RateLimited => "rate_limited",
+    /// The embeddings of the schema changed while a write was being prepared.
+    SchemaChanged => "schema_changed",
     /// A server returned an error to the command line.
     ServerRefused => "server_refused",
     /// A snapshot of this name exists.

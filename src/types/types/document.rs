@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::condition::Condition;
+use super::embedding::{EmbedChange, Embedding, EmbeddingUsage};
 use super::filter::Filter;
 use super::operation::{DocumentOperation, OperationFailure};
 use super::system::Purge;
@@ -157,6 +158,9 @@ pub struct AttributeSpec {
     pub metric: Option<DistanceMetric>,
     /// Whether `sparse_knn` is given: new sparse vectors need it.
     pub sparse_knn: bool,
+    /// `embed`, if given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embed: Option<EmbedChange>,
 }
 
 impl AttributeSpec {
@@ -171,6 +175,7 @@ impl AttributeSpec {
             full_text: None,
             metric: None,
             sparse_knn: false,
+            embed: None,
         }
     }
 }
@@ -249,6 +254,10 @@ pub struct WriteBatch {
     pub bytes: usize,
     /// The name of the API key that it was sent with.
     pub author: Option<Arc<str>>,
+    /// The embeddings for which the engine has given the documents their vectors, by vector attribute. The write commits only
+    /// under exactly these.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub embeddings: BTreeMap<String, Embedding>,
 }
 
 impl WriteBatch {
@@ -276,6 +285,24 @@ impl WriteBatch {
     /// Whether it upserts documents.
     pub fn is_upserting(&self) -> bool {
         self.has_upserts || !self.upserts.is_empty()
+    }
+
+    /// Whether it gives any document attributes.
+    pub fn has_values(&self) -> bool {
+        let mut operations = self.operations.iter().flatten();
+        !self.upserts.is_empty()
+            || !self.patches.is_empty()
+            || self
+                .patch_by_filter
+                .iter()
+                .any(|patch| !patch.attributes.is_empty())
+            || operations.any(|operation| !operation.document.attributes.is_empty())
+    }
+
+    /// Whether its schema names an embedding model.
+    pub fn declares_embedding(&self) -> bool {
+        let mut specs = self.schema.iter().flat_map(|spec| spec.attributes.values());
+        specs.any(|spec| matches!(spec.embed, Some(EmbedChange::Declare(_))))
     }
 
     /// Whether it selects documents by filter.
@@ -340,4 +367,7 @@ pub struct WriteOutcome {
     pub bytes_written: u64,
     /// The operations that had no effect, by index. Empty on an idempotent replay.
     pub failures: Vec<(usize, OperationFailure)>,
+    /// The work of embedding models, if any was called.
+    #[serde(skip)]
+    pub embedding: Option<EmbeddingUsage>,
 }

@@ -18,6 +18,8 @@ pub const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 pub const VECTOR_DIMS_MAX: usize = 10_752;
 /// Maximum number of vector attributes in a namespace (the public API's limit).
 pub const VECTOR_ATTRIBUTES_MAX: usize = 8;
+/// Maximum number of vector attributes that models fill (the public API's limit).
+pub const EMBEDDINGS_MAX: usize = 4;
 /// Maximum number of entries of a sparse vector, in a document or a query (the public API's limit).
 pub const SPARSE_ENTRIES_MAX: usize = 4_096;
 /// Largest `limit`, and largest `offset + limit`, in rows (the public API's limit).
@@ -104,6 +106,8 @@ pub const FRAME_BYTES_MAX: usize = 512 << 20;
 pub const FRAME_READ_BYTES_MAX: usize = u32::MAX as usize;
 /// Rows that fit a frame under the widest schema, not counting text and lists.
 pub const WIDE_BATCH_ROWS: usize = 8_192;
+/// Maximum number of documents whose texts one write embeds: their vectors are in memory at once. Loads fall back to such batches.
+pub const EMBEDDED_ROWS_MAX: usize = WIDE_BATCH_ROWS;
 /// Slots of one block (protocol: rotation).
 pub const BLOCK_SLOTS_MAX: u32 = 256;
 /// Body bytes after which a block is closed (protocol: rotation).

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod condition;
 pub mod digest;
 pub mod document;
+pub mod embedding;
 pub mod filter;
 pub mod full_text;
 pub mod id;

@@ -9,7 +9,7 @@ use super::nesting::is_below;
 pub struct RowPolicy {
     /// The condition for a document to be visible. It may name hidden attributes.
     pub filter: Option<Filter>,
-    /// The hidden attributes. Each also hides the paths below it.
+    /// The hidden attributes. Each also hides the paths below it, and the vectors that embed it.
     pub hidden: Vec<String>,
 }
 
@@ -29,7 +29,12 @@ impl RowPolicy {
             nesting,
             ..
         } = &mut visible_schema;
-        attributes.retain(|name, _| !hidden_roots.iter().any(|root| is_within(name, root)));
+        let is_hidden = |name: &str| hidden_roots.iter().any(|root| is_within(name, root));
+        // A text can be guessed from its vector, or from its distance to queries.
+        attributes.retain(|name, attribute| {
+            let mut sources = attribute.embedding.iter();
+            !is_hidden(name) && !sources.any(|embedding| is_hidden(&embedding.source))
+        });
         nesting
             .0
             .retain(|path, _| attributes.keys().any(|name| is_within(name, path)));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::embedding::Embedding;
 use super::nesting::Containers;
 use super::{AttributeType, FullText, IdKind, ScalarType, limits, system};
 use crate::error::{Error, Result};
@@ -73,9 +74,12 @@ pub struct AttributeSchema {
     /// Full-text search settings, if enabled; only for text and lists of text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub full_text: Option<FullText>,
-    /// Whether a write may leave out this dense vector, which was added after the first write. False for other types.
+    /// Whether a write may leave out this dense vector, which was added after the first write or for an embedding. False for other types.
     #[serde(default, skip_serializing_if = "is_off")]
     pub optional: bool,
+    /// The text and the model that fill this dense vector, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub embedding: Option<Embedding>,
 }
 
 impl AttributeSchema {
@@ -114,9 +118,14 @@ impl NamespaceSchema {
     /// The format level that introduced optional vectors.
     pub const OPTIONAL_VECTORS_LEVEL: u16 = 6;
 
+    /// The format level that introduced embeddings.
+    pub const EMBEDDINGS_LEVEL: u16 = 7;
+
     /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
-        if self.attributes.values().any(|attribute| attribute.optional) {
+        if self.has_embeddings() {
+            Self::EMBEDDINGS_LEVEL
+        } else if self.attributes.values().any(|attribute| attribute.optional) {
             Self::OPTIONAL_VECTORS_LEVEL
         } else if self.nesting.is_empty() && self.system_attributes().next().is_none() {
             1
@@ -164,6 +173,41 @@ impl NamespaceSchema {
         attributes.filter_map(|attribute| Some((attribute.id, attribute.full_text.as_ref()?)))
     }
 
+    /// The embeddings, each with the name of the vector attribute that it fills.
+    pub fn embeddings(&self) -> impl Iterator<Item = (&str, &Embedding)> {
+        let attributes = self.attributes.iter();
+        attributes
+            .filter_map(|(name, attribute)| Some((name.as_str(), attribute.embedding.as_ref()?)))
+    }
+
+    /// Whether a model fills any attribute.
+    pub fn has_embeddings(&self) -> bool {
+        self.embeddings().next().is_some()
+    }
+
+    /// Finds the embedding of a text attribute, with the name of its vector attribute.
+    pub fn embedding_of(&self, source: &str) -> Option<(&str, &Embedding)> {
+        self.embeddings()
+            .find(|(_, embedding)| embedding.source == source)
+    }
+
+    /// The schema with plain optional vectors in place of embeddings, under which a text binds without its vector.
+    #[must_use]
+    pub fn without_embeddings(mut self) -> Self {
+        for attribute in self.attributes.values_mut() {
+            attribute.optional |= attribute.embedding.take().is_some();
+        }
+        self
+    }
+
+    /// The dimensions of a dense vector attribute.
+    pub fn dims_of(&self, name: &str) -> Option<u32> {
+        match self.get(name)?.kind {
+            AttributeType::Vector { dims, .. } => Some(dims),
+            _ => None,
+        }
+    }
+
     /// The vector attributes, by attribute id; the first is the primary one.
     pub fn vectors(&self) -> Vec<(&str, &AttributeSchema)> {
         let mut vectors: Vec<_> = self
@@ -189,6 +233,7 @@ impl NamespaceSchema {
             fuzzy: false,
             full_text: None,
             optional: false,
+            embedding: None,
         };
         schema.attributes.insert("$seq".to_owned(), seq);
         schema
@@ -227,6 +272,7 @@ impl NamespaceSchema {
                 fuzzy: false,
                 full_text: None,
                 optional: false,
+                embedding: None,
             },
         );
         id

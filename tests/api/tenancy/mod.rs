@@ -10,6 +10,7 @@ mod gauges;
 mod history;
 mod keys;
 mod matrix;
+mod models;
 mod policy;
 mod quotas;
 mod tokens;

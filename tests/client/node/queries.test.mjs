@@ -257,11 +257,8 @@ test("invalid limits and query fields are refused", async () => {
   }
 });
 
-test("ranking by Embed is refused as unsupported", async () => {
-  for (const query of [
-    { rank_by: ["vector", "ANN", ["Embed", "sea"]], limit: 1 },
-  ]) {
-    const error = await refused(ask(query), sdk.BadRequestError, "", JSON.stringify(query));
-    assert.equal(error.error.type, "unsupported", JSON.stringify(query));
-  }
+test("ranking by Embed is refused if the server has no such model", async () => {
+  const query = { rank_by: ["vector", "ANN", ["Embed", "sea", { model: "other" }]], limit: 1 };
+  const error = await refused(ask(query), sdk.BadRequestError, "[[models]]");
+  assert.equal(error.error.type, "model_not_found");
 });

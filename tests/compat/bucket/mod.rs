@@ -4,6 +4,7 @@
 //! rewritten: a new format level adds an entry to `VERSIONS`. Bytes are flipped in the oldest and the newest store, or in all with
 //! `ELACSYM_TEST_FLIPS=all`.
 
+mod embedded;
 mod history;
 mod indexed;
 mod story;
@@ -14,6 +15,7 @@ use std::path::PathBuf;
 
 use elacsym::format::frame::NEWEST_LEVEL;
 use elacsym::lsm::vector_index;
+use elacsym::types::NamespaceSchema;
 use serde_json::{Value, json};
 
 use crate::objects::{KINDS, Objects, kind_of, read_all, write_all};
@@ -21,7 +23,7 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 8] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8"];
+const VERSIONS: [&str; 9] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9"];
 
 struct Golden {
     objects: Objects,
@@ -50,9 +52,16 @@ impl Golden {
             steps.extend(indexed::steps());
             questions.extend(indexed::questions());
         }
+        if level >= NamespaceSchema::EMBEDDINGS_LEVEL {
+            steps.extend(embedded::steps());
+            questions.extend(embedded::questions());
+        }
         let bucket = Folder::of(&Objects::new());
         bucket.name_it().await;
-        let server = Server::with(&bucket, 7, |options| options.format_level = level).await;
+        let server = Server::with(&bucket, 7, |options| {
+            (options.format_level, options.models) = (level, vec![embedded::model()])
+        })
+        .await;
         for step in steps {
             let (status, answer) = server.send(&step).await;
             assert_eq!(status, 200, "{step:?}: {answer}");
@@ -345,6 +354,32 @@ fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
 }
 
 #[test]
+fn golden_bucket_recognizes_the_model_of_its_embedding() {
+    let mut other_model = embedded::model();
+    other_model.revision = None;
+    for version in VERSIONS.into_iter().filter(|version| *version >= "v9") {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        // The model has no address, so a call fails at once.
+        for (mut model, code) in [
+            (embedded::model(), "model_unavailable"),
+            (other_model.clone(), "model_changed"),
+        ] {
+            model.retry_max_tries = 1;
+            block(async {
+                let server =
+                    Server::with(&bucket, 90, |options| options.models = vec![model]).await;
+                assert_eq!(
+                    server.send(&embedded::new_text()).await.1["type"],
+                    code,
+                    "{version}"
+                );
+                server.finish().await;
+            });
+        }
+    }
+}
+
+#[test]
 fn golden_bucket_gains_a_vector_index_and_answers_as_before() {
     let nearest = json!({"rank_by": ["vector", "ANN", story::place(12)], "limit": 5});
     let nearest = story::query(story::PLACES, nearest);
@@ -456,4 +491,10 @@ fn new_bucket_at_format_level_5_has_no_vector_index_and_matches_the_golden_respo
     assert!(made.objects.keys().all(|key| kind_of(key) != "vix"));
     let bucket = Folder::of(&made.objects);
     block(Golden::read("v7").answers_as_written(&bucket, "made now at level 5"));
+}
+
+#[test]
+fn new_bucket_at_format_level_6_matches_the_golden_responses() {
+    let bucket = Folder::of(&block(Golden::make(6)).objects);
+    block(Golden::read("v8").answers_as_written(&bucket, "made now at level 6"));
 }

@@ -295,6 +295,10 @@ pub struct TenantStatsReply {
     total_rows_returned: u64,
     /// Logical bytes written.
     total_bytes_written: u64,
+    /// Tokens that models embedded, for writes and queries.
+    total_embedding_tokens: u64,
+    /// Documents that models reranked.
+    total_reranked_documents: u64,
     /// Logical bytes of the documents, as `max_storage_bytes` counts them.
     storage_bytes: u64,
     store: StoreUsage,
@@ -379,6 +383,8 @@ impl TenantStatsReply {
             total_writes: usage.writes,
             total_rows_returned: usage.rows_returned,
             total_bytes_written: usage.bytes_written,
+            total_embedding_tokens: usage.embedding_tokens,
+            total_reranked_documents: usage.reranked_documents,
             storage_bytes: size.bytes,
             store: StoreUsage {
                 reads: usage.store_reads,

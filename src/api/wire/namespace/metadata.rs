@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Serialize;
 
+use super::embed::EmbedConfig;
 use super::full_text::FullTextConfig;
 use crate::engine::Distribution;
 use crate::engine::describe::{Description, NamespacePage};
@@ -35,6 +36,9 @@ struct AttributeConfig {
     /// Present for vectors. Metadata includes the metric.
     #[serde(skip_serializing_if = "Option::is_none")]
     ann: Option<AnnConfig>,
+    /// Present for a string that a model embeds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    embed: Option<EmbedConfig>,
     /// Whether queries can filter and sort by the attribute; null or absent where that does not apply.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
@@ -88,6 +92,7 @@ impl From<&AttributeSchema> for AttributeConfig {
         let is_sparse = attribute.kind == AttributeType::Sparse;
         Self {
             ann: attribute.kind.is_vector().then_some(AnnConfig::Flag(true)),
+            embed: None,
             filterable: Some(Some(attribute.filterable)),
             full_text_search: attribute.full_text.as_ref().map(|text| Some(text.into())),
             fuzzy: attribute.fuzzy,
@@ -109,7 +114,16 @@ fn attribute_configs(schema: &NamespaceSchema) -> BTreeMap<String, AttributeConf
         .attributes
         .iter()
         .filter(|(name, _)| *name != system::DELETED_AT);
-    let attributes = attributes.map(|(name, attribute)| (name.clone(), attribute.into()));
+    let attributes = attributes.map(|(name, attribute)| {
+        let embed = EmbedConfig::new(schema, name);
+        (
+            name.clone(),
+            AttributeConfig {
+                embed,
+                ..attribute.into()
+            },
+        )
+    });
     id.into_iter().chain(attributes).collect()
 }
 

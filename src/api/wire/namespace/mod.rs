@@ -1,6 +1,7 @@
 //! Schemas, metadata, settings and statistics of a namespace. Read `schema.rs` first.
 
 pub mod compaction;
+mod embed;
 pub(crate) mod full_text;
 pub mod metadata;
 pub mod schema;

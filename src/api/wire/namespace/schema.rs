@@ -2,10 +2,12 @@
 
 use serde_json::Value;
 
+use super::embed::parse_embed;
 use super::full_text::FullTextOptions;
 use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::document::{AttributeSpec, SchemaSpec};
+use crate::types::embedding::EmbedChange;
 use crate::types::{AttributeType, DistanceMetric, IdKind, schema, system};
 use crate::wire::json::common::{BoolOr, Keyword};
 use crate::wire::json::fields::{
@@ -35,10 +37,18 @@ object! {
         fuzzy: Optional<'a, bool>,
         /// Configures the index of a sparse vector attribute.
         sparse_knn: Optional<'a, SparseOptions<'a>>,
-        /// Not supported: must be null or false.
-        embed: Option<&'a Value>,
+        /// Has a model embed a string: the model's name, or `{"model": name, "attribute": vector, "dims": count}` with optional
+        /// `attribute` and `dims`. Null or false stops it.
+        embed: Lazy<'a, &'a Value>,
         /// Removes the attribute. Cannot be combined with other options.
         drop: Optional<'a, bool>,
+    }
+}
+
+impl AttributeOptions<'_> {
+    fn embed_change(&self, path: &str) -> Result<Option<EmbedChange>> {
+        let option = self.embed.raw();
+        option.map(|value| parse_embed(path, value)).transpose()
     }
 }
 
@@ -155,6 +165,9 @@ fn parse_id_kind(path: &str, declaration: &Declaration<'_>, json: &Value) -> Res
                     return Err(invalid(path, format!("`{option}` does not apply to `id`")));
                 }
             }
+            if let Some(EmbedChange::Declare(_)) = options.embed_change(path)? {
+                return Err(invalid(path, "`embed` does not apply to `id`"));
+            }
             name
         }
     };
@@ -212,6 +225,7 @@ fn parse_options(
             Some(BoolOr::Value(options)) => Some(Some(options.to_change()?)),
         },
         sparse_knn: parse_sparse(path, kind, options)?,
+        embed: options.embed_change(path)?,
         ..AttributeSpec::plain(kind)
     })
 }
@@ -240,7 +254,6 @@ fn check_options(path: &str, json: &Value, is_vector: bool) -> Result<()> {
     for (name, value) in json.as_object().into_iter().flatten() {
         let is_unsupported = match name.as_str() {
             "ann" => is_vector && matches!(value, Value::Bool(false)),
-            "embed" => !matches!(value, Value::Null | Value::Bool(false)),
             name if option_names.contains(&name) => false,
             _ => return Err(unknown_field(name, &option_names)),
         };

@@ -12,6 +12,7 @@ use crate::error::Result;
 use crate::query::cursor::Cursor;
 use crate::query::reply::QueryResponse;
 use crate::query::request::{Consistency, Paging, Point, QueryRequest};
+use crate::query::rerank::Rerank;
 use crate::runtime::Meter;
 use crate::wire::json::common::{BoolOr, VectorEncoding};
 use crate::wire::json::fields::{Object, non_null};
@@ -22,6 +23,8 @@ use crate::wire::json::reader::{invalid, parse_object};
 pub struct QueryBody {
     /// The request for the engine.
     pub request: QueryRequest,
+    /// The model that orders its rows, if any.
+    pub rerank: Option<Rerank>,
     /// The response format.
     pub format: ResponseFormat,
     /// Whether the namespace is evicted from the cache first.
@@ -78,14 +81,22 @@ pub fn parse_query_fields(entries: &Map<String, Value>) -> Result<QueryBody> {
             "needs a change feed: `since` without `rank_by` and `as_of`",
         ));
     }
-    let (subqueries, fuse) = if is_multi {
+    let (subqueries, fuse, rerank) = if is_multi {
         parse_multi(entries, consistency, allow_degraded)?
     } else {
         reject_unknown(unknown_fields, entries)?;
+        let rerank = match query.rerank_by.raw() {
+            Some(Value::Bool(false)) => None,
+            _ => query.rerank_by.get()?.map(|rerank| rerank.0),
+        };
         let subquery = query.to_subquery(consistency, allow_degraded, page.paging())?;
-        (vec![subquery], None)
+        (vec![subquery], None, rerank)
     };
+    if follows && rerank.is_some() {
+        return Err(invalid("follow", "not expected with `rerank_by`"));
+    }
     Ok(QueryBody {
+        rerank,
         follows,
         disable_cache: query.disable_cache.get()?.unwrap_or(false),
         format: ResponseFormat {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::rank::parse_vector;
+use super::rank::{EMBED, parse_vector};
 use super::score::{is_score, parse_score};
 use crate::error::Result;
 use crate::query::request::Compute;
@@ -11,7 +11,7 @@ use crate::types::limits;
 use crate::types::limits::FRAGMENTS_MAX;
 use crate::wire::json::common::Keyword;
 use crate::wire::json::fields::{FromJson, Object, Optional, as_object, object};
-use crate::wire::json::reader::{clip, invalid, malformed, wrong_type};
+use crate::wire::json::reader::{clip, invalid, malformed, unsupported, wrong_type};
 
 const HIGHLIGHT: &str = "Highlight";
 /// Default and maximum number of highlight fragments.
@@ -72,6 +72,9 @@ fn parse_computation(path: &str, value: &Value) -> Result<Compute> {
             Err(invalid(path, message))
         }
         items if is_score(items) => Ok(Compute::Score(parse_score(path, value)?)),
+        [Value::String(name), ..] if name == EMBED => Err(unsupported(format!(
+            "`{path}`: `{EMBED}` outside `VectorDist`"
+        ))),
         _ => Err(malformed(
             path,
             "unknown form: expected [attribute, \"VectorDist\", vector], [\"Highlight\", attribute] or a rank expression",

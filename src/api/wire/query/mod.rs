@@ -14,6 +14,7 @@ pub(crate) mod point;
 pub(crate) mod rank;
 pub mod recall;
 pub mod reply;
+mod rerank;
 pub(crate) mod score;
 pub(crate) mod search;
 pub mod stream;

@@ -4,16 +4,16 @@ use serde_json::{Map, Value};
 
 use super::limit::{CountOr, RowCount};
 use super::options::QueryOptions;
+use super::rerank::ModelRerank;
 use super::subquery::{SingleQuery, reject_unknown};
 use crate::error::{Error, Result};
 use crate::query::request::{Consistency, Fuse, FuseBy, Paging, RANK_CONSTANT, RankBy, Subquery};
+use crate::query::rerank::Rerank;
 use crate::types::limits;
 use crate::wire::json::fields::{
     FromJson, Lazy, Object, Optional, as_object, non_null, object, required,
 };
-use crate::wire::json::reader::{
-    clip, invalid, malformed, unknown_variant, unsupported, wrong_type,
-};
+use crate::wire::json::reader::{clip, invalid, malformed, unknown_variant, wrong_type};
 
 const QUERIES: &str = "queries";
 const RERANK: &str = "rerank_by";
@@ -25,8 +25,9 @@ object! {
     pub struct MultiQuery<'a> {
         /// The queries, 1 to 16.
         queries: Lazy<'a, Queries<'a>>,
-        /// Fuses all results by reciprocal rank: `["RRF"]` or `["RRF", {"rank_constant": 60, "weights": [...]}]`.
-        rerank_by: Optional<'a, RankFusion<'a>>,
+        /// Fuses all results by reciprocal rank: `["RRF"]` or `["RRF", {"rank_constant": 60, "weights": [...]}]`. Or orders
+        /// their union by a model.
+        rerank_by: Optional<'a, RerankBy<'a>>,
         /// Fuses the results of two queries by their scores.
         fusion: Optional<'a, ScoreFusion<'a>>,
         /// Maximum number of fused rows.
@@ -89,7 +90,7 @@ pub(crate) fn parse_multi(
     fields: &Map<String, Value>,
     consistency: Consistency,
     allow_degraded: bool,
-) -> Result<(Vec<Subquery>, Option<Fuse>)> {
+) -> Result<(Vec<Subquery>, Option<Fuse>, Option<Rerank>)> {
     let cursor_error = || invalid("cursor", format!("not expected with `{QUERIES}`"));
     if non_null(fields, "cursor").is_some() {
         return Err(cursor_error());
@@ -121,11 +122,15 @@ pub(crate) fn parse_multi(
             });
         subqueries.push(subquery.map_err(|error| error.within(&path))?);
     }
-    let fuse = parse_fuse(&multi_query, &subqueries)?;
-    Ok((subqueries, fuse))
+    let (fuse, rerank) = parse_combination(&multi_query, &subqueries)?;
+    Ok((subqueries, fuse, rerank))
 }
 
-fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<Fuse>> {
+/// Parses the way in which the results become one list, if they do: by fusion or by a model.
+fn parse_combination(
+    multi: &MultiQuery<'_>,
+    subqueries: &[Subquery],
+) -> Result<(Option<Fuse>, Option<Rerank>)> {
     let limit = match multi.limit.get()? {
         None => None,
         Some(CountOr::Count(count)) => Some(count),
@@ -137,13 +142,29 @@ fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<
         return Err(Error::invalid(message));
     }
     let method = match (multi.rerank_by.get()?, multi.fusion.get()?) {
-        (Some(RankFusion(options)), _) => Some(parse_rank_fusion(&options, subqueries.len())?),
+        (Some(RerankBy::Model(_)), _) if offset.is_some() && limit.is_none() => {
+            return Err(invalid("offset", "needs `limit` with a reranking model"));
+        }
+        (Some(RerankBy::Model(ModelRerank(rerank))), _) => {
+            let (limit, offset) = (limit.map(|limit| limit.0), offset.unwrap_or(0));
+            return Ok((
+                None,
+                Some(Rerank {
+                    limit,
+                    offset,
+                    ..rerank
+                }),
+            ));
+        }
+        (Some(RerankBy::Fusion(RankFusion(options))), _) => {
+            Some(parse_rank_fusion(&options, subqueries.len())?)
+        }
         (None, Some(fusion)) => Some(parse_score_fusion(&fusion, subqueries)?),
         (None, None) => None,
     };
     let Some((method, weights)) = method else {
         return match (limit, offset) {
-            (None, None) => Ok(None),
+            (None, None) => Ok((None, None)),
             _ => Err(Error::invalid(format!(
                 "`limit` and `offset` next to `{QUERIES}` need `{RERANK}` or `{FUSION}`"
             ))),
@@ -155,12 +176,33 @@ fn parse_fuse(multi: &MultiQuery<'_>, subqueries: &[Subquery]) -> Result<Option<
     });
     let largest_limit = rows.max().unwrap_or(0);
     // Fusion rejects an excessive offset.
-    Ok(Some(Fuse {
+    let fuse = Fuse {
         by: method,
         weights,
         limit: limit.map_or(largest_limit, |limit| limit.0),
         offset: offset.unwrap_or(0),
-    }))
+    };
+    Ok((Some(fuse), None))
+}
+
+/// Reciprocal rank fusion, or a model.
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(untagged, inline)
+)]
+enum RerankBy<'a> {
+    Fusion(RankFusion<'a>),
+    Model(ModelRerank),
+}
+
+impl<'a> FromJson<'a> for RerankBy<'a> {
+    fn from_json(path: &str, value: &'a Value) -> Result<Self> {
+        match value {
+            Value::Object(_) => ModelRerank::from_json(path, value).map(Self::Model),
+            _ => RankFusion::from_json(path, value).map(Self::Fusion),
+        }
+    }
 }
 
 /// Reciprocal rank fusion.
@@ -175,7 +217,6 @@ impl<'a> FromJson<'a> for RankFusion<'a> {
     fn from_json(path: &str, value: &'a Value) -> Result<Self> {
         let items = match value {
             Value::Array(items) => items,
-            Value::Object(_) => return Err(unsupported(format!("`{path}` by a model"))),
             other => return Err(wrong_type(path, other, "a sequence")),
         };
         match items.as_slice() {

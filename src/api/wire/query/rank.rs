@@ -4,19 +4,22 @@ use serde_json::Value;
 
 use super::score::{is_score, parse_score};
 use crate::error::Result;
+use crate::query::embed::Embed;
 use crate::query::request::{OrderKey, RankBy};
 use crate::types::document::RawValue;
 use crate::types::limits;
-use crate::wire::json::fields::FromJson;
+use crate::wire::json::fields::{FromJson, Object, Optional, object};
 use crate::wire::json::reader::{clip, invalid, malformed, unsupported, wrong_type};
 
 const RANK_BY: &str = "rank_by";
+pub(super) const EMBED: &str = "Embed";
 
 /// An operator that is not supported for ranking.
 const UNSUPPORTED_OPERATOR: &str = "VectorDist";
 
 /// A ranking: `[attribute, "ANN" or "kNN", vector]`, `[attribute, "SparseKNN", weights]`, `[attribute, "asc" or "desc"]`,
-/// a list of such orders, or a score such as `[attribute, "BM25", text]`.
+/// a list of such orders, or a score such as `[attribute, "BM25", text]`. A vector may be `["Embed", text]` or
+/// `["Embed", text, {"model": name}]`.
 #[cfg_attr(
     feature = "schema",
     derive(schemars::JsonSchema),
@@ -129,7 +132,33 @@ fn parse_keys(keys: &[Value]) -> Result<RankBy> {
         .map(RankBy::Order)
 }
 
-/// Parses a query vector found at `path`: numbers, or base64.
+object! {
+    struct EmbedOptions<'a> {
+        /// The model, in place of the one in the schema.
+        model: Optional<'a, &'a str>,
+    }
+}
+
+fn parse_embed(path: &str, operands: &[Value]) -> Result<RawValue> {
+    let (text, model) = match operands {
+        [Value::String(text)] => (text, None),
+        [Value::String(text), Value::Object(options)] => {
+            (text, EmbedOptions::read(path, options)?.model.get()?)
+        }
+        _ => {
+            return Err(malformed(
+                path,
+                "unknown form: expected [\"Embed\", text] or [\"Embed\", text, {\"model\": name}]",
+            ));
+        }
+    };
+    Ok(model
+        .into_iter()
+        .fold(Embed::new(text), Embed::with_model)
+        .into_vector())
+}
+
+/// Parses a query vector found at `path`: numbers, base64, or a text to embed.
 pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
     let items = match value {
         Value::String(base64) => return Ok(RawValue::String(base64.as_str().into())),
@@ -138,8 +167,8 @@ pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
     };
     match items.as_slice() {
         [] => return Err(invalid(path, "the query vector is empty")),
-        [Value::String(name), ..] if name == "Embed" => {
-            return Err(unsupported(format!("`{path}`: `Embed`")));
+        [Value::String(name), operands @ ..] if name == EMBED => {
+            return parse_embed(path, operands);
         }
         [Value::Array(_), ..] => {
             return Err(unsupported(format!("`{path}`: a list of vectors")));

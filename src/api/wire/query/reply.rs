@@ -8,6 +8,7 @@ use super::search::SearchReply;
 use super::views::{GroupsView, Rows, TotalsView};
 use crate::error::{Error, Result};
 use crate::query::reply::{ComputedValue, Coverage, QueryResponse, Row, SubqueryResult};
+use crate::types::embedding::EmbeddingUsage;
 use crate::types::{DocId, Value};
 
 /// Minimum billable bytes per query, as in turbopuffer.
@@ -172,6 +173,29 @@ pub(crate) struct Performance {
     segments_pruned: u64,
     /// Whether the result came from the result cache.
     result_cached: bool,
+    #[serde(flatten)]
+    embedding: EmbeddingPerformance,
+}
+
+/// The work of embedding models.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct EmbeddingPerformance {
+    /// Tokens embedded, if a model was called.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    embedding_tokens: Option<u64>,
+    /// Milliseconds spent embedding, if a model was called.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    embedding_ms: Option<u64>,
+}
+
+impl From<Option<EmbeddingUsage>> for EmbeddingPerformance {
+    fn from(usage: Option<EmbeddingUsage>) -> Self {
+        Self {
+            embedding_tokens: usage.map(|usage| usage.tokens),
+            embedding_ms: usage.map(|usage| usage.elapsed_ms.max(1)),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -205,6 +229,7 @@ impl Performance {
             segments_searched: coverage.segments_searched,
             segments_pruned: coverage.segments_pruned,
             result_cached: coverage.is_cached,
+            embedding: coverage.embedding.into(),
         }
     }
 }

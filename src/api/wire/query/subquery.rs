@@ -7,6 +7,7 @@ use super::compute::Computations;
 use super::limit::{Limit, RowCount};
 use super::options::QueryOptions;
 use super::rank::Ranking;
+use super::rerank::ModelRerank;
 use super::search::{Facets, SearchExpr};
 use crate::error::{Error, Result};
 use crate::query::request::{Aggregate, Consistency, Include, Paging, Query, RankBy, Subquery};
@@ -51,6 +52,8 @@ object! {
         group_by: Optional<'a, GroupKeys>,
         /// The distance metric, which must match the namespace's.
         distance_metric: Optional<'a, Keyword<DistanceMetric>>,
+        /// Orders the rows by a model. Not allowed inside `queries`.
+        pub(crate) rerank_by: Optional<'a, ModelRerank>,
         /// Paginates over a fixed state: true for the first page, then the previous page's `next_cursor`.
         pub(crate) cursor: Optional<'a, BoolOr<CursorText<'a>>>,
         /// Whether a change feed that is streamed as events stays open and sends later changes (extension).
@@ -82,11 +85,11 @@ pub(crate) fn reject_unknown(
 ) -> Result<()> {
     for (name, value) in unknown_fields {
         return Err(match (name, value) {
-            ("fusion" | "rerank_by", Value::Null | Value::Bool(false)) => continue,
-            ("fusion" | "rerank_by", _) => Error::invalid(format!("`{name}` needs `queries`")),
+            ("fusion", Value::Null | Value::Bool(false)) => continue,
+            ("fusion", _) => Error::invalid(format!("`{name}` needs `queries`")),
             _ => match other_names::suggest_for_query(name, entries) {
                 Some(form) => unknown_field_suggesting(name, &form),
-                None => unknown_field(name, &[SingleQuery::names(), vec!["rerank_by"]].concat()),
+                None => unknown_field(name, &SingleQuery::names()),
             },
         });
     }

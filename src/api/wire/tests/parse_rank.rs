@@ -394,8 +394,8 @@ fn malformed_multi_query_is_refused_with_status_and_message() {
         (body_with(r#","rerank_by":"RRF""#), 422, "`rerank_by`"),
         (
             body_with(r#","rerank_by":{"model":"m"}"#),
-            400,
-            "by a model",
+            422,
+            "missing field `attribute`",
         ),
         (
             body_with(r#","rerank_by":["RRF",{"weights":[1]}]"#),

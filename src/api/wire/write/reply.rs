@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::engine::CopyReport;
 use crate::error::Result;
 use crate::types::document::WriteOutcome;
-use crate::wire::query::reply::QueryBilling;
+use crate::wire::query::reply::{EmbeddingPerformance, QueryBilling};
 use crate::wire::query::views::IdView;
 
 /// The response to a write, sent once it is durable.
@@ -64,6 +64,8 @@ struct WriteBilling {
 struct WritePerformance {
     /// Milliseconds since the request arrived.
     server_total_ms: u64,
+    #[serde(flatten)]
+    embedding: EmbeddingPerformance,
 }
 
 /// Encodes a write response. `is_conditional`: whether the write read existing documents, which is billed as a query.
@@ -116,6 +118,7 @@ fn build_reply(outcome: &WriteOutcome, is_conditional: bool, elapsed_ms: u64) ->
         },
         performance: WritePerformance {
             server_total_ms: elapsed_ms.max(1),
+            embedding: outcome.embedding.into(),
         },
     }
 }

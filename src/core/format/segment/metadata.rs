@@ -171,6 +171,7 @@ pub(super) fn columns(
             fuzzy: false,
             full_text: None,
             optional: false,
+            embedding: None,
         });
         let matches_head = field_id(field) == Some(dialect::column_id(*attr))
             && *field.data_type() == dialect.column_type(*attr, column.kind)

@@ -131,6 +131,7 @@ fn segment_schema(
             fuzzy: false,
             full_text: current.and_then(|current| current.full_text),
             optional: false,
+            embedding: None,
         };
         (
             name.map_or_else(|| layout::column_name(*attr), str::to_owned),

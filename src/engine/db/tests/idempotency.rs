@@ -90,3 +90,20 @@ fn write_digests_match_their_golden_values() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn write_digest_covers_the_embedding() -> Result<()> {
+    let text = Attribute::text;
+    let mut digests = std::collections::BTreeSet::new();
+    for attribute in [
+        text(),
+        text().embed("a"),
+        text().embed("b"),
+        text().stop_embedding(),
+    ] {
+        let (_, key) = keyed(Write::new().declare("note", attribute)).into_keyed_batch()?;
+        digests.extend(key.map(|key| key.body));
+    }
+    assert_eq!(digests.len(), 4);
+    Ok(())
+}

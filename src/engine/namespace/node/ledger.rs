@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::format::path;
 use crate::format::usage::Usage;
+use crate::models::ModelMeter;
 use crate::store::count::{RequestCounter, StoreCounts};
 use crate::store::{Bucket, CreateOutcome, GetOutcome, Layer, ListEntry, StoreError};
 use crate::types::document::WriteOutcome;
@@ -37,6 +38,14 @@ impl Account {
             store_writes: store.create + store.put + store.list,
             store_bytes_read: store.read_bytes,
             store_bytes_written: store.written_bytes,
+            ..Usage::default()
+        });
+    }
+
+    pub(crate) fn add_models(&self, meter: &ModelMeter) {
+        self.usage.lock().add(&Usage {
+            embedding_tokens: meter.embedding().map_or(0, |usage| usage.tokens),
+            reranked_documents: meter.n_reranked(),
             ..Usage::default()
         });
     }

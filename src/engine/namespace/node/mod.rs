@@ -34,6 +34,7 @@ use super::results::ResultCache;
 use crate::error::{Error, Result};
 use crate::format::{corrupt, path};
 use crate::lsm::{Segment, State};
+use crate::models::{ModelContext, Models};
 use crate::peers::Fleet;
 use crate::runtime::MemoryBudget;
 use crate::runtime::compute::ComputePool;
@@ -92,6 +93,7 @@ pub(crate) struct NodeState {
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) compute: Arc<ComputePool>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) models: Models,
     pub(crate) tasks: Tasks,
     /// The other servers, once this node has joined them.
     pub(crate) fleet: OnceLock<Arc<Fleet>>,
@@ -145,7 +147,14 @@ impl NodeState {
             indexes: Arc::clone(&memory_indexes),
         });
         let cache_metrics = world.metrics.cache.clone();
+        let model_context = ModelContext {
+            clock: Arc::clone(&world.clock),
+            entropy: Arc::clone(&world.entropy),
+            compute: Arc::clone(&world.compute),
+            metrics: world.metrics.models.clone(),
+        };
         Self {
+            models: Models::new(&options.models, model_context),
             bucket: Arc::clone(&bucket),
             clock: world.clock,
             entropy: world.entropy,

@@ -19,7 +19,7 @@ use crate::types::NamespaceSchema;
 use crate::types::policy::RowPolicy;
 
 /// The schema that a request may see.
-pub(in crate::read) fn visible_schema(
+pub(crate) fn visible_schema(
     request: &QueryRequest,
     schema: &Arc<NamespaceSchema>,
 ) -> Arc<NamespaceSchema> {

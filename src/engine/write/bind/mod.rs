@@ -3,21 +3,25 @@
 //! Must not know: stored data, sequences, JSON. Read `schema.rs` first, then `rows.rs`.
 
 mod condition;
+mod embedding;
 mod expiry;
 mod infer;
 mod nested;
 mod normalize;
 mod rows;
 mod schema;
+mod texts;
 mod validator;
 mod vectors;
 
 use arrow_array::RecordBatch;
 
 pub use condition::BoundCondition;
+pub(super) use embedding::{check_prepared, check_stored_texts, embeddings_of};
 pub(crate) use nested::check_paths;
 pub(super) use schema::integers_to_widen;
 pub use schema::{bind_schema, lists_to_cast};
+pub(super) use texts::{EmbeddingPlan, TargetPlan};
 pub(super) use validator::Validator;
 
 use self::vectors::NewVectors;
@@ -76,7 +80,8 @@ pub struct BoundPatches {
 /// are optional. On error, no part of the write may be applied.
 ///
 /// Errors: `InvalidRequest` for everything the schema or a limit forbids; messages name the attribute,
-/// what was expected and found, and the row by index and id.
+/// what was expected and found, and the row by index and id. `Unavailable` if the write was not prepared for the
+/// schema's embeddings.
 pub fn bind(
     current_schema: &NamespaceSchema,
     write: &WriteBatch,
@@ -94,6 +99,7 @@ pub fn bind(
         ));
     }
     let mut new_schema = schema::declare(current_schema, write.schema.as_ref(), write.casts_lists)?;
+    check_prepared(&new_schema, write)?;
     let normalized_write = normalize::write(&mut new_schema, write, now)?;
     let write = normalized_write.as_deref().unwrap_or(write);
     let casts = casts(current_schema, &new_schema, write);
@@ -227,9 +233,13 @@ fn casts(
     lists.filter_map(cast).collect()
 }
 
-/// Rejects patches to vectors, as turbopuffer does. Operations on single documents allow them.
+/// Rejects patches to vectors, as turbopuffer does. Operations on single documents allow them, and an embedding follows its text.
 fn refuse_vectors(schema: &NamespaceSchema, label: &str, patches: &[Document]) -> Result<()> {
-    let vectors: Vec<&str> = schema.vectors().iter().map(|(name, _)| *name).collect();
+    let vectors = schema.vectors().into_iter();
+    let vectors: Vec<&str> = vectors
+        .filter(|(_, attribute)| attribute.embedding.is_none())
+        .map(|(name, _)| name)
+        .collect();
     if vectors.is_empty() {
         return Ok(());
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use arrow_array::RecordBatch;
 
 use super::UPSERT_LABEL;
+use super::embedding::check_document;
 use super::infer::{mismatch, row_label, with_row_context};
 use crate::error::{Error, Fact, Result};
 use crate::format::wal::check_frame_size;
@@ -98,6 +99,7 @@ pub(super) fn build_rows(
         .filter(|(_, attribute)| set_rows.is_none() && attribute.is_required())
         .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
         .collect();
+    let embeddings: Vec<_> = schema.embeddings().collect();
     // Before the columns are allocated: sparse rows take thousands of times the size of their request.
     check_frame_size(padded_bytes(schema, documents.len()))?;
     let mut rows = RowsBuilder::new(schema, documents.len());
@@ -143,6 +145,10 @@ pub(super) fn build_rows(
                 let type_mismatch = missing_vector_mismatch(targets[name].kind);
                 return Err(mismatch(label, row, document, name, &type_mismatch));
             }
+        }
+        for (target, embedding) in &embeddings {
+            check_document(target, embedding, &document.attributes, set_rows.is_some())
+                .map_err(|error| with_row_context(label, row, document, &error))?;
         }
         if bytes > limits::DOCUMENT_BYTES_MAX {
             return Err(Error::invalid(format!(

@@ -1,11 +1,12 @@
 //! A request's schema declarations: attributes, their options, the id kind and the metric.
 
-use super::nested;
 use super::vectors::NewVectors;
+use super::{embedding, nested};
 use crate::error::{Error, Result};
 use crate::filter::BoundFilter;
 use crate::rows::cast::{Cast, widened};
 use crate::types::document::{AttributeSpec, SchemaSpec};
+use crate::types::embedding::EmbedChange;
 use crate::types::{
     AttrId, AttributeSchema, AttributeType, DistanceMetric, FullText, NamespaceSchema, ScalarType,
     Tokenizer, schema, system,
@@ -117,6 +118,7 @@ pub(super) fn declare(
     {
         declare_attribute(&mut new_schema, name, attribute)?;
     }
+    embedding::declare(current_schema, &mut new_schema, spec)?;
     Ok(new_schema)
 }
 
@@ -137,6 +139,15 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
     {
         return Err(Error::invalid(format!(
             "vector attribute `{name}` cannot be dropped: write the documents to a namespace without it"
+        )));
+    }
+    if let Some((_, embedding)) = new_schema
+        .embeddings()
+        .find(|(_, embedding)| is_dropped(&embedding.source))
+    {
+        return Err(Error::invalid(format!(
+            "attribute `{}` cannot be dropped while it is embedded: first set its `embed` to null",
+            embedding.source
         )));
     }
     new_schema
@@ -178,8 +189,9 @@ fn declare_attribute(
         let (regex, glob) = (spec.regex == Some(true), spec.glob == Some(true));
         let fuzzy = spec.fuzzy == Some(true);
         let full_text = full_text(name, spec, None)?;
-        // Attributes for full-text or pattern search are rarely filtered on too, and the extra index is costly.
-        let is_searched = regex || glob || fuzzy || full_text.is_some();
+        let is_embedded = matches!(spec.embed, Some(EmbedChange::Declare(_)));
+        // Attributes for full-text, pattern or vector search are rarely filtered on too, and the extra index is costly.
+        let is_searched = regex || glob || fuzzy || full_text.is_some() || is_embedded;
         let filterable = spec.filterable.unwrap_or(!is_searched);
         new_schema.add(name, spec.kind, filterable)?;
         if let Some(added) = new_schema.attributes.get_mut(name) {
@@ -302,6 +314,11 @@ pub(super) fn finalize(
         (Some(_), _) => Ok(()),
         (None, Some(metric)) => {
             new_schema.metric = Some(metric);
+            Ok(())
+        }
+        // Embedding models are trained for this metric, and an update of the schema has no field for one.
+        (None, None) if new_schema.has_embeddings() => {
+            new_schema.metric = Some(DistanceMetric::Cosine);
             Ok(())
         }
         (None, None) => Err(Error::invalid(

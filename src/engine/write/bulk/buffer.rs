@@ -11,7 +11,7 @@ use crate::runtime::clock::within_ms;
 use crate::store::StoreKind;
 use crate::types::document::WriteBatch;
 use crate::types::{NamespaceName, NamespaceSchema};
-use crate::write::bind;
+use crate::write::{bind, embed};
 
 /// Memory that a run reserves, as a multiple of its rows: they are sorted, encoded as Parquet, and indexed. Measured with
 /// shuffled ids, the allocator's reserve included.
@@ -83,7 +83,7 @@ impl RunBuffer {
             && is_plain_upsert(batch)
     }
 
-    /// Validates a batch; `None` if it must be logged, as it repeats an idempotency key or changes the schema.
+    /// Validates a batch; `None` if it must be logged, as it repeats an idempotency key, changes the schema or may need a model.
     pub(crate) async fn bind(
         &self,
         namespace: &Namespace,
@@ -97,6 +97,9 @@ impl RunBuffer {
                 .iter()
                 .any(|(_, receipt)| receipt.key.0 == key.key)
         }) {
+            return Ok(None);
+        }
+        if embed::is_needed(Some(&state.schema), batch) {
             return Ok(None);
         }
         let (schema, documents) = (Arc::clone(&state.schema), Arc::clone(batch));

@@ -1,0 +1,174 @@
+//! Texts that stand for query vectors. The engine replaces each by its embedding before it runs the query.
+
+use std::sync::Arc;
+
+use super::request::{Compute, QueryRequest, RankBy, Subquery};
+use crate::error::{Error, Result};
+use crate::types::NamespaceSchema;
+use crate::types::document::RawValue;
+use crate::types::embedding::{Embedding, is_blank};
+
+const OPERATOR: &str = "Embed";
+
+/// A text in place of a query vector.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Embed {
+    text: Arc<str>,
+    model: Option<Arc<str>>,
+}
+
+/// The model that embeds a query's text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum QueryModel {
+    /// The model that has made the attribute's vectors.
+    Schema(Embedding),
+    /// Another, which the query names.
+    Named(Arc<str>),
+}
+
+/// An [`Embed`] that is bound to a schema.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BoundEmbed {
+    /// The text.
+    pub text: Arc<str>,
+    /// The model.
+    pub model: QueryModel,
+    /// The vector attribute to compare with.
+    pub attribute: String,
+    /// The dimensions.
+    pub dims: u32,
+}
+
+impl Embed {
+    /// Stands for the embedding of `text` by the model in the schema. The query may then name the text attribute or its vector.
+    pub fn new(text: &str) -> Self {
+        Self {
+            text: text.into(),
+            model: None,
+        }
+    }
+
+    /// Uses another model of the settings. The vector attribute then needs no embedding in the schema.
+    #[must_use]
+    pub fn with_model(self, model: &str) -> Self {
+        Self {
+            model: Some(model.into()),
+            ..self
+        }
+    }
+
+    /// Converts to the `vector` of a ranking or a distance.
+    pub fn into_vector(self) -> RawValue {
+        let items = [OPERATOR.into(), self.text].into_iter().chain(self.model);
+        RawValue::Array(items.map(RawValue::String).collect())
+    }
+
+    fn from_vector(vector: &RawValue) -> Option<Self> {
+        let RawValue::Array(items) = vector else {
+            return None;
+        };
+        let (operator, text, model) = match items.as_slice() {
+            [RawValue::String(operator), RawValue::String(text)] => (operator, text, None),
+            [
+                RawValue::String(operator),
+                RawValue::String(text),
+                RawValue::String(model),
+            ] => (operator, text, Some(Arc::clone(model))),
+            _ => return None,
+        };
+        (**operator == *OPERATOR).then(|| Self {
+            text: Arc::clone(text),
+            model,
+        })
+    }
+
+    /// Binds the query vector of an attribute; `None` if it is no text. Errors: `InvalidRequest`.
+    #[doc(hidden)]
+    pub fn bind(
+        schema: &NamespaceSchema,
+        name: &str,
+        vector: &RawValue,
+    ) -> Result<Option<BoundEmbed>> {
+        let Some(Self { text, model }) = Self::from_vector(vector) else {
+            return Ok(None);
+        };
+        let invalid = |problem: &str| {
+            Error::invalid(format!("`{OPERATOR}` for attribute `{name}`: {problem}"))
+        };
+        if is_blank(&text) {
+            return Err(invalid("expected a text, found only white space"));
+        }
+        let target = schema.embedding_of(name).map_or(name, |(target, _)| target);
+        let attribute = schema
+            .get(target)
+            .ok_or_else(|| super::order::not_found(name))?;
+        let dims = schema.dims_of(target).ok_or_else(|| {
+            invalid(&format!(
+                "expected a vector, or a string with `embed` in the schema, found {}",
+                attribute.kind
+            ))
+        })?;
+        let model = match (model, &attribute.embedding) {
+            (Some(model), Some(embedding)) if *model != *embedding.model => {
+                QueryModel::Named(model)
+            }
+            (_, Some(embedding)) => QueryModel::Schema(embedding.clone()),
+            (Some(model), None) => QueryModel::Named(model),
+            (None, None) => {
+                return Err(invalid(
+                    "the schema has no model for it: name one, as in [\"Embed\", text, {\"model\": name}]",
+                ));
+            }
+        };
+        Ok(Some(BoundEmbed {
+            text,
+            model,
+            attribute: target.to_owned(),
+            dims,
+        }))
+    }
+}
+
+/// Whether any query vector of a request is a text.
+pub fn has_texts(request: &QueryRequest) -> bool {
+    let is_text = |vector: &RawValue| Embed::from_vector(vector).is_some();
+    request.asks.iter().any(|subquery| match subquery.base() {
+        Subquery::Rows(query) => {
+            let mut computations = query.compute.iter();
+            matches!(&query.rank_by, RankBy::Vector { vector, .. } if is_text(vector))
+                || computations.any(|(_, compute)| matches!(compute, Compute::VectorDist { vector, .. } if is_text(vector)))
+        }
+        Subquery::Recall(recall) => recall.rank_by.iter().any(|(_, vector)| is_text(vector)),
+        Subquery::Totals(_) | Subquery::Search(_) => false,
+    })
+}
+
+/// All query vectors of a subquery, each with its attribute.
+pub fn vectors_mut(subquery: &mut Subquery) -> Vec<(&mut String, &mut RawValue)> {
+    match subquery {
+        Subquery::Rows(query) => {
+            let ranking = match &mut query.rank_by {
+                RankBy::Vector {
+                    attribute, vector, ..
+                } => Some((attribute, vector)),
+                _ => None,
+            };
+            let distances = query
+                .compute
+                .iter_mut()
+                .filter_map(|(_, compute)| match compute {
+                    Compute::VectorDist { attribute, vector } => Some((attribute, vector)),
+                    _ => None,
+                });
+            ranking.into_iter().chain(distances).collect()
+        }
+        Subquery::Recall(recall) => {
+            let ranking = recall.rank_by.iter_mut();
+            ranking
+                .map(|(attribute, vector)| (attribute, vector))
+                .collect()
+        }
+        Subquery::Search(search) => vectors_mut(&mut search.base),
+        Subquery::Totals(_) => Vec::new(),
+    }
+}

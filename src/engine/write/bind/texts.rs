@@ -1,0 +1,169 @@
+//! Finds the texts of a write that need vectors, and puts the vectors into its documents. Pure.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::embedding::{embeddings_of, value_of};
+use super::normalize::Normalizer;
+use super::schema;
+use crate::error::Result;
+use crate::rows::raw;
+use crate::types::document::{Document, RawAttributes, RawValue, WriteBatch};
+use crate::types::embedding::{Embedding, is_blank};
+use crate::types::operation::OperationKind;
+use crate::types::{DocId, NamespaceSchema, Timestamp};
+
+/// The vectors that a write lacks.
+#[derive(Debug)]
+pub(crate) struct EmbeddingPlan {
+    /// The schema with the write's declarations.
+    pub(crate) schema: NamespaceSchema,
+    pub(crate) targets: Vec<TargetPlan>,
+}
+
+/// The vectors that a write lacks in one attribute.
+#[derive(Debug)]
+pub(crate) struct TargetPlan {
+    pub(crate) name: Arc<str>,
+    pub(crate) embedding: Embedding,
+    pub(crate) dims: u32,
+    pub(crate) texts: Vec<PendingText>,
+    /// The positions of the patches that remove the text.
+    removals: Vec<usize>,
+}
+
+/// A text without its vector.
+#[derive(Debug)]
+pub(crate) struct PendingText {
+    /// The position of its document among all those of the write.
+    position: usize,
+    pub(crate) text: Arc<str>,
+    /// The document whose stored vector will do if it has the same text. A null in place of the vector asks for a new one.
+    pub(crate) stored_id: Option<DocId>,
+}
+
+impl EmbeddingPlan {
+    /// Looks through a write. Invalid documents are left for binding to report. Errors: `InvalidRequest` for a declaration.
+    pub(crate) fn new(
+        current_schema: &NamespaceSchema,
+        write: &WriteBatch,
+        now: Timestamp,
+    ) -> Result<Self> {
+        // A schema alone may also cast attributes.
+        let schema = schema::declare(current_schema, write.schema.as_ref(), !write.has_values())?;
+        let target_plan = |(name, embedding): (&str, &Embedding)| TargetPlan {
+            name: name.into(),
+            embedding: embedding.clone(),
+            dims: schema.dims_of(name).unwrap_or(0),
+            texts: Vec::new(),
+            removals: Vec::new(),
+        };
+        let mut targets: Vec<TargetPlan> = schema.embeddings().map(target_plan).collect();
+        // Only a name with a dot can lie inside an object.
+        let may_be_nested = |target: &TargetPlan| {
+            target.name.contains('.') || target.embedding.source.contains('.')
+        };
+        let must_flatten = !write.is_derived && targets.iter().any(may_be_nested);
+        let (mut normalizer, mut flat_schema) = (Normalizer::new(None, now)?, schema.clone());
+        for (position, (id, attributes, is_patch)) in documents(write).enumerate() {
+            let mut attributes = Cow::Borrowed(attributes);
+            if must_flatten
+                && normalizer
+                    .apply(&mut flat_schema, attributes.to_mut(), is_patch)
+                    .is_err()
+            {
+                continue;
+            }
+            for target in &mut targets {
+                let vector = value_of(&attributes, &target.name);
+                match (value_of(&attributes, &target.embedding.source), vector) {
+                    (Some(RawValue::String(text)), None | Some(RawValue::Null))
+                        if !is_blank(text) =>
+                    {
+                        let id = id.filter(|_| vector.is_none());
+                        target.texts.push(PendingText {
+                            position,
+                            text: Arc::clone(text),
+                            stored_id: id.and_then(|id| raw::lenient_id(schema.id_kind, id).ok()),
+                        });
+                    }
+                    (Some(_), None) if is_patch => target.removals.push(position),
+                    _ => {}
+                }
+            }
+        }
+        Ok(Self { schema, targets })
+    }
+
+    /// The most texts that any attribute has.
+    pub(crate) fn n_texts(&self) -> usize {
+        let counts = self.targets.iter().map(|target| target.texts.len());
+        counts.max().unwrap_or(0)
+    }
+
+    /// Returns the write with `vectors`, which has one from [`raw::of_vector`] for each text of each target.
+    pub(crate) fn fill(&self, mut write: WriteBatch, vectors: Vec<Vec<RawValue>>) -> WriteBatch {
+        let (mut documents, mut added_bytes) = (documents_mut(&mut write), 0);
+        for (target, vectors) in self.targets.iter().zip(vectors) {
+            let positions = target.texts.iter().map(|text| text.position);
+            let removals = target
+                .removals
+                .iter()
+                .map(|position| (*position, RawValue::Null));
+            for (position, vector) in positions.zip(vectors).chain(removals) {
+                documents[position].retain(|(name, _)| *name != target.name);
+                documents[position].push((Arc::clone(&target.name), vector));
+            }
+            added_bytes += target.texts.len() * target.dims as usize * size_of::<f32>();
+        }
+        write.bytes += added_bytes;
+        write.embeddings = embeddings_of(&self.schema);
+        write
+    }
+
+    /// Returns the write with zeros for vectors, to validate it before any model is paid.
+    pub(crate) fn draft(&self, write: WriteBatch) -> WriteBatch {
+        let zeros = |target: &TargetPlan| {
+            vec![raw::of_vector(&vec![0.0; target.dims as usize]); target.texts.len()]
+        };
+        self.fill(write, self.targets.iter().map(zeros).collect())
+    }
+}
+
+/// The id, if any, and the attributes of each document of a write, and whether it is a patch.
+fn documents(
+    write: &WriteBatch,
+) -> impl Iterator<Item = (Option<&RawValue>, &RawAttributes, bool)> {
+    fn parts(document: &Document, is_patch: bool) -> (Option<&RawValue>, &RawAttributes, bool) {
+        (Some(&document.id), &document.attributes, is_patch)
+    }
+    let operations = write.operations.iter().flatten();
+    (write.upserts.iter().map(|document| parts(document, false)))
+        .chain(write.patches.iter().map(|document| parts(document, true)))
+        .chain(
+            operations.map(|operation| {
+                parts(&operation.document, operation.kind == OperationKind::Patch)
+            }),
+        )
+        .chain(
+            write
+                .patch_by_filter
+                .iter()
+                .map(|patch| (None, &patch.attributes, true)),
+        )
+}
+
+/// The attributes of [`documents`], in the same order.
+fn documents_mut(write: &mut WriteBatch) -> Vec<&mut RawAttributes> {
+    let operations = write.operations.iter_mut().flatten();
+    (write.upserts.iter_mut().chain(&mut write.patches))
+        .chain(operations.map(|operation| &mut operation.document))
+        .map(|document| &mut document.attributes)
+        .chain(
+            write
+                .patch_by_filter
+                .iter_mut()
+                .map(|patch| &mut patch.attributes),
+        )
+        .collect()
+}

@@ -1,0 +1,368 @@
+//! `[[models]]`: the embedding and reranking models that schemas and queries may name.
+//!
+//! The entries are numbered from 0, so that every source can set their keys: `models.0.url`, `ELACSYM_MODELS__0__URL`.
+
+use std::ffi::OsString;
+
+use serde::Serialize;
+use url::{Host, Url};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::keys::{TypeMismatch, assign};
+use super::source::RawValue;
+use super::units::Unit;
+use super::values::{Secret, Value};
+use crate::types::embedding::ModelIdentity;
+use crate::types::limits;
+
+/// The name of the list.
+pub(super) const SECTION: &str = "models";
+/// Maximum entries. Each has its own series of metrics.
+const MODELS_MAX: usize = 64;
+/// Maximum length of a name, bytes: it is stored in schemas.
+const NAME_BYTES_MAX: usize = 128;
+
+/// The HTTP API of a model's provider.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ModelApi {
+    /// OpenAI's `/embeddings`, which Ollama, vLLM and others serve too.
+    Openai,
+    /// Cohere's `/embed` and `/rerank`, version 2.
+    Cohere,
+}
+
+impl ModelApi {
+    const ALL: [Self; 2] = [Self::Openai, Self::Cohere];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Openai => "openai",
+            Self::Cohere => "cohere",
+        }
+    }
+}
+
+impl Value for ModelApi {
+    const EXPECTED_FORM: &'static str = "`openai` or `cohere`";
+    fn read(value: &RawValue) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|api| value.text() == Some(api.name()))
+    }
+}
+
+/// An entry of `[[models]]`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ModelSettings {
+    /// The name in schemas and queries.
+    pub name: String,
+    /// The provider's API. Default `openai`.
+    pub api: ModelApi,
+    /// The base URL of that API.
+    pub url: String,
+    /// The provider's name for the model. Default: `name`, without a leading `openai/` or `cohere/` that repeats `api`.
+    pub model: Option<String>,
+    /// The environment variable that holds the provider's key.
+    pub api_key_env: Option<String>,
+    /// The provider's key. Default: the value of `api_key_env`, or none.
+    pub api_key: Option<Secret>,
+    /// Whether `url` may be unencrypted though it is not a loopback address. Default no.
+    pub allow_http: bool,
+    /// The dimensions of an embedding model. Default 0: the model reranks.
+    pub dims: u32,
+    /// The fewest dimensions to which the provider can shorten vectors. Default 0: it cannot.
+    pub min_dims: u32,
+    /// Text that precedes each query.
+    pub query_prefix: Option<String>,
+    /// Text that precedes each document.
+    pub document_prefix: Option<String>,
+    /// A label to change when the provider serves other weights under the same name.
+    pub revision: Option<String>,
+    /// Length at which a text is cut, its prefix included, bytes. Default 8 KiB: no token is shorter than a byte, so this fits a
+    /// context of 8,192 tokens.
+    pub max_text_bytes: u64,
+    /// Maximum texts of one call. Default 96, Cohere's limit.
+    pub max_batch_texts: usize,
+    /// Maximum size of the texts of one call, bytes. Default 256 KiB, below OpenAI's limit of tokens.
+    pub max_batch_bytes: u64,
+    /// Maximum calls in flight. Default 8.
+    pub max_concurrent: usize,
+    /// Time limit of one call, and of the wait for its turn, milliseconds. Default 15 s.
+    pub request_timeout_ms: u64,
+    /// Maximum attempts at one call. Default 4.
+    pub retry_max_tries: u32,
+    /// Time after which no further attempt starts, milliseconds. Default 20 s: clients give up after a minute.
+    pub retry_budget_ms: u64,
+}
+
+impl Default for ModelSettings {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            api: ModelApi::Openai,
+            url: String::new(),
+            model: None,
+            api_key_env: None,
+            api_key: None,
+            allow_http: false,
+            dims: 0,
+            min_dims: 0,
+            query_prefix: None,
+            document_prefix: None,
+            revision: None,
+            max_text_bytes: 8 << 10,
+            max_batch_texts: 96,
+            max_batch_bytes: 256 << 10,
+            max_concurrent: 8,
+            request_timeout_ms: 15_000,
+            retry_max_tries: 4,
+            retry_budget_ms: 20_000,
+        }
+    }
+}
+
+type Setter = fn(&mut ModelSettings, &RawValue) -> Result<(), TypeMismatch>;
+
+macro_rules! model_keys {
+    (@key $key:ident) => {
+        (stringify!($key), |model, value| assign(&mut model.$key, value))
+    };
+    (@key $key:ident $field:ident $unit:ident) => {
+        (stringify!($key), |model, value| assign_quantity(&mut model.$field, Unit::$unit, value))
+    };
+    ($($key:ident $(= $field:ident: $unit:ident)?),* $(,)?) => {
+        &[$(model_keys!(@key $key $($field $unit)?)),*]
+    };
+}
+
+/// The keys of an entry. A duration or size names its field and that field's unit.
+pub(super) const KEYS: &[(&str, Setter)] = model_keys![
+    name,
+    api,
+    url,
+    model,
+    api_key_env,
+    api_key,
+    allow_http,
+    dims,
+    min_dims,
+    query_prefix,
+    document_prefix,
+    revision,
+    max_text_size = max_text_bytes: Bytes,
+    max_batch_texts,
+    max_batch_size = max_batch_bytes: Bytes,
+    max_concurrent,
+    request_timeout = request_timeout_ms: Milliseconds,
+    retry_max_tries,
+    retry_budget = retry_budget_ms: Milliseconds,
+];
+
+fn assign_quantity(field: &mut u64, unit: Unit, value: &RawValue) -> Result<(), TypeMismatch> {
+    let quantity = value.text().and_then(|text| unit.parse(text));
+    *field = quantity.ok_or_else(|| TypeMismatch {
+        expected: unit.describe(false),
+        found: value.describe(true),
+    })?;
+    Ok(())
+}
+
+/// Splits `models.0.url` into the entry's number and the key. A variable leaves `__` in place of the second dot.
+pub(super) fn split_name(name: &str) -> Option<(usize, &str)> {
+    let rest = name.strip_prefix(SECTION)?.strip_prefix('.')?;
+    let (number, key) = rest.split_once('.').or_else(|| rest.split_once("__"))?;
+    Some((number.parse().ok()?, key))
+}
+
+/// Sets a key of an entry. Errors: the problem, to follow the description of the assignment.
+pub(super) fn set(
+    models: &mut Vec<ModelSettings>,
+    number: usize,
+    key: &str,
+    value: &RawValue,
+) -> Result<(), String> {
+    let Some((_, setter)) = KEYS.iter().find(|(name, _)| *name == key) else {
+        let key: String = key.chars().take(100).collect();
+        let names = KEYS.iter().map(|(name, _)| *name);
+        let nearest_name = names.min_by_key(|name| strsim::damerau_levenshtein(name, &key));
+        return Err(format!(
+            "is unknown: the nearest known key of a model is `{}`",
+            nearest_name.unwrap_or_default()
+        ));
+    };
+    if number >= MODELS_MAX {
+        return Err(format!(
+            "is out of range: expected at most {MODELS_MAX} models, numbered from 0"
+        ));
+    }
+    models.resize_with(models.len().max(number + 1), ModelSettings::default);
+    setter(&mut models[number], value).map_err(|TypeMismatch { expected, found }| {
+        format!("has the wrong type: expected {expected}, found {found}")
+    })
+}
+
+/// Takes the keys from the variables that the entries name, unless they have their own.
+pub(super) fn read_keys(models: &mut [ModelSettings], environment: &[(OsString, OsString)]) {
+    for model in models.iter_mut().filter(|model| model.api_key.is_none()) {
+        let variable = environment.iter().find(|(name, _)| {
+            model
+                .api_key_env
+                .as_deref()
+                .is_some_and(|wanted| name == wanted)
+        });
+        let key = variable
+            .and_then(|(_, value)| value.to_str())
+            .map(str::trim);
+        model.api_key = key.filter(|key| !key.is_empty()).map(Secret::new);
+    }
+}
+
+/// Adds one message per violated rule.
+pub(super) fn check(models: &[ModelSettings], problems: &mut Vec<String>) {
+    for (number, model) in models.iter().enumerate() {
+        let mut violations = model.violations();
+        if !model.name.is_empty()
+            && models[..number]
+                .iter()
+                .any(|other| other.name == model.name)
+        {
+            violations.push((
+                "name",
+                format!("repeats `{}`: expected one entry for a name", model.name),
+            ));
+        }
+        let describe = |(key, problem)| format!("`{SECTION}.{number}.{key}` {problem}");
+        problems.extend(violations.into_iter().map(describe));
+    }
+}
+
+impl ModelSettings {
+    /// The provider's name for the model.
+    pub fn provider_name(&self) -> &str {
+        let short_name = match self.name.split_once('/') {
+            Some((provider, name)) if provider == self.api.name() => name,
+            _ => &self.name,
+        };
+        self.model.as_deref().unwrap_or(short_name)
+    }
+
+    /// The properties that schemas depend on; `None` if the model reranks.
+    ///
+    /// The fingerprint is stored, so its formula must stay. It leaves out what may change while the vectors stay comparable: the
+    /// address, the API, the key and the limits.
+    pub fn identity(&self) -> Option<ModelIdentity> {
+        let options = [&self.revision, &self.query_prefix, &self.document_prefix];
+        let options = options.map(|text| text.as_deref().unwrap_or_default());
+        let parts = [self.provider_name()].into_iter().chain(options);
+        let material: String = parts.map(|part| format!("{}:{part}", part.len())).collect();
+        (self.dims > 0).then(|| ModelIdentity {
+            fingerprint: format!("{:016x}", xxh3_64(material.as_bytes())),
+            dims: self.dims,
+            min_dims: if self.min_dims == 0 {
+                self.dims
+            } else {
+                self.min_dims
+            },
+        })
+    }
+
+    /// Whether the provider runs on this machine.
+    pub fn is_loopback(&self) -> bool {
+        Url::parse(&self.url).is_ok_and(|url| match url.host() {
+            Some(Host::Ipv4(address)) => address.is_loopback(),
+            Some(Host::Ipv6(address)) => address.is_loopback(),
+            Some(Host::Domain(name)) => name == "localhost",
+            None => false,
+        })
+    }
+
+    /// The keys that break a rule, each with its problem. No message quotes a value that may be a misplaced key.
+    fn violations(&self) -> Vec<(&'static str, String)> {
+        let mut violations = Vec::new();
+        let mut require = |holds: bool, key, problem: &str| {
+            violations.extend((!holds).then(|| (key, problem.to_owned())));
+        };
+        let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
+        require(
+            (1..=NAME_BYTES_MAX).contains(&self.name.len()) && is_printable(&self.name),
+            "name",
+            &format!(
+                "is missing or invalid: expected 1 to {NAME_BYTES_MAX} ASCII characters without spaces"
+            ),
+        );
+        match Url::parse(&self.url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"))
+        {
+            None => require(
+                false,
+                "url",
+                "is missing or invalid: expected an https:// or http:// URL",
+            ),
+            Some(url) => {
+                require(
+                    url.username().is_empty() && url.password().is_none(),
+                    "url",
+                    "holds credentials: name a variable in `api_key_env` instead",
+                );
+                require(
+                    url.scheme() == "https" || self.allow_http || self.is_loopback(),
+                    "url",
+                    "is not encrypted: use https://, or set `allow_http` of this model",
+                );
+            }
+        }
+        require(
+            self.api_key_env.is_none() || self.api_key.is_some(),
+            "api_key_env",
+            "names a variable that is unset or empty",
+        );
+        require(
+            self.api_key.iter().all(|key| is_printable(key.expose())),
+            "api_key",
+            "is invalid: expected ASCII characters without spaces",
+        );
+        let (dims, max_dims) = (self.dims, limits::VECTOR_DIMS_MAX);
+        require(
+            dims as usize <= max_dims && (dims > 0 || self.api == ModelApi::Cohere),
+            "dims",
+            &format!(
+                "is out of range: expected 1 to {max_dims}, or none for a reranking model with `api` `cohere`, found {dims}"
+            ),
+        );
+        require(
+            self.min_dims <= dims,
+            "min_dims",
+            &format!(
+                "is above `dims`: expected at most {dims}, found {}",
+                self.min_dims
+            ),
+        );
+        let prefixes = self.query_prefix.iter().chain(&self.document_prefix);
+        // Room for one character.
+        let min_bytes = prefixes.map(String::len).max().unwrap_or(0) + size_of::<char>();
+        require(
+            self.max_text_bytes >= min_bytes as u64,
+            "max_text_size",
+            &format!(
+                "leaves no room beside the prefixes: expected at least {min_bytes} bytes, found {}",
+                self.max_text_bytes
+            ),
+        );
+        for (key, value) in [
+            ("max_batch_texts", self.max_batch_texts as u64),
+            ("max_batch_size", self.max_batch_bytes),
+            ("max_concurrent", self.max_concurrent as u64),
+            ("request_timeout", self.request_timeout_ms),
+            ("retry_max_tries", self.retry_max_tries.into()),
+        ] {
+            require(
+                value > 0,
+                key,
+                "is out of range: expected more than 0, found 0",
+            );
+        }
+        violations
+    }
+}

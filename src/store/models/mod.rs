@@ -1,0 +1,96 @@
+//! Embedding and reranking models behind HTTP APIs.
+//!
+//! Owns: prefixes, batches, the bound on concurrent calls, retries, and the checks of what a provider returns. Must not know:
+//! schemas, documents, namespaces. Read `model.rs` first. `api.rs` has the providers' JSON, `failure.rs` the meaning of their
+//! statuses, and `transport.rs` the HTTP client.
+
+// Without the HTTP client, nothing sends a request or reads a status.
+#![cfg_attr(not(feature = "cloud"), allow(dead_code))]
+
+mod api;
+mod failure;
+mod meter;
+mod model;
+mod texts;
+mod transport;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use self::meter::ModelMeter;
+pub use self::model::{Model, ModelContext};
+pub use self::texts::TextRole;
+use crate::config::ModelSettings;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::types::embedding::{Embedding, ModelIdentity};
+
+/// The models of a node, by name.
+#[derive(Debug)]
+pub struct Models(BTreeMap<String, Model>);
+
+impl Models {
+    /// Creates the models of validated settings. Calls none of them.
+    pub fn new(settings: &[ModelSettings], context: ModelContext) -> Self {
+        let context = Arc::new(context);
+        let entry = |settings: &ModelSettings| {
+            (
+                settings.name.clone(),
+                Model::new(settings.clone(), Arc::clone(&context)),
+            )
+        };
+        Self(settings.iter().map(entry).collect())
+    }
+
+    /// Finds an embedding model. Errors: `InvalidRequest` with code `model_not_found`.
+    pub fn embedder(&self, name: &str) -> Result<(&Model, &ModelIdentity)> {
+        let model = self.0.get(name);
+        model
+            .and_then(|model| Some((model, model.identity()?)))
+            .ok_or_else(|| self.not_found(name, true))
+    }
+
+    /// Finds the model that has made the vectors of an embedding.
+    ///
+    /// Errors: `InvalidRequest` with code `model_not_found`, or `model_changed` if its name now means another.
+    pub fn embedder_for(&self, embedding: &Embedding) -> Result<&Model> {
+        let (model, identity) = self.embedder(&embedding.model)?;
+        if identity.fingerprint == embedding.fingerprint {
+            return Ok(model);
+        }
+        let message = format!(
+            "model `{}` is not the one that embedded `{}`: expected fingerprint {}, found {}: restore its `model`, `revision` and \
+             prefixes in the server's settings, and give the other model a name of its own",
+            embedding.model, embedding.source, embedding.fingerprint, identity.fingerprint
+        );
+        Err(Error::new(
+            ErrorKind::InvalidRequest,
+            Code::ModelChanged,
+            message,
+        ))
+    }
+
+    /// Finds a reranking model. Errors: `InvalidRequest` with code `model_not_found`.
+    pub fn reranker(&self, name: &str) -> Result<&Model> {
+        let model = self.0.get(name).filter(|model| model.identity().is_none());
+        model.ok_or_else(|| self.not_found(name, false))
+    }
+
+    fn not_found(&self, name: &str, embeds: bool) -> Error {
+        let models = self
+            .0
+            .iter()
+            .filter(|(_, model)| model.identity().is_some() == embeds);
+        let names: Vec<String> = models.map(|(name, _)| format!("`{name}`")).collect();
+        let advice = if names.is_empty() {
+            "an operator can add it to `[[models]]` in the server's settings".to_owned()
+        } else {
+            format!("expected {}", names.join(" or "))
+        };
+        let message = format!(
+            "unknown {} model `{}`: {advice}",
+            if embeds { "embedding" } else { "reranking" },
+            name.chars().take(200).collect::<String>()
+        );
+        Error::new(ErrorKind::InvalidRequest, Code::ModelNotFound, message)
+    }
+}

@@ -1,0 +1,286 @@
+//! The calls to one model: in batches, a bounded number at a time, and repeated as the provider asks.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, StreamExt, TryStreamExt};
+use serde_json::Value;
+
+use super::api;
+use super::failure::Failure;
+use super::meter::ModelMeter;
+use super::texts::{self, TextRole};
+use super::transport::Transport;
+use crate::boxed;
+use crate::config::ModelSettings;
+use crate::error::Result;
+use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::runtime::{ComputePool, FairSemaphore, SemaphoreLimits};
+use crate::store::retry::RetryPolicy;
+use crate::telemetry::Span;
+use crate::telemetry::metrics::ModelMetrics;
+use crate::types::embedding::ModelIdentity;
+use crate::types::{Clock, Entropy};
+
+/// Calls that may wait for their turn.
+const WAITING_CALLS_MAX: usize = 4_096;
+/// Limits of the backoff before the first retry and before any, milliseconds.
+const BACKOFF_MS_FIRST: u64 = 250;
+const BACKOFF_MS_MAX: u64 = 4_000;
+/// Allowance in a response for each number, in indented JSON, and for all that is neither a number nor a text, bytes.
+const NUMBER_BYTES_MAX: usize = 64;
+const ENVELOPE_BYTES_MAX: usize = 1 << 20;
+/// The estimate for a provider that reports no tokens.
+const BYTES_PER_TOKEN: usize = 4;
+
+/// The dependencies that all models share.
+#[derive(Debug)]
+pub struct ModelContext {
+    /// Time.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness, for the backoff.
+    pub entropy: Arc<dyn Entropy>,
+    /// CPU threads, which parse large responses.
+    pub compute: Arc<ComputePool>,
+    /// The metrics.
+    pub metrics: ModelMetrics,
+}
+
+/// A model of the settings.
+///
+/// Its calls fail with `InvalidRequest` if the provider refuses them, `QuotaExceeded` at its rate limit, and otherwise with
+/// `Unavailable`. They are cancel safe.
+#[derive(Debug)]
+pub struct Model {
+    settings: ModelSettings,
+    identity: Option<ModelIdentity>,
+    context: Arc<ModelContext>,
+    transport: Transport,
+    permits: FairSemaphore,
+}
+
+/// The calls that one queue may have in flight. The rest is kept for others, which then need not wait for a slow call to end.
+fn share_of(max_concurrent: usize) -> usize {
+    (max_concurrent - max_concurrent.div_ceil(4)).max(1)
+}
+
+impl Model {
+    pub(super) fn new(settings: ModelSettings, context: Arc<ModelContext>) -> Self {
+        Self {
+            identity: settings.identity(),
+            permits: FairSemaphore::new(SemaphoreLimits {
+                total: settings.max_concurrent,
+                per_key: share_of(settings.max_concurrent),
+                waiting: WAITING_CALLS_MAX,
+                wait_ms: settings.request_timeout_ms,
+            }),
+            transport: Transport::default(),
+            settings,
+            context,
+        }
+    }
+
+    pub(super) fn identity(&self) -> Option<&ModelIdentity> {
+        self.identity.as_ref()
+    }
+
+    /// Returns a finite vector of `dims` dimensions for each text, in order.
+    #[boxed]
+    pub async fn embed(
+        &self,
+        texts: &[Arc<str>],
+        role: TextRole,
+        dims: u32,
+        meter: &ModelMeter,
+    ) -> Result<Vec<Vec<f32>>> {
+        let (api, clock) = (self.settings.api, &self.context.clock);
+        let began_ms = clock.monotonic_ms();
+        let embed_batch = |batch: Vec<String>| async move {
+            let (n_texts, request) = (
+                batch.len(),
+                api::embed_request(&self.settings, &batch, role, dims),
+            );
+            let parse = move |body: &[u8]| api::parse_vectors(api, body, n_texts, dims);
+            let (vectors, tokens) = self
+                .call(&request, n_texts, dims as usize, parse, meter)
+                .await?;
+            let estimate = || {
+                batch
+                    .iter()
+                    .map(|text| text.len().div_ceil(BYTES_PER_TOKEN) as u64)
+                    .sum()
+            };
+            let tokens = tokens.unwrap_or_else(estimate);
+            meter.add_embedding(tokens, 0);
+            let tokens_total = &self.context.metrics.tokens_total;
+            tokens_total
+                .with_label_values(&[&self.settings.name])
+                .inc_by(tokens);
+            Ok(vectors)
+        };
+        let vectors = self.in_batches("embed", texts, role, embed_batch).await?;
+        if !texts.is_empty() {
+            meter.add_embedding(0, clock.monotonic_ms().saturating_sub(began_ms));
+        }
+        Ok(vectors)
+    }
+
+    /// Returns a finite score for each document, in order. Higher is more relevant.
+    #[boxed]
+    pub async fn rerank(
+        &self,
+        query: &str,
+        documents: &[Arc<str>],
+        meter: &ModelMeter,
+    ) -> Result<Vec<f64>> {
+        let query = &texts::parts(&self.settings, TextRole::Query, query).concat();
+        let score_batch = |batch: Vec<String>| async move {
+            let (n_documents, request) = (
+                batch.len(),
+                api::rerank_request(&self.settings, query, &batch),
+            );
+            let parse = move |body: &[u8]| api::parse_scores(body, n_documents);
+            let scores = self.call(&request, n_documents, 1, parse, meter).await?;
+            meter.add_reranked(n_documents);
+            Ok(scores)
+        };
+        self.in_batches("rerank", documents, TextRole::Document, score_batch)
+            .await
+    }
+
+    /// Runs `work` on each batch, and joins the results. The first failure cancels the rest.
+    async fn in_batches<T: Send, F: Future<Output = Result<Vec<T>>> + Send>(
+        &self,
+        operation: &'static str,
+        texts: &[Arc<str>],
+        role: TextRole,
+        work: impl Fn(Vec<String>) -> F + Send + Sync,
+    ) -> Result<Vec<T>> {
+        let span = Span::child(operation);
+        span.set_text("elacsym.model", &self.settings.name)
+            .set_number("elacsym.texts", texts.len());
+        let parts: Vec<[&str; 2]> = texts
+            .iter()
+            .map(|text| texts::parts(&self.settings, role, text))
+            .collect();
+        let sizes = parts.iter().map(|[prefix, text]| prefix.len() + text.len());
+        let (parts, work) = (&parts, &work);
+        let mut calls = Vec::new();
+        for range in texts::batches(&self.settings, sizes) {
+            calls.push(async move {
+                let batch = parts[range.clone()]
+                    .iter()
+                    .map(|parts| parts.concat())
+                    .collect();
+                work(batch).await.map(|results| (range.start, results))
+            });
+        }
+        let calls = stream::iter(calls).buffer_unordered(share_of(self.settings.max_concurrent));
+        let mut batches: Vec<(usize, Vec<T>)> = span.scope(calls.try_collect()).await?;
+        batches.sort_by_key(|(start, _)| *start);
+        Ok(batches
+            .into_iter()
+            .flat_map(|(_, results)| results)
+            .collect())
+    }
+
+    /// Sends a request until it succeeds, or the attempts or their time are used up.
+    async fn call<T: Send + 'static>(
+        &self,
+        request: &Value,
+        n_texts: usize,
+        numbers_per_text: usize,
+        parse: impl Fn(&[u8]) -> Result<T, Failure> + Copy + Send + 'static,
+        meter: &ModelMeter,
+    ) -> Result<T> {
+        let ModelContext {
+            clock,
+            entropy,
+            compute,
+            metrics,
+        } = &*self.context;
+        let (name, body) = (
+            self.settings.name.as_str(),
+            Bytes::from(request.to_string()),
+        );
+        // Providers may echo the texts, with every character escaped.
+        let max_bytes =
+            ENVELOPE_BYTES_MAX + 6 * body.len() + n_texts * numbers_per_text * NUMBER_BYTES_MAX;
+        let policy = RetryPolicy {
+            tries_max: self.settings.retry_max_tries,
+            total_ms_max: self.settings.retry_budget_ms,
+            backoff_ms_first: BACKOFF_MS_FIRST,
+            backoff_ms_max: BACKOFF_MS_MAX,
+        };
+        let (began_ms, mut n_failed) = (clock.monotonic_ms(), 0);
+        loop {
+            let span = Span::client("model.call");
+            let result = match self.attempt(body.clone(), max_bytes, meter).await {
+                Ok(bytes) => {
+                    compute
+                        .run_sized(bytes.len() as u64, move || parse(&bytes))
+                        .await?
+                }
+                Err(failure) => Err(failure),
+            };
+            let label = result.as_ref().map_or_else(Failure::label, |_| "ok");
+            metrics.calls_total.with_label_values(&[name, label]).inc();
+            let failure = match result {
+                Ok(results) => {
+                    metrics
+                        .texts_total
+                        .with_label_values(&[name])
+                        .inc_by(n_texts as u64);
+                    return Ok(results);
+                }
+                Err(failure) => failure,
+            };
+            span.fail(label);
+            drop(span);
+            n_failed += 1;
+            // The backoff is added so that calls which were told the same delay do not return together.
+            let backoff_ms = policy.backoff_ms(n_failed, entropy.next_u128());
+            let left_ms = policy
+                .total_ms_max
+                .saturating_sub(clock.monotonic_ms().saturating_sub(began_ms));
+            match failure.retry_after_ms() {
+                Some(delay_ms) if n_failed < policy.tries_max && delay_ms < left_ms => {
+                    sleep_ms(delay_ms.saturating_add(backoff_ms).min(left_ms)).await;
+                }
+                _ => return Err(failure.into_error(name)),
+            }
+        }
+    }
+
+    async fn attempt(
+        &self,
+        body: Bytes,
+        max_bytes: usize,
+        meter: &ModelMeter,
+    ) -> Result<Vec<u8>, Failure> {
+        let (settings, clock) = (&self.settings, &self.context.clock);
+        let _permit = self.permits.take(meter.queue).await.map_err(|_| {
+            let problem = format!(
+                "the server is at its limit of {} concurrent calls",
+                settings.max_concurrent
+            );
+            Failure::Outage(problem, None)
+        })?;
+        let (began_us, timeout_ms) = (clock.monotonic_us(), settings.request_timeout_ms);
+        let response = within_ms(
+            timeout_ms,
+            self.transport.post(settings, body, max_bytes, clock.now()),
+        )
+        .await;
+        let call_seconds = &self.context.metrics.call_seconds;
+        call_seconds
+            .with_label_values(&[&settings.name])
+            .observe(clock.seconds_since(began_us));
+        response.unwrap_or_else(|| {
+            Err(Failure::Outage(
+                format!("no response within {timeout_ms} ms"),
+                None,
+            ))
+        })
+    }
+}

@@ -1,0 +1,86 @@
+//! Embeddings: the rule by which a model fills a vector attribute from a text attribute.
+
+use serde::{Deserialize, Serialize};
+
+/// The origin of a vector attribute's values. Every document with a text in `source` has the vector.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Embedding {
+    /// The name of the text attribute.
+    pub source: String,
+    /// The name of the model in the settings.
+    pub model: String,
+    /// The model's fingerprint when the embedding was declared.
+    pub fingerprint: String,
+}
+
+/// The option `embed` of a text attribute in a request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EmbedChange {
+    /// Ends the embedding. The vectors stay.
+    Remove,
+    /// Starts the embedding, or repeats its declaration.
+    Declare(EmbedSpec),
+}
+
+/// The declaration of an embedding.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EmbedSpec {
+    /// The name of the model.
+    pub model: String,
+    /// The vector attribute to fill; by default `embed_` and the name of the text attribute.
+    pub attribute: Option<String>,
+    /// The dimensions; by default those of that attribute, or else the model's.
+    pub dims: Option<u32>,
+    /// The model, once the engine has found it in its settings.
+    pub identity: Option<ModelIdentity>,
+}
+
+impl EmbedSpec {
+    /// Declares a model with its defaults.
+    pub fn new(model: &str) -> Self {
+        Self {
+            model: model.to_owned(),
+            attribute: None,
+            dims: None,
+            identity: None,
+        }
+    }
+}
+
+/// The properties of an embedding model that a schema depends on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ModelIdentity {
+    /// A digest of the settings that decide which vector a text gets.
+    pub fingerprint: String,
+    /// The dimensions of its vectors.
+    pub dims: u32,
+    /// The fewest dimensions to which it can shorten them.
+    pub min_dims: u32,
+}
+
+impl ModelIdentity {
+    /// Checks that the model makes vectors of `dims` dimensions. Errors: a description of the mismatch.
+    pub fn check_dims(&self, dims: u32) -> Result<(), String> {
+        match (self.min_dims, self.dims) {
+            (min, max) if (min..=max).contains(&dims) => Ok(()),
+            (min, max) if min == max => Err(format!("expected {max} dimensions, found {dims}")),
+            (min, max) => Err(format!("expected {min} to {max} dimensions, found {dims}")),
+        }
+    }
+}
+
+/// The work of embedding models for one request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct EmbeddingUsage {
+    /// Tokens, as the providers count them.
+    pub tokens: u64,
+    /// The time that the request waited for them, milliseconds.
+    pub elapsed_ms: u64,
+}
+
+/// Whether a text has nothing for a model to read. Providers refuse such texts.
+pub fn is_blank(text: &str) -> bool {
+    text.trim_start().is_empty()
+}
