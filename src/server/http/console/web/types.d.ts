@@ -39,6 +39,7 @@ interface QueryReply extends QueryResult {
 interface AttributeConfig {
   type: string;
   ann?: boolean;
+  embed?: { attribute: string };
   filterable?: boolean;
   full_text_search?: { tokenizer: string };
 }

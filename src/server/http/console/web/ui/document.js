@@ -65,6 +65,10 @@ function editor(namespace, { id, ...attributes }, write) {
       if (!confirm(t("document.replace"))) return null;
       const [current] = await fetchRows(lookUp(namespace, id));
       if (!current) throw new Error(t("document.missing", { id: String(id) }));
+      // A vector that is sent is kept, so that of a changed text must stay out.
+      for (const { name, embed } of namespace.attributes) {
+        if (embed && Object.hasOwn(patch, name)) delete current[embed.attribute];
+      }
       await write(t("document.save"), { upsert_rows: [{ ...current, ...patch }] });
     } else {
       await write(t("document.save"), { patch_rows: [{ id, ...patch }] });
