@@ -269,11 +269,15 @@ impl Totals {
         }
     }
 
+    /// Whether the result is only the number of matching rows.
+    pub fn is_count_only(&self) -> bool {
+        self.plan.groups.is_empty() && self.plan.folds.iter().all(|fold| *fold == BoundFold::Count)
+    }
+
     /// Adds `n_rows` matching rows if the plan needs only their count; otherwise adds nothing and returns `false`.
     pub fn offer_count(&mut self, n_rows: usize) -> bool {
         let plan = Arc::clone(&self.plan);
-        let is_count_only =
-            plan.groups.is_empty() && plan.folds.iter().all(|fold| *fold == BoundFold::Count);
+        let is_count_only = self.is_count_only();
         if is_count_only {
             for accumulator in self.single_group(&plan).iter_mut() {
                 if let Accumulator::Count(count) = accumulator {

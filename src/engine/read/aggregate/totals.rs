@@ -30,7 +30,8 @@ pub(in crate::read) async fn run(
 ) -> Result<SubqueryOutput<SubqueryResult>> {
     let (parts, stats) = prune_segments(source, plan.filter.as_ref());
     let total = aggregate(source, parts, plan).await?;
-    let (result, next) = source.compute.run(move || total.finish()).await??;
+    let (n_bytes, finish) = (job_bytes(&total), move || total.finish());
+    let (result, next) = source.compute.run_sized(n_bytes, finish).await??;
     Ok(SubqueryOutput {
         result,
         next,
@@ -53,21 +54,30 @@ pub(in crate::read) async fn aggregate(
         let mut total = Totals::new(Arc::clone(plan));
         let mut segments = stream::iter(segments).buffered(SEGMENT_CONCURRENCY);
         while let Some(partial) = segments.try_next().await? {
-            total = merge_on_pool(source, total, partial).await?;
+            total = merge(source, total, partial).await?;
         }
         Ok(total)
     };
     let (tail, segments) = future::try_join(aggregate_tail(source, plan), segments).await?;
-    merge_on_pool(source, tail, segments).await
+    merge(source, tail, segments).await
 }
 
-/// Merges on the compute pool: there may be thousands of groups.
-async fn merge_on_pool(source: &Source, mut total: Totals, partial: Totals) -> Result<Totals> {
+/// The size of a merge or of its result. There may be thousands of groups, whereas a count is not worth a thread switch.
+fn job_bytes(total: &Totals) -> u64 {
+    if total.is_count_only() { 0 } else { u64::MAX }
+}
+
+async fn merge(source: &Source, mut total: Totals, partial: Totals) -> Result<Totals> {
+    let n_bytes = job_bytes(&total);
     let merge = move || total.merge(partial).map(|()| total);
-    source.compute.run(merge).await?
+    source.compute.run_sized(n_bytes, merge).await?
 }
 
 async fn aggregate_tail(source: &Source, plan: &Arc<BoundTotals>) -> Result<Totals> {
+    let mut total = Totals::new(Arc::clone(plan));
+    if source.tail.chunks.is_empty() {
+        return Ok(total);
+    }
     let chunk_ranges = split_among_threads(&source.tail, source.compute.n_threads());
     let jobs: Vec<_> = chunk_ranges
         .into_iter()
@@ -84,9 +94,8 @@ async fn aggregate_tail(source: &Source, plan: &Arc<BoundTotals>) -> Result<Tota
             }
         })
         .collect();
-    let mut total = Totals::new(Arc::clone(plan));
     for part in source.compute.run_many(jobs).await? {
-        total = merge_on_pool(source, total, part?).await?;
+        total = merge(source, total, part?).await?;
     }
     Ok(total)
 }
@@ -143,7 +152,7 @@ async fn aggregate_part(
     let batches = reader.columns(&attrs, columns.id, rows, &part.scan, aggregate_batch);
     let mut batches = batches.await?;
     while let Some(partial) = batches.try_next().await? {
-        total = merge_on_pool(source, total, partial).await?;
+        total = merge(source, total, partial).await?;
     }
     Ok(total)
 }
