@@ -20,6 +20,7 @@ def main() -> None:
     caches = runs.add_parser("caches", help="three small caches beside one large one")
     caches.add_argument("folder", type=Path, help="a set of vectors")
     caches.add_argument("--bucket", help="its bucket, as `vectors --buckets` has kept it")
+    caches.add_argument("--share", type=float, default=1 / 3, help="a small cache over the size of the files")
     runs.add_parser("soak", help="kills, pauses and partitions").add_argument("--seconds", type=float, default=1_800)
     given = parser.parse_args()
     if missing := [name for name in (given.server, "haproxy", *PROGRAMS) if not shutil.which(name)]:
@@ -32,7 +33,7 @@ def main() -> None:
         case "queries":
             shards.compare_queries(given.server, given.count)
         case "caches":
-            shards.compare_caches(given.server, given.folder, given.bucket)
+            shards.compare_caches(given.server, given.folder, given.bucket, given.share)
         case "soak":
             soak.run(given.server, given.seconds)
 

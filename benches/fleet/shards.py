@@ -100,7 +100,7 @@ def is_warm(server: Server) -> bool:
     return bool(json.loads(client.receive()[1])["done"])
 
 
-def compare_caches(binary: str, folder: Path, bucket: str | None) -> None:
+def compare_caches(binary: str, folder: Path, bucket: str | None, share: float) -> None:
     """Asks each query once, in turns: none finds its own reads in a cache."""
     dataset = datasets.read(folder, 1_000)
     with tempfile.TemporaryDirectory() as scratch:
@@ -110,13 +110,12 @@ def compare_caches(binary: str, folder: Path, bucket: str | None) -> None:
                 time.sleep(10)
             wait_idle(server.process, server.claimed)
             segments = server.stats()["segments"]
-        # A quarter of the memory is kept for footers and filters.
-        third = (segments["document_bytes"] + segments["index_bytes"]) // 3 * 4 // 3
+        small_bytes = int(share * (segments["document_bytes"] + segments["index_bytes"]))
         with (
             remote_store(bucket or scratch) as remote,
-            Cluster(binary, remote, 3, {"cache.memory": f"{third}B"}) as three,
-            Cluster(binary, remote, 1, ALONE | {"cache.memory": f"{3 * third}B"}) as large,
-            Cluster(binary, remote, 1, ALONE | {"cache.memory": f"{third}B"}) as small,
+            Cluster(binary, remote, 3, {"cache.memory": f"{small_bytes}B"}) as three,
+            Cluster(binary, remote, 1, ALONE | {"cache.memory": f"{3 * small_bytes}B"}) as large,
+            Cluster(binary, remote, 1, ALONE | {"cache.memory": f"{small_bytes}B"}) as small,
         ):
             three.wait_until_connected()
             post(Client(three.ports[0]), f"{ADMIN}/flush", {})
@@ -138,5 +137,5 @@ def compare_caches(binary: str, folder: Path, bucket: str | None) -> None:
         [name, f"{cpu:,.0f}", f"{hits:.1%}", f"{size / 1e3:,.0f}", f"{recall:.3f}"]
         for name, (cpu, hits, size, recall) in results.items()
     ]
-    print(f"`cache.memory` of a small server: {third >> 20} MiB")
+    print(f"`cache.memory` of a small server: {small_bytes >> 20} MiB")
     print(table(["", "CPU us", "cache hits", "kB from the store", "recall"], lines, 1))

@@ -21,6 +21,9 @@ const LOADED_ROWS_PER_REMOTE_READ: u64 = 64;
 const LOADED_ROWS_PER_LOCAL_READ: u64 = 16;
 /// Minimum vectors read by themselves before a load, so that a few searches never start one.
 const READS_BEFORE_LOAD_MIN: u64 = 2_048;
+/// A file counts as cached from one block in this many on. A server of a sharded namespace holds only its share.
+const CACHED_DIVISOR: u64 = 8;
+const SAMPLED_BLOCK_STRIDE: u32 = 7;
 
 /// The vectors of one attribute by row, in the width that they are stored in; zeros for a row without one.
 #[derive(Debug)]
@@ -114,7 +117,7 @@ impl SegmentReader {
         );
         let row_bytes = dims * element.bytes();
         let n_bytes = n_rows as u64 * row_bytes as u64;
-        if n_bytes > self.cache().spare_bytes() || self.resident_vectors(attr).is_some() {
+        if !self.has_room_for_vectors(n_bytes) || self.resident_vectors(attr).is_some() {
             return Ok(());
         }
         let mut vectors = ResidentVectors {
@@ -136,9 +139,21 @@ impl SegmentReader {
             vectors
         };
         let vectors = self.compute().run_background(advise).await?;
-        self.cache()
-            .keep_in_spare(&self.vectors_key(attr), Arc::new(vectors), n_bytes);
+        // Another segment may have taken the room meanwhile.
+        if self.has_room_for_vectors(n_bytes) {
+            self.cache()
+                .keep_in_spare(&self.vectors_key(attr), Arc::new(vectors), n_bytes);
+        }
         Ok(())
+    }
+
+    /// Whether `n_bytes` of vectors may become resident. If many of their blocks are cached, as after a warm-up, a second copy
+    /// gains little, and must not evict the only copy of others.
+    fn has_room_for_vectors(&self, n_bytes: u64) -> bool {
+        let (cache, file) = (self.cache(), &self.segment().parquet);
+        n_bytes <= cache.spare_bytes()
+            && (n_bytes <= cache.unused_bytes()
+                || cache.kept_bytes(file, SAMPLED_BLOCK_STRIDE) < file.bytes / CACHED_DIVISOR)
     }
 
     fn vectors_key(&self, attr: AttrId) -> Arc<str> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::stream::TryStreamExt;
 
-use super::{SegmentBatch, SegmentReader};
+use super::{SegmentBatch, SegmentFile, SegmentReader};
 use crate::error::{Code, ErrorKind};
 use crate::filter::RowMask;
 use crate::format::segment::{object_ref, seal};
@@ -17,7 +17,7 @@ use crate::lsm::{Deletions, Segment, SegmentId};
 use crate::rows::{self, RowsBuilder};
 use crate::runtime::ComputePool;
 use crate::store::Bucket;
-use crate::store::cache::{BlockCache, CacheLimits, Purpose, ScanShare};
+use crate::store::cache::{BlockCache, CacheLimits, CachedFile, Purpose, ScanShare};
 use crate::store::count::CountingLayer;
 use crate::store::fault::{FaultLayer, FaultRates, ReadFault};
 use crate::store::object::ObjectBucket;
@@ -274,6 +274,35 @@ async fn oversized_scan_is_refetched_and_does_not_evict_id_blocks() {
         let gets_before = setup.gets();
         reader.find(&ids).await.expect("rows");
         assert_eq!(setup.gets(), gets_before, "ids are kept");
+    }
+}
+
+#[tokio::test]
+async fn warmed_vectors_become_resident_only_in_unused_memory() {
+    const BLOCK_BYTES: usize = 64 << 10;
+    let setup = Setup::new().await;
+    // 6 MiB of vectors, beside the blocks of another file.
+    for (is_warmed, n_other_blocks, is_resident) in
+        [(true, 1, true), (true, 420, false), (false, 600, true)]
+    {
+        let bucket = Arc::clone(&setup.counting) as Arc<dyn Bucket>;
+        let cache = cache_of(bucket, CacheLimits::of_total(40 << 20));
+        let bytes = Bytes::from(vec![0; n_other_blocks * BLOCK_BYTES]);
+        let other_file = CachedFile {
+            path: "seg/other.parquet".into(),
+            bytes: bytes.len() as u64,
+            hash: 1,
+            sums: vec![crc32c::crc32c(&bytes[..BLOCK_BYTES]); n_other_blocks].into(),
+        };
+        cache.take_blocks(&other_file, 0, &bytes);
+        let reader = setup.reader_of(&cache, &setup.segment);
+        if is_warmed {
+            let warm_up = reader.warm(SegmentFile::Documents, u64::MAX, |_| ());
+            warm_up.await.expect("a warm-up");
+        }
+        reader.load_vectors(VECTOR).await.expect("vectors");
+        let found = reader.resident_vectors(VECTOR).is_some();
+        assert_eq!(found, is_resident, "beside {n_other_blocks} blocks");
     }
 }
 

@@ -43,6 +43,6 @@ impl BlockCache {
     /// Evicts vector codes under the prefix `path`, except those matching `should_keep`.
     pub fn evict_codes(&self, path: &str, should_keep: impl Fn(&str) -> bool) {
         self.0.codes.remove_below(path, should_keep);
-        self.0.lend_memory_to_codes();
+        self.0.resize_blocks();
     }
 }

@@ -48,13 +48,13 @@ impl MemoryTier {
         }
     }
 
-    /// Sets the capacity lent to other caches to about `bytes`.
-    pub(super) fn lend_capacity(&self, bytes: u64) {
+    /// Sets the capacity lent to other caches to about `bytes`, which is computed under the lock so that the last caller's figure is current.
+    pub(super) fn lend_capacity(&self, bytes: impl FnOnce() -> u64) {
         // Resizing visits every entry, so do it in coarse steps.
         const STEP_BYTES: usize = 256 << 10;
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let bytes = bytes / STEP_BYTES * STEP_BYTES;
         let mut lent_bytes = self.lent_bytes.lock();
+        let bytes = usize::try_from(bytes()).unwrap_or(usize::MAX);
+        let bytes = bytes / STEP_BYTES * STEP_BYTES;
         if std::mem::replace(&mut *lent_bytes, bytes) == bytes {
             return;
         }
@@ -81,13 +81,18 @@ impl MemoryTier {
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
-        self.blocks.capacity() as u64
+        self.capacity as u64
     }
 
-    /// Whether an insertion may evict something. Shards fill unevenly.
+    /// Whether an insertion may evict something.
     pub(super) fn is_nearly_full(&self) -> bool {
+        self.unused_bytes() == 0
+    }
+
+    /// The bytes that can be inserted or lent without an eviction. Shards fill unevenly, so an eighth does not count.
+    pub(super) fn unused_bytes(&self) -> u64 {
         let capacity = self.capacity.saturating_sub(*self.lent_bytes.lock());
-        self.blocks.usage() >= capacity - capacity / 8
+        (capacity - capacity / 8).saturating_sub(self.blocks.usage()) as u64
     }
 
     pub(super) fn used_bytes(&self) -> u64 {
@@ -176,11 +181,11 @@ mod tests {
         let fill = || (0..40).for_each(|n| tier.insert(key(n), block(1)));
         fill();
         assert!(tier.used_bytes() > 900 << 10);
-        tier.lend_capacity(512 << 10);
+        tier.lend_capacity(|| 512 << 10);
         assert!(tier.used_bytes() <= 512 << 10);
         fill();
         assert!(tier.used_bytes() <= 512 << 10);
-        tier.lend_capacity(0);
+        tier.lend_capacity(|| 0);
         fill();
         assert!(tier.used_bytes() > 900 << 10);
     }

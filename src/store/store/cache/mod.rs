@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -82,7 +83,8 @@ pub enum Admission {
 /// Cache limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CacheLimits {
-    /// Memory for cached blocks and codes, including overhead, bytes.
+    /// Memory for cached blocks and codes, including overhead, bytes. Blocks also use what decoded values and filter results have
+    /// never needed.
     pub capacity_bytes: u64,
     /// Memory for cached decoded values, bytes. A single value may exceed it.
     pub decoded_bytes: u64,
@@ -131,6 +133,9 @@ impl CacheLimits {
     }
 }
 
+/// The steps in which decoded values and filter results take their memory back from the blocks. Each resizes the block tier.
+const VALUE_STEPS: u64 = 8;
+
 /// The block cache of one bucket, shared by clones.
 #[derive(Clone)]
 pub struct BlockCache(Arc<Inner>);
@@ -143,6 +148,9 @@ struct Inner {
     decoded: ValueCache,
     selected: ValueCache,
     codes: ValueCache,
+    /// The size of one of the [`VALUE_STEPS`], of which blocks never get the first, and the further ones that have been needed.
+    value_step_bytes: u64,
+    n_value_steps: AtomicU64,
     rekeyed: RekeyedFiles,
     selected_bytes_max: u64,
     scan_bytes: u64,
@@ -181,9 +189,16 @@ impl BlockCache {
     ) -> Self {
         let min_in_flight_bytes = 2 * limits::CACHE_GET_BYTES_MAX;
         let codes_bytes = limits.codes_bytes.min(limits.capacity_bytes / 2);
+        let value_step_bytes = (limits.decoded_bytes + limits.selected_bytes) / VALUE_STEPS;
+        let borrowed_bytes = (VALUE_STEPS - 1) * value_step_bytes;
         Self(Arc::new(Inner {
             bucket,
-            memory: MemoryTier::new(limits.capacity_bytes, codes_bytes),
+            memory: MemoryTier::new(
+                limits.capacity_bytes + borrowed_bytes,
+                codes_bytes + borrowed_bytes,
+            ),
+            value_step_bytes,
+            n_value_steps: AtomicU64::new(0),
             disk: DiskTier::new(disk, metrics.clone()),
             decoded: ValueCache::new(limits.decoded_bytes),
             selected: ValueCache::new(limits.selected_bytes),
@@ -328,7 +343,12 @@ impl BlockCache {
         self.0
             .disk
             .capacity_bytes()
-            .unwrap_or(self.0.memory.capacity_bytes())
+            .unwrap_or_else(|| self.0.memory.capacity_bytes() - self.0.value_bytes())
+    }
+
+    /// Memory that codes can take without evicting a block, bytes.
+    pub fn unused_bytes(&self) -> u64 {
+        self.0.memory.unused_bytes()
     }
 
     /// Maximum bytes that one query's scan may admit, which protects other queries' blocks.
@@ -360,6 +380,7 @@ impl BlockCache {
         self.0.decoded.insert(path, value, bytes);
         let used_bytes = self.0.decoded.used_bytes();
         self.0.metrics.footer_bytes.set(used_bytes as i64);
+        self.0.reserve_for_values();
     }
 
     /// Returns a cached filter result; `key` identifies the object and the filter.
@@ -375,6 +396,7 @@ impl BlockCache {
             self.0.selected.insert(&key.into(), value, bytes);
             let used_bytes = self.0.selected.used_bytes();
             self.0.metrics.selection_bytes.set(used_bytes as i64);
+            self.0.reserve_for_values();
         }
     }
 
@@ -390,13 +412,13 @@ impl BlockCache {
     /// Caches vector codes of size `bytes`.
     pub fn keep_codes<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert(key, value, bytes);
-        self.0.lend_memory_to_codes();
+        self.0.resize_blocks();
     }
 
     /// Caches full vectors in spare code memory, until codes need it.
     pub fn keep_in_spare<T: Any + Send + Sync>(&self, key: &Arc<str>, value: Arc<T>, bytes: u64) {
         self.0.codes.insert_with(Priority::Low, key, value, bytes);
-        self.0.lend_memory_to_codes();
+        self.0.resize_blocks();
     }
 
     /// Bytes available to [`Self::keep_in_spare`]. Half of the code memory stays free for other namespaces.
@@ -422,11 +444,26 @@ impl BlockCache {
 }
 
 impl Inner {
-    /// Resizes the block tier to the memory not used by codes.
-    fn lend_memory_to_codes(&self) {
+    /// Resizes the block tier to the memory that codes and values leave.
+    fn resize_blocks(&self) {
+        self.memory
+            .lend_capacity(|| self.codes.used_bytes() + self.value_bytes());
         let used_bytes = self.codes.used_bytes();
-        self.memory.lend_capacity(used_bytes);
         self.metrics.code_bytes.set(used_bytes as i64);
+    }
+
+    /// The memory that decoded values and filter results have taken back.
+    fn value_bytes(&self) -> u64 {
+        self.n_value_steps.load(Ordering::Relaxed) * self.value_step_bytes
+    }
+
+    /// Takes memory from the blocks for good, so that values which come and go cause no resizes.
+    fn reserve_for_values(&self) {
+        let used_bytes = self.decoded.used_bytes() + self.selected.used_bytes();
+        let n_steps = (used_bytes / self.value_step_bytes.max(1)).min(VALUE_STEPS - 1);
+        if self.n_value_steps.fetch_max(n_steps, Ordering::Relaxed) < n_steps {
+            self.resize_blocks();
+        }
     }
 }
 
