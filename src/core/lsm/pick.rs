@@ -235,6 +235,12 @@ pub fn break_even_reads(state: &State, policy: &Policy) -> Option<u64> {
     Some((bytes / BYTES_PER_READ / n_segments_saved).max(READS_MIN))
 }
 
+/// Number of reads of a tail at which their overhead equals the cost of its flush, likewise. `None` for one far below `flush_bytes`,
+/// whose scan costs less than another segment.
+pub fn break_even_tail_reads(tail_bytes: u64, flush_bytes: u64) -> Option<u64> {
+    (tail_bytes >= flush_bytes / 4).then(|| (tail_bytes / BYTES_PER_READ).max(READS_MIN))
+}
+
 /// Number of segments under half the target size.
 pub fn n_small(state: &State, policy: &Policy) -> usize {
     let segments = state.segments.iter();

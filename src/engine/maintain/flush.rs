@@ -64,6 +64,17 @@ pub(super) fn consider_flush(namespace: &Arc<Namespace>, view: &View) {
     }
 }
 
+/// Starts a flush if queries keep scanning a large tail, as after a load.
+pub(super) fn consider_flush_on_read(namespace: &Arc<Namespace>, view: &View) {
+    let shared = &namespace.shared;
+    if view.seq > view.state.flushed_seq
+        && view.take_flush_request(shared.options.flush_bytes)
+        && !shared.shutdown.is_triggered()
+    {
+        flush_soon(namespace);
+    }
+}
+
 /// Requests a size-based flush unless one is pending. Respects the backoff.
 pub(crate) fn flush_soon(namespace: &Arc<Namespace>) {
     if !namespace.flusher.is_requested.swap(true, Ordering::AcqRel) {
@@ -154,16 +165,18 @@ fn flush_after(
 #[boxed]
 async fn flush_in_background(namespace: &Arc<Namespace>) {
     // A running flush may predate the newest rows, which are scheduled below.
-    if !namespace.delegate_flush()
-        && let Err(error) = flush_unless_running(namespace).await
-        && error.code() == Code::NamespaceNotFound
-    {
-        return;
-    }
-    // Schedule an age-based flush for new rows and for those of a failed flush.
+    let has_flushed = !namespace.delegate_flush()
+        && match flush_unless_running(namespace).await {
+            Err(error) if error.code() == Code::NamespaceNotFound => return,
+            outcome => outcome.unwrap_or(false),
+        };
     let view = namespace.view();
     if view.seq > view.state.flushed_seq && view.tail.is_touched() {
-        flush_by_age(namespace);
+        match has_flushed {
+            // The new rows may fill another segment, and their own requests found this flush running.
+            true => consider_flush(namespace, &view),
+            false => flush_by_age(namespace),
+        }
     }
 }
 

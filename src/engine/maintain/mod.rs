@@ -24,7 +24,7 @@ mod vector_index;
 use std::sync::Arc;
 
 use self::compact::{consider_compaction, consider_compaction_later};
-use self::flush::consider_flush;
+use self::flush::{consider_flush, consider_flush_on_read};
 use self::index_build::consider_index_build;
 use self::vector_index::consider_vector_index;
 use crate::namespace::{DueAfterCommit, DueOnRead, Namespace, View};
@@ -75,6 +75,7 @@ pub(crate) fn after_commit(namespace: &Arc<Namespace>, due_work: DueAfterCommit)
 pub(crate) fn on_read(namespace: &Arc<Namespace>, due_work: DueOnRead<'_>) {
     match due_work {
         DueOnRead::Upkeep(view) => {
+            consider_flush_on_read(namespace, view);
             consider_index_build(namespace, view);
             consider_compaction_later(namespace, view);
             consider_vector_index(namespace, view);

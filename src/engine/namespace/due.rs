@@ -21,7 +21,7 @@ pub(crate) struct DueAfterCommit {
 /// Work that a read finds due.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum DueOnRead<'a> {
-    /// The index builds and merges that the view being queried needs.
+    /// The flushes, index builds and merges that the view being queried needs.
     Upkeep(&'a View),
     /// The repair of the index file that this error names, if any.
     Repair(&'a Error),

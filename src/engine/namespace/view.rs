@@ -1,6 +1,6 @@
 //! Immutable snapshots of a namespace, for readers.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -40,6 +40,8 @@ pub(crate) struct View {
     compact_after_reads: OnceLock<u64>,
     /// Number of queries that read this view's segments.
     reads: AtomicU64,
+    /// Whether those queries have asked for a flush.
+    has_asked_for_flush: AtomicBool,
     /// The probe that checks whether this view is current.
     pub(crate) probe: lsm::Probe,
     /// The proof of this exact state. A newer state's proof would make a stale view look current.
@@ -72,6 +74,7 @@ impl View {
             lacks_index: OnceLock::new(),
             compact_after_reads: OnceLock::new(),
             reads: AtomicU64::new(0),
+            has_asked_for_flush: AtomicBool::new(false),
             seq: state.seq,
             schema: Arc::clone(&state.schema),
             state: Arc::clone(state),
@@ -92,6 +95,7 @@ impl View {
             lacks_index: OnceLock::new(),
             compact_after_reads: OnceLock::new(),
             reads: AtomicU64::new(0),
+            has_asked_for_flush: AtomicBool::new(false),
             seq: self.seq,
             schema,
             state: Arc::clone(&self.state),
@@ -141,6 +145,13 @@ impl View {
     /// Counts as many reads as make a merge of small segments due, on another server's word.
     pub(crate) fn note_many_reads(&self) {
         self.reads.store(u64::MAX / 2, Ordering::Relaxed);
+    }
+
+    /// Returns `true` once, when so many queries have scanned a large tail that a flush pays.
+    pub(crate) fn take_flush_request(&self, flush_bytes: u64) -> bool {
+        lsm::pick::break_even_tail_reads(self.tail.memory_bytes, flush_bytes)
+            .is_some_and(|n_reads| self.reads.load(Ordering::Relaxed) >= n_reads)
+            && !self.has_asked_for_flush.swap(true, Ordering::Relaxed)
     }
 
     /// Returns the merge due under the node's policy and the namespace's settings.
