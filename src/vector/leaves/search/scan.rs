@@ -108,6 +108,9 @@ impl IndexScan {
     ) {
         let query = &self.query;
         let mut estimates = [0.0; BLOCK_ROWS];
+        if let Some(first_block) = blocks.first() {
+            prefetch(first_block.bytes);
+        }
         for (block_index, probed_block) in blocks.iter().enumerate() {
             if let Some(next_block) = blocks.get(block_index + 1) {
                 prefetch(next_block.bytes);
