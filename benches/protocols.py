@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+from vectors.datasets import K, Queries, lengths, nearest
 from vectors.loading import load_in_bulk
 from vectors.processes import wait_idle
 from vectors.report import table
@@ -58,23 +59,26 @@ def compare(server: Server, messages: Any, n_rows: int) -> list[list[str]]:
     load_in_bulk(server.client, vectors[:n_rows], {}, "cosine_distance")
     server.client.ask("POST", f"{ADMIN}/compact")
     wait_idle(server.process, server.claimed)
-    lines = []
+    base = vectors[:n_rows] / lengths(vectors[:n_rows])
+    exact, lines = Queries("random", vectors[n_rows:], nearest(base, vectors[n_rows:])), []
     for include in ([], ["vector"]):
         plain = [
             json.dumps(json.loads(body) | {"vector_encoding": "base64"}).encode()
-            for body in bodies(vectors[n_rows:], 10, include=include)
+            for body in bodies(vectors[n_rows:], K, include=include)
         ]
         queries = (
-            {"rank_by": {"ann": {"vector": vector}}, "limit": 10, "include_attributes": include}
+            {"rank_by": {"ann": {"vector": vector}}, "limit": K, "include_attributes": include}
             for vector in vectors[n_rows:].tolist()
         )
         typed = [messages.QueryRequest(namespace=NAME, query=query).SerializeToString() for query in queries]
-        for body, message in zip(plain, typed, strict=True):
+        found = [[row["id"] for row in json.loads(over_http(body))["rows"]] for body in plain]
+        for ids, message in zip(found, typed, strict=True):
             rows = messages.QueryResponse.FromString(over_grpc(message)).results[0].rows
-            assert len(rows) == len(json.loads(over_http(body))["rows"]) == 10
+            assert [row.id.number for row in rows] == ids
         ways = [(over_grpc, typed), (over_client, plain), (over_http, plain)]
         rounds = [[microseconds(server, send, requests) for send, requests in ways] for _ in range(ROUNDS)]
-        line = [f"{n_rows:,}", "vectors" if include else "ids", f"{statistics.median(one[0] for one in rounds):.0f}"]
+        line = [f"{n_rows:,}", "vectors" if include else "ids", f"{exact.recall(found):.3f}"]
+        line.append(f"{statistics.median(one[0] for one in rounds):.0f}")
         for way in (1, 2):
             ratios = [one[0] / one[way] for one in rounds]
             line.append(f"{statistics.median(ratios):.2f} ({min(ratios):.2f}, {max(ratios):.2f})")
@@ -94,7 +98,8 @@ def main() -> None:
             Server(arguments.server, store, {"server.grpc": "127.0.0.1:0"}) as server,
         ):
             lines += compare(server, messages, n_rows)
-    print(table(["rows", "returns", "gRPC, microseconds", "relative to the client", "to the bare socket"], lines, 2))
+    head = ["rows", "returns", "recall", "gRPC, microseconds", "relative to the client", "to the bare socket"]
+    print(table(head, lines, 2))
 
 
 if __name__ == "__main__":

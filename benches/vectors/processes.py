@@ -53,6 +53,12 @@ def memory(process: int | str, what: str) -> float:
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith(what))
 
 
+def disk_bytes(process: Process) -> int:
+    """Returns the bytes that a process has read from a disk, and not from the page cache."""
+    lines = Path(f"/proc/{process.pid}/io").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("read_bytes"))
+
+
 def folder_bytes(folder: str | Path) -> int:
     return sum(path.stat().st_blocks * 512 for path in Path(folder).rglob("*") if path.is_file())
 

@@ -16,7 +16,18 @@ import numpy as np
 
 from .datasets import Dataset, Integers, K, Queries
 from .loading import BATCH, Batch, batch_of, load_in_bulk, written
-from .processes import IDLE_SHARE, Build, Process, cpu_seconds, finish_index, folder_bytes, memory, timed, wait_idle
+from .processes import (
+    IDLE_SHARE,
+    Build,
+    Process,
+    cpu_seconds,
+    disk_bytes,
+    finish_index,
+    folder_bytes,
+    memory,
+    timed,
+    wait_idle,
+)
 from .program import Program
 from .proxy import Reads
 from .remote import Remote, remote_copy
@@ -29,8 +40,9 @@ STATES = ("cold", "cold-filter", "small-cache", "restart", "warm", "filters", "w
 # Measured only on request. The first differs from warm only in a set larger than the cache. The others load the set
 # again, and build its index ten times.
 OPTIONAL_STATES = ("new-queries", "churn", "growth")
-# More queries than start a merge of small segments.
-ROWS_PER_MERGING_QUERY = 25
+# More queries than start a merge of small segments, which takes at most so many bytes.
+BYTES_PER_MERGING_QUERY = 16 << 10
+MERGED_BYTES_MAX = 1 << 30
 HISTORY_STEPS = 10
 FIRST_QUERIES = 200
 BURST = 100
@@ -106,6 +118,7 @@ class Run:
                     self.first_queries(server, "a restart", number)
         # At many dimensions, the unflushed rows would else start a flush.
         with self.serve(FLUSH_BY_HAND) as server:
+            self.ask_until_merged(server)
             self.settle(server)
             self.warm(server)
             if "filters" in wanted:
@@ -229,10 +242,14 @@ class Run:
             for queries in self.dataset.kinds:
                 over_http(server, queries[parts - 1 :: parts])
             wait_idle(server.process, server.claimed)
+            from_disk: dict[str, list[float]] = {queries.kind: [] for queries in self.dataset.kinds}
             for number in self.rounds(server):
                 for queries in self.dataset.kinds:
+                    before = disk_bytes(server.process)
                     sample = over_http(server, queries[number::parts])
-                    self.record(state, queries.kind, server.process, sample)
+                    from_disk[queries.kind].append((disk_bytes(server.process) - before) / sample.count)
+                    row = self.record(state, queries.kind, server.process, sample)
+                    row.note = f"{statistics.median(from_disk[queries.kind]) / 1e3:,.0f} kB not in the page cache"
 
     def new_queries(self) -> None:
         """Warms a server with rows of the set, then asks each query once: none finds its own reads in the cache."""
@@ -306,7 +323,7 @@ class Run:
         burst, segments = self.bursts(partial(over_http, server)), None
         while segments != (segments := server.stats()["segments"]["count"]):
             server.client.reconnect()
-            for _ in range(len(self.dataset.base) // ROWS_PER_MERGING_QUERY // BURST):
+            for _ in range(min(self.dataset.base.nbytes, MERGED_BYTES_MAX) // BYTES_PER_MERGING_QUERY // BURST):
                 burst()
             self.wait_for_maintenance(server)
 
