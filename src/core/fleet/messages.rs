@@ -192,3 +192,42 @@ fn decoding_error(error: rmp_serde::decode::Error) -> Error {
     Error::malformed("cannot decode the message of another server, which may run another release")
         .with_source(error)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::document::{AttributeSpec, SchemaSpec};
+    use crate::types::embedding::{EmbedChange, EmbedSpec};
+    use crate::types::{AttributeType, DistanceMetric, ScalarType};
+
+    #[test]
+    fn forwarded_schema_keeps_every_option_absent_off_or_on() {
+        let spec = |is_on: Option<bool>| AttributeSpec {
+            kind: AttributeType::Scalar(ScalarType::String),
+            filterable: is_on,
+            regex: is_on,
+            glob: is_on,
+            fuzzy: is_on,
+            full_text: is_on.map(|is_on| is_on.then(Default::default)),
+            metric: is_on.map(|_| DistanceMetric::Cosine),
+            sparse_knn: is_on == Some(true),
+            embed: is_on.map(|is_on| match is_on {
+                true => EmbedChange::Declare(EmbedSpec::new("model")),
+                false => EmbedChange::Remove,
+            }),
+        };
+        let specs =
+            [None, Some(false), Some(true)].map(|is_on| (format!("{is_on:?}"), spec(is_on)));
+        let batch = Arc::new(WriteBatch {
+            schema: Some(SchemaSpec {
+                attributes: specs.into(),
+                ..SchemaSpec::default()
+            }),
+            ..WriteBatch::default()
+        });
+        let sent = PortableBatch::new(&batch).expect("no conditions");
+        let bytes = rmp_serde::to_vec_named(&sent).expect("an encoding");
+        let received: PortableBatch = rmp_serde::from_slice(&bytes).expect("a batch");
+        assert_eq!(received.into_batch().expect("a batch").schema, batch.schema);
+    }
+}

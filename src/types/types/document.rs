@@ -5,7 +5,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::condition::Condition;
 use super::embedding::{EmbedChange, Embedding, EmbeddingUsage};
@@ -153,6 +153,13 @@ pub struct AttributeSpec {
     /// `fuzzy`, as `regex`.
     pub fuzzy: Option<bool>,
     /// `full_text_search`, if given: the options to change, or `Some(None)` to turn it off, as a type without options does.
+    // Releases that write `None` as null name it `full_text`, so that neither side takes that for `Some(None)`.
+    #[serde(
+        rename = "full_text_search",
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "present"
+    )]
     pub full_text: Option<Option<FullTextChange>>,
     /// `ann.distance_metric`, if given; `ann: true` leaves it `None`.
     pub metric: Option<DistanceMetric>,
@@ -161,6 +168,13 @@ pub struct AttributeSpec {
     /// `embed`, if given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embed: Option<EmbedChange>,
+}
+
+/// Tells a field that is null from one that is absent.
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }
 
 impl AttributeSpec {
