@@ -1,9 +1,10 @@
 //! Flushes: the tail becomes segments and nothing that a client can see changes.
 
+mod triggers;
+
 use std::collections::BTreeMap;
 
-use super::json::ask;
-use super::tools::{by_year, count_of, view, write};
+use super::tools::{by_year, count_of};
 use super::*;
 use crate::engine::{EngineOptions, FlushOutcome};
 use crate::error::Code;
@@ -11,7 +12,6 @@ use crate::lsm::Rotation;
 use crate::runtime::clock::sleep_ms;
 use crate::store::StoreKind;
 use crate::store::dated::DatedBucket;
-use crate::store::fault::{FaultLayer, FaultRates, Point};
 use crate::types::limits;
 
 /// The expected documents, by id.
@@ -422,53 +422,6 @@ async fn failing_flush_backs_off_and_appends_no_slots() {
     assert_eq!(slots().await, written + 600, "no slot but the writes'");
     let failures = metrics.flush.failures_total.get();
     assert!((2..20).contains(&failures), "{failures} attempts");
-}
-
-/// An engine without threads, so that paused time passes only when it is idle.
-fn flushing_at(flush_bytes: u64, bucket: Arc<dyn Bucket>) -> Engine {
-    let world = World {
-        compute: Arc::new(ComputePool::inline()),
-        ..world_on(bucket, 1)
-    };
-    let options = EngineOptions {
-        flush_bytes,
-        ..EngineOptions::default()
-    };
-    Engine::new(world, options)
-}
-
-#[tokio::test(start_paused = true)]
-async fn many_queries_flush_a_large_tail_and_leave_a_small_one() {
-    let batch = || upsert((0..100).map(|id| (id, id)));
-    let sample = flushing_at(u64::MAX, memory());
-    write(&sample, batch()).await;
-    let tail_bytes = view(&sample).await.tail.memory_bytes;
-    for (flush_bytes, is_flushed) in [(2 * tail_bytes, true), (5 * tail_bytes, false)] {
-        let engine = flushing_at(flush_bytes, memory());
-        write(&engine, batch()).await;
-        let expected_rows = ask(&engine, nearest(3)).await;
-        for n_segments in [0, usize::from(is_flushed)] {
-            for _ in 0..600 {
-                assert_eq!(ask(&engine, nearest(3)).await, expected_rows);
-            }
-            sleep_ms(1_000).await;
-            assert_eq!(view(&engine).await.segments.len(), n_segments);
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn tail_that_fills_during_a_flush_is_flushed_without_a_further_write() {
-    let faulty = Arc::new(FaultLayer::new(memory(), FaultRates::default(), 0));
-    let engine = flushing_at(1, Arc::clone(&faulty) as Arc<dyn Bucket>);
-    let pause = faulty.pause(Point::BeforeCreate, ".parquet");
-    write(&engine, upsert([(1, 1)])).await;
-    pause.reached().await;
-    write(&engine, upsert([(2, 2)])).await;
-    sleep_ms(100).await;
-    pause.release();
-    sleep_ms(1_000).await;
-    assert_eq!(view(&engine).await.tail.live_rows, 0);
 }
 
 #[tokio::test(start_paused = true)]
