@@ -153,17 +153,9 @@ async fn random_histories_of_hidden_documents_agree_with_a_model() {
                     "{what}"
                 ),
                 5 => {
-                    let (status, reply) = rig.call("POST", "compact", Value::Null).await;
                     let n_purged = model.purge(|_, document| document.is_soft_deleted);
-                    // The purge precedes the merge, which the other server may be running.
-                    let is_taken = status == 503
-                        && reply["error"]
-                            .to_string()
-                            .contains("merged by another node");
-                    assert!(
-                        is_taken || reply["purged_count"] == n_purged,
-                        "{what}: {reply}"
-                    );
+                    let reply = rig.post("compact").await;
+                    assert_eq!(reply["purged_count"], n_purged, "{what}: {reply}");
                 }
                 6..10 => {
                     rig.clock.advance_ms(1_000);

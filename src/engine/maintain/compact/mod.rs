@@ -32,13 +32,16 @@ use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
 use crate::lsm::state::Lifecycle;
 use crate::lsm::{Job, State};
-use crate::namespace::{CompactionScope, Namespace, RecentMerges, View};
+use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, CompactionScope, Namespace, RecentMerges, View};
+use crate::runtime::clock::within_ms;
 use crate::telemetry::Span;
 
 /// Minimum poll interval while another node has claimed the segments, in milliseconds.
 const CLAIM_POLL_MS: u64 = 1_000;
 /// Maximum merges per manual compaction. Each more than halves the segments.
 const MANUAL_COMPACTIONS_MAX: usize = 1_000;
+/// Maximum time that a manual compaction waits for the claims of other nodes, in milliseconds.
+const MANUAL_WAIT_MS_MAX: u64 = 2 * CLAIM_TIMEOUT_MS_MAX;
 
 /// A guard that pauses this node's automatic merges of a namespace.
 #[derive(Debug)]
@@ -212,7 +215,7 @@ pub(crate) async fn compact(
     // A build on this node would hold segments that are to be merged.
     let _no_build = namespace.vector_builder.run_lock.lock().await;
     let segments_before = namespace.current_view().await?.state.segments.len() as u64;
-    let (mut reason, mut removed_rows) = (None, 0);
+    let (mut reason, mut removed_rows, mut waited_ms) = (None, 0, 0);
     for _ in 0..MANUAL_COMPACTIONS_MAX {
         let outcome = {
             let permit = namespace.shared.compactions.acquire().await;
@@ -228,9 +231,17 @@ pub(crate) async fn compact(
                 removed_rows += removed;
             }
             Ok(CompactionOutcome::Nothing) => break,
+            // The claim ends with its merge, or expires if its node has died.
+            Ok(CompactionOutcome::Busy) if waited_ms < MANUAL_WAIT_MS_MAX => {
+                let shutdown = namespace.shared.shutdown.triggered();
+                if within_ms(CLAIM_POLL_MS, shutdown).await.is_some() {
+                    return Err(Error::unavailable("the server is shutting down"));
+                }
+                waited_ms += CLAIM_POLL_MS;
+            }
             Ok(CompactionOutcome::Busy) => {
                 return Err(Error::unavailable(format!(
-                    "segments of namespace `{}` are being merged by another node",
+                    "segments of namespace `{}` are being merged by another node: try again later",
                     namespace.name
                 ))
                 .with_retry_after_ms(5_000));

@@ -209,6 +209,30 @@ async fn segments_claimed_for_compaction_are_skipped_until_the_claim_expires() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn requested_compaction_waits_for_the_merge_of_another_node() {
+    for if_needed in [true, false] {
+        let bucket = memory();
+        let (slow, _, faulty) = held_up(&bucket, 1);
+        quarters(&slow).await;
+        let expected = answers(&slow).await;
+        let (other, _) = asked_by(&bucket, 2, POLICY);
+        let (books, pause) = (name(), faulty.pause(Point::AfterCreate, ".parquet"));
+        let request = async {
+            pause.reached().await;
+            let release = async {
+                crate::runtime::clock::sleep_ms(10_000).await;
+                pause.release();
+            };
+            tokio::join!(other.compact(&books, if_needed), release).0
+        };
+        let (merged, waited) = tokio::join!(slow.compact(&books, true), request);
+        merged.expect("its claim stands");
+        assert_eq!(waited.expect("it waits").segments_after, 1);
+        same_everywhere(&bucket, &[&slow, &other], &expected).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn compaction_whose_claim_is_revoked_changes_nothing() {
     let bucket = memory();
     let (engine, _, faulty) = held_up(&bucket, 1);
