@@ -14,6 +14,7 @@ use elacsym::telemetry::Metrics;
 use elacsym::types::NamespaceName;
 use serde_json::json;
 
+use super::rig::{Rig, forgetful};
 use super::text::ask;
 use super::{app_over, slow};
 
@@ -119,6 +120,25 @@ async fn cold_query_takes_four_round_trips_and_a_warm_query_one() {
             assert!(asked <= gets, "{what}, {kind}: {cost}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cold_query_takes_four_round_trips_after_flushes_that_truncate_the_log() {
+    let bucket: Arc<dyn Bucket> = Arc::new(ObjectBucket::memory());
+    let mut rig = Rig::on(Arc::clone(&bucket), forgetful);
+    for id in 0..6 {
+        rig.write(json!({"upsert_rows": [{"id": id, "vector": vector(id)}], "distance_metric": "euclidean_squared"})).await;
+        rig.post("flush").await;
+        rig.restart().await;
+        let body = json!({"rank_by": ["vector", "ANN", vector(0)], "limit": 10});
+        let answer = ask(&server(&bucket, id), "POST", "/v2/namespaces/t/query", body).await;
+        assert_eq!(answer["performance"]["round_trips"], 4, "flush {id}");
+    }
+    assert_eq!(
+        rig.keys("/wal/000000000000/").await,
+        [""; 0],
+        "the log was not truncated"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::format::path;
 use crate::lsm::truncate::{self, MANIFESTS_KEPT};
 use crate::lsm::{Entry, State};
+use crate::manifest;
 use crate::namespace::{AppendAttempt, Namespace, NodeState};
 use crate::runtime::{FailPoint, failpoint};
 use crate::store::{GetOutcome, ListEntry, Provider, StoreKind};
@@ -174,7 +175,20 @@ async fn append_truncation(
     match append_plain(namespace, &mut guard, entry).await? {
         // The next flush tries again.
         AppendAttempt::Again => Ok(state.floor),
-        AppendAttempt::Committed(..) => Ok(namespace.view().state.floor),
+        AppendAttempt::Committed(..) => {
+            drop(guard);
+            let state = Arc::clone(&namespace.view().state);
+            refresh_hint(namespace, &state).await;
+            Ok(state.floor)
+        }
+    }
+}
+
+/// A truncation is often the last entry of an idle namespace. Each slot after the hint costs its cold queries a round trip.
+async fn refresh_hint(namespace: &Namespace, state: &State) {
+    let bucket = &*namespace.shared.bucket;
+    if let Err(error) = manifest::put_hint(bucket, namespace.id(), &namespace.name, state).await {
+        tracing::info!(namespace = %namespace.name, error = %error.chain(), "cannot write the hint");
     }
 }
 

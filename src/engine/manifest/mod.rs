@@ -8,4 +8,4 @@ pub mod pins;
 mod write;
 
 pub use load::{LoadOptions, LoadOutcome, Origin, load_at, load_newest};
-pub use write::{WriteStatus, create, put_copies, write};
+pub use write::{WriteStatus, create, put_copies, put_hint, write};

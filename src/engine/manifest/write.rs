@@ -71,6 +71,16 @@ pub async fn put_copies(
     if put_failpoint.after().await.is_some() {
         return Err(Error::unavailable("failpoint c2"));
     }
+    put_hint(bucket, id, name, state).await
+}
+
+/// Writes the state from which a cold open starts. Errors: `Unavailable`.
+pub async fn put_hint(
+    bucket: &dyn Bucket,
+    id: NamespaceId,
+    name: &NamespaceName,
+    state: &State,
+) -> Result<()> {
     let hint = Hint {
         namespace: id,
         state: state.clone(),
