@@ -27,6 +27,8 @@ pub fn rendezvous_weight(server_key: u64, key: u64) -> u64 {
 pub struct Placement<S> {
     servers: Vec<(u64, S)>,
     n_replicas: usize,
+    /// For each server, the part of its stripes that it keeps. Empty if all keep all.
+    kept_shares: Vec<f64>,
 }
 
 impl<S> Placement<S> {
@@ -44,7 +46,35 @@ impl<S> Placement<S> {
         Self {
             servers,
             n_replicas,
+            kept_shares: Vec::new(),
         }
+    }
+
+    /// Moves stripes away from the servers that hold `other_loads`, given as keys and bytes, so that all hold about as many bytes.
+    pub fn balance(&mut self, striped_bytes: u64, other_loads: impl Iterator<Item = (u64, u64)>) {
+        if self.n_replicas > 1 || striped_bytes == 0 {
+            return;
+        }
+        let mut loads = vec![0.0; self.servers.len()];
+        for (key, bytes) in other_loads {
+            loads[self.holder(key, None, 0)] += bytes as f64;
+        }
+        let n_servers = loads.len() as f64;
+        let mean_load = loads.iter().sum::<f64>() / n_servers;
+        let kept_share = |load: &f64| 1.0 - (load - mean_load) * n_servers / striped_bytes as f64;
+        self.kept_shares = loads.iter().map(kept_share).collect();
+    }
+
+    /// Like [`Self::holder`], for a stripe: the first server in its order that keeps it.
+    pub fn stripe_holder(&self, key: u64, own_position: Option<usize>, turn: usize) -> usize {
+        if self.kept_shares.is_empty() {
+            return self.holder(key, own_position, turn);
+        }
+        let draw = xxh3_64(&key.to_le_bytes()) as f64 / u64::MAX as f64;
+        let keepers =
+            (0..self.servers.len()).filter(|position| draw <= self.kept_shares[*position]);
+        let rank = |position: &usize| Reverse(rendezvous_weight(self.servers[*position].0, key));
+        keepers.min_by_key(rank).unwrap_or(0)
     }
 
     /// The servers, most preferred first.
@@ -94,6 +124,22 @@ mod tests {
         let moved: Vec<_> = pairs.filter(|(before, after)| before != after).collect();
         assert!(moved.iter().all(|(_, after)| *after == 4));
         assert!((1_850..2_150).contains(&moved.len()), "{}", moved.len());
+    }
+
+    #[test]
+    fn server_that_holds_an_index_gets_as_many_bytes_fewer_in_stripes() {
+        for (index_bytes, expected_stripes) in [(0, 3_000), (1_500, 2_000), (9_000, 0)] {
+            let mut placement = placement(3, 3, 1);
+            placement.balance(9_000, [(7, index_bytes)].into_iter());
+            let scanner = placement.holder(7, None, 0);
+            let stripes =
+                (0..9_000).filter(|key| placement.stripe_holder(*key, None, 0) == scanner);
+            let n_stripes = stripes.count();
+            assert!(
+                n_stripes.abs_diff(expected_stripes) < 150,
+                "{index_bytes}: {n_stripes}"
+            );
+        }
     }
 
     #[test]

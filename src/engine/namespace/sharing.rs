@@ -11,6 +11,7 @@ use crate::fleet::messages::{DelegatedJob, PeerRequest};
 use crate::lsm::settings;
 use crate::peers::Shards;
 use crate::runtime::clock::within_ms;
+use crate::segment::leaves_fit;
 
 /// The time after which an indexer is reminded of a job that is still due, milliseconds.
 const REMINDER_MS: u64 = 1_000;
@@ -55,16 +56,31 @@ impl Namespace {
     /// The servers that search a view; `None` unless it is sharded or pinned.
     pub(crate) fn shards(&self, view: &View) -> Option<Arc<Shards>> {
         let (fleet, config) = (self.shared.fleet.get()?, &view.state.config);
-        match (
+        let mut shards = match (
             settings::num_shards(config).unwrap_or(1),
             settings::replicas(config),
         ) {
-            (1, None) => None,
-            (n_shards, n_replicas) => Some(Arc::new(fleet.placement(
-                &self.name,
-                n_shards,
-                n_replicas.unwrap_or(1),
-            ))),
+            (1, None) => return None,
+            (n_shards, n_replicas) => {
+                fleet.placement(&self.name, n_shards, n_replicas.unwrap_or(1))
+            }
+        };
+        // Leaves that fit are on every server.
+        if !leaves_fit(&view.vector_indexes, &self.shared.cache) {
+            let document_bytes = view
+                .state
+                .segments
+                .iter()
+                .map(|segment| segment.parquet.bytes);
+            let indexes = view.vector_indexes.iter().map(|reader| {
+                let index = reader.index();
+                (
+                    index.directory.hash as u64,
+                    index.leaves.iter().map(|file| file.bytes).sum(),
+                )
+            });
+            shards.placement.balance(document_bytes.sum(), indexes);
         }
+        Some(Arc::new(shards))
     }
 }

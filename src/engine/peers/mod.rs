@@ -204,17 +204,46 @@ impl Shards {
         Some(self.placement.holder(key, self.own_position, self.turn)) == self.own_position
     }
 
+    /// Whether this server holds a stripe.
+    pub(crate) fn holds_stripe(&self, key: u64) -> bool {
+        Some(
+            self.placement
+                .stripe_holder(key, self.own_position, self.turn),
+        ) == self.own_position
+    }
+
     /// Groups items by the server that holds their key, keeping their order.
     pub(crate) fn deal<T>(&self, items: impl Iterator<Item = (u64, T)>) -> Vec<(Member, Vec<T>)> {
+        self.group(items.map(|(key, item)| {
+            (
+                self.placement.holder(key, self.own_position, self.turn),
+                item,
+            )
+        }))
+    }
+
+    /// Like `deal`, by the keys of stripes.
+    pub(crate) fn deal_stripes<T>(
+        &self,
+        items: impl Iterator<Item = (u64, T)>,
+    ) -> Vec<(Member, Vec<T>)> {
+        self.group(items.map(|(key, item)| {
+            (
+                self.placement
+                    .stripe_holder(key, self.own_position, self.turn),
+                item,
+            )
+        }))
+    }
+
+    fn group<T>(&self, items: impl Iterator<Item = (usize, T)>) -> Vec<(Member, Vec<T>)> {
         let mut shares: Vec<(Member, Vec<T>)> = self
             .placement
             .servers()
             .map(|member| (member.clone(), Vec::new()))
             .collect();
-        for (key, item) in items {
-            shares[self.placement.holder(key, self.own_position, self.turn)]
-                .1
-                .push(item);
+        for (position, item) in items {
+            shares[position].1.push(item);
         }
         shares.retain(|(_, items)| !items.is_empty());
         shares

@@ -153,7 +153,7 @@ async fn own_stripes(
 ) -> Result<Vec<FilePart>> {
     let (footer, mut parts) = (reader.footer().await?, Vec::new());
     for first_row in (0..footer.rows()).step_by(STRIPE_ROWS as usize) {
-        if !shards.holds(stripe_key(reader.segment().parquet.hash, first_row)) {
+        if !shards.holds_stripe(stripe_key(reader.segment().parquet.hash, first_row)) {
             continue;
         }
         let rows: Vec<u32> = (first_row..footer.rows())

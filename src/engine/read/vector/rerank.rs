@@ -35,7 +35,7 @@ pub(super) async fn rerank(
     let mut reranks = Vec::new();
     for (member, candidates) in spread
         .shards
-        .deal(candidates.into_iter().filter_map(with_key))
+        .deal_stripes(candidates.into_iter().filter_map(with_key))
     {
         reranks.push(rerank_share(spread, member, parts, candidates, nearest));
     }
