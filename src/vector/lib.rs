@@ -11,6 +11,7 @@ pub mod ivf;
 pub mod kernel;
 pub mod leaves;
 mod metric;
+pub mod muvera;
 pub mod rabitq;
 mod topk;
 

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 mod files;
 mod lines;
 mod locations;
+mod texts;
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_elacsym"));
@@ -36,6 +37,7 @@ fn export_then_import_reproduces_the_same_documents() {
     let schema = json!({
         "at": "datetime", "big": "uint", "key": "uuid", "raw": "bytes", "code": "string", "whole": "float",
         "days": "[]datetime", "tags": "[]string", "embedding": {"type": "[2]f32", "ann": true},
+        "tokens": "[][2]f32",
     });
     let rows: Vec<Value> = (1..=2_500_u64)
         .map(|id| {
@@ -53,6 +55,7 @@ fn export_then_import_reproduces_the_same_documents() {
                 "tags": [tag, "a,b"],
                 "text": texts[id as usize % 6],
                 "embedding": [id as f32 / 3.0, -1.5],
+                "tokens": vec![[0.5, id as f32]; 1 + id as usize % 3],
             })
         })
         .collect();

@@ -38,6 +38,7 @@ mod fuzz;
 mod fuzz_targets;
 mod hostile;
 mod inputs;
+mod late_interaction;
 mod lifecycle;
 mod log_size;
 mod logs;

@@ -10,8 +10,10 @@ use elacsym::format::segment::Footer;
 use elacsym::format::wal::{self, Slot};
 use elacsym::format::{deletions, dirty, frame, manifest};
 use elacsym::lsm::State;
+use elacsym::types::AttributeSchema;
 use elacsym::types::SlotHash;
-use elacsym::types::embedding::Embedding;
+use elacsym::types::embedding::{Backfill, Embedding};
+use elacsym::types::multi_vector::MultiVector;
 
 use super::{access, segment, values, vector_index};
 
@@ -191,6 +193,14 @@ pub(crate) const GOLDENS: &[Golden] = &[
         },
     ),
     enveloped(
+        "manifest-backfill",
+        || manifest::encode(&state_with_backfill_and_multi_vector()),
+        |bytes| {
+            let state = state_with_backfill_and_multi_vector();
+            Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
+        },
+    ),
+    enveloped(
         "manifest-vector-index",
         || manifest::encode(&vector_index::state()),
         |bytes| {
@@ -325,10 +335,49 @@ fn state_with_embedding() -> State {
     let mut state = state_with_optional_vector();
     let half = Arc::make_mut(&mut state.schema).attributes.get_mut("half");
     half.expect("the schema has it").embedding = Some(Embedding {
+        is_secondary: false,
+        backfill: None,
         source: "title".to_owned(),
         model: "openai/small".to_owned(),
         fingerprint: "0123456789abcdef".to_owned(),
     });
+    state
+}
+
+fn state_with_backfill_and_multi_vector() -> State {
+    let mut state = state_with_embedding();
+    let schema = Arc::make_mut(&mut state.schema);
+    let primary = schema.attributes["half"].clone();
+    let states = [
+        Backfill::Running,
+        Backfill::Paused,
+        Backfill::Failed("refused".to_owned()),
+    ];
+    for (name, backfill) in ["running", "paused", "failed"].into_iter().zip(states) {
+        let id = schema
+            .add(name, primary.kind, false)
+            .expect("there is room");
+        let embedding = primary.embedding.clone().map(|embedding| Embedding {
+            is_secondary: true,
+            backfill: Some(backfill),
+            ..embedding
+        });
+        schema.attributes.insert(
+            name.to_owned(),
+            AttributeSchema {
+                id,
+                embedding,
+                ..primary.clone()
+            },
+        );
+    }
+    let shape = MultiVector {
+        dims: 128,
+        is_indexed: true,
+    };
+    schema
+        .add_multi_vector("tokens", shape)
+        .expect("there is room");
     state
 }
 

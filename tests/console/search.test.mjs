@@ -1,6 +1,9 @@
 // Searching the demo: words, filters, order, vectors and explanations.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
 import { test } from "node:test";
 
 import {
@@ -205,3 +208,25 @@ for (const [idType, id] of Object.entries(IDS)) {
     }
   });
 }
+
+test("search of an embedded text finds documents that have none of its words", async (t) => {
+  const provider = createServer(async (request, response) => {
+    const vectorOf = (text) => [/boat|ship/.test(text) ? 1 : 0, 0.25];
+    const data = (await json(request)).input.map((text, index) => ({ index, embedding: vectorOf(text) }));
+    response.end(JSON.stringify({ data }));
+  });
+  await once(provider.listen(0, "127.0.0.1"), "listening");
+  t.after(() => provider.close());
+  const model = { NAME: "topics", URL: `http://127.0.0.1:${provider.address().port}`, DIMS: "2" };
+  const settings = Object.entries(model).map(([key, value]) => [`ELACSYM_MODELS__0__${key}`, value]);
+  const server = await serve(t, Object.fromEntries(settings), []);
+  await call(server, "POST", "/v2/namespaces/notes", {
+    schema: { text: { type: "string", full_text_search: true, embed: "topics" } },
+    upsert_rows: ["green hills", "fishing boats", "tall ships"].map((text, id) => ({ id, text })),
+  });
+  const page = await visit(t, server);
+  await type(page, "Search", "ships");
+  assert.deepEqual(await hitIds(page), ["2", "1", "0"]);
+  assert.deepEqual(await texts(page, ".hits mark"), ["ships"]);
+  assert.equal(await alerts(page), "");
+});

@@ -210,15 +210,26 @@ impl ImportOptions {
 
     /// The types of the attributes that the namespace has and the load declares.
     pub(super) fn types(&self, schema: &NamespaceSchema) -> BTreeMap<String, AttributeType> {
-        let existing_types = schema
-            .attributes
-            .iter()
-            .map(|(name, attribute)| (name.clone(), attribute.kind));
-        let declared_types = self
-            .schema
-            .attributes
-            .iter()
-            .map(|(name, spec)| (name.clone(), spec.kind));
+        // Files hold a list of vectors as a list, though it is stored as bytes.
+        let in_files = |kind, is_multi_vector| {
+            if is_multi_vector {
+                AttributeType::ArrayUnknown
+            } else {
+                kind
+            }
+        };
+        let existing_types = schema.attributes.iter().map(|(name, attribute)| {
+            (
+                name.clone(),
+                in_files(attribute.kind, attribute.multi_vector.is_some()),
+            )
+        });
+        let declared_types = self.schema.attributes.iter().map(|(name, spec)| {
+            (
+                name.clone(),
+                in_files(spec.kind, spec.multi_vector.is_some()),
+            )
+        });
         existing_types.chain(declared_types).collect()
     }
 

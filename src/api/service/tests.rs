@@ -17,6 +17,7 @@ use crate::import::{ImportOptions, Upload};
 use crate::runtime::{MemoryBudget, Meter};
 use crate::types::NamespaceName;
 use crate::types::document::RawValue;
+use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
 use crate::wire::admin::keys::{parse_key, parse_key_quotas};
 use crate::wire::admin::page::Page;
 use crate::wire::admin::tenants::parse_quotas;
@@ -156,6 +157,10 @@ fn cases() -> Vec<Case> {
         tenant!(Writer, ReadOnly, resolve_ttl_field(&mut Vec::new())),
         tenant!(Writer, ReadOnly, import(ImportOptions::default(), upload())),
         tenant!(Writer, ReadOnly, update_schema(parse(parse_schema_body, json!({"year": "int"})))),
+        tenant!(Reader, Suspension, embeddings()),
+        tenant!(Writer, ReadOnly, add_embedding("missing", EmbedSpec::new("missing"))),
+        tenant!(Writer, ReadOnly, update_embedding("missing", EmbeddingUpdate::Remove)),
+        tenant!(Admin, Suspension, compare_embedding("missing", Vec::new(), 1)),
         tenant!(Writer, ReadOnly, expire()),
         tenant!(Writer, ReadOnly, flush()),
         tenant!(Writer, ReadOnly, compact()),

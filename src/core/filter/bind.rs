@@ -163,7 +163,8 @@ impl<'a> Leaf<'a> {
                 let text = format!("{op} does not work on the vector attribute `{name}`");
                 return Err(filter_error(name, &text));
             }
-            kind @ (AttributeType::Bytes | AttributeType::Sparse) => {
+            AttributeType::Bytes | AttributeType::Sparse => {
+                let kind = attribute.type_name();
                 let text = format!("attribute `{name}` is not filterable: it is of type {kind}");
                 return Err(filter_error(name, &text));
             }

@@ -198,11 +198,16 @@ mod tests {
     use super::*;
     use crate::types::document::{AttributeSpec, SchemaSpec};
     use crate::types::embedding::{EmbedChange, EmbedSpec};
+    use crate::types::multi_vector::MultiVector;
     use crate::types::{AttributeType, DistanceMetric, ScalarType};
 
     #[test]
     fn forwarded_schema_keeps_every_option_absent_off_or_on() {
         let spec = |is_on: Option<bool>| AttributeSpec {
+            multi_vector: is_on.map(|is_indexed| MultiVector {
+                dims: 2,
+                is_indexed,
+            }),
             kind: AttributeType::Scalar(ScalarType::String),
             filterable: is_on,
             regex: is_on,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::compute::{self, BoundCompute};
+use super::late_interaction::LateInteraction;
 use super::order::{self, BoundKey, BoundOrder, BoundPer, OrderBy};
 use super::page::{self, PageKey};
 use super::request::{Include, LimitPer, Paging, Query, RankBy};
@@ -11,6 +12,7 @@ use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter, Target};
 use crate::rows::raw;
 use crate::types::document::RawValue;
+use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::Container;
 use crate::types::{
     AttrId, AttributeType, DistanceMetric, NamespaceSchema, ScalarType, limits, system,
@@ -65,6 +67,11 @@ impl BoundQuery {
             BoundRank::Order(order) => matches!(order.by, OrderBy::Score(_)),
         };
         self.filter.is_none() && !is_scored
+    }
+
+    /// Whether it ranks by a list of vectors.
+    pub fn is_late_interaction(&self) -> bool {
+        matches!(&self.rank, BoundRank::Order(order) if matches!(&order.by, OrderBy::Score(score) if score.is_late_interaction()))
     }
 
     /// Whether results carry only ids and ranking values.
@@ -182,6 +189,10 @@ fn bind_rank(
                     "`limit.per` needs an order by attributes or a score, not by a vector",
                 ));
             }
+            if let Some(ranking) = LateInteraction::bind(query, schema)? {
+                let by = OrderBy::Score(BoundScore::late_interaction(ranking));
+                return Ok(BoundRank::Order(Arc::new(BoundOrder { by, per: None })));
+            }
             let (attribute, vector) = bind_vector(schema, attribute, vector)?;
             return Ok(BoundRank::Vector {
                 attribute,
@@ -234,7 +245,7 @@ pub fn bind_vector(
         };
         return Err(Error::invalid(format!(
             "cannot rank by attribute `{name}`: expected a vector, found {}{hint}",
-            attribute.kind
+            attribute.type_name()
         )));
     };
     raw::vector(raw_vector, &mut vector).map_err(|mismatch| {
@@ -290,7 +301,9 @@ fn bind_include(include: &Include, schema: &NamespaceSchema) -> Result<Vec<(Arc<
             .attributes
             .iter()
             .filter(|(name, _)| {
-                *name != system::DELETED_AT && schema.nesting.source_list(name).is_none()
+                *name != system::DELETED_AT
+                    && encoded_list(name).is_none()
+                    && schema.nesting.source_list(name).is_none()
             })
             .map(|(name, attribute)| (Arc::<str>::from(name.as_str()), attribute.id))
     };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::request::{Compute, QueryRequest, RankBy, Subquery};
+use super::search::semantic;
 use crate::error::{Error, Result};
 use crate::types::NamespaceSchema;
 use crate::types::document::RawValue;
@@ -98,7 +99,13 @@ impl Embed {
         if is_blank(&text) {
             return Err(invalid("expected a text, found only white space"));
         }
-        let target = schema.embedding_of(name).map_or(name, |(target, _)| target);
+        let is_named =
+            |(_, embedding): &(&str, &Embedding)| model.as_deref() == Some(&embedding.model);
+        let primary = schema.embedding_of(name);
+        let embedding = (primary.filter(is_named))
+            .or(schema.embeddings_of(name).find(is_named))
+            .or(primary);
+        let target = embedding.map_or(name, |(target, _)| target);
         let attribute = schema
             .get(target)
             .ok_or_else(|| super::order::not_found(name))?;
@@ -129,10 +136,11 @@ impl Embed {
     }
 }
 
-/// Whether any query vector of a request is a text.
+/// Whether any query vector of a request is a text, or a search box asks for one.
 pub fn has_texts(request: &QueryRequest) -> bool {
     let is_text = |vector: &RawValue| Embed::from_vector(vector).is_some();
     request.asks.iter().any(|subquery| match subquery.base() {
+        _ if semantic::is_requested(subquery) => true,
         Subquery::Rows(query) => {
             let mut computations = query.compute.iter();
             matches!(&query.rank_by, RankBy::Vector { vector, .. } if is_text(vector))

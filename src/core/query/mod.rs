@@ -3,6 +3,7 @@
 //! Must not know: where rows are stored. Read `request.rs` first.
 
 pub mod bind;
+pub mod comparison;
 pub mod compute;
 pub mod cursor;
 pub mod embed;
@@ -10,6 +11,7 @@ pub mod exact;
 pub mod facets;
 pub mod fuse;
 mod key;
+pub mod late_interaction;
 pub mod order;
 mod page;
 pub mod plan;

@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::vectors::holds;
 use crate::error::{Error, Result};
 use crate::types::document::RawValue;
+use crate::types::multi_vector::numbers_of;
 use crate::types::{DocId, IdKind, ScalarType, Timestamp, Value, VectorElement, limits};
 
 /// A coercion failure; the caller adds the location.
@@ -274,6 +275,39 @@ pub fn bytes(raw: &RawValue) -> Result<Vec<u8>, Mismatch> {
     };
     let decoded_bytes = form.decode_to_vec(text.as_bytes());
     decoded_bytes.map_err(|_| Mismatch::new(EXPECTED_FORM, describe_base64(text.as_bytes())))
+}
+
+/// Converts a list of vectors of `dims` dimensions, or base64 of all their numbers, to those numbers. All are finite.
+pub fn multi_vector(raw: &RawValue, dims: usize) -> Result<Vec<f32>, Mismatch> {
+    let mismatch =
+        |found: String| Mismatch::new(format!("[][{dims}]f32, a list of vectors"), found);
+    let (mut numbers, mut scratch) = (Vec::new(), Vec::new());
+    match raw {
+        _ if list_len(raw) == Some(0) => {}
+        RawValue::Array(items) => {
+            for item in items {
+                vector(item, &mut scratch)?;
+                if scratch.len() != dims {
+                    return Err(mismatch(format!(
+                        "a vector of {} dimensions",
+                        scratch.len()
+                    )));
+                }
+                numbers.extend_from_slice(&scratch);
+            }
+        }
+        RawValue::String(_) => {
+            let bytes = bytes(raw)?;
+            numbers.extend(numbers_of(&bytes));
+            if !bytes.len().is_multiple_of(dims * size_of::<f32>())
+                || !numbers.iter().all(|number| number.is_finite())
+            {
+                return Err(mismatch("base64 of something else".to_owned()));
+            }
+        }
+        other => return Err(mismatch(show(other))),
+    }
+    Ok(numbers)
 }
 
 /// Like `sparse_query`, but for a sparse vector that will be stored.

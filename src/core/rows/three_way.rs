@@ -2,6 +2,7 @@
 
 use super::fields::{Fields, is_hidden, unembedded_text};
 use crate::error::{Error, Result};
+use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::{Container, is_below};
 use crate::types::{
     AttributeSchema, AttributeType, DocId, NamespaceSchema, Timestamp, Value, limits, system,
@@ -56,6 +57,19 @@ pub fn merge_schemas(
     for (name, attribute) in &theirs.attributes {
         match (base.get(name), ours.get(name)) {
             (Some(_), None) => {}
+            // A hidden vector is added with its list.
+            (None, None) if encoded_list(name).is_some() => {}
+            (_, Some(our_attribute)) if our_attribute.multi_vector != attribute.multi_vector => {
+                let describe = |attribute: &AttributeSchema| match attribute.multi_vector {
+                    Some(shape) if shape.is_indexed => format!("{shape} with an index"),
+                    _ => attribute.type_name(),
+                };
+                return Err(mismatch(
+                    &format!("attribute `{name}`"),
+                    describe(our_attribute),
+                    describe(attribute),
+                ));
+            }
             (None, None) => {
                 add_attribute(&mut merged_schema, name, attribute, ours.id_kind.is_some())?
             }
@@ -96,7 +110,7 @@ pub fn merge_schemas(
     }
     merged_schema.metric = merged_schema
         .metric
-        .filter(|_| !merged_schema.vectors().is_empty());
+        .filter(|_| merged_schema.needs_metric());
     merge_containers(&mut merged_schema, base, ours, theirs)?;
     check_lists(&merged_schema, ours, theirs)?;
     Ok(merged_schema)
@@ -107,7 +121,19 @@ fn check_embeddings(ours: &NamespaceSchema, theirs: &NamespaceSchema) -> Result<
     for (name, _) in ours.embeddings().chain(theirs.embeddings()) {
         let [our_embedding, their_embedding] =
             [ours, theirs].map(|schema| schema.get(name)?.embedding.as_ref());
-        if our_embedding != their_embedding {
+        if our_embedding
+            .iter()
+            .chain(&their_embedding)
+            .any(|embedding| embedding.backfill.is_some())
+        {
+            return Err(Error::invalid(format!(
+                "cannot merge: attribute `{name}` has a backfill that is not complete: wait for it on both sides"
+            )));
+        }
+        if !our_embedding
+            .zip(their_embedding)
+            .is_some_and(|(ours, theirs)| ours.is_equivalent(theirs))
+        {
             let [ours, theirs] =
                 [our_embedding, their_embedding].map(|embedding| match embedding {
                     Some(embedding) => format!(
@@ -296,6 +322,9 @@ fn add_attribute(
             "missing",
             attribute.kind,
         ));
+    }
+    if let Some(shape) = attribute.multi_vector {
+        return merged_schema.add_multi_vector(name, shape).map(drop);
     }
     let id = merged_schema.add(name, attribute.kind, attribute.filterable)?;
     merged_schema.attributes.insert(

@@ -64,7 +64,11 @@ impl Background {
         let (stop, tasks) = (Shutdown::new(), Tasks::default());
         let (maintained, stopped) = (engine.clone(), stop.clone());
         tasks.spawn(async move {
-            let scheduled = future::join(maintained.run_maintenance(), maintained.run_backups());
+            let scheduled = future::join3(
+                maintained.run_maintenance(),
+                maintained.run_backups(),
+                maintained.run_models(),
+            );
             future::select(pin!(stopped.triggered()), pin!(scheduled)).await;
         });
         let finder = Finder::new(engine, world, options);

@@ -2,6 +2,7 @@
 
 use crate::types::document::AttributeSpec;
 use crate::types::embedding::{EmbedChange, EmbedSpec};
+use crate::types::multi_vector::MultiVector;
 use crate::types::{AttributeType, FullTextChange, Language, ScalarType, VectorElement};
 
 /// The type and indexes of an attribute, for [`Write::declare`](super::Write::declare). Omitted options stay as they are.
@@ -33,6 +34,14 @@ impl Attribute {
         Self::new(AttributeType::Vector {
             dims,
             element: VectorElement::F32,
+        })
+    }
+
+    /// A list of vectors of `f32`, for late interaction. Without an index, every search scores all matching documents.
+    pub fn multi_vector(dims: u32, is_indexed: bool) -> Self {
+        Self(AttributeSpec {
+            multi_vector: Some(MultiVector { dims, is_indexed }),
+            ..AttributeSpec::plain(AttributeType::Bytes)
         })
     }
 

@@ -10,6 +10,7 @@ mod attribute;
 mod backups;
 mod batch;
 mod document;
+mod embeddings;
 mod feed;
 mod filter;
 mod handle;

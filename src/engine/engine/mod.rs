@@ -3,10 +3,12 @@
 //! Owns: admission, retries and metrics around each call. Must not know: HTTP, JSON, status codes. Read `requests.rs` first.
 
 mod admin;
+mod backfill;
 mod backups;
 mod bulk;
 mod census;
 pub mod describe;
+mod embeddings;
 mod expiry;
 mod finder;
 mod fleet;
@@ -37,6 +39,7 @@ use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::{NamespaceName, NamespaceSchema};
 
 pub use self::bulk::BulkLoad;
+pub use self::embeddings::EmbeddingStatus;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};
 pub use self::fleet::{Distribution, PinningStatus, Replication};
 pub use self::operations::{Operation, OperationOutcome, Report};

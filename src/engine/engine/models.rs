@@ -16,10 +16,15 @@ use crate::query::embed::{self, BoundEmbed, Embed, QueryModel};
 use crate::query::reply::{QueryResponse, SearchReport, SubqueryResult};
 use crate::query::request::QueryRequest;
 use crate::query::rerank::Rerank;
+use crate::query::search::semantic;
 use crate::read::visible_schema;
 use crate::rows::raw;
 use crate::types::document::RawValue;
+use crate::types::embedding::EmbeddingUsage;
 use crate::types::{NamespaceName, NamespaceSchema, limits};
+
+const INCOMPLETE_WARNING: &str =
+    "some documents are not embedded yet, and are found only by their words";
 
 /// The meter of a request, which is added to its namespace's usage however the request ends.
 pub(super) struct ModelCharge<'a> {
@@ -76,14 +81,28 @@ impl Engine {
             self.shared.models.reranker(&rerank.model)
         });
         let reranker = reranker.transpose()?;
-        let charge = ModelCharge::new(self, name, true);
+        let (charge, request) = (
+            ModelCharge::new(self, name, true),
+            &semantic::expand(request, &schema)?,
+        );
+        let is_incomplete = reads_incomplete_vectors(request, &schema)?;
         let request = if request.explain {
             with_placeholders(request, &schema)?
         } else {
             self.embed_texts(request, &schema, &charge.meter).await?
         };
         let mut response = self.query(name, &request).await?;
-        response.coverage.embedding = charge.meter.embedding();
+        response.coverage.embedding = (charge.meter.embedding()).map(|usage| EmbeddingUsage {
+            is_incomplete,
+            ..usage
+        });
+        let interpretations = response
+            .reports
+            .iter_mut()
+            .filter_map(|report| report.interpretation.as_mut());
+        for interpretation in interpretations.filter(|_| is_incomplete) {
+            interpretation.warnings.push(INCOMPLETE_WARNING.to_owned());
+        }
         if let Some((rerank, model)) = rerank.zip(reranker).filter(|_| !request.explain) {
             let candidates = Rerank::candidates(std::mem::take(&mut response.found));
             let texts: Vec<Arc<str>> = candidates
@@ -153,7 +172,7 @@ impl Engine {
         } in &distinct_texts
         {
             let model = match model {
-                QueryModel::Schema(embedding) => self.shared.models.embedder_for(embedding)?,
+                QueryModel::Schema(embedding) => self.shared.models.embedder_for(embedding).await?,
                 QueryModel::Named(name) => {
                     let (model, identity) = self.shared.models.embedder(name)?;
                     identity.check_dims(*dims).map_err(|problem| {
@@ -188,7 +207,19 @@ pub(super) fn for_estimate<'a>(
     if !embed::has_texts(request) {
         return Ok(Cow::Borrowed(request));
     }
-    with_placeholders(request, &visible_schema(request, schema)).map(Cow::Owned)
+    let schema = visible_schema(request, schema);
+    with_placeholders(&semantic::expand(request, &schema)?, &schema).map(Cow::Owned)
+}
+
+/// Whether a request compares a text with vectors that some documents still lack.
+fn reads_incomplete_vectors(request: &QueryRequest, schema: &NamespaceSchema) -> Result<bool> {
+    let mut is_incomplete = false;
+    replace_texts(request, schema, |text| {
+        is_incomplete |=
+            matches!(&text.model, QueryModel::Schema(embedding) if embedding.backfill.is_some());
+        RawValue::Null
+    })?;
+    Ok(is_incomplete)
 }
 
 /// The request with an arbitrary vector for each text: neither a plan nor an estimate depends on it.

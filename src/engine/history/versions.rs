@@ -12,6 +12,7 @@ use crate::query::request::Point;
 use crate::rows::fields::fields_bytes;
 use crate::rows::{Fields, raw};
 use crate::types::document::RawValue;
+use crate::types::multi_vector::encoded_list;
 use crate::types::nesting::Containers;
 use crate::types::{DocId, Timestamp, WalSeq};
 
@@ -147,6 +148,16 @@ async fn read_with_conversions(
                 limit,
             );
         }
+    }
+    let versions = history
+        .versions
+        .iter_mut()
+        .map(|version| &mut version.fields);
+    for fields in versions.chain([&mut history.before]).flatten() {
+        fields.retain(|name, _| encoded_list(name).is_none());
+        fields
+            .iter_mut()
+            .for_each(|(name, value)| newest_view.schema.decode(name, value));
     }
     Ok((history, replay.conversions))
 }

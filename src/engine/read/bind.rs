@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::filter::{BoundFilter, Columns};
 use crate::lsm::indexing;
 use crate::namespace::View;
+use crate::query::late_interaction::LateInteraction;
 use crate::query::order::OrderBy;
 use crate::query::request::{Query, QueryRequest, Subquery};
 use crate::query::search::{StoredSpellings, Translation};
@@ -20,6 +21,8 @@ pub(super) struct PreparedSubquery<'a> {
     pub(super) plain: Cow<'a, Subquery>,
     /// The query that is bound in its place, if the search box ranks by tiers.
     pub(super) tiered_query: Option<Box<Query>>,
+    /// The query that is bound in its place, if it ranks by a list of vectors and takes its candidates from an index.
+    pub(super) first_pass: Option<Box<Query>>,
     pub(super) bound: BoundSubquery,
     pub(super) translation: Option<Box<Translation>>,
     /// The aggregations behind the facets.
@@ -44,7 +47,14 @@ impl<'a> PreparedSubquery<'a> {
             Some(translation) => Cow::Owned(translation.apply(subquery.base())),
             None => Cow::Borrowed(subquery.base()),
         };
-        let bound = BoundSubquery::bind(&plain, schema)?;
+        let (mut bound, mut first_pass) = (BoundSubquery::bind(&plain, schema)?, None);
+        if let Subquery::Rows(query) = &*plain
+            && let Some(ranking) = LateInteraction::bind(query, schema)?
+            && let Some(query) = ranking.first_pass(query)
+        {
+            bound = BoundSubquery::Rows(Arc::new(query::bind(&query, schema)?));
+            first_pass = Some(Box::new(query));
+        }
         let facets = facets
             .map(|facets| query::facets::bind(facets, &plain, schema))
             .transpose()?;
@@ -54,12 +64,16 @@ impl<'a> PreparedSubquery<'a> {
             plain,
             translation,
             tiered_query: None,
+            first_pass,
         })
     }
 
     /// The query behind `bound`. Errors: `Internal` if it asks for no rows.
     pub(super) fn row_query(&self) -> Result<&Query> {
-        match (self.tiered_query.as_deref(), &*self.plain) {
+        match (
+            self.tiered_query.as_deref().or(self.first_pass.as_deref()),
+            &*self.plain,
+        ) {
             (Some(query), _) | (None, Subquery::Rows(query)) => Ok(query),
             _ => Err(Error::internal("the subquery asks for no rows")),
         }

@@ -1,5 +1,7 @@
 //! Executes the bound subqueries of a request, each with its search box, facets and explanations, and fuses their results.
 
+use std::sync::Arc;
+
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
@@ -9,12 +11,13 @@ use super::recall::sample::sample_recall;
 use super::shards::root;
 use super::source::Source;
 use super::{explain, recall, search_box};
+use crate::boxed;
 use crate::error::Result;
 use crate::namespace::Namespace;
 use crate::query::facets::{self, Facet, FacetCounts};
-use crate::query::reply::{SearchReport, SubqueryResult};
-use crate::query::request::{QueryRequest, Subquery};
-use crate::query::{self, search::SearchQuery};
+use crate::query::reply::{Row, SearchReport, SubqueryResult};
+use crate::query::request::{Query, QueryRequest, Subquery};
+use crate::query::{self, late_interaction, search::SearchQuery};
 use crate::telemetry::Span;
 
 /// Subqueries of a request, and facets of a subquery, that run concurrently. Bounds memory, as each scans segments.
@@ -180,11 +183,17 @@ async fn run_subquery(
     let (span, began_us) = (Span::child("search"), namespace.shared.clock.monotonic_us());
     let output = match bound {
         BoundSubquery::Rows(query) => {
-            let output = span
+            let mut output = span
                 .scope(root::find_rows(source, subquery.row_query()?, query))
                 .await?;
-            if output.stats.is_approximate {
+            if let (Some(_), Subquery::Rows(query)) = (&subquery.first_pass, &*subquery.plain) {
+                output.result = span
+                    .scope(score_candidates(source, query, &output.result))
+                    .await?;
+            } else if output.stats.is_approximate {
                 sample_recall(namespace, source, query, &output.result);
+            } else if query.is_late_interaction() {
+                late_interaction::restore_distances(&mut output.result);
             }
             output.map(SubqueryResult::Rows)
         }
@@ -204,4 +213,14 @@ async fn run_subquery(
         .query
         .observe(kind, seconds, output.stats.scanned_rows);
     Ok(output)
+}
+
+/// Ranks the candidates of a search by a list of vectors.
+#[boxed]
+async fn score_candidates(source: &Source, query: &Query, candidates: &[Row]) -> Result<Vec<Row>> {
+    let query = late_interaction::second_pass(query, candidates);
+    let bound = Arc::new(query::bind(&query, &source.schema)?);
+    let mut rows = root::find_rows(source, &query, &bound).await?.result;
+    late_interaction::restore_distances(&mut rows);
+    Ok(rows)
 }

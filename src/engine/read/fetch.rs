@@ -289,7 +289,7 @@ fn build_rows(
                     .entry((true, chunk))
                     .or_default()
                     .push((winner_index, row as u32));
-                included_attributes(query, source.tail.chunks[chunk].rows(), row)
+                included_attributes(source, query, source.tail.chunks[chunk].rows(), row)
             }
             RowAddress::Segment { segment, row } => {
                 let (batch_index, row) = fetched_rows.batch_position(segment, row)?;
@@ -297,7 +297,7 @@ fn build_rows(
                     .entry((false, batch_index))
                     .or_default()
                     .push((winner_index, row as u32));
-                included_attributes(query, &fetched_rows.batches[batch_index], row)
+                included_attributes(source, query, &fetched_rows.batches[batch_index], row)
             }
         };
         rows.push(Row {
@@ -366,14 +366,16 @@ fn explanation(source: &Source, rank: usize, winner: &Winner) -> Result<Explanat
 }
 
 fn included_attributes(
+    source: &Source,
     query: &BoundQuery,
     batch: &RecordBatch,
     row: usize,
 ) -> Vec<(Arc<str>, Value)> {
-    let values = query
-        .include
-        .iter()
-        .map(|(name, attr)| (Arc::clone(name), rows::value_at(batch, *attr, row)));
+    let values = query.include.iter().map(|(name, attr)| {
+        let mut value = rows::value_at(batch, *attr, row);
+        source.schema.decode(name, &mut value);
+        (Arc::clone(name), value)
+    });
     values.filter(|(_, value)| *value != Value::Null).collect()
 }
 

@@ -24,11 +24,14 @@ struct SmallestIds {
     ids: Vec<DocId>,
     max_ids: usize,
     has_more: bool,
+    n_matches: u64,
 }
 
 impl SmallestIds {
     fn extend(&mut self, ids: impl IntoIterator<Item = DocId>) {
+        let n_before = self.ids.len();
         self.ids.extend(ids);
+        self.n_matches += (self.ids.len() - n_before) as u64;
         if self.ids.len() > self.max_ids.saturating_add(EXCESS_IDS_MAX) {
             self.sort_and_truncate();
         }
@@ -52,12 +55,39 @@ pub(crate) async fn matching_ids(
     max_ids: usize,
     report: ReportDue,
 ) -> Result<(Vec<DocId>, bool)> {
+    let smallest_ids = find_smallest(namespace, view, filter, cutoffs, max_ids, report).await?;
+    Ok((smallest_ids.ids, smallest_ids.has_more))
+}
+
+/// Counts the documents that match a filter in a view, hidden ones included. Errors and cancel safety: as `matching_ids`.
+pub(crate) async fn count_matching(
+    namespace: &Arc<Namespace>,
+    view: &View,
+    filter: &BoundFilter,
+    report: ReportDue,
+) -> Result<u64> {
+    Ok(
+        find_smallest(namespace, view, filter, Cutoffs::default(), 0, report)
+            .await?
+            .n_matches,
+    )
+}
+
+async fn find_smallest(
+    namespace: &Arc<Namespace>,
+    view: &View,
+    filter: &BoundFilter,
+    cutoffs: Cutoffs,
+    max_ids: usize,
+    report: ReportDue,
+) -> Result<SmallestIds> {
     let visibility = namespace.visibility(view, cutoffs).await?;
     let source = Source::new(view, visibility, &namespace.shared);
     let mut smallest_ids = SmallestIds {
         ids: Vec::new(),
         max_ids,
         has_more: false,
+        n_matches: 0,
     };
     smallest_ids.extend(in_tail(&source, filter).await?);
     let (parts, _) = prune_segments(&source, Some(filter));
@@ -70,7 +100,7 @@ pub(crate) async fn matching_ids(
     }
     smallest_ids.sort_and_truncate();
     source.unreadable.report_for_repair(namespace, report);
-    Ok((smallest_ids.ids, smallest_ids.has_more))
+    Ok(smallest_ids)
 }
 
 async fn in_tail(source: &Source, filter: &BoundFilter) -> Result<Vec<DocId>> {
@@ -129,6 +159,7 @@ mod tests {
                 ids: Vec::new(),
                 max_ids: 2,
                 has_more: false,
+                n_matches: 0,
             };
             // Truncated during collection if there are too many, and again at the end.
             smallest_ids.extend((0..n_ids).rev().map(DocId::Uint));

@@ -59,7 +59,7 @@ pub(crate) use self::changes::documents::{Documents, document_bytes, documents_i
 pub(crate) use self::estimate::{Basis, estimate};
 pub use self::estimate::{Estimate, StoreCost};
 pub(crate) use self::fetch::stored_documents;
-pub(crate) use self::matching::matching_ids;
+pub(crate) use self::matching::{count_matching, matching_ids};
 pub(crate) use self::scan::policy::visible_schema;
 pub(crate) use self::shards::leaf::{answer_rerank, answer_scan};
 

@@ -62,6 +62,8 @@ pub(crate) async fn prepare(
             stored = Some((namespace, view));
         }
     }
+    let schema = stored.as_ref().map(|(_, view)| &*view.schema);
+    load_declared_models(&shared.models, schema, &request.batch).await?;
     let make_plan = {
         let (shared, name, batch) = (Arc::clone(shared), name.clone(), Arc::clone(&request.batch));
         let view = stored.as_ref().map(|(_, view)| Arc::clone(view));
@@ -97,6 +99,23 @@ pub(crate) fn bind_draft(
     bind::bind(schema, &draft, now, format_level)
 }
 
+/// Loads the local models of new embeddings, whose fingerprints depend on their files. Planning reports unknown ones.
+async fn load_declared_models(
+    models: &Models,
+    schema: Option<&NamespaceSchema>,
+    batch: &WriteBatch,
+) -> Result<()> {
+    for (source, attribute) in batch.schema.iter().flat_map(|spec| &spec.attributes) {
+        if let Some(spec) = attribute.embed.as_ref().and_then(EmbedChange::spec)
+            && !schema.is_some_and(|schema| bind::is_declared(schema, source, spec))
+            && let Ok((model, _)) = models.embedder(&spec.model)
+        {
+            model.load().await?;
+        }
+    }
+    Ok(())
+}
+
 /// Looks up the models of new embeddings. Repeating a declaration needs no model.
 fn identify_models(
     models: &Models,
@@ -108,13 +127,13 @@ fn identify_models(
         .iter_mut()
         .flat_map(|spec| &mut spec.attributes)
     {
-        if let (Some(EmbedChange::Declare(spec)), None) =
-            (&mut attribute.embed, schema.embedding_of(source))
+        if let Some(EmbedChange::Declare(spec) | EmbedChange::Add(spec)) = &mut attribute.embed
+            && !bind::is_declared(schema, source, spec)
         {
             let within_attribute =
                 |error: Error| error.within(&format!("attribute `{source}`: `embed`"));
             let (_, identity) = models.embedder(&spec.model).map_err(within_attribute)?;
-            spec.identity = Some(identity.clone());
+            spec.identity = Some(identity);
         }
     }
     Ok(batch)
@@ -133,8 +152,6 @@ fn plan(
     let plan = EmbeddingPlan::new(&schema, &batch, now)?;
     if plan.schema != *schema {
         super::group::check_level(&plan.schema, format_level)?;
-        let has_documents = || view.is_some_and(|view| has_documents(&view.state, &view.tail));
-        bind::check_stored_texts(&schema, &plan.schema, has_documents)?;
     }
     if plan.schema.vectors().len() > schema.vectors().len() {
         shared
@@ -181,7 +198,7 @@ async fn read_stored(
     let mut pair = NamespaceSchema::clone(&view.schema);
     pair.attributes
         .retain(|name, _| **name == *target.name || *name == target.embedding.source);
-    if ids.is_empty() || pair.embedding_of(&target.embedding.source).is_none() {
+    if ids.is_empty() || !pair.has_embeddings() {
         return BTreeMap::new();
     }
     let read = async {
@@ -236,7 +253,7 @@ async fn vectors_of(
     let new_vectors = if new_texts.is_empty() {
         Vec::new()
     } else {
-        let model = shared.models.embedder_for(&target.embedding)?;
+        let model = shared.models.embedder_for(&target.embedding).await?;
         model
             .embed(&new_texts, TextRole::Document, target.dims, meter)
             .await?

@@ -267,13 +267,13 @@ impl<'a> Draft<'a> {
         &mut self,
         position: usize,
         batch: &WriteBatch,
-        bound_write: BoundWrite,
+        mut bound_write: BoundWrite,
     ) -> Result<Option<WriteOutcome>> {
         if bound_write.schema_changed {
             check_level(&bound_write.schema, self.inputs.format_level)?;
-            bind::check_stored_texts(&self.schema, &bound_write.schema, || {
+            bind::start_backfills(&self.schema, &mut bound_write.schema, || {
                 self.n_rows > 0 || has_documents(self.state, &self.tail.view(self.state.seq))
-            })?;
+            });
         }
         let filter_matches = self
             .inputs
@@ -499,7 +499,8 @@ pub(crate) fn check_level(schema: &NamespaceSchema, format_level: u16) -> Result
         return Ok(());
     }
     let features = match level {
-        NamespaceSchema::EMBEDDINGS_LEVEL => "embeddings",
+        NamespaceSchema::EMBEDDINGS_LEVEL if schema.has_embeddings() => "embeddings",
+        NamespaceSchema::EMBEDDINGS_LEVEL => "lists of vectors",
         NamespaceSchema::OPTIONAL_VECTORS_LEVEL => "optional vectors",
         _ => "expiry, soft deletes and objects",
     };

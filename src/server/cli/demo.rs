@@ -1,4 +1,4 @@
-//! The bundled sample: 2,000 records of the Tate collection with vectors hashed from their titles.
+//! The bundled sample: 2,000 records of the Tate collection with vectors hashed from their titles, and on request a model's.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -8,10 +8,12 @@ use flate2::read::GzDecoder;
 use serde_json::Value as Json;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::config::ModelSettings;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind, Result};
 use crate::filter;
 use crate::types::document::{AttributeSpec, Document, RawValue, SchemaSpec, WriteBatch};
+use crate::types::embedding::{EmbedChange, EmbedSpec};
 use crate::types::{AttributeType, DistanceMetric, FullTextChange, NamespaceName, ScalarType};
 
 /// The namespace that holds the sample.
@@ -21,28 +23,71 @@ const DIMS: usize = 64;
 /// Gzipped NDJSON; origin and licence in `demo/README.md`.
 const SAMPLE_GZIP: &[u8] = include_bytes!("demo/tate.ndjson.gz");
 
-/// Loads the sample, unless the namespace exists.
-pub(super) async fn load(engine: &Engine) -> Result<()> {
-    let name = NamespaceName::parse(NAMESPACE)?;
-    match engine.describe(&name).await {
-        Ok(_) => return Ok(()),
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
+/// A question that words alone do not answer.
+const QUESTION: &str = "sadness and grief";
+
+/// The options of the demo.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Demo {
+    /// Whether the default model embeds the titles.
+    pub(super) is_embedded: bool,
+}
+
+impl Demo {
+    /// Loads the sample, unless the namespace exists. An embedding that it lacks is added, and filled in the background.
+    pub(super) async fn load(self, engine: &Engine) -> Result<()> {
+        let name = NamespaceName::parse(NAMESPACE)?;
+        let model = self
+            .is_embedded
+            .then(|| EmbedSpec::new(ModelSettings::DEFAULT_NAME));
+        match (engine.describe(&name).await, model) {
+            (Ok(description), Some(model))
+                if description.schema.embedding_of("title").is_none() =>
+            {
+                engine.add_embedding(&name, "title", model).await
+            }
+            (Ok(_), _) => Ok(()),
+            (Err(error), model) if error.kind() == ErrorKind::NotFound => {
+                write_sample(engine, &name, model).await
+            }
+            (Err(error), _) => Err(error),
+        }
+    }
+
+    /// Example queries as runnable shell commands.
+    pub(super) fn queries(self, url: &str) -> String {
+        let body = format!(
+            r#"{{"search":{{"query":"{QUESTION}","semantic":true}},"limit":3,"include_attributes":["title","artist"]}}"#
+        );
+        let by_meaning = self
+            .is_embedded
+            .then(|| curl(url, "titles by words and meaning", &body));
+        plain_queries(url) + &by_meaning.unwrap_or_default()
+    }
+}
+
+async fn write_sample(
+    engine: &Engine,
+    name: &NamespaceName,
+    model: Option<EmbedSpec>,
+) -> Result<()> {
+    if model.is_some() {
+        tracing::info!("embedding the titles of the sample");
     }
     let upserts = documents()?;
     let batch = WriteBatch {
         bytes: SAMPLE_GZIP.len() * 8,
         upserts,
         has_upserts: true,
-        schema: Some(schema()),
+        schema: Some(schema(model)),
         distance_metric: Some(DistanceMetric::Cosine),
         ..WriteBatch::default()
     };
-    engine.write(&name, batch, None).await?;
+    engine.write(name, batch, None).await?;
     Ok(())
 }
 
-fn schema() -> SchemaSpec {
+fn schema(model: Option<EmbedSpec>) -> SchemaSpec {
     let full_text_options = FullTextChange {
         stemming: Some(true),
         remove_stopwords: Some(true),
@@ -58,7 +103,13 @@ fn schema() -> SchemaSpec {
     };
     let attributes = BTreeMap::from([
         ("artist".to_owned(), filterable),
-        ("title".to_owned(), title),
+        (
+            "title".to_owned(),
+            AttributeSpec {
+                embed: model.map(EmbedChange::Declare),
+                ..title
+            },
+        ),
         (
             "width_mm".to_owned(),
             AttributeSpec::plain(AttributeType::Scalar(ScalarType::Float)),
@@ -127,13 +178,15 @@ fn hash_embedding(text: &str) -> [f32; DIMS] {
     vector
 }
 
-/// Example queries as runnable shell commands.
-pub(super) fn queries(url: &str) -> String {
-    let curl = |comment: &str, body: &str| {
-        format!(
-            "\n# {comment}\ncurl -s {url}/v2/namespaces/{NAMESPACE}/query -H 'Content-Type: application/json' -d '{body}'\n"
-        )
-    };
+fn curl(url: &str, comment: &str, body: &str) -> String {
+    format!(
+        "\n# {comment}\ncurl -s {url}/v2/namespaces/{NAMESPACE}/query -H 'Content-Type: application/json' -d '{body}'\n"
+    )
+}
+
+/// The examples that need no model.
+fn plain_queries(url: &str) -> String {
+    let curl = |comment: &str, body: &str| curl(url, comment, body);
     let vector = hash_embedding("A Pink Sky above a Grey Sea")
         .map(|x| format!("{x}"))
         .join(",");

@@ -52,7 +52,7 @@ enum Command {
     Serve(serve_args::ServeArgs),
     /// Offer a server or a bucket to an assistant, by MCP on standard input and output
     Mcp(client::TargetArgs),
-    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs
+    /// Import files into a namespace: NDJSON, JSON, CSV, TSV, Parquet, Arrow, .npy, .fvecs, Markdown, text
     Import(Box<import::ImportArgs>),
     /// Export a namespace to a file: NDJSON, CSV or Parquet
     Export(export::ExportArgs),
@@ -83,7 +83,7 @@ enum Command {
 }
 
 /// Sources of settings, by precedence: defaults < file < environment `ELACSYM_SECTION__KEY` < flags.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 struct SettingsArgs {
     /// Bucket URL or directory: file:///DIR, s3://BUCKET/PREFIX, gs://, az://, memory:// [default: ./elacsym-data]
     #[arg(long, value_name = "URL")]
@@ -168,7 +168,7 @@ pub fn run() -> ExitCode {
     let outcome = match &cli.command {
         Command::Serve(args) => args
             .load()
-            .and_then(|settings| serve::serve(settings, args.demo)),
+            .and_then(|settings| serve::serve(settings, args.demo())),
         Command::Mcp(target) => mcp::mcp(target),
         Command::Import(args) => import::import(args),
         Command::Export(args) => export::export(args),

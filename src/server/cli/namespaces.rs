@@ -55,7 +55,7 @@ pub(super) struct QueryArgs {
     #[command(flatten)]
     target: TargetArgs,
     namespace: String,
-    /// Text to search for in all full-text attributes; if omitted, rows are ordered by id
+    /// Text to search for in all full-text attributes, and by meaning in embedded ones; if omitted, rows are ordered by id
     text: Option<String>,
     /// Filter, such as "year >= 1900 AND artist = 'Blake'"
     #[arg(long, short)]
@@ -66,6 +66,9 @@ pub(super) struct QueryArgs {
     /// Ranking, as in the API: '["year", "desc"]'
     #[arg(long, value_name = "JSON", conflicts_with = "text")]
     rank_by: Option<String>,
+    /// Weight of meaning against words, 0 to 1 [default: 0.5 if an attribute is embedded]
+    #[arg(long, value_name = "WEIGHT", requires = "text")]
+    semantic: Option<f64>,
 }
 
 /// Runs `ns`. Errors: the server's error.
@@ -145,6 +148,11 @@ pub(super) fn query(args: &QueryArgs) -> Result<()> {
     for row in response["rows"].as_array().into_iter().flatten() {
         println!("{row}");
     }
+    if response["performance"]["embedding_incomplete"] == true {
+        eprintln!(
+            "elacsym: some documents are not embedded yet, and are found only by their words"
+        );
+    }
     Ok(())
 }
 
@@ -160,7 +168,16 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
             included_attributes.push(attribute);
         }
     }
+    let is_embedded =
+        (schema.as_object().into_iter().flatten()).any(|(_, options)| options["embed"].is_object());
+    let semantic = args
+        .semantic
+        .map(Value::from)
+        .or(is_embedded.then_some(Value::Bool(true)));
+    let search = (args.text.as_ref().zip(semantic))
+        .map(|(text, semantic)| json!({"query": text, "syntax": false, "semantic": semantic}));
     let rank_by = match (&args.rank_by, &args.text) {
+        _ if search.is_some() => Value::Null,
         (Some(rank_by), _) => serde_json::from_str(rank_by)
             .map_err(|error| Error::invalid("--rank-by is not JSON").with_source(error))?,
         (None, None) => json!(["id", "asc"]),
@@ -182,6 +199,9 @@ async fn search(client: &Client, name: &NamespaceName, args: &QueryArgs) -> Resu
     };
     let mut body =
         json!({"rank_by": rank_by, "limit": args.limit, "include_attributes": included_attributes});
+    if let Some(search) = search {
+        body["search"] = search;
+    }
     if let Some(filter) = &args.filter {
         body["filters"] = json!(filter);
     }

@@ -9,7 +9,8 @@ use elacsym_api::{Service, ServiceParts};
 use futures::future::{OptionFuture, join_all};
 use tokio::net::TcpListener;
 
-use super::{demo, startup};
+use super::demo::Demo;
+use super::startup;
 use crate::config::{ConsoleMode, GrpcListen, ServerSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::error::{Error, Result};
@@ -22,17 +23,17 @@ use crate::runtime::{EventLoops, Shutdown, failpoint};
 use crate::{grpc, store};
 
 /// Serves until SIGTERM or SIGINT.
-pub(super) fn serve(settings: Settings, with_demo: bool) -> Result<()> {
+pub(super) fn serve(settings: Settings, demo: Option<Demo>) -> Result<()> {
     failpoint::arm()?;
     log::init(&settings.log)?;
     let runtime = startup::runtime()?;
-    let outcome = runtime.block_on(run(settings, with_demo));
+    let outcome = runtime.block_on(run(settings, demo));
     // Dropping the runtime would wait for blocked threads, so a hung disk could block shutdown.
     runtime.shutdown_background();
     outcome
 }
 
-async fn run(settings: Settings, with_demo: bool) -> Result<()> {
+async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let (tls, grpc_tls) = (
         Tls::load(&settings.tls).await?,
         Tls::load(&settings.tls).await?,
@@ -44,8 +45,8 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     let app = ServiceParts::open(&node, &settings).await?;
     let tenancy = Arc::clone(&app.tenancy);
     tenancy.join().await;
-    if with_demo {
-        demo::load(node.engine()).await?;
+    if let Some(demo) = demo {
+        demo.load(node.engine()).await?;
     }
 
     let event_loops = EventLoops::start(0)?;
@@ -72,8 +73,8 @@ async fn run(settings: Settings, with_demo: bool) -> Result<()> {
     if let Some((_, address)) = &grpc_socket {
         announce(&format!("gRPC on {address}"));
     }
-    if let Some(url) = url.filter(|_| with_demo) {
-        announce(&demo::queries(&url));
+    if let Some((url, demo)) = url.zip(demo) {
+        announce(&demo.queries(&url));
         if settings.server.console != ConsoleMode::Off {
             announce(&format!("# or open {url} in a browser"));
         }

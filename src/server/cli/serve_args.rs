@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::Args;
 
 use super::SettingsArgs;
+use super::demo::Demo;
 use crate::config::{self, Settings, StorageSettings};
 use crate::error::Result;
 
@@ -17,7 +18,10 @@ pub(super) struct ServeArgs {
     listen: Option<String>,
     /// Load 2,000 sample records into namespace `tate`, once, and print queries to try
     #[arg(long)]
-    pub(super) demo: bool,
+    demo: bool,
+    /// Offer the embedding model local/all-MiniLM-L6-v2, a download of 90 MB; with --demo, embed the titles
+    #[arg(long)]
+    embed: bool,
     /// Port for HTTP, on the configured address
     #[arg(long, value_name = "PORT", conflicts_with = "listen")]
     http_port: Option<u16>,
@@ -48,6 +52,12 @@ pub(super) struct ServeArgs {
 }
 
 impl ServeArgs {
+    pub(super) fn demo(&self) -> Option<Demo> {
+        self.demo.then_some(Demo {
+            is_embedded: self.embed,
+        })
+    }
+
     /// Errors: `InvalidRequest` for invalid settings.
     pub(super) fn load(&self) -> Result<Settings> {
         let store_flag = self
@@ -86,6 +96,9 @@ impl ServeArgs {
         ])?;
         if let Some(port) = self.http_port {
             settings.server.listen.set_port(port);
+        }
+        if self.embed {
+            config::load::add_default_model(&mut settings);
         }
         Ok(settings)
     }

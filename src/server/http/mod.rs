@@ -12,6 +12,7 @@ mod connection;
 mod console;
 mod data_plane;
 mod documents;
+mod embeddings;
 mod error;
 mod extract;
 mod feed;

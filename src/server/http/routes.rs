@@ -24,6 +24,9 @@ use elacsym_api::wire::{
         VersionsReply,
     },
     namespace::compaction::{CompactionConfig, CompactionReply, CompactionUpdate, FlushReply},
+    namespace::embeddings::{
+        Comparison, ComparisonRequest, EmbeddingChange, Embeddings, NewEmbedding,
+    },
     namespace::metadata::{Metadata, Namespaces, SchemaReply},
     namespace::schema::SchemaUpdate,
     namespace::settings::MetadataUpdate,
@@ -55,8 +58,8 @@ use super::openapi::{
 use super::paths::*;
 use super::permission::Permission::{self, InBody, InPath, Key, Operator, Owner, Public};
 use super::{
-    AppState, admin, bulk, console, data_plane, documents, history, keys, maintenance, mcp,
-    openapi, operations, process, stream, unserved, vecstore,
+    AppState, admin, bulk, console, data_plane, documents, embeddings, history, keys, maintenance,
+    mcp, openapi, operations, process, stream, unserved, vecstore,
 };
 
 /// A method on a path, and the permission that it needs.
@@ -268,6 +271,21 @@ fn table() -> Table {
         }
         PUT SYNONYMS, InPath(Manage), maintenance::set_synonyms, "setSynonyms", "Replaces the synonyms of the search box (extension)." {
             .body::<SynonymsUpdate>().reply::<Synonyms>(200)
+        }
+        GET EMBEDDINGS, InPath(Inspect), embeddings::list, "embeddings", "Lists the embeddings, with the progress of their backfills (extension)." {
+            .reply::<Embeddings>(200)
+        }
+        PUT EMBEDDING, InPath(Write), embeddings::add, "addEmbedding", "Has a model fill this vector attribute from a text (extension)." {
+            .body::<NewEmbedding>().reply::<Status>(200)
+        }
+        PATCH EMBEDDING, InPath(Write), embeddings::update, "updateEmbedding", "Pauses or resumes a backfill, or switches queries to an embedding (extension)." {
+            .body::<EmbeddingChange>().reply::<Status>(200)
+        }
+        DELETE EMBEDDING, InPath(Write), embeddings::remove, "removeEmbedding", "Ends an embedding, and keeps its vectors (extension)." {
+            .reply::<Status>(200)
+        }
+        POST EMBEDDING_COMPARE, InPath(Maintain), embeddings::compare, "compareEmbedding", "Compares an embedding with the primary one (extension)." {
+            .body::<ComparisonRequest<'static>>().reply::<Comparison<'static>>(200)
         }
         GET STATS, InPath(Inspect), maintenance::stats, "stats", "Returns storage statistics (extension)." {
             .reply::<StatsReply>(200)

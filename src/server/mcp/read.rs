@@ -66,14 +66,14 @@ pub(super) async fn describe_namespace(
         .iter()
         .filter(|(name, _)| !name.starts_with('$'));
     let attributes = attributes.map(|(name, attribute)| {
-        json!({"name": name, "type": attribute.kind.to_string(), "searchable": attribute.full_text.is_some(), "filterable": attribute.filterable})
+        json!({"name": name, "type": attribute.type_name(), "searchable": attribute.full_text.is_some(), "filterable": attribute.filterable})
     });
     let id_type = description.schema.id_kind.map(IdKind::name);
     let result = json!({"document_count": description.rows, "id_type": id_type, "attributes": attributes.collect::<Json>()});
     fit(&result, "attributes", PREVIEW_CHARS)
 }
 
-/// Searches documents by keywords, best first, and corrects typos. Without a query, lists those that match the filter. Long texts
+/// Searches documents by keywords, with typos corrected, or by keywords and meaning if their texts are embedded; best first. Without a query, lists those that match the filter. Long texts
 /// are cut; get_documents returns more of them.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -81,6 +81,8 @@ pub(super) struct Search {
     namespace: String,
     /// Words as in a search box. Also: "exact phrase", +required, -excluded, attribute:word.
     query: Option<String>,
+    /// The weight of meaning against keywords, 0 to 1, if texts are embedded. Defaults to 0.5; 0 finds only the keywords.
+    semantic: Option<f64>,
     /// An SQL condition, such as: year >= 1900 AND artist IN ('Blake', 'Turner') AND tags CONTAINS 'sea'
     filter: Option<String>,
     /// Attributes whose most frequent values are counted among all matches.
@@ -105,19 +107,23 @@ pub(super) async fn search(caller: Caller, arguments: Search) -> Result<Json> {
     let sort_by = arguments
         .sort_by
         .or_else(|| arguments.query.is_none().then(|| "id".to_owned()));
+    let schema = tenant.describe().await?.schema;
+    let semantic = arguments.semantic.map_or(Json::Bool(true), Json::from);
+    let search = match arguments.query {
+        Some(query) if sort_by.is_none() && schema.has_embeddings() => {
+            json!({"query": query, "semantic": semantic})
+        }
+        query => query.into(),
+    };
     let mut body = json!({
-        "search": arguments.query,
+        "search": search,
         "filters": arguments.filter,
         "facets": arguments.facets,
         "rank_by": sort_by.map(|attribute| json!([attribute, if arguments.descending { "desc" } else { "asc" }])),
         "limit": limit,
         "offset": arguments.offset,
     });
-    select_attributes(
-        &mut body,
-        &tenant.describe().await?.schema,
-        arguments.attributes,
-    )?;
+    select_attributes(&mut body, &schema, arguments.attributes)?;
     let mut response = query(&tenant, &body).await?;
     let mut result =
         json!({"documents": take_documents(&mut response), "total": response["total"]});
@@ -277,7 +283,9 @@ fn check_count(subject: &str, count: usize, max: usize) -> Result<usize> {
 /// Makes a query return the attributes in `names`, or else all, but never vectors.
 fn select_attributes(body: &mut Json, schema: &NamespaceSchema, names: Vec<String>) -> Result<()> {
     let vectors = schema.attributes.iter().filter(|(_, attribute)| {
-        attribute.kind.is_vector() || attribute.kind == AttributeType::Sparse
+        attribute.kind.is_vector()
+            || attribute.kind == AttributeType::Sparse
+            || attribute.multi_vector.is_some()
     });
     let mut vectors = vectors.map(|(name, _)| name);
     if names.is_empty() {

@@ -6,7 +6,7 @@ use std::mem::discriminant;
 use std::path::Path;
 
 use super::source::{Assignment, Origin, RawValue};
-use super::{LogSettings, Settings, keys, models, source, validate};
+use super::{LogSettings, ModelSettings, Settings, keys, models, source, validate};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 
 /// The default settings file, relative to the working directory. Read only if it exists.
@@ -78,6 +78,15 @@ pub fn from_options<'a>(options: impl IntoIterator<Item = (&'a str, &'a str)>) -
     )
 }
 
+/// Adds [`ModelSettings::default_local`], unless the settings have a model of that name. Nothing is downloaded yet.
+pub fn add_default_model(settings: &mut Settings) {
+    let mut model = [ModelSettings::default_local()];
+    if (settings.models.iter()).all(|other| other.name != model[0].name) {
+        models::complete(&mut model, &Vec::from_iter(environment()));
+        settings.models.extend(model);
+    }
+}
+
 fn defaults(environment: &[(OsString, OsString)]) -> Settings {
     let variables = environment
         .iter()
@@ -99,7 +108,7 @@ fn apply_and_validate(
         problems.extend(apply(&mut settings, assignment).err());
         problems.extend(check_single_name(assignment, assignments).err());
     }
-    models::read_keys(&mut settings.models, environment);
+    models::complete(&mut settings.models, environment);
     // Cross-key validation would only restate the errors of individual keys.
     if problems.is_empty() {
         problems = validate::violations(&settings);

@@ -3,6 +3,7 @@
 //! The entries are numbered from 0, so that every source can set their keys: `models.0.url`, `ELACSYM_MODELS__0__URL`.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use serde::Serialize;
 use url::{Host, Url};
@@ -22,7 +23,10 @@ const MODELS_MAX: usize = 64;
 /// Maximum length of a name, bytes: it is stored in schemas.
 const NAME_BYTES_MAX: usize = 128;
 
-/// The HTTP API of a model's provider.
+/// The hub that local models are downloaded from, unless `url` names a mirror.
+const HUB_URL: &str = "https://huggingface.co";
+
+/// The way in which a model is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModelApi {
@@ -30,25 +34,55 @@ pub enum ModelApi {
     Openai,
     /// Cohere's `/embed` and `/rerank`, version 2.
     Cohere,
+    /// An ONNX file that this process runs.
+    Local,
 }
 
 impl ModelApi {
-    const ALL: [Self; 2] = [Self::Openai, Self::Cohere];
+    const ALL: [Self; 3] = [Self::Openai, Self::Cohere, Self::Local];
 
     fn name(self) -> &'static str {
         match self {
             Self::Openai => "openai",
             Self::Cohere => "cohere",
+            Self::Local => "local",
         }
     }
 }
 
 impl Value for ModelApi {
-    const EXPECTED_FORM: &'static str = "`openai` or `cohere`";
+    const EXPECTED_FORM: &'static str = "`openai`, `cohere` or `local`";
     fn read(value: &RawValue) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|api| value.text() == Some(api.name()))
+    }
+}
+
+/// The way in which a local model's token vectors become one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PoolingMode {
+    /// As the model's files say, or else the mean.
+    Auto,
+    /// The mean of all.
+    Mean,
+    /// The first.
+    Cls,
+    /// The last.
+    Last,
+}
+
+impl Value for PoolingMode {
+    const EXPECTED_FORM: &'static str = "`auto`, `mean`, `cls` or `last`";
+    fn read(value: &RawValue) -> Option<Self> {
+        match value.text()? {
+            "auto" => Some(Self::Auto),
+            "mean" => Some(Self::Mean),
+            "cls" => Some(Self::Cls),
+            "last" => Some(Self::Last),
+            _ => None,
+        }
     }
 }
 
@@ -59,9 +93,9 @@ pub struct ModelSettings {
     pub name: String,
     /// The provider's API. Default `openai`.
     pub api: ModelApi,
-    /// The base URL of that API.
+    /// The base URL of that API. For a local model, that of the hub; default Hugging Face.
     pub url: String,
-    /// The provider's name for the model. Default: `name`, without a leading `openai/` or `cohere/` that repeats `api`.
+    /// The provider's name for the model. Default: `name`, without a leading `openai/`, `cohere/` or `local/` that repeats `api`.
     pub model: Option<String>,
     /// The environment variable that holds the provider's key.
     pub api_key_env: Option<String>,
@@ -77,7 +111,7 @@ pub struct ModelSettings {
     pub query_prefix: Option<String>,
     /// Text that precedes each document.
     pub document_prefix: Option<String>,
-    /// A label to change when the provider serves other weights under the same name.
+    /// A label to change when the provider serves other weights under the same name. For a local model, the branch or commit.
     pub revision: Option<String>,
     /// Length at which a text is cut, its prefix included, bytes. Default 8 KiB: no token is shorter than a byte, so this fits a
     /// context of 8,192 tokens.
@@ -94,6 +128,16 @@ pub struct ModelSettings {
     pub retry_max_tries: u32,
     /// Time after which no further attempt starts, milliseconds. Default 20 s: clients give up after a minute.
     pub retry_budget_ms: u64,
+    /// The folder of a local model. Default: it is downloaded.
+    pub path: Option<String>,
+    /// The ONNX file of a local model, within its folder. Default `onnx/model.onnx`, or else `model.onnx`.
+    pub file: Option<String>,
+    /// The pooling of a local model.
+    pub pooling: PoolingMode,
+    /// Tokens at which a local model cuts a text. Default 0: as its files say.
+    pub max_tokens: u32,
+    /// The folder that keeps downloads. Default: `elacsym/models` in the user's cache folder.
+    pub download_dir: Option<String>,
 }
 
 impl Default for ModelSettings {
@@ -118,6 +162,11 @@ impl Default for ModelSettings {
             request_timeout_ms: 15_000,
             retry_max_tries: 4,
             retry_budget_ms: 20_000,
+            path: None,
+            file: None,
+            pooling: PoolingMode::Auto,
+            max_tokens: 0,
+            download_dir: None,
         }
     }
 }
@@ -157,6 +206,11 @@ pub(super) const KEYS: &[(&str, Setter)] = model_keys![
     request_timeout = request_timeout_ms: Milliseconds,
     retry_max_tries,
     retry_budget = retry_budget_ms: Milliseconds,
+    path,
+    file,
+    pooling,
+    max_tokens,
+    download_dir,
 ];
 
 fn assign_quantity(field: &mut u64, unit: Unit, value: &RawValue) -> Result<(), TypeMismatch> {
@@ -202,8 +256,31 @@ pub(super) fn set(
     })
 }
 
+/// Fills in the settings that default to variables.
+pub(super) fn complete(models: &mut [ModelSettings], environment: &[(OsString, OsString)]) {
+    read_keys(models, environment);
+    let folder = |wanted: &str| {
+        let variable = environment.iter().find(|(name, _)| name == wanted);
+        variable
+            .map(|(_, value)| Path::new(value))
+            .filter(|path| path.is_absolute())
+    };
+    let cache = (folder("XDG_CACHE_HOME")
+        .or(folder("LOCALAPPDATA"))
+        .map(Path::to_owned))
+    .or(folder("HOME").map(|home| home.join(".cache")));
+    let download_dir =
+        cache.and_then(|cache| Some(cache.join("elacsym/models").to_str()?.to_owned()));
+    for model in models
+        .iter_mut()
+        .filter(|model| model.api == ModelApi::Local)
+    {
+        model.download_dir = model.download_dir.take().or(download_dir.clone());
+    }
+}
+
 /// Takes the keys from the variables that the entries name, unless they have their own.
-pub(super) fn read_keys(models: &mut [ModelSettings], environment: &[(OsString, OsString)]) {
+fn read_keys(models: &mut [ModelSettings], environment: &[(OsString, OsString)]) {
     for model in models.iter_mut().filter(|model| model.api_key.is_none()) {
         let variable = environment.iter().find(|(name, _)| {
             model
@@ -238,6 +315,30 @@ pub(super) fn check(models: &[ModelSettings], problems: &mut Vec<String>) {
 }
 
 impl ModelSettings {
+    /// The name of [`Self::default_local`].
+    pub const DEFAULT_NAME: &str = "local/all-MiniLM-L6-v2";
+
+    /// The embedding model that the command line offers: small enough for any CPU, and pinned, so that all servers get one file.
+    pub fn default_local() -> Self {
+        Self {
+            name: Self::DEFAULT_NAME.to_owned(),
+            api: ModelApi::Local,
+            model: Some("Xenova/all-MiniLM-L6-v2".to_owned()),
+            revision: Some("751bff37182d3f1213fa05d7196b954e230abad9".to_owned()),
+            dims: 384,
+            max_tokens: 256,
+            ..Self::default()
+        }
+    }
+
+    /// The address of the provider or the hub.
+    pub fn base_url(&self) -> &str {
+        match (self.api, self.url.as_str()) {
+            (ModelApi::Local, "") => HUB_URL,
+            (_, url) => url,
+        }
+    }
+
     /// The provider's name for the model.
     pub fn provider_name(&self) -> &str {
         let short_name = match self.name.split_once('/') {
@@ -250,7 +351,7 @@ impl ModelSettings {
     /// The properties that schemas depend on; `None` if the model reranks.
     ///
     /// The fingerprint is stored, so its formula must stay. It leaves out what may change while the vectors stay comparable: the
-    /// address, the API, the key and the limits.
+    /// address, the API, the key and the limits. A local model replaces it by a digest of its files.
     pub fn identity(&self) -> Option<ModelIdentity> {
         let options = [&self.revision, &self.query_prefix, &self.document_prefix];
         let options = options.map(|text| text.as_deref().unwrap_or_default());
@@ -269,7 +370,7 @@ impl ModelSettings {
 
     /// Whether the provider runs on this machine.
     pub fn is_loopback(&self) -> bool {
-        Url::parse(&self.url).is_ok_and(|url| match url.host() {
+        Url::parse(self.base_url()).is_ok_and(|url| match url.host() {
             Some(Host::Ipv4(address)) => address.is_loopback(),
             Some(Host::Ipv6(address)) => address.is_loopback(),
             Some(Host::Domain(name)) => name == "localhost",
@@ -291,7 +392,7 @@ impl ModelSettings {
                 "is missing or invalid: expected 1 to {NAME_BYTES_MAX} ASCII characters without spaces"
             ),
         );
-        match Url::parse(&self.url)
+        match Url::parse(self.base_url())
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))
         {
@@ -325,10 +426,10 @@ impl ModelSettings {
         );
         let (dims, max_dims) = (self.dims, limits::VECTOR_DIMS_MAX);
         require(
-            dims as usize <= max_dims && (dims > 0 || self.api == ModelApi::Cohere),
+            dims as usize <= max_dims && (dims > 0 || self.api != ModelApi::Openai),
             "dims",
             &format!(
-                "is out of range: expected 1 to {max_dims}, or none for a reranking model with `api` `cohere`, found {dims}"
+                "is out of range: expected 1 to {max_dims}, or none for a reranking model with `api` `cohere` or `local`, found {dims}"
             ),
         );
         require(
@@ -338,6 +439,25 @@ impl ModelSettings {
                 "is above `dims`: expected at most {dims}, found {}",
                 self.min_dims
             ),
+        );
+        let is_local = self.api == ModelApi::Local;
+        for (key, is_set) in [
+            ("path", self.path.is_some()),
+            ("file", self.file.is_some()),
+            ("pooling", self.pooling != PoolingMode::Auto),
+            ("max_tokens", self.max_tokens > 0),
+        ] {
+            require(is_local || !is_set, key, "needs `api` `local`");
+        }
+        require(
+            !is_local || self.path.is_some() || is_relative_path(self.provider_name()),
+            "model",
+            "is invalid: expected a name such as `intfloat/e5-small-v2`, or a folder in `path`",
+        );
+        require(
+            self.file.iter().all(|file| is_relative_path(file)),
+            "file",
+            "is invalid: expected a path within the model's folder, such as `onnx/model.onnx`",
         );
         let prefixes = self.query_prefix.iter().chain(&self.document_prefix);
         // Room for one character.
@@ -365,4 +485,11 @@ impl ModelSettings {
         }
         violations
     }
+}
+
+/// Whether a name can be part of both a URL and a path, and stays within its folder.
+fn is_relative_path(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    name.split('/')
+        .all(|part| !part.is_empty() && !part.starts_with('.') && part.bytes().all(is_plain))
 }

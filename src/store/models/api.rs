@@ -13,7 +13,7 @@ use crate::config::{ModelApi, ModelSettings};
 /// The last segment of a model's URL.
 pub(super) fn route(settings: &ModelSettings) -> &'static str {
     match (settings.api, settings.dims) {
-        (ModelApi::Openai, _) => "embeddings",
+        (ModelApi::Openai | ModelApi::Local, _) => "embeddings",
         (ModelApi::Cohere, 0) => "rerank",
         (ModelApi::Cohere, _) => "embed",
     }
@@ -27,7 +27,7 @@ pub(super) fn embed_request(
 ) -> Value {
     let model = settings.provider_name();
     let (mut body, dims_field) = match settings.api {
-        ModelApi::Openai => (
+        ModelApi::Openai | ModelApi::Local => (
             json!({"model": model, "input": texts, "encoding_format": "float"}),
             "dimensions",
         ),
@@ -95,7 +95,7 @@ pub(super) fn parse_vectors(
     dims: u32,
 ) -> Result<(Vec<Vec<f32>>, Option<u64>), Failure> {
     let (vectors, tokens) = match api {
-        ModelApi::Openai => {
+        ModelApi::Openai | ModelApi::Local => {
             let OpenaiResponse { data, usage } = parse(body)?;
             let vectors = data.into_iter().map(|item| (item.index, item.embedding));
             let tokens = usage["prompt_tokens"]

@@ -23,6 +23,8 @@ pub(super) enum Failure {
     InvalidResponse(String),
     /// The same call would fail again.
     Refusal(String),
+    /// The files or the settings of a local model do not make one.
+    Unusable(String),
 }
 
 impl Failure {
@@ -52,7 +54,7 @@ impl Failure {
     pub(super) fn retry_after_ms(&self) -> Option<u64> {
         match self {
             Self::RateLimit(delay_ms) | Self::Outage(_, delay_ms) => Some(delay_ms.unwrap_or(0)),
-            Self::InvalidResponse(_) | Self::Refusal(_) => None,
+            Self::InvalidResponse(_) | Self::Refusal(_) | Self::Unusable(_) => None,
         }
     }
 
@@ -62,7 +64,7 @@ impl Failure {
             Self::RateLimit(_) => "rate_limited",
             Self::Outage(..) => "unavailable",
             Self::InvalidResponse(_) => "invalid",
-            Self::Refusal(_) => "refused",
+            Self::Refusal(_) | Self::Unusable(_) => "refused",
         }
     }
 
@@ -88,6 +90,11 @@ impl Failure {
                 ErrorKind::InvalidRequest,
                 Code::ModelRefused,
                 &format!("refused the call: {problem}"),
+            ),
+            Self::Unusable(problem) => error(
+                ErrorKind::InvalidRequest,
+                Code::ModelRefused,
+                &format!("cannot be loaded: {problem}"),
             ),
         }
     }

@@ -1,14 +1,16 @@
-//! Embedding and reranking models behind HTTP APIs.
+//! Embedding and reranking models, behind HTTP APIs or in this process.
 //!
 //! Owns: prefixes, batches, the bound on concurrent calls, retries, and the checks of what a provider returns. Must not know:
 //! schemas, documents, namespaces. Read `model.rs` first. `api.rs` has the providers' JSON, `failure.rs` the meaning of their
-//! statuses, and `transport.rs` the HTTP client.
+//! statuses, `transport.rs` the HTTP client, and `local/` the models that need none.
 
 // Without the HTTP client, nothing sends a request or reads a status.
 #![cfg_attr(not(feature = "cloud"), allow(dead_code))]
 
 mod api;
 mod failure;
+#[cfg_attr(not(feature = "local-models"), path = "no_local.rs")]
+mod local;
 mod meter;
 mod model;
 mod texts;
@@ -41,8 +43,24 @@ impl Models {
         Self(settings.iter().map(entry).collect())
     }
 
-    /// Finds an embedding model. Errors: `InvalidRequest` with code `model_not_found`.
-    pub fn embedder(&self, name: &str) -> Result<(&Model, &ModelIdentity)> {
+    /// Whether the settings name no model.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Loads the local models, so that no request has to wait for a download. A failure is logged, and the next call tries again.
+    pub async fn load_all(&self) {
+        for (name, model) in &self.0 {
+            if let Err(error) = model.load().await {
+                tracing::warn!(model = name, error = error.chain(), "cannot load a model");
+            }
+        }
+    }
+
+    /// Finds an embedding model. The fingerprint of a local one is provisional until [`Model::load`].
+    ///
+    /// Errors: `InvalidRequest` with code `model_not_found`.
+    pub fn embedder(&self, name: &str) -> Result<(&Model, ModelIdentity)> {
         let model = self.0.get(name);
         model
             .and_then(|model| Some((model, model.identity()?)))
@@ -51,8 +69,10 @@ impl Models {
 
     /// Finds the model that has made the vectors of an embedding.
     ///
-    /// Errors: `InvalidRequest` with code `model_not_found`, or `model_changed` if its name now means another.
-    pub fn embedder_for(&self, embedding: &Embedding) -> Result<&Model> {
+    /// Errors: `InvalidRequest` with code `model_not_found`, or `model_changed` if its name now means another; those of
+    /// [`Model::load`].
+    pub async fn embedder_for(&self, embedding: &Embedding) -> Result<&Model> {
+        self.embedder(&embedding.model)?.0.load().await?;
         let (model, identity) = self.embedder(&embedding.model)?;
         if identity.fingerprint == embedding.fingerprint {
             return Ok(model);
@@ -81,7 +101,9 @@ impl Models {
             .iter()
             .filter(|(_, model)| model.identity().is_some() == embeds);
         let names: Vec<String> = models.map(|(name, _)| format!("`{name}`")).collect();
-        let advice = if names.is_empty() {
+        let advice = if embeds && name == ModelSettings::DEFAULT_NAME && names.is_empty() {
+            "start the server with --embed".to_owned()
+        } else if names.is_empty() {
             "an operator can add it to `[[models]]` in the server's settings".to_owned()
         } else {
             format!("expected {}", names.join(" or "))

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde_json::Value;
+use tokio::sync::OnceCell;
 
 use super::api;
 use super::failure::Failure;
+use super::local::LocalModel;
 use super::meter::ModelMeter;
 use super::texts::{self, TextRole};
 use super::transport::Transport;
 use crate::boxed;
-use crate::config::ModelSettings;
+use crate::config::{ModelApi, ModelSettings};
 use crate::error::Result;
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::runtime::{ComputePool, FairSemaphore, SemaphoreLimits};
@@ -57,6 +59,7 @@ pub struct Model {
     context: Arc<ModelContext>,
     transport: Transport,
     permits: FairSemaphore,
+    local: OnceCell<LocalModel>,
 }
 
 /// The calls that one queue may have in flight. The rest is kept for others, which then need not wait for a slow call to end.
@@ -75,13 +78,37 @@ impl Model {
                 wait_ms: settings.request_timeout_ms,
             }),
             transport: Transport::default(),
+            local: OnceCell::new(),
             settings,
             context,
         }
     }
 
-    pub(super) fn identity(&self) -> Option<&ModelIdentity> {
-        self.identity.as_ref()
+    pub(super) fn identity(&self) -> Option<ModelIdentity> {
+        let mut identity = self.identity.clone()?;
+        if let Some(local) = self.local.get() {
+            identity.fingerprint.clone_from(&local.fingerprint);
+        }
+        Some(identity)
+    }
+
+    /// Downloads and loads a local model, once. Errors: `InvalidRequest` for its files or settings, `Unavailable`. Cancel safe.
+    #[boxed]
+    pub async fn load(&self) -> Result<()> {
+        self.local().await.map(drop)
+    }
+
+    async fn local(&self) -> Result<Option<&LocalModel>> {
+        if self.settings.api != ModelApi::Local {
+            return Ok(None);
+        }
+        let local = self
+            .local
+            .get_or_try_init(|| Box::pin(LocalModel::load(&self.settings)));
+        let local = local
+            .await
+            .map_err(|failure| failure.into_error(&self.settings.name))?;
+        Ok(Some(local))
     }
 
     /// Returns a finite vector of `dims` dimensions for each text, in order.
@@ -94,23 +121,26 @@ impl Model {
         meter: &ModelMeter,
     ) -> Result<Vec<Vec<f32>>> {
         let (api, clock) = (self.settings.api, &self.context.clock);
-        let began_ms = clock.monotonic_ms();
+        let (began_ms, local) = (clock.monotonic_ms(), self.local().await?);
         let embed_batch = |batch: Vec<String>| async move {
-            let (n_texts, request) = (
-                batch.len(),
-                api::embed_request(&self.settings, &batch, role, dims),
-            );
-            let parse = move |body: &[u8]| api::parse_vectors(api, body, n_texts, dims);
-            let (vectors, tokens) = self
-                .call(&request, n_texts, dims as usize, parse, meter)
-                .await?;
-            let estimate = || {
-                batch
-                    .iter()
-                    .map(|text| text.len().div_ceil(BYTES_PER_TOKEN) as u64)
-                    .sum()
+            let n_texts = batch.len();
+            let (vectors, tokens) = match local {
+                Some(local) => {
+                    self.call_local(n_texts, local.embed(batch, role, dims))
+                        .await?
+                }
+                None => {
+                    let request = api::embed_request(&self.settings, &batch, role, dims);
+                    let parse = move |body: &[u8]| api::parse_vectors(api, body, n_texts, dims);
+                    let (vectors, tokens) = self
+                        .call(&request, n_texts, dims as usize, parse, meter)
+                        .await?;
+                    let estimates = batch
+                        .iter()
+                        .map(|text| text.len().div_ceil(BYTES_PER_TOKEN) as u64);
+                    (vectors, tokens.unwrap_or_else(|| estimates.sum()))
+                }
             };
-            let tokens = tokens.unwrap_or_else(estimate);
             meter.add_embedding(tokens, 0);
             let tokens_total = &self.context.metrics.tokens_total;
             tokens_total
@@ -134,13 +164,20 @@ impl Model {
         meter: &ModelMeter,
     ) -> Result<Vec<f64>> {
         let query = &texts::parts(&self.settings, TextRole::Query, query).concat();
+        let local = self.local().await?;
         let score_batch = |batch: Vec<String>| async move {
-            let (n_documents, request) = (
-                batch.len(),
-                api::rerank_request(&self.settings, query, &batch),
-            );
-            let parse = move |body: &[u8]| api::parse_scores(body, n_documents);
-            let scores = self.call(&request, n_documents, 1, parse, meter).await?;
+            let n_documents = batch.len();
+            let scores = match local {
+                Some(local) => {
+                    self.call_local(n_documents, local.rerank(query, batch))
+                        .await?
+                }
+                None => {
+                    let request = api::rerank_request(&self.settings, query, &batch);
+                    let parse = move |body: &[u8]| api::parse_scores(body, n_documents);
+                    self.call(&request, n_documents, 1, parse, meter).await?
+                }
+            };
             meter.add_reranked(n_documents);
             Ok(scores)
         };
@@ -175,13 +212,40 @@ impl Model {
                 work(batch).await.map(|results| (range.start, results))
             });
         }
-        let calls = stream::iter(calls).buffer_unordered(share_of(self.settings.max_concurrent));
+        let concurrency = match self.settings.api {
+            // Its batch already fills all threads.
+            ModelApi::Local => 1,
+            ModelApi::Openai | ModelApi::Cohere => share_of(self.settings.max_concurrent),
+        };
+        let calls = stream::iter(calls).buffer_unordered(concurrency);
         let mut batches: Vec<(usize, Vec<T>)> = span.scope(calls.try_collect()).await?;
         batches.sort_by_key(|(start, _)| *start);
         Ok(batches
             .into_iter()
             .flat_map(|(_, results)| results)
             .collect())
+    }
+
+    /// Counts a batch of a local model as a call. It would fail again, so it is not repeated.
+    async fn call_local<T>(
+        &self,
+        n_texts: usize,
+        work: impl Future<Output = Result<T, Failure>> + Send,
+    ) -> Result<T> {
+        let (ModelContext { clock, metrics, .. }, name) =
+            (&*self.context, self.settings.name.as_str());
+        let began_us = clock.monotonic_us();
+        let result = work.await;
+        let label = result.as_ref().map_or_else(Failure::label, |_| "ok");
+        metrics.calls_total.with_label_values(&[name, label]).inc();
+        let call_seconds = metrics.call_seconds.with_label_values(&[name]);
+        call_seconds.observe(clock.seconds_since(began_us));
+        let results = result.map_err(|failure| failure.into_error(name))?;
+        metrics
+            .texts_total
+            .with_label_values(&[name])
+            .inc_by(n_texts as u64);
+        Ok(results)
     }
 
     /// Sends a request until it succeeds, or the attempts or their time are used up.

@@ -23,8 +23,10 @@ const QUEUE_JOBS_PER_THREAD: usize = 16;
 const INLINE_BYTES_MAX: u64 = 64 << 10;
 
 /// The `nice` value of background threads: under contention they get a tenth of a normal thread's CPU time.
-#[cfg(target_os = "linux")]
 const BACKGROUND_NICENESS: i32 = 10;
+/// The `nice` values of a local model's threads, for queries and for writes.
+const MODEL_NICENESS: i32 = 5;
+const MODEL_WRITE_NICENESS: i32 = 15;
 
 type Job = Box<dyn FnOnce() + Send>;
 type ErasedWork = Box<dyn FnOnce() -> ErasedOutput + Send>;
@@ -75,7 +77,9 @@ impl ComputePool {
             0 => (n_cores() / 2).max(1),
             n => n,
         };
-        let pool = Self::start(n_threads, "background", lower_priority)?;
+        let pool = Self::start(n_threads, "background", || {
+            lower_priority_to(BACKGROUND_NICENESS)
+        })?;
         self.background_pool = Some(Box::new(pool));
         Ok(self)
     }
@@ -88,6 +92,18 @@ impl ComputePool {
             scheduler::run_when_idle,
         )?));
         Ok(self)
+    }
+
+    /// Starts the threads of a local model: up to `max_threads` for queries, and as many background threads for documents. All
+    /// yield to searches. Errors: `Internal` if a thread cannot start.
+    pub fn for_model(max_threads: usize) -> Result<Self> {
+        let n_threads = max_threads.clamp(1, n_cores());
+        let mut pool = Self::start(n_threads, "model", || lower_priority_to(MODEL_NICENESS))?;
+        let documents = Self::start(n_threads, "model-write", || {
+            lower_priority_to(MODEL_WRITE_NICENESS)
+        })?;
+        pool.background_pool = Some(Box::new(documents));
+        Ok(pool)
     }
 
     /// Starts threads, each of which runs `on_start` first.
@@ -297,14 +313,13 @@ pub(super) fn n_cores() -> usize {
 }
 
 /// Lowers the current thread's scheduling priority. Best effort.
-fn lower_priority() {
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+fn lower_priority_to(niceness: i32) {
     // Only Linux has per-thread priorities; elsewhere this would affect the whole process.
     #[cfg(target_os = "linux")]
     // A privileged process that was started with a lower priority would otherwise raise it.
-    if rustix::process::getpriority_process(None)
-        .is_ok_and(|niceness| niceness < BACKGROUND_NICENESS)
-    {
-        let _ = rustix::process::setpriority_process(None, BACKGROUND_NICENESS);
+    if rustix::process::getpriority_process(None).is_ok_and(|current| current < niceness) {
+        let _ = rustix::process::setpriority_process(None, niceness);
     }
 }
 

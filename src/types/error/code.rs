@@ -48,6 +48,8 @@ codes! {
     DataCorrupt => "data_corrupt",
     /// The document does not exist or is hidden.
     DocumentNotFound => "document_not_found",
+    /// No model fills the attribute.
+    EmbeddingNotFound => "embedding_not_found",
     /// Another server flushed first, or aborted this flush's claim.
     FlushSuperseded => "flush_superseded",
     /// The API key or token does not allow the request.

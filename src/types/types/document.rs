@@ -8,8 +8,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::condition::Condition;
-use super::embedding::{EmbedChange, Embedding, EmbeddingUsage};
+use super::embedding::{BackfillTexts, EmbedChange, Embedding, EmbeddingUsage};
 use super::filter::Filter;
+use super::multi_vector::MultiVector;
 use super::operation::{DocumentOperation, OperationFailure};
 use super::system::Purge;
 use super::{AttributeType, DistanceMetric, FullTextChange, IdKind, NamespaceSchema};
@@ -168,6 +169,9 @@ pub struct AttributeSpec {
     /// `embed`, if given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embed: Option<EmbedChange>,
+    /// The shape, if the type is a list of vectors, for which `kind` is `Bytes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub multi_vector: Option<MultiVector>,
 }
 
 /// Tells a field that is null from one that is absent.
@@ -190,6 +194,7 @@ impl AttributeSpec {
             metric: None,
             sparse_knn: false,
             embed: None,
+            multi_vector: None,
         }
     }
 }
@@ -272,6 +277,9 @@ pub struct WriteBatch {
     /// under exactly these.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub embeddings: BTreeMap<String, Embedding>,
+    /// In place of `patch_condition`, for patches that only add vectors.
+    #[serde(skip)]
+    pub backfill: Option<Arc<BackfillTexts>>,
 }
 
 impl WriteBatch {
@@ -279,7 +287,7 @@ impl WriteBatch {
     pub fn metric_for(&self, schema: &NamespaceSchema) -> Option<DistanceMetric> {
         let default_metric = self
             .default_metric
-            .filter(|_| schema.metric.is_none() && !schema.vectors().is_empty());
+            .filter(|_| schema.metric.is_none() && schema.needs_metric());
         self.distance_metric.or(default_metric)
     }
 
@@ -316,7 +324,7 @@ impl WriteBatch {
     /// Whether its schema names an embedding model.
     pub fn declares_embedding(&self) -> bool {
         let mut specs = self.schema.iter().flat_map(|spec| spec.attributes.values());
-        specs.any(|spec| matches!(spec.embed, Some(EmbedChange::Declare(_))))
+        specs.any(|spec| spec.embed.as_ref().and_then(EmbedChange::spec).is_some())
     }
 
     /// Whether it selects documents by filter.

@@ -1,8 +1,13 @@
 //! Embeddings: the rule by which a model fills a vector attribute from a text attribute.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-/// The origin of a vector attribute's values. Every document with a text in `source` has the vector.
+use super::DocId;
+
+/// The origin of a vector attribute's values. Every document with a text in `source` has the vector, unless a backfill is left.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Embedding {
     /// The name of the text attribute.
@@ -11,15 +16,78 @@ pub struct Embedding {
     pub model: String,
     /// The model's fingerprint when the embedding was declared.
     pub fingerprint: String,
+    /// Whether queries on the text attribute use another of its embeddings.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_secondary: bool,
+    /// Present while documents from before the embedding may lack the vector.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<Backfill>,
+}
+
+impl Embedding {
+    /// Whether both give a document the same vector.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        (&self.source, &self.model, &self.fingerprint)
+            == (&other.source, &other.model, &other.fingerprint)
+    }
+}
+
+/// The state of the work that embeds stored texts.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Backfill {
+    /// Servers work on it.
+    Running,
+    /// A user has paused it.
+    Paused,
+    /// An error that would recur has stopped it.
+    Failed(String),
+}
+
+/// The texts that a backfill has made vectors of. A vector is stored only if its document has none, and still has that text.
+#[derive(Debug)]
+pub struct BackfillTexts {
+    /// The vector attribute.
+    pub attribute: String,
+    /// The text of each document.
+    pub texts: BTreeMap<DocId, Arc<str>>,
+}
+
+/// A change to one embedding.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EmbeddingUpdate {
+    /// Pauses, resumes or stops its backfill, if one is left.
+    SetBackfill(Backfill),
+    /// Records that every text has its vector.
+    #[doc(hidden)]
+    CompleteBackfill,
+    /// Makes queries on the text attribute use it.
+    MakePrimary,
+    /// Ends it. The vectors stay.
+    Remove,
 }
 
 /// The option `embed` of a text attribute in a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EmbedChange {
-    /// Ends the embedding. The vectors stay.
+    /// Ends the embeddings of the text. The vectors stay.
     Remove,
     /// Starts the embedding, or repeats its declaration.
     Declare(EmbedSpec),
+    /// Like `Declare`, also beside another embedding of the text.
+    Add(EmbedSpec),
+    /// Changes the embedding that fills this vector attribute.
+    Update(String, EmbeddingUpdate),
+}
+
+impl EmbedChange {
+    /// The declaration, if it is one.
+    pub fn spec(&self) -> Option<&EmbedSpec> {
+        match self {
+            Self::Declare(spec) | Self::Add(spec) => Some(spec),
+            Self::Remove | Self::Update(..) => None,
+        }
+    }
 }
 
 /// The declaration of an embedding.
@@ -78,6 +146,8 @@ pub struct EmbeddingUsage {
     pub tokens: u64,
     /// The time that the request waited for them, milliseconds.
     pub elapsed_ms: u64,
+    /// Whether a query has searched vectors that a backfill has yet to complete.
+    pub is_incomplete: bool,
 }
 
 /// Whether a text has nothing for a model to read. Providers refuse such texts.

@@ -12,6 +12,7 @@ pub mod full_text;
 pub mod id;
 pub mod limits;
 pub mod map;
+pub mod multi_vector;
 pub mod nesting;
 pub mod numbers;
 pub mod operation;

@@ -2,6 +2,7 @@
 
 use super::NamespaceSchema;
 use super::filter::Filter;
+use super::multi_vector::encoded_list;
 use super::nesting::is_below;
 
 /// A row security policy. A query under it reads the namespace as if nothing else had been written.
@@ -33,7 +34,8 @@ impl RowPolicy {
         // A text can be guessed from its vector, or from its distance to queries.
         attributes.retain(|name, attribute| {
             let mut sources = attribute.embedding.iter();
-            !is_hidden(name) && !sources.any(|embedding| is_hidden(&embedding.source))
+            !is_hidden(encoded_list(name).unwrap_or(name))
+                && !sources.any(|embedding| is_hidden(&embedding.source))
         });
         nesting
             .0

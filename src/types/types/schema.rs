@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::embedding::Embedding;
+use super::multi_vector::{self, MultiVector};
 use super::nesting::Containers;
-use super::{AttributeType, FullText, IdKind, ScalarType, limits, system};
+use super::{AttributeType, FullText, IdKind, ScalarType, Value, VectorElement, limits, system};
 use crate::error::{Error, Result};
 
 /// The permanent number of an attribute, never reused: dropping and re-adding a name makes a new one.
@@ -80,9 +81,18 @@ pub struct AttributeSchema {
     /// The text and the model that fill this dense vector, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub embedding: Option<Embedding>,
+    /// The shape of the values, if these bytes are a list of vectors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub multi_vector: Option<MultiVector>,
 }
 
 impl AttributeSchema {
+    /// The type as the API spells it.
+    pub fn type_name(&self) -> String {
+        self.multi_vector
+            .map_or_else(|| self.kind.to_string(), |shape| shape.to_string())
+    }
+
     /// Whether it is a dense vector that every written document must have.
     pub fn is_required(&self) -> bool {
         self.kind.is_vector() && !self.optional
@@ -118,12 +128,12 @@ impl NamespaceSchema {
     /// The format level that introduced optional vectors.
     pub const OPTIONAL_VECTORS_LEVEL: u16 = 6;
 
-    /// The format level that introduced embeddings.
+    /// The format level that introduced embeddings and lists of vectors.
     pub const EMBEDDINGS_LEVEL: u16 = 7;
 
     /// The format level that a reader must support: an older one would return hidden documents, or take the schema for damage.
     pub fn level(&self) -> u16 {
-        if self.has_embeddings() {
+        if self.has_embeddings() || self.has_multi_vectors() {
             Self::EMBEDDINGS_LEVEL
         } else if self.attributes.values().any(|attribute| attribute.optional) {
             Self::OPTIONAL_VECTORS_LEVEL
@@ -185,10 +195,16 @@ impl NamespaceSchema {
         self.embeddings().next().is_some()
     }
 
-    /// Finds the embedding of a text attribute, with the name of its vector attribute.
+    /// The embeddings of a text attribute, each with the name of its vector attribute.
+    pub fn embeddings_of(&self, source: &str) -> impl Iterator<Item = (&str, &Embedding)> {
+        self.embeddings()
+            .filter(move |(_, embedding)| embedding.source == source)
+    }
+
+    /// Finds the primary embedding of a text attribute, with the name of its vector attribute.
     pub fn embedding_of(&self, source: &str) -> Option<(&str, &Embedding)> {
         self.embeddings()
-            .find(|(_, embedding)| embedding.source == source)
+            .find(|(_, embedding)| embedding.source == source && !embedding.is_secondary)
     }
 
     /// The schema with plain optional vectors in place of embeddings, under which a text binds without its vector.
@@ -198,6 +214,56 @@ impl NamespaceSchema {
             attribute.optional |= attribute.embedding.take().is_some();
         }
         self
+    }
+
+    /// Whether any attribute is a list of vectors.
+    pub fn has_multi_vectors(&self) -> bool {
+        self.attributes
+            .values()
+            .any(|attribute| attribute.multi_vector.is_some())
+    }
+
+    /// Converts a stored value to the one that users see, which differs for a list of vectors.
+    pub fn decode(&self, name: &str, value: &mut Value) {
+        if let Value::Bytes(bytes) = value
+            && let Some(shape) = self.get(name).and_then(|attribute| attribute.multi_vector)
+        {
+            *value = shape.decode(bytes);
+        }
+    }
+
+    /// Whether any attribute is searched by the namespace's metric.
+    pub fn needs_metric(&self) -> bool {
+        (self.attributes.values())
+            .any(|attribute| attribute.kind.is_vector() || attribute.multi_vector.is_some())
+    }
+
+    /// Adds a list of vectors, and its hidden vector if it is indexed. Errors: as `add`.
+    pub fn add_multi_vector(&mut self, name: &str, shape: MultiVector) -> Result<AttrId> {
+        if !(1..=multi_vector::DIMS_MAX).contains(&shape.dims) {
+            return Err(Error::invalid(format!(
+                "attribute `{name}`: expected vectors of 1 to {} dimensions, found {}",
+                multi_vector::DIMS_MAX,
+                shape.dims
+            )));
+        }
+        let id = self.add(name, AttributeType::Bytes, false)?;
+        self.attributes
+            .entry(name.to_owned())
+            .and_modify(|attribute| attribute.multi_vector = Some(shape));
+        if shape.is_indexed {
+            let kind = AttributeType::Vector {
+                dims: multi_vector::ENCODING_DIMS as u32,
+                element: VectorElement::F16,
+            };
+            self.check_room(name, kind)?;
+            let encoding = multi_vector::encoding_name(name);
+            self.insert(&encoding, kind, false);
+            self.attributes
+                .entry(encoding)
+                .and_modify(|attribute| attribute.optional = true);
+        }
+        Ok(id)
     }
 
     /// The dimensions of a dense vector attribute.
@@ -234,6 +300,7 @@ impl NamespaceSchema {
             full_text: None,
             optional: false,
             embedding: None,
+            multi_vector: None,
         };
         schema.attributes.insert("$seq".to_owned(), seq);
         schema
@@ -242,6 +309,11 @@ impl NamespaceSchema {
     /// Adds an attribute under a new number. Errors: `InvalidRequest` for a bad name or over a limit.
     pub fn add(&mut self, name: &str, kind: AttributeType, filterable: bool) -> Result<AttrId> {
         validate_attribute_name(name)?;
+        self.check_room(name, kind)?;
+        Ok(self.insert(name, kind, filterable))
+    }
+
+    fn check_room(&self, name: &str, kind: AttributeType) -> Result<()> {
         if self.attributes.len() >= limits::ATTRIBUTES_MAX {
             return Err(Error::invalid(format!(
                 "too many attributes: adding `{name}` would exceed {}",
@@ -254,7 +326,7 @@ impl NamespaceSchema {
                 limits::VECTOR_ATTRIBUTES_MAX
             )));
         }
-        Ok(self.insert(name, kind, filterable))
+        Ok(())
     }
 
     fn insert(&mut self, name: &str, kind: AttributeType, filterable: bool) -> AttrId {
@@ -273,6 +345,7 @@ impl NamespaceSchema {
                 full_text: None,
                 optional: false,
                 embedding: None,
+                multi_vector: None,
             },
         );
         id

@@ -181,27 +181,36 @@ async fn answer(
         .into_response()
 }
 
+/// Serves on a loopback port, until the returned tasks are dropped.
+pub(crate) async fn serve(app: Router) -> (String, JoinSet<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let mut server = JoinSet::new();
+    server.spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((socket, _)) = listener.accept().await {
+            let service = TowerToHyperService::new(app.clone());
+            connections.spawn(async move {
+                drop(
+                    Builder::new(TokioExecutor::new())
+                        .serve_connection(TokioIo::new(socket), service)
+                        .await,
+                );
+            });
+        }
+    });
+    (url, server)
+}
+
 impl Provider {
     pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let (ledger, mut server) = (Arc::<Mutex<Ledger>>::default(), JoinSet::new());
-        let app = Router::new()
-            .fallback(answer)
-            .with_state(Arc::clone(&ledger));
-        server.spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((socket, _)) = listener.accept().await {
-                let service = TowerToHyperService::new(app.clone());
-                connections.spawn(async move {
-                    drop(
-                        Builder::new(TokioExecutor::new())
-                            .serve_connection(TokioIo::new(socket), service)
-                            .await,
-                    );
-                });
-            }
-        });
+        let ledger = Arc::<Mutex<Ledger>>::default();
+        let (url, server) = serve(
+            Router::new()
+                .fallback(answer)
+                .with_state(Arc::clone(&ledger)),
+        )
+        .await;
         Self {
             url,
             ledger,

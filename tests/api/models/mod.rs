@@ -1,15 +1,21 @@
 //! Embedding and reranking, against a provider that the tests start.
 
+mod backfills;
 mod history;
 mod library;
 mod loads;
+#[cfg(feature = "local-models")]
+mod local;
 pub(crate) mod mock;
 mod providers;
 mod queries;
 mod schemas;
+mod semantic;
+mod switch;
 mod writes;
 
 use elacsym::config::ModelSettings;
+use elacsym::runtime::clock::sleep_ms;
 use serde_json::{Value, json};
 
 use self::mock::{Provider, vector_of};
@@ -74,4 +80,38 @@ async fn embedded_texts(rig: &Rig, namespace: &str) -> Vec<String> {
         .iter()
         .map(check)
         .collect()
+}
+
+/// Runs a server's background work on models until `event` resolves, and then stops it as a kill would.
+async fn with_backfills<T>(rig: &Rig, event: impl Future<Output = T>) -> T {
+    tokio::select! {
+        biased;
+        output = event => output,
+        () = rig.engine.run_models() => panic!("the server has stopped"),
+    }
+}
+
+/// Waits until no backfill of a namespace is running, and returns its embeddings.
+async fn idle_embeddings(rig: &Rig, namespace: &str) -> Value {
+    loop {
+        let embeddings = rig
+            .get(&format!("/v1/namespaces/{namespace}/embeddings"))
+            .await["embeddings"]
+            .take();
+        if embeddings
+            .as_array()
+            .expect("a list")
+            .iter()
+            .all(|embedding| embedding["backfill"] != "running")
+        {
+            return embeddings;
+        }
+        sleep_ms(5).await;
+    }
+}
+
+/// Runs the backfills of `t` to their end, and returns its embeddings.
+async fn backfill(rig: &Rig) -> Value {
+    rig.get("schema").await;
+    with_backfills(rig, idle_embeddings(rig, "t")).await
 }

@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::mock::{DIMS, vector_of};
-use super::{MODEL, NO_TEXTS, embedded_texts, nearest, numbers, rows, schema, start, upsert};
+use super::{
+    MODEL, NO_TEXTS, backfill, embedded_texts, nearest, numbers, rows, schema, start, upsert,
+};
 use crate::rig::{QUERY, Rig, WRITE, assert_includes};
 
 #[tokio::test]
@@ -191,23 +193,11 @@ async fn embedding_can_be_removed_but_not_changed() {
 }
 
 #[tokio::test]
-async fn embedding_is_added_only_where_no_stored_text_would_lack_its_vector() {
-    let (mut rig, _provider) = start().await;
+async fn new_text_attribute_and_required_vector_need_no_backfill() {
+    let (rig, _provider) = start().await;
     let first = json!({"id": 1, "text": "old", "vector": vector_of("old")});
     rig.write(json!({"upsert_rows": [first], "distance_metric": "euclidean_squared"}))
         .await;
-    rig.in_every_place(async |rig| {
-        rig.refused(
-            "POST",
-            "schema",
-            schema(MODEL),
-            400,
-            "the namespace has documents",
-        )
-        .await
-    })
-    .await;
-
     let title = json!({"title": {"type": "string", "embed": "cohere/small"}});
     rig.ok("POST", "schema", title).await;
     rig.ok(
@@ -225,6 +215,11 @@ async fn embedding_is_added_only_where_no_stored_text_would_lack_its_vector() {
         Some(vector_of("head"))
     );
     assert_eq!(rig.ids(nearest("old")).await, [1]);
+    let complete = json!({"backfill": "complete"});
+    assert_includes(
+        &rig.get("embeddings").await,
+        json!({"embeddings": [complete, complete]}),
+    );
     // This vector stays required.
     rig.refused(
         "POST",
@@ -245,7 +240,7 @@ async fn embedding_is_added_only_where_no_stored_text_would_lack_its_vector() {
 }
 
 #[tokio::test]
-async fn document_that_arrives_during_the_first_call_refuses_the_declaration() {
+async fn document_that_arrives_during_the_first_call_is_backfilled() {
     let (rig, provider) = start().await;
     let (arrival, release) = provider.hold();
     let meanwhile = async {
@@ -254,16 +249,9 @@ async fn document_that_arrives_during_the_first_call_refuses_the_declaration() {
             .await;
         drop(release);
     };
-    tokio::join!(
-        rig.refused(
-            "POST",
-            WRITE,
-            upsert(&["a"]),
-            400,
-            "the namespace has documents"
-        ),
-        meanwhile
-    );
+    tokio::join!(rig.write(upsert(&["a"])), meanwhile);
+    backfill(&rig).await;
+    assert_eq!(embedded_texts(&rig, "t").await, ["a", "plain"]);
 }
 
 #[tokio::test]

@@ -61,6 +61,7 @@ fn rule(route: &Route) -> (Level, bool) {
             "NS/stats"
             | "NS/config/compaction"
             | "NS/config/synonyms"
+            | "NS/embeddings"
             | "NS/branch"
             | "NS/snapshots"
             | "NS/documents/{id}/history"
@@ -89,6 +90,8 @@ fn rule(route: &Route) -> (Level, bool) {
             "POST",
             "NS/undelete" | "NS/undo" | "NS/snapshots/{name}/restore" | "NS/backups/{name}/restore",
         ) => (Admin, true),
+        ("PUT" | "PATCH" | "DELETE", "NS/embeddings/{name}") => (Writer, true),
+        ("POST", "NS/embeddings/{name}/compare") => (Admin, false),
         ("GET" | "POST", "NS/backups") | ("GET", "NS/backups/{name}/verify") => (Admin, false),
         ("GET", "/admin/namespaces/{ns}" | "/admin/namespaces/{ns}/stats") => (Admin, false),
         (_, path) if path.starts_with("/admin/") => (Operator, false),

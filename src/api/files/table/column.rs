@@ -90,7 +90,7 @@ impl Kind {
             Self::Date(order) => cell::date(text, order).filter(
                 |date| matches!(date, RawValue::String(iso) if raw::datetime(iso).is_some()),
             ),
-            Self::List => lists::parse(text),
+            Self::List => lists::parse(text).or_else(|| lists::parse_vectors(text)),
         }
     }
 

@@ -22,6 +22,19 @@ pub(super) fn parse(text: &str) -> Option<RawValue> {
     list(items)
 }
 
+/// Parses a list of vectors. A column is never guessed to hold these, since no attribute is inferred for them.
+pub(super) fn parse_vectors(text: &str) -> Option<RawValue> {
+    let mut rest = text.strip_prefix('[')?.strip_suffix(']')?.trim();
+    let mut vectors = Vec::new();
+    while !rest.is_empty() {
+        let (items, after) = rest.strip_prefix('[')?.split_once(']')?;
+        vectors.push(list(items).filter(|vector| matches!(vector, RawValue::Numbers { .. }))?);
+        let after = after.trim_start();
+        rest = after.strip_prefix(',').unwrap_or(after).trim_start();
+    }
+    Some(RawValue::Array(vectors))
+}
+
 /// Whether a text is a list of numbers of which NumPy has printed only the ends.
 pub(super) fn is_abbreviated(text: &str) -> bool {
     text.starts_with('[')

@@ -143,9 +143,22 @@ fn column_type_is_inferred_from_all_its_cells() {
         (&["$1", "2", "3"], "string"),
         (&["[1, 2]", "[]"], "list"),
         (&["[\"a\", \"b\"]"], "list"),
+        (&["[[1, 2], [3, 4]]"], "string"),
         (&["", ""], "string"),
     ] {
         assert_eq!(column(cells), kind, "{cells:?}");
+    }
+}
+
+#[test]
+fn lists_of_vectors_are_read_as_json_and_numpy_print_them() {
+    let read = |text| super::lists::parse_vectors(text);
+    let expected = read("[[1.0,2.5],[3.0,-4.0]]");
+    assert!(expected.is_some());
+    assert_eq!(read("[ [1.0, 2.5], [3.0, -4.0] ]"), expected);
+    assert_eq!(read("[[ 1.   2.5]\n [ 3.  -4. ]]"), expected);
+    for text in ["[[1, 2]", "[[1], 2]", "[[[1]]]", "[['a']]", "[[1] ... [2]]"] {
+        assert_eq!(read(text), None, "{text}");
     }
 }
 

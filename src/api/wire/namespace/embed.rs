@@ -43,7 +43,7 @@ pub(super) fn parse_embed(path: &str, value: &Value) -> Result<EmbedChange> {
     Ok(EmbedChange::Declare(spec))
 }
 
-fn check_dims(path: &str, dims: usize) -> Result<u32> {
+pub(super) fn check_dims(path: &str, dims: usize) -> Result<u32> {
     let max = limits::VECTOR_DIMS_MAX;
     let valid_dims = u32::try_from(dims)
         .ok()

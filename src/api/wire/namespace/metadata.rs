@@ -11,6 +11,7 @@ use super::full_text::FullTextConfig;
 use crate::engine::Distribution;
 use crate::engine::describe::{Description, NamespacePage};
 use crate::error::{Error, Result};
+use crate::types::multi_vector::encoded_list;
 use crate::types::{
     AttributeSchema, AttributeType, DistanceMetric, NamespaceName, NamespaceSchema, system,
 };
@@ -69,6 +70,13 @@ struct AttributeConfig {
 enum AnnConfig {
     Flag(bool),
     Metric(MetricConfig),
+    List {
+        /// The name of the metric.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        distance_metric: Option<&'static str>,
+        /// Whether the list of vectors has an index.
+        late_interaction: bool,
+    },
 }
 
 /// The metric of a vector index.
@@ -91,7 +99,13 @@ impl From<&AttributeSchema> for AttributeConfig {
     fn from(attribute: &AttributeSchema) -> Self {
         let is_sparse = attribute.kind == AttributeType::Sparse;
         Self {
-            ann: attribute.kind.is_vector().then_some(AnnConfig::Flag(true)),
+            ann: match attribute.multi_vector {
+                Some(shape) => Some(AnnConfig::List {
+                    distance_metric: None,
+                    late_interaction: shape.is_indexed,
+                }),
+                None => attribute.kind.is_vector().then_some(AnnConfig::Flag(true)),
+            },
             embed: None,
             filterable: Some(Some(attribute.filterable)),
             full_text_search: attribute.full_text.as_ref().map(|text| Some(text.into())),
@@ -99,7 +113,7 @@ impl From<&AttributeSchema> for AttributeConfig {
             glob: attribute.glob,
             regex: attribute.regex,
             sparse_knn: is_sparse.then(|| DistanceMetric::DotProduct.into()),
-            r#type: attribute.kind.to_string(),
+            r#type: attribute.type_name(),
         }
     }
 }
@@ -113,7 +127,7 @@ fn attribute_configs(schema: &NamespaceSchema) -> BTreeMap<String, AttributeConf
     let attributes = schema
         .attributes
         .iter()
-        .filter(|(name, _)| *name != system::DELETED_AT);
+        .filter(|(name, _)| *name != system::DELETED_AT && encoded_list(name).is_none());
     let attributes = attributes.map(|(name, attribute)| {
         let embed = EmbedConfig::new(schema, name);
         (
@@ -145,8 +159,15 @@ fn metadata_schema(schema: &NamespaceSchema) -> SchemaReply {
     let mut configs = attribute_configs(schema);
     for vector in configs.values_mut().filter(|config| config.ann.is_some()) {
         vector.filterable = None;
-        if let Some(metric) = schema.metric {
-            vector.ann = Some(AnnConfig::Metric(metric.into()));
+        match (&mut vector.ann, schema.metric) {
+            (
+                Some(AnnConfig::List {
+                    distance_metric, ..
+                }),
+                metric,
+            ) => *distance_metric = metric.map(DistanceMetric::name),
+            (ann, Some(metric)) => *ann = Some(AnnConfig::Metric(metric.into())),
+            (_, None) => {}
         }
     }
     SchemaReply(configs)

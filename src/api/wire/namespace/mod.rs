@@ -2,6 +2,7 @@
 
 pub mod compaction;
 mod embed;
+pub mod embeddings;
 pub(crate) mod full_text;
 pub mod metadata;
 pub mod schema;

@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::runtime::Meter;
 use crate::types::document::{AttributeSpec, SchemaSpec};
 use crate::types::embedding::EmbedChange;
+use crate::types::multi_vector::MultiVector;
 use crate::types::{AttributeType, DistanceMetric, IdKind, schema, system};
 use crate::wire::json::common::{BoolOr, Keyword};
 use crate::wire::json::fields::{
@@ -21,7 +22,7 @@ object! {
     /// A type and its options.
     #[schemars(inline)]
     struct AttributeOptions<'a> {
-        /// The type, such as `string`, `[]int`, `[128]f32` or `{}f16`. Required unless `drop` is true.
+        /// The type, such as `string`, `[]int`, `[128]f32`, `[][128]f32` or `{}f16`. Required unless `drop` is true.
         r#type: Lazy<'a, &'a str>,
         /// Whether queries can filter and sort by the attribute.
         filterable: Optional<'a, bool>,
@@ -57,8 +58,8 @@ object! {
     struct AnnOptions {
         /// The distance metric of the namespace.
         distance_metric: Option<Keyword<DistanceMetric>>,
-        /// Not supported: must be null or false.
-        late_interaction: Option<OnlyFalse>,
+        /// Whether a list of vectors gets an index. Defaults to false.
+        late_interaction: Option<bool>,
     }
 }
 
@@ -67,23 +68,6 @@ object! {
     struct SparseOptions<'a> {
         /// The metric, which must be `dot_product`.
         distance_metric: Lazy<'a, &'a str>,
-    }
-}
-
-/// The switch of an unsupported feature.
-#[cfg_attr(
-    feature = "schema",
-    derive(schemars::JsonSchema),
-    schemars(inline, with = "bool")
-)]
-struct OnlyFalse;
-
-impl FromJson<'_> for OnlyFalse {
-    fn from_json(path: &str, value: &Value) -> Result<Self> {
-        match value {
-            Value::Bool(false) => Ok(Self),
-            _ => Err(unsupported(format!("`{path}`"))),
-        }
     }
 }
 
@@ -193,7 +177,7 @@ fn parse_attribute(
             glob: Some(false),
             fuzzy: Some(false),
             full_text: Some(None),
-            ..AttributeSpec::plain(parse_type(path, name)?)
+            ..parse_type(path, name)?
         }),
         Declaration::Options(options) => parse_options(path, options, json),
     }
@@ -204,7 +188,8 @@ fn parse_options(
     options: &AttributeOptions<'_>,
     json: &Value,
 ) -> Result<AttributeSpec> {
-    let kind = parse_type(path, required(options.r#type.parse()?, path, "type")?)?;
+    let mut plain_spec = parse_type(path, required(options.r#type.parse()?, path, "type")?)?;
+    let kind = plain_spec.kind;
     check_options(path, json, kind.is_vector())?;
     let filterable = options.filterable.get()?;
     if filterable == Some(true) && !kind.may_filter() {
@@ -217,7 +202,7 @@ fn parse_options(
         filterable,
         regex: options.regex.get()?,
         glob: options.glob.get()?,
-        metric: parse_ann(path, kind, options)?,
+        metric: parse_ann(path, &mut plain_spec, options)?,
         fuzzy: options.fuzzy.get()?,
         full_text: match options.full_text_search.get()? {
             None => None,
@@ -226,7 +211,7 @@ fn parse_options(
         },
         sparse_knn: parse_sparse(path, kind, options)?,
         embed: options.embed_change(path)?,
-        ..AttributeSpec::plain(kind)
+        ..plain_spec
     })
 }
 
@@ -276,21 +261,36 @@ fn abbreviate(value: &Value) -> &'static str {
     }
 }
 
+/// Returns the metric, and marks a list of vectors as indexed.
 fn parse_ann(
     path: &str,
-    kind: AttributeType,
+    spec: &mut AttributeSpec,
     options: &AttributeOptions<'_>,
 ) -> Result<Option<DistanceMetric>> {
+    let (path, kind) = (&child_path(path, "ann"), spec.kind);
     if let Some(Value::Bool(true) | Value::Object(_)) = options.ann.raw()
         && !kind.is_vector()
+        && spec.multi_vector.is_none()
     {
-        let message = format!("expected a vector type such as [128]f32, found `{kind}`");
-        return Err(invalid(&child_path(path, "ann"), message));
+        return Err(invalid(
+            path,
+            format!("expected a vector type such as [128]f32, found `{kind}`"),
+        ));
     }
-    Ok(match options.ann.get()? {
-        Some(BoolOr::Value(ann)) => ann.distance_metric.map(|metric| metric.0),
-        None | Some(BoolOr::Bool(_)) => None,
-    })
+    let Some(BoolOr::Value(ann)) = options.ann.get()? else {
+        return Ok(None);
+    };
+    match (&mut spec.multi_vector, ann.late_interaction == Some(true)) {
+        (Some(shape), is_indexed) => shape.is_indexed = is_indexed,
+        (None, false) => {}
+        (None, true) => {
+            return Err(invalid(
+                path,
+                format!("`late_interaction` needs a type such as [][128]f32, found `{kind}`"),
+            ));
+        }
+    }
+    Ok(ann.distance_metric.map(|metric| metric.0))
 }
 
 /// Whether `sparse_knn` is set. Errors: `InvalidRequest` for a non-sparse type, `Malformed` for a wrong shape or a metric other
@@ -315,9 +315,16 @@ fn parse_sparse(path: &str, kind: AttributeType, options: &AttributeOptions<'_>)
     }
 }
 
-fn parse_type(path: &str, name: &str) -> Result<AttributeType> {
+/// Parses a type, as a declaration without options.
+fn parse_type(path: &str, name: &str) -> Result<AttributeSpec> {
     if let Some(kind) = AttributeType::parse(name) {
-        return Ok(kind);
+        return Ok(AttributeSpec::plain(kind));
+    }
+    if let multi_vector @ Some(_) = MultiVector::parse(name) {
+        return Ok(AttributeSpec {
+            multi_vector,
+            ..AttributeSpec::plain(AttributeType::Bytes)
+        });
     }
     if is_unsupported_type(name) {
         return Err(unsupported(format!("`{path}`: type `{}`", clip(name))));

@@ -18,7 +18,7 @@ pub(super) const EMBED: &str = "Embed";
 const UNSUPPORTED_OPERATOR: &str = "VectorDist";
 
 /// A ranking: `[attribute, "ANN" or "kNN", vector]`, `[attribute, "SparseKNN", weights]`, `[attribute, "asc" or "desc"]`,
-/// a list of such orders, or a score such as `[attribute, "BM25", text]`. A vector may be `["Embed", text]` or
+/// a list of such orders, or a score such as `[attribute, "BM25", text]`. A vector may be a list of vectors, `["Embed", text]` or
 /// `["Embed", text, {"model": name}]`.
 #[cfg_attr(
     feature = "schema",
@@ -158,7 +158,7 @@ fn parse_embed(path: &str, operands: &[Value]) -> Result<RawValue> {
         .into_vector())
 }
 
-/// Parses a query vector found at `path`: numbers, base64, or a text to embed.
+/// Parses a query vector found at `path`: numbers, base64, a list of vectors, or a text to embed.
 pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
     let items = match value {
         Value::String(base64) => return Ok(RawValue::String(base64.as_str().into())),
@@ -171,7 +171,19 @@ pub(crate) fn parse_vector(path: &str, value: &Value) -> Result<RawValue> {
             return parse_embed(path, operands);
         }
         [Value::Array(_), ..] => {
-            return Err(unsupported(format!("`{path}`: a list of vectors")));
+            let is_flat = |item: &Value| {
+                item.as_array()
+                    .is_some_and(|numbers| numbers.first().is_none_or(Value::is_number))
+            };
+            let parse_item = |item: &Value| match is_flat(item) {
+                true => parse_vector(path, item),
+                false => Err(wrong_type(path, item, "a list of numbers")),
+            };
+            return items
+                .iter()
+                .map(parse_item)
+                .collect::<Result<_>>()
+                .map(RawValue::Array);
         }
         long if long.len() > limits::VECTOR_DIMS_MAX => {
             let message = format!(

@@ -187,6 +187,9 @@ pub(crate) struct EmbeddingPerformance {
     /// Milliseconds spent embedding, if a model was called.
     #[serde(skip_serializing_if = "Option::is_none")]
     embedding_ms: Option<u64>,
+    /// Present and true if a query has searched vectors that a backfill has yet to complete.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    embedding_incomplete: bool,
 }
 
 impl From<Option<EmbeddingUsage>> for EmbeddingPerformance {
@@ -194,6 +197,7 @@ impl From<Option<EmbeddingUsage>> for EmbeddingPerformance {
         Self {
             embedding_tokens: usage.map(|usage| usage.tokens),
             embedding_ms: usage.map(|usage| usage.elapsed_ms.max(1)),
+            embedding_incomplete: usage.is_some_and(|usage| usage.is_incomplete),
         }
     }
 }

@@ -10,12 +10,12 @@ use super::views::ValueView;
 use crate::error::Result;
 use crate::query::facets::{Facet, FacetValues};
 use crate::query::reply::SearchReport;
-use crate::query::search::{Interpretation, SearchBox, SearchField};
+use crate::query::search::{Interpretation, SearchBox, SearchField, semantic};
 use crate::types::limits::FACETS_MAX;
 use crate::types::limits::SEARCH_FIELD_WEIGHTS;
-use crate::wire::json::common::VectorEncoding;
+use crate::wire::json::common::{BoolOr, VectorEncoding};
 use crate::wire::json::fields::{FromJson, Object, as_object, object, required};
-use crate::wire::json::reader::{clip, invalid, unknown_variant};
+use crate::wire::json::reader::{clip, invalid, unknown_variant, wrong_type};
 
 /// Values of a facet that are returned by default.
 const DEFAULT_FACET_VALUES: usize = 10;
@@ -32,10 +32,25 @@ object! {
         operator: Option<Operator>,
         /// Whether the last word may be unfinished. Defaults to false.
         last_as_prefix: Option<bool>,
-        /// Whether words that no document contains are corrected. Defaults to true.
+        /// Whether words that no document contains are corrected. Defaults to true, unless `semantic` is above 0.
         typos: Option<bool>,
         /// Whether quotes, signs and operators have a meaning. Defaults to true; with false, all of the text is words.
         syntax: Option<bool>,
+        /// The weight of the text's meaning beside its words, 0 to 1; true is 0.5. Needs an attribute with `embed`.
+        semantic: Option<BoolOr<SemanticWeight>>,
+    }
+}
+
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+struct SemanticWeight(f64);
+
+impl FromJson<'_> for BoolOr<SemanticWeight> {
+    fn from_json(path: &str, value: &Value) -> Result<Self> {
+        match (value, value.as_f64()) {
+            (Value::Bool(flag), _) => Ok(Self::Bool(*flag)),
+            (_, Some(weight)) => Ok(Self::Value(SemanticWeight(weight))),
+            _ => Err(wrong_type(path, value, "true or a number")),
+        }
     }
 }
 
@@ -94,12 +109,24 @@ impl FromJson<'_> for SearchExpr {
             true => SearchBox::new(text),
             false => SearchBox::plain(text),
         };
-        Ok(Self(SearchBox {
+        let weight = match options.semantic {
+            None | Some(BoolOr::Bool(false)) => None,
+            Some(BoolOr::Bool(true)) => Some(semantic::DEFAULT_WEIGHT),
+            Some(BoolOr::Value(SemanticWeight(weight))) => Some(weight),
+        };
+        let search_box = SearchBox {
             fields: fields.collect::<Result<_>>()?,
             requires_all: options.operator == Some(Operator::And),
             last_as_prefix: options.last_as_prefix.unwrap_or(false),
-            corrects_typos: options.typos.unwrap_or(true),
+            // A word that no document has is what a search by meaning is for.
+            corrects_typos: options
+                .typos
+                .unwrap_or(weight.is_none_or(|weight| weight == 0.0)),
             ..defaults
+        };
+        Ok(Self(match weight {
+            Some(weight) => search_box.with_semantic(weight),
+            None => search_box,
         }))
     }
 }

@@ -282,7 +282,6 @@ fn malformed_or_unsupported_schema_is_refused() {
                 "`filterable`",
             ),
             (r#"{"a":"[0]f32"}"#, 422, "unknown type"),
-            (r#"{"a":"[][2]f32"}"#, 400, "not supported"),
             (r#"{"a":"[][2]f16"}"#, 400, "not supported"),
             (r#"{"a":"[2]f64"}"#, 422, "unknown type"),
             (r#"{"a":"[]bytes"}"#, 422, "unknown type"),

@@ -85,11 +85,6 @@ fn malformed_query_is_refused_with_status_and_message() {
                 "expected a number",
             ),
             (
-                r#"{"rank_by":["v","ANN",[[1]]],"limit":1}"#,
-                400,
-                "list of vectors",
-            ),
-            (
                 r#"{"rank_by":["v","kNN",[1]],"limit":1}"#,
                 400,
                 "needs `filters`",

@@ -172,6 +172,7 @@ pub(super) fn columns(
             full_text: None,
             optional: false,
             embedding: None,
+            multi_vector: None,
         });
         let matches_head = field_id(field) == Some(dialect::column_id(*attr))
             && *field.data_type() == dialect.column_type(*attr, column.kind)

@@ -132,6 +132,7 @@ fn segment_schema(
             full_text: current.and_then(|current| current.full_text),
             optional: false,
             embedding: None,
+            multi_vector: None,
         };
         (
             name.map_or_else(|| layout::column_name(*attr), str::to_owned),

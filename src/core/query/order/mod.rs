@@ -268,7 +268,7 @@ impl OrderTop {
                 self.offer_resolved(batch_index, batch, &columns, mask);
             }
             OrderBy::Score(score) => {
-                let scores = score.eval(batch);
+                let scores = score.eval_rows(batch, mask);
                 let mut matches = scores.found;
                 matches.and(mask);
                 let values = scores.values.into();

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 
+use super::late_interaction::LateInteraction;
 use super::request::Curve;
 use crate::filter::{self, BoundFilter, Columns, RowMask};
 use crate::rows::{self, ScalarColumn, SparseColumn, sparse};
@@ -37,6 +38,7 @@ enum Node {
     Sparse(AttrId, Arc<[sparse::Entry]>),
     /// The score column of a text clause.
     Text(AttrId),
+    LateInteraction(Arc<LateInteraction>),
     Attribute(AttrId),
     Dist(AttrId, Origin),
     Sum(Vec<Node>),
@@ -69,6 +71,18 @@ struct Column {
 }
 
 impl BoundScore {
+    /// The score that ranks by a list of vectors.
+    pub(super) fn late_interaction(ranking: LateInteraction) -> Self {
+        Self {
+            root: Node::LateInteraction(Arc::new(ranking)),
+        }
+    }
+
+    /// Whether the score stands for the distance of a list of vectors.
+    pub fn is_late_interaction(&self) -> bool {
+        matches!(self.root, Node::LateInteraction(_))
+    }
+
     /// Adds the columns it reads.
     pub fn columns(&self, into: &mut Columns) {
         self.root.columns(into);
@@ -119,6 +133,16 @@ impl BoundScore {
         self.root.is_found_by_text()
     }
 
+    /// Like [`Self::eval`], but may leave out the rows that are not in `mask`.
+    pub fn eval_rows(&self, batch: &RecordBatch, mask: &RowMask) -> Scores {
+        let Node::LateInteraction(ranking) = &self.root else {
+            return self.eval(batch);
+        };
+        let Column { values, found } =
+            positive_column(ranking.scores(batch, |row| mask.contains(row)));
+        Scores { values, found }
+    }
+
     /// Scores every row of a batch; an absent column reads as missing.
     pub fn eval(&self, batch: &RecordBatch) -> Scores {
         let Column { mut values, found } = self.root.eval(batch);
@@ -143,6 +167,9 @@ impl Node {
                 clause.columns(into);
             }
             Self::Text(_) => {}
+            Self::LateInteraction(ranking) => {
+                into.attrs.insert(ranking.attribute);
+            }
             Self::Sparse(attr, _) | Self::Attribute(attr) | Self::Dist(attr, _) => {
                 into.attrs.insert(*attr);
             }
@@ -160,7 +187,11 @@ impl Node {
             Self::Text(column) => {
                 into.insert(*column);
             }
-            Self::Filter(_) | Self::Sparse(..) | Self::Attribute(_) | Self::Dist(..) => {}
+            Self::Filter(_)
+            | Self::Sparse(..)
+            | Self::LateInteraction(_)
+            | Self::Attribute(_)
+            | Self::Dist(..) => {}
             Self::Sum(clauses) | Self::Max(clauses, _) => {
                 clauses.iter().for_each(|clause| clause.texts(into));
             }
@@ -176,7 +207,11 @@ impl Node {
     fn is_found_by_text(&self) -> bool {
         match self {
             Self::Text(_) => true,
-            Self::Filter(_) | Self::Sparse(..) | Self::Attribute(_) | Self::Dist(..) => false,
+            Self::Filter(_)
+            | Self::Sparse(..)
+            | Self::LateInteraction(_)
+            | Self::Attribute(_)
+            | Self::Dist(..) => false,
             Self::Sum(clauses) | Self::Max(clauses, _) => {
                 clauses.iter().all(Self::is_found_by_text)
             }
@@ -190,7 +225,7 @@ impl Node {
     /// Whether the node reads attribute values, so that a score of 0 still matches.
     fn reads_values(&self) -> bool {
         match self {
-            Self::Filter(_) | Self::Sparse(..) | Self::Text(_) => false,
+            Self::Filter(_) | Self::Sparse(..) | Self::LateInteraction(_) | Self::Text(_) => false,
             Self::Attribute(_) | Self::Dist(..) => true,
             Self::Sum(clauses) | Self::Max(clauses, _) => clauses.iter().any(Self::reads_values),
             Self::Product(_, clause)
@@ -209,6 +244,7 @@ impl Node {
                 found.iter().for_each(|row| values[row] = 1.0);
                 Column { values, found }
             }
+            Self::LateInteraction(ranking) => positive_column(ranking.scores(batch, |_| true)),
             Self::Sparse(attr, query) => products(batch, *attr, query),
             Self::Text(column) => {
                 let values =
@@ -301,8 +337,12 @@ fn products(batch: &RecordBatch, attr: AttrId, query: &[sparse::Entry]) -> Colum
         let column = column.filter(|column| !column.is_null(row));
         column.map_or(0.0, |column| column.dot(row, query).max(0.0))
     };
-    let values: Vec<f64> = (0..n_rows).map(product).collect();
-    let found = RowMask::from_fn(n_rows, |row| values[row] > 0.0);
+    positive_column((0..n_rows).map(product).collect())
+}
+
+/// The column in which the positive values match.
+fn positive_column(values: Vec<f64>) -> Column {
+    let found = RowMask::from_fn(values.len(), |row| values[row] > 0.0);
     Column { values, found }
 }
 

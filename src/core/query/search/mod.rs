@@ -1,7 +1,7 @@
 //! The search box: text as people type it, translated to a filter and a score. No text is an error.
 //!
 //! Must not know: stored data; the caller looks up the terms and rows that it needs. Read `syntax.rs`, `resolve/` and
-//! `lower.rs` in this order, then `variants.rs`, `typos.rs`, `synonyms.rs` and `tiers/`.
+//! `lower.rs` in this order, then `variants.rs`, `typos.rs`, `synonyms.rs`, `tiers/` and `semantic.rs`.
 //! The language: `docs/api/search.md`.
 
 mod clause;
@@ -9,6 +9,7 @@ mod condition;
 mod leaf;
 mod lower;
 mod resolve;
+pub mod semantic;
 pub mod synonyms;
 mod syntax;
 pub mod tiers;
@@ -18,7 +19,7 @@ pub mod variants;
 use std::sync::Arc;
 
 use super::facets::Facet;
-use super::request::{Compute, RankBy, Subquery};
+use super::request::{Compute, Query, RankBy, Subquery};
 use crate::error::Result;
 use crate::types::NamespaceSchema;
 use crate::types::filter::Filter;
@@ -81,6 +82,8 @@ pub struct Interpretation {
 #[derive(Debug, Clone)]
 pub struct Translation {
     root: Clause,
+    /// The part of the root that every match must satisfy, apart from its optional words.
+    conditions: Option<Clause>,
     /// The words that typo correction may replace.
     pub words: Vec<Word>,
     /// The words that may have variants.
@@ -119,6 +122,16 @@ impl SearchBox {
         Self::new(syntax::escape(text))
     }
 
+    /// Also ranks by the embedding of the text, with a weight of 0 to 1 against its words. Needs an embedded attribute.
+    #[must_use]
+    pub fn with_semantic(mut self, weight: f64) -> Self {
+        self.fields.push(SearchField {
+            attribute: semantic::FIELD.to_owned(),
+            weight,
+        });
+        self
+    }
+
     /// Translates the text, replacing words by their `corrections`. Errors: `InvalidRequest` for an unknown attribute in `fields`.
     pub fn translate(
         &self,
@@ -143,6 +156,18 @@ impl SearchBox {
 }
 
 impl Translation {
+    /// Makes the highlights of a query mark the words of the search, unless they name their own.
+    fn add_highlights(&self, query: &mut Query) {
+        for (_, compute) in &mut query.compute {
+            if let Compute::Highlight {
+                attribute, rank_by, ..
+            } = compute
+            {
+                rank_by.get_or_insert_with(|| lower::highlights(&self.root, attribute));
+            }
+        }
+    }
+
     /// Returns `base`, narrowed and ranked by the search.
     pub fn apply(&self, base: &Subquery) -> Subquery {
         let (mut subquery, mut filter) = (base.clone(), lower::filter(&self.root));
@@ -155,14 +180,7 @@ impl Translation {
                         filter = Filter::And(Vec::new());
                     }
                 }
-                for (_, compute) in &mut query.compute {
-                    if let Compute::Highlight {
-                        attribute, rank_by, ..
-                    } = compute
-                    {
-                        rank_by.get_or_insert_with(|| lower::highlights(&self.root, attribute));
-                    }
-                }
+                self.add_highlights(query);
                 &mut query.filter
             }
             Subquery::Totals(aggregate) => &mut aggregate.filter,

@@ -96,6 +96,7 @@ pub(in crate::read) fn complete_schema(
                     full_text: old_attribute.full_text.or(new_attribute.full_text),
                     optional: old_attribute.optional || new_attribute.optional,
                     embedding: old_attribute.embedding.clone(),
+                    multi_vector: old_attribute.multi_vector,
                 }
             }
             // Values of another type are not missing ones, except that a list was never found by a vector search.

@@ -6,9 +6,11 @@ use arrow_array::RecordBatch;
 
 use crate::error::{Error, Result};
 use crate::filter::{self, BoundFilter};
-use crate::types::NamespaceSchema;
+use crate::rows;
 use crate::types::condition::{Condition, Template};
 use crate::types::document::{Document, RawValue};
+use crate::types::embedding::BackfillTexts;
+use crate::types::{AttrId, NamespaceSchema, Value};
 
 /// A condition whose names and values are typed, except for values taken from the new documents.
 #[derive(Debug, Clone)]
@@ -17,6 +19,36 @@ pub enum BoundCondition {
     Fixed(BoundFilter),
     /// Rebound for each new document.
     Referring(Arc<dyn Template>),
+    /// The document lacks a vector, and has the text that its new vector was made of.
+    Backfill {
+        /// The texts.
+        texts: Arc<BackfillTexts>,
+        /// The text attribute.
+        text: AttrId,
+        /// The vector attribute.
+        vector: AttrId,
+    },
+}
+
+/// Binds the condition of a backfill's patches. Errors: `InvalidRequest` if no model fills their attribute.
+pub(super) fn bind_backfill(
+    texts: &Arc<BackfillTexts>,
+    schema: &NamespaceSchema,
+) -> Result<BoundCondition> {
+    let condition = schema.get(&texts.attribute).and_then(|vector| {
+        let text = schema.get(&vector.embedding.as_ref()?.source)?;
+        Some(BoundCondition::Backfill {
+            texts: Arc::clone(texts),
+            text: text.id,
+            vector: vector.id,
+        })
+    });
+    condition.ok_or_else(|| {
+        Error::invalid(format!(
+            "attribute `{}`: no model fills it",
+            texts.attribute
+        ))
+    })
 }
 
 /// Binds a condition. `first_document` is a new document to validate it with; a delete has none.
@@ -56,6 +88,18 @@ impl BoundCondition {
             Self::Fixed(filter) => Ok(is_match(filter)),
             Self::Referring(template) => {
                 Ok(is_match(&filter_for(&**template, new_document, schema)?))
+            }
+            Self::Backfill {
+                texts,
+                text,
+                vector,
+            } => {
+                let embedded_text = texts
+                    .texts
+                    .get(&rows::id_at(rows::id_column(current_document), 0));
+                let value = |attribute: &AttrId| rows::value_at(current_document, *attribute, 0);
+                Ok(value(vector) == Value::Null
+                    && embedded_text.cloned().map(Value::String) == Some(value(text)))
             }
         }
     }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::error::{Code, Error, ErrorKind, Result};
 use crate::types::document::{RawAttributes, RawValue, SchemaSpec, WriteBatch};
-use crate::types::embedding::{EmbedChange, EmbedSpec, Embedding, is_blank};
-use crate::types::{AttributeType, NamespaceSchema, ScalarType, VectorElement, limits};
+use crate::types::embedding::{
+    Backfill, EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate, is_blank,
+};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ScalarType, VectorElement, limits};
 
 /// Applies the `embed` options of a request, once its attributes are in `new_schema`. Errors: `InvalidRequest`.
 pub(super) fn declare(
@@ -23,10 +25,22 @@ pub(super) fn declare(
                         .take_if(|embedding| embedding.source == *source);
                 }
             }
-            Some(EmbedChange::Declare(spec)) => {
-                let result = match new_schema.embedding_of(source) {
-                    Some(_) => check_unchanged(new_schema, source, spec),
-                    None => add(current_schema, new_schema, source, spec),
+            Some(EmbedChange::Update(target, update)) => {
+                apply_update(new_schema, target, update)
+                    .map_err(|error| error.within(&format!("attribute `{target}`")))?;
+            }
+            Some(change @ (EmbedChange::Declare(spec) | EmbedChange::Add(spec))) => {
+                let result = match (new_schema.embedding_of(source), change) {
+                    _ if is_declared(new_schema, source, spec) => Ok(()),
+                    (Some((target, embedding)), EmbedChange::Declare(_)) => {
+                        Err(Error::invalid(format!(
+                            "it cannot change: expected model `{}`, attribute `{target}` and {} dimensions: to switch, add the other model \
+                         with `PUT /v1/namespaces/{{ns}}/embeddings/{{attribute}}`",
+                            embedding.model,
+                            new_schema.dims_of(target).unwrap_or(0)
+                        )))
+                    }
+                    _ => add(current_schema, new_schema, source, spec),
                 };
                 result.map_err(|error| error.within(&format!("attribute `{source}`: `embed`")))?;
             }
@@ -35,25 +49,60 @@ pub(super) fn declare(
     Ok(())
 }
 
-fn check_unchanged(schema: &NamespaceSchema, source: &str, spec: &EmbedSpec) -> Result<()> {
-    let differs = |(target, embedding): &(&str, &Embedding)| {
-        spec.model != embedding.model
-            || spec
-                .attribute
-                .as_deref()
-                .is_some_and(|name| name != *target)
-            || spec
+/// Whether a declaration repeats any embedding of its text. Clients send theirs with each write, before a switch and after it.
+pub(crate) fn is_declared(schema: &NamespaceSchema, source: &str, spec: &EmbedSpec) -> bool {
+    schema.embeddings_of(source).any(|(target, embedding)| {
+        spec.model == embedding.model
+            && spec.attribute.as_deref().is_none_or(|name| name == target)
+            && spec
                 .dims
-                .is_some_and(|dims| Some(dims) != schema.dims_of(target))
-    };
-    match schema.embedding_of(source).filter(differs) {
-        None => Ok(()),
-        Some((target, embedding)) => Err(Error::invalid(format!(
-            "it cannot change: expected model `{}`, attribute `{target}` and {} dimensions: write the documents to a new namespace",
-            embedding.model,
-            schema.dims_of(target).unwrap_or(0)
-        ))),
+                .is_none_or(|dims| Some(dims) == schema.dims_of(target))
+    })
+}
+
+fn apply_update(
+    schema: &mut NamespaceSchema,
+    target: &str,
+    update: &EmbeddingUpdate,
+) -> Result<()> {
+    let embedding = schema
+        .get(target)
+        .and_then(|attribute| attribute.embedding.clone());
+    let mut embedding = embedding.ok_or_else(|| Error::invalid("no model fills it"))?;
+    match update {
+        EmbeddingUpdate::SetBackfill(state) => {
+            embedding.backfill = embedding.backfill.and(Some(state.clone()))
+        }
+        EmbeddingUpdate::CompleteBackfill => embedding.backfill = None,
+        EmbeddingUpdate::MakePrimary if embedding.is_secondary && embedding.backfill.is_some() => {
+            return Err(Error::invalid(
+                "its backfill is not complete, so queries would miss documents: wait for it, or resume it",
+            ));
+        }
+        EmbeddingUpdate::MakePrimary => {
+            let others = schema
+                .attributes
+                .values_mut()
+                .filter_map(|attribute| attribute.embedding.as_mut());
+            others
+                .filter(|other| other.source == embedding.source)
+                .for_each(|other| other.is_secondary = true);
+            embedding.is_secondary = false;
+        }
+        EmbeddingUpdate::Remove
+            if !embedding.is_secondary && schema.embeddings_of(&embedding.source).count() > 1 =>
+        {
+            return Err(Error::invalid(format!(
+                "queries on `{}` use it: first make another of its embeddings primary",
+                embedding.source
+            )));
+        }
+        EmbeddingUpdate::Remove => {}
     }
+    if let Some(attribute) = schema.attributes.get_mut(target) {
+        attribute.embedding = Some(embedding).filter(|_| *update != EmbeddingUpdate::Remove);
+    }
+    Ok(())
 }
 
 fn add(
@@ -103,6 +152,7 @@ fn add(
         let element = VectorElement::F32;
         new_schema.add(&target, AttributeType::Vector { dims, element }, false)?;
     }
+    let is_secondary = new_schema.embedding_of(source).is_some();
     let stored_target = current_schema
         .get(&target)
         .filter(|attribute| attribute.kind.is_vector());
@@ -132,27 +182,39 @@ fn add(
         source: source.to_owned(),
         model: spec.model.clone(),
         fingerprint: identity.fingerprint.clone(),
+        is_secondary,
+        backfill: None,
     });
     Ok(())
 }
 
-/// Checks that no new embedding leaves stored texts without their vectors. Errors: `InvalidRequest`.
-pub(crate) fn check_stored_texts(
+/// Gives a backfill to each new embedding whose texts may be stored already.
+pub(crate) fn start_backfills(
     current_schema: &NamespaceSchema,
-    new_schema: &NamespaceSchema,
-    has_documents: impl FnOnce() -> bool,
-) -> Result<()> {
-    let id_in =
-        |schema: &NamespaceSchema, name: &str| schema.get(name).map(|attribute| attribute.id);
-    let is_new = |name: &str| id_in(current_schema, name) != id_in(new_schema, name);
-    let mut embeddings = new_schema.embeddings();
-    match embeddings.find(|(target, embedding)| is_new(target) && !is_new(&embedding.source)) {
-        Some((_, embedding)) if has_documents() => Err(Error::invalid(format!(
-            "attribute `{}`: `embed`: the namespace has documents, whose texts would lack their vectors: write them to a new \
-             namespace that declares `embed`, or name a vector that they all have in `attribute`",
-            embedding.source
-        ))),
-        _ => Ok(()),
+    new_schema: &mut NamespaceSchema,
+    has_documents: impl Fn() -> bool,
+) {
+    let is_new = |id: AttrId| current_schema.by_id(id).is_none();
+    let has_old_source = |embedding: &Embedding| {
+        new_schema
+            .get(&embedding.source)
+            .is_some_and(|source| !is_new(source.id))
+    };
+    let targets: Vec<String> = (new_schema.attributes.iter())
+        .filter(|(_, attribute)| {
+            attribute.embedding.as_ref().is_some_and(has_old_source) && is_new(attribute.id)
+        })
+        .filter(|_| has_documents())
+        .map(|(name, _)| name.clone())
+        .collect();
+    for (name, attribute) in &mut new_schema.attributes {
+        if let Some(embedding) = attribute
+            .embedding
+            .as_mut()
+            .filter(|_| targets.contains(name))
+        {
+            embedding.backfill = Some(Backfill::Running);
+        }
     }
 }
 
@@ -168,11 +230,14 @@ pub(crate) fn embeddings_of(schema: &NamespaceSchema) -> BTreeMap<String, Embedd
 ///
 /// Errors: `Unavailable` with code `schema_changed`, after which the write must be prepared again.
 pub(crate) fn check_prepared(new_schema: &NamespaceSchema, write: &WriteBatch) -> Result<()> {
-    let prepared = write
-        .embeddings
-        .iter()
-        .map(|(target, embedding)| (target.as_str(), embedding));
-    if new_schema.embeddings().eq(prepared) || !write.has_values() {
+    let is_prepared = |(target, embedding): (&str, &Embedding)| {
+        write
+            .embeddings
+            .get(target)
+            .is_some_and(|prepared| prepared.is_equivalent(embedding))
+    };
+    let has_same_count = new_schema.embeddings().count() == write.embeddings.len();
+    if (has_same_count && new_schema.embeddings().all(is_prepared)) || !write.has_values() {
         return Ok(());
     }
     Err(schema_changed_error(

@@ -17,7 +17,8 @@ mod vectors;
 use arrow_array::RecordBatch;
 
 pub use condition::BoundCondition;
-pub(super) use embedding::{check_prepared, check_stored_texts, embeddings_of};
+pub(crate) use embedding::embeddings_of;
+pub(super) use embedding::{check_prepared, is_declared, start_backfills};
 pub(crate) use nested::check_paths;
 pub(super) use schema::integers_to_widen;
 pub use schema::{bind_schema, lists_to_cast};
@@ -156,7 +157,10 @@ pub fn bind(
         patch_filter,
         casts,
         upsert_condition: condition(&write.upsert_condition, write.upserts.first())?,
-        patch_condition: condition(&write.patch_condition, write.patches.first())?,
+        patch_condition: match &write.backfill {
+            Some(texts) => Some(condition::bind_backfill(texts, &new_schema)?),
+            None => condition(&write.patch_condition, write.patches.first())?,
+        },
         delete_condition: condition(&write.delete_condition, None)?,
         schema: new_schema,
         normalized: normalized_write,

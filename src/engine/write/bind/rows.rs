@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use arrow_array::RecordBatch;
 
 use super::UPSERT_LABEL;
-use super::embedding::check_document;
+use super::embedding::{check_document, value_of};
 use super::infer::{mismatch, row_label, with_row_context};
 use crate::error::{Error, Fact, Result};
 use crate::format::wal::check_frame_size;
@@ -13,8 +13,10 @@ use crate::rows::build::{ColumnBuilder, ColumnKind, RowsBuilder, push_bytes};
 use crate::rows::layout;
 use crate::rows::raw::{self, Mismatch};
 use crate::rows::{PatchedAttribute, padded_bytes};
-use crate::types::document::{Document, RawValue};
+use crate::types::document::{Document, RawAttributes, RawValue};
+use crate::types::multi_vector::{MultiVector, encoded_list, encoding_name};
 use crate::types::{AttrId, AttributeType, DocId, NamespaceSchema, RowMap, Value, limits};
+use crate::vector::muvera::Encoder;
 
 /// The target column of an attribute: its position and the values it accepts.
 #[derive(Debug, Clone, Copy)]
@@ -24,6 +26,7 @@ struct ColumnTarget {
     kind: AttributeType,
     filterable: bool,
     is_required: bool,
+    multi_vector: Option<MultiVector>,
 }
 
 /// The reason a value cannot be stored.
@@ -89,6 +92,7 @@ pub(super) fn build_rows(
                 kind: attribute.kind,
                 filterable: attribute.filterable,
                 is_required: attribute.is_required(),
+                multi_vector: attribute.multi_vector,
             };
             (name, target)
         })
@@ -100,13 +104,28 @@ pub(super) fn build_rows(
         .filter_map(|(name, _)| Some((name, targets.get(name)?.position)))
         .collect();
     let embeddings: Vec<_> = schema.embeddings().collect();
+    let indexed_lists = schema.attributes.iter().filter_map(|(name, attribute)| {
+        let shape = attribute
+            .multi_vector
+            .filter(|shape| shape.is_indexed && !documents.is_empty())?;
+        Some((
+            name.as_str(),
+            Encoder::new(shape.dims as usize, schema.metric?),
+        ))
+    });
+    let encoders: Vec<(&str, Encoder)> = indexed_lists.collect();
     // Before the columns are allocated: sparse rows take thousands of times the size of their request.
     check_frame_size(padded_bytes(schema, documents.len()))?;
     let mut rows = RowsBuilder::new(schema, documents.len());
     let mut scratch = Vec::new();
     for (row, (document, id)) in documents.iter().zip(ids).enumerate() {
         let mut bytes = id_bytes(&id);
-        for (name, value) in &document.attributes {
+        let encodings = encodings_of(&encoders, document);
+        // A derived document brings the encodings that were stored with it.
+        let attributes = document.attributes.iter();
+        let attributes =
+            attributes.filter(|(name, _)| encoders.is_empty() || encoded_list(name).is_none());
+        for (name, value) in attributes.chain(&encodings) {
             let Some(target) = targets.get(name.as_ref()) else {
                 // Only nulls name attributes that inference did not add.
                 continue;
@@ -163,6 +182,20 @@ pub(super) fn build_rows(
     Ok(rows)
 }
 
+/// The hidden vectors of the indexed lists that a document sets. An invalid list is reported with its own column.
+fn encodings_of(encoders: &[(&str, Encoder)], document: &Document) -> RawAttributes {
+    let encoding = |(name, encoder): &(&str, Encoder)| {
+        let numbers = raw::multi_vector(value_of(&document.attributes, name)?, encoder.dims())
+            .unwrap_or_default();
+        let vector = match numbers.is_empty() {
+            true => RawValue::Null,
+            false => raw::of_vector(&encoder.document(&numbers)),
+        };
+        Some((encoding_name(name).into(), vector))
+    };
+    encoders.iter().filter_map(encoding).collect()
+}
+
 /// Adds one cell; returns its logical bytes.
 fn push(
     column: &mut ColumnBuilder,
@@ -201,7 +234,13 @@ fn push(
             _ => Err(Mismatch::new(target.kind.to_string(), raw::show(value)).into()),
         },
         (ColumnKind::Bytes(builder), AttributeType::Bytes) => {
-            let value = raw::bytes(value)?;
+            let value = match target.multi_vector {
+                Some(shape) => raw::multi_vector(value, shape.dims as usize)?
+                    .into_iter()
+                    .flat_map(f32::to_le_bytes)
+                    .collect(),
+                None => raw::bytes(value)?,
+            };
             bytes = value.len();
             check_size(bytes, bytes, target.filterable)?;
             Ok(push_bytes(builder, &value)?)

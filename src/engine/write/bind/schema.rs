@@ -132,11 +132,9 @@ fn drop_attribute(new_schema: &mut NamespaceSchema, name: &str) -> Result<()> {
     }
     let nesting = new_schema.nesting.clone();
     let is_dropped = |other_name: &str| nesting.covers(name, other_name);
-    if let Some((name, _)) = new_schema
-        .vectors()
-        .into_iter()
-        .find(|(vector, _)| is_dropped(vector))
-    {
+    if let Some((name, _)) = (new_schema.attributes.iter()).find(|(name, attribute)| {
+        (attribute.kind.is_vector() || attribute.multi_vector.is_some()) && is_dropped(name)
+    }) {
         return Err(Error::invalid(format!(
             "vector attribute `{name}` cannot be dropped: write the documents to a namespace without it"
         )));
@@ -172,7 +170,7 @@ fn declare_attribute(
             spec.kind
         )));
     }
-    if !spec.kind.is_vector() && spec.metric.is_some() {
+    if !spec.kind.is_vector() && spec.multi_vector.is_none() && spec.metric.is_some() {
         return Err(Error::invalid(format!(
             "attribute `{name}`: a distance metric needs a vector, found type {}",
             spec.kind
@@ -184,6 +182,13 @@ fn declare_attribute(
             "attribute `{name}`: type {} needs `sparse_knn`: {{\"distance_metric\": \"dot_product\"}}",
             spec.kind
         )));
+    }
+    if spec.multi_vector.is_some()
+        || new_schema
+            .get(name)
+            .is_some_and(|existing| existing.multi_vector.is_some())
+    {
+        return declare_multi_vector(new_schema, name, spec);
     }
     let Some(existing) = new_schema.attributes.get_mut(name) else {
         let (regex, glob) = (spec.regex == Some(true), spec.glob == Some(true));
@@ -223,6 +228,35 @@ fn declare_attribute(
         existing.full_text = full_text(name, spec, existing.full_text)?;
     }
     Ok(())
+}
+
+/// Declares an attribute that is a list of vectors, or is meant to be. A later declaration may leave out the index.
+fn declare_multi_vector(
+    new_schema: &mut NamespaceSchema,
+    name: &str,
+    spec: &AttributeSpec,
+) -> Result<()> {
+    let Some(existing) = new_schema.get(name) else {
+        return spec.multi_vector.map_or(Ok(()), |shape| {
+            new_schema.add_multi_vector(name, shape).map(drop)
+        });
+    };
+    match existing
+        .multi_vector
+        .zip(spec.multi_vector)
+        .filter(|(stored, declared)| stored.dims == declared.dims)
+    {
+        Some((stored, declared)) if stored.is_indexed || !declared.is_indexed => Ok(()),
+        Some(_) => Err(Error::invalid(format!(
+            "attribute `{name}`: `late_interaction` cannot be added later: declare a new attribute with it"
+        ))),
+        None => Err(Error::invalid(format!(
+            "attribute `{name}`: its type cannot change: expected {}, found {}",
+            existing.type_name(),
+            spec.multi_vector
+                .map_or_else(|| spec.kind.to_string(), |shape| shape.to_string())
+        ))),
+    }
 }
 
 /// The resulting full-text settings. Errors: `InvalidRequest` for incompatible options or a type that the tokenizer does not
@@ -296,7 +330,7 @@ pub(super) fn finalize(
             )));
         }
     }
-    if new_schema.vectors().is_empty() {
+    if !new_schema.needs_metric() {
         return match requested_metric {
             None => Ok(()),
             Some(metric) => Err(Error::invalid(format!(

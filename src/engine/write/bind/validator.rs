@@ -94,6 +94,6 @@ fn finalize(new_schema: &mut NamespaceSchema, write: &WriteBatch) -> Result<()> 
     // The first vector may come with a later document.
     let metric = write
         .metric_for(new_schema)
-        .filter(|_| !new_schema.vectors().is_empty());
+        .filter(|_| new_schema.needs_metric());
     schema::finalize(new_schema, write.schema.as_ref(), metric)
 }

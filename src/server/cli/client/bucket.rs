@@ -27,7 +27,7 @@ use serde_json::Value;
 use super::call::{Call, ImportCall, NamespaceCall, OperatorCall};
 use super::refusal::refusal;
 use super::retry::while_rate_limited;
-use crate::config::{AuthSettings, JwtSettings, Settings};
+use crate::config::{self, AuthSettings, JwtSettings, Settings};
 use crate::db::{Node, Parts};
 use crate::engine::Operation;
 use crate::error::{Error, Result};
@@ -50,6 +50,7 @@ impl BucketClient {
         // Direct access to the bucket needs no API key, and is not metered.
         (settings.auth, settings.jwt, settings.usage.flush_secs) =
             (AuthSettings::default(), JwtSettings::default(), 0);
+        config::load::add_default_model(&mut settings);
         let node_parts = Parts::open(&settings).await?;
         let node = Node::without_disk_cache(&settings, &node_parts)?;
         let service = Service::new(ServiceParts::open(&node, &settings).await?);
@@ -75,7 +76,9 @@ impl BucketClient {
     }
 
     async fn run_with_timeout(&self, call: Call<'_>) -> Result<Value> {
-        if matches!(call, Call::Namespace(_, call) if call.starts_operation()) {
+        // A write may have to wait for the download of a model.
+        if matches!(call, Call::Namespace(_, call) if call.starts_operation() || matches!(call, NamespaceCall::Write(_)))
+        {
             return self.run(call).await;
         }
         let limit_ms = self.service.settings().request_timeout_ms;
@@ -130,7 +133,7 @@ fn required_action(call: NamespaceCall<'_>) -> Action {
     match call {
         NamespaceCall::Schema | NamespaceCall::Metadata | NamespaceCall::Query(_) => Action::Read,
         NamespaceCall::Stats | NamespaceCall::ListSnapshots => Action::Inspect,
-        NamespaceCall::Create(_) | NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => {
+        NamespaceCall::Write(_) | NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => {
             Action::Write
         }
         NamespaceCall::RestoreSnapshot { .. }
@@ -162,9 +165,9 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
             let response = tenant.run_query(&mut query).await?;
             decode(&encode_query(&response, query.format, elapsed_ms())?)
         }
-        NamespaceCall::Create(body) => match parse(caller, body, parse_write).await? {
+        NamespaceCall::Write(body) => match parse(caller, body, parse_write).await? {
             WriteBody::Batch(batch) => to_status(tenant.write(*batch, None).await.map(drop)),
-            WriteBody::Fork(_) => Err(Error::internal("a creation names a source")),
+            WriteBody::Fork(_) => Err(Error::internal("a write names a source")),
         },
         NamespaceCall::Branch(body) => {
             let source = parse(caller, body, parse_branch).await?;

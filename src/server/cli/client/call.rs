@@ -31,7 +31,7 @@ pub(in crate::cli) enum NamespaceCall<'a> {
     Metadata,
     Stats,
     Query(&'a Value),
-    Create(&'a Value),
+    Write(&'a Value),
     Branch(&'a Value),
     Delete,
     Undelete,

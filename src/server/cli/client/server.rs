@@ -175,7 +175,7 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
         NamespaceCall::Metadata => (Method::GET, format!("{v2_path}/metadata"), None),
         NamespaceCall::Stats => (Method::GET, format!("{v1_path}/stats"), None),
         NamespaceCall::Query(body) => (Method::POST, format!("{v2_path}/query"), Some(body)),
-        NamespaceCall::Create(body) | NamespaceCall::Branch(body) => {
+        NamespaceCall::Write(body) | NamespaceCall::Branch(body) => {
             (Method::POST, v2_path, Some(body))
         }
         NamespaceCall::Delete => (Method::DELETE, v2_path, None),

@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::store;
 
 /// Address of a server.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ServerArgs {
     /// Address of the server
     #[arg(
@@ -75,7 +75,7 @@ impl ServerArgs {
 }
 
 /// Target of a command: the namespaces of a server, or of a bucket.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct TargetArgs {
     #[command(flatten)]
     pub(super) server: ServerArgs,

@@ -20,6 +20,7 @@ use serde_json::{Map, Value};
 use super::destination::write_error;
 use crate::error::{Error, Result};
 use crate::rows::raw;
+use crate::types::multi_vector::MultiVector;
 use crate::types::{AttributeType, ScalarType};
 
 /// Rows per row group.
@@ -29,7 +30,8 @@ const ROW_GROUP_ROWS: usize = 50_000;
 pub(super) struct ParquetFile {
     output: Option<Box<dyn Write + Send>>,
     writer: Option<ArrowWriter<Box<dyn Write + Send>>>,
-    columns: Vec<(String, AttributeType)>,
+    /// Each with its type, and whether it is a list of that type.
+    columns: Vec<(String, AttributeType, bool)>,
 }
 
 impl ParquetFile {
@@ -38,14 +40,19 @@ impl ParquetFile {
         let mut columns = Vec::with_capacity(schema.len());
         for (name, options) in schema {
             let kind = options["type"].as_str().unwrap_or_default();
-            let kind = AttributeType::parse(kind);
+            let is_multi_vector = MultiVector::parse(kind).is_some();
+            let kind = AttributeType::parse(if is_multi_vector {
+                &kind["[]".len()..]
+            } else {
+                kind
+            });
             let kind = kind.ok_or_else(|| {
                 Error::invalid(format!(
                     "attribute `{name}` of type {} cannot be stored in Parquet: export ndjson or csv",
                     options["type"]
                 ))
             })?;
-            columns.push((name.clone(), kind));
+            columns.push((name.clone(), kind, is_multi_vector));
         }
         Ok(Self {
             output: Some(output),
@@ -56,9 +63,14 @@ impl ParquetFile {
 
     pub(super) fn write(&mut self, rows: &[Value]) -> Result<()> {
         let mut columns = Vec::with_capacity(self.columns.len());
-        for (name, kind) in &self.columns {
+        for (name, kind, is_multi_vector) in &self.columns {
             let values: Vec<&Value> = rows.iter().map(|row| &row[name]).collect();
-            columns.push((name.as_str(), column(*kind, &values)?, true));
+            let array = if *is_multi_vector {
+                lists(&values, vectors)
+            } else {
+                column(*kind, &values)?
+            };
+            columns.push((name.as_str(), array, true));
         }
         let batch = RecordBatch::try_from_iter_with_nullable(columns).map_err(write_error)?;
         if let Some(output) = self.output.take() {
@@ -96,12 +108,7 @@ fn column(kind: AttributeType, values: &[&Value]) -> Result<ArrayRef> {
     Ok(match kind {
         AttributeType::Scalar(kind) => scalars(kind, values),
         AttributeType::Array(element) => lists(values, |items| scalars(element, items)),
-        AttributeType::Vector { .. } => lists(values, |items| {
-            let components = items
-                .iter()
-                .map(|item| item.as_f64().map(|value| value as f32));
-            Arc::new(components.collect::<Float32Array>())
-        }),
+        AttributeType::Vector { .. } => vectors(values),
         AttributeType::Bytes => {
             let bytes = values
                 .iter()
@@ -110,6 +117,15 @@ fn column(kind: AttributeType, values: &[&Value]) -> Result<ArrayRef> {
         }
         AttributeType::ArrayUnknown => lists(values, |items| scalars(ScalarType::String, items)),
         AttributeType::Sparse => sparse_vectors(values)?,
+    })
+}
+
+fn vectors(values: &[&Value]) -> ArrayRef {
+    lists(values, |items| {
+        let components = items
+            .iter()
+            .map(|item| item.as_f64().map(|value| value as f32));
+        Arc::new(components.collect::<Float32Array>())
     })
 }
 

@@ -10,6 +10,7 @@ use super::input::Input;
 use super::listing::SCHEMA_SUFFIX;
 use super::location::unreadable_error;
 use crate::cli::client::TargetArgs;
+use crate::config::ModelSettings;
 use crate::error::{Error, Result};
 use crate::types::NamespaceName;
 
@@ -18,7 +19,12 @@ pub(in crate::cli) const NESTING_KEY: &str = "$nesting";
 /// The entry of a schema file that is `true` if some documents lack a vector.
 pub(in crate::cli) const OPTIONAL_VECTORS_KEY: &str = "$optional_vectors";
 
-#[derive(Debug, Args)]
+/// The declaration of a new attribute for prose. The default model knows English, so its words are stemmed as such.
+pub(super) fn searchable_text() -> Value {
+    json!({"type": "string", "full_text_search": {"stemming": true, "remove_stopwords": true}})
+}
+
+#[derive(Debug, Clone, Args)]
 pub(in crate::cli) struct ImportArgs {
     #[command(flatten)]
     pub(super) target: TargetArgs,
@@ -28,7 +34,22 @@ pub(in crate::cli) struct ImportArgs {
     /// Target namespace; created if it does not exist [default: the first argument, ahead of the files]
     #[arg(long, short)]
     namespace: Option<String>,
-    /// ndjson, json, csv, tsv, parquet, arrow, npy or fvecs [default: from the file extension]
+    /// Text attribute that a model embeds; Markdown and text files are then read too, in chunks
+    #[arg(long, value_name = "NAME")]
+    pub(super) embed: Option<String>,
+    /// Embedding model, from the server's settings [default: that of the attribute, or local/all-MiniLM-L6-v2]
+    #[arg(long, value_name = "NAME", requires = "embed")]
+    model: Option<String>,
+    /// Maximum characters of a chunk
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(10..=1_000_000))]
+    pub(super) chunk_size: u32,
+    /// Maximum characters that a chunk repeats of the one before [default: 15 % of its size]
+    #[arg(long, value_name = "N")]
+    pub(super) chunk_overlap: Option<u32>,
+    /// Delete the chunks of files that are no longer in the imported folders
+    #[arg(long)]
+    pub(super) prune: bool,
+    /// ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, or text for chunks [default: from the file extension]
     #[arg(long)]
     pub(super) format: Option<String>,
     /// Column or field that holds the ids [default: id]
@@ -63,7 +84,7 @@ pub(in crate::cli) struct ImportArgs {
     distance_metric: Option<String>,
     /// Text encoding, such as shift_jis [default: detected]
     #[arg(long, value_name = "NAME")]
-    encoding: Option<String>,
+    pub(super) encoding: Option<String>,
     /// Decimal separator: . or , [default: detected]
     #[arg(long, value_name = "SIGN")]
     decimal: Option<String>,
@@ -87,13 +108,16 @@ pub(in crate::cli) struct ImportArgs {
     pub(super) long_text: Option<String>,
     /// Action on invalid rows: abort stops the import, skip reports them and continues
     #[arg(long, value_name = "ACTION", default_value = "abort")]
-    on_error: String,
+    pub(super) on_error: String,
     /// Show the schema and the first rows; write nothing
     #[arg(long)]
     pub(super) dry_run: bool,
     /// Print the result as JSON, one line per file
     #[arg(long)]
     pub(super) json: bool,
+    /// The declaration of the attribute that `--embed` names, once the namespace has been looked at.
+    #[arg(skip)]
+    pub(super) embedded_attribute: Option<(String, Value)>,
 }
 
 impl ImportArgs {
@@ -113,17 +137,61 @@ impl ImportArgs {
         }
     }
 
+    /// Declares the attribute that `--embed` names. One that the namespace has keeps its options, and by default its model.
+    pub(super) fn declare_embedding(&mut self, stored_schema: &Value) {
+        self.embedded_attribute = self.embed.clone().map(|name| {
+            let stored = &stored_schema[&name];
+            let model = self.model.as_deref().or(stored["embed"]["model"].as_str());
+            let mut declaration = if stored.is_null() {
+                searchable_text()
+            } else {
+                json!({"type": "string"})
+            };
+            declaration["embed"] = model.unwrap_or(ModelSettings::DEFAULT_NAME).into();
+            (name, declaration)
+        });
+    }
+
+    /// The declarations of `--schema`, or of the schema file beside an input, with that of `--embed`. Errors: as [`Self::parameters`].
+    pub(super) fn declarations(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
+        let mut schema = self.schema_file(input)?;
+        if let (None, Some(text), true) = (
+            &schema,
+            &self.schema,
+            input.is_none() || self.embed.is_some(),
+        ) {
+            let invalid =
+                |error| Error::invalid("--schema is not JSON of a schema").with_source(error);
+            schema = Some(serde_json::from_str(text).map_err(invalid)?);
+        }
+        if let Some((name, defaults)) = &self.embedded_attribute {
+            match schema
+                .get_or_insert_default()
+                .entry(name)
+                .or_insert_with(|| defaults.clone())
+            {
+                Value::Object(options) => drop(
+                    options
+                        .entry("embed")
+                        .or_insert_with(|| defaults["embed"].clone()),
+                ),
+                kind => *kind = json!({"type": kind, "embed": defaults["embed"]}),
+            }
+        }
+        Ok(schema)
+    }
+
     /// The body that creates the namespace without vectors, if the file's schema says that they are optional: only those that are
     /// added later may be missing. Errors: as [`Self::parameters`].
     pub(super) fn creation(&self, input: &Input) -> Result<Option<Value>> {
-        let schema = self.schema_file(input)?.unwrap_or_default();
+        let schema = self.schema_file(Some(input))?.unwrap_or_default();
         let body = || json!({"create_namespace": true, "schema": {"id": schema.get("id")}});
         Ok((schema.get(OPTIONAL_VECTORS_KEY) == Some(&Value::Bool(true))).then(body))
     }
 
     /// The parameters for one file. Errors: `InvalidRequest` or `Unavailable` for its schema file.
     pub(super) fn parameters(&self, input: &Input) -> Result<Vec<(&'static str, String)>> {
-        let (schema, nesting) = match self.schema_file(input)? {
+        let (schema, nesting) = match self.declarations(Some(input))? {
             Some(mut schema) => {
                 schema.remove(OPTIONAL_VECTORS_KEY);
                 let nesting = schema.remove(NESTING_KEY).unwrap_or_default();
@@ -179,8 +247,11 @@ impl ImportArgs {
     }
 
     /// Reads the schema file that `--schema` names, or else the one beside the input; `None` if there is none.
-    fn schema_file(&self, input: &Input) -> Result<Option<Map<String, Value>>> {
-        let path = match (&self.schema, input.location.regular_file()) {
+    fn schema_file(&self, input: Option<&Input>) -> Result<Option<Map<String, Value>>> {
+        let path = match (
+            &self.schema,
+            input.and_then(|input| input.location.regular_file()),
+        ) {
             (Some(text), _) if text.trim_start().starts_with('{') => None,
             (Some(path), _) => Some(PathBuf::from(path)),
             (None, path) => path

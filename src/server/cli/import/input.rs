@@ -58,7 +58,7 @@ fn with_format((location, label, found_path): Match, format: Option<&str>) -> Re
     let inferred_format = format_of_path(Path::new(&label));
     let format = format.or(inferred_format.map(|(format, _)| format)).ok_or_else(|| {
         Error::invalid(format!(
-            "`{label}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs)"
+            "`{label}`: cannot infer the format from the file name: pass --format (ndjson, json, csv, tsv, parquet, arrow, npy, fvecs, text)"
         ))
     })?;
     Ok(Input {
@@ -117,7 +117,7 @@ fn local_files(argument: &str) -> Result<Vec<Match>> {
 
 /// The paths of all files below a folder. A hidden folder is listed in place of its files. Links lead to no folder twice, and to
 /// none above.
-fn list_folder(root: &Path) -> Result<Vec<String>> {
+pub(super) fn list_folder(root: &Path) -> Result<Vec<String>> {
     let real_root = (root.canonicalize()).map_err(|error| unreadable_error(root, error))?;
     let mut seen: BTreeSet<PathBuf> = real_root.ancestors().skip(1).map(Path::to_owned).collect();
     let (mut paths, mut pending) = (Vec::new(), VecDeque::from([String::new()]));

@@ -1,13 +1,17 @@
 //! `elacsym import`: loads files into a namespace, as one load.
 //!
-//! Owns: the files, their order, retries and resuming. Must not know: what is in a file. Read `import_all` first.
+//! Owns: the files, their order, retries and resuming. Must not know: what is in a table. Read `import_all` first, and `texts.rs` for
+//! the files that are cut into chunks.
 
 mod arguments;
 mod attempt;
+mod chunks;
 mod input;
 mod listing;
 mod location;
 mod report;
+mod text_files;
+mod texts;
 mod transfer;
 
 use backon::BackoffBuilder;
@@ -21,6 +25,7 @@ use self::attempt::Attempt;
 use self::input::Input;
 pub(super) use self::listing::SCHEMA_SUFFIX;
 use self::listing::{is_description, partition_values};
+use self::text_files::TextFiles;
 use self::transfer::{BACKOFF, Failure, Transfer};
 use super::client::{Client, NamespaceCall, import_path, with_client};
 use crate::error::{Code, ErrorKind, Result};
@@ -38,9 +43,21 @@ const ROW_COUNTS: [&str; 4] = [
 pub(super) fn import(args: &ImportArgs) -> Result<()> {
     let (name, files) = args.namespace_and_files()?;
     with_client(&args.target, async |client| {
-        let mut inputs = Vec::new();
+        let (mut inputs, mut text_files) = (Vec::new(), TextFiles::default());
         for file in files {
-            inputs.extend(input::find(file, args.format.as_deref()).await?);
+            if !text_files.add(file, args)? {
+                inputs.extend(input::find(file, args.format.as_deref()).await?);
+            }
+        }
+        let schema = match client.call_namespace(&name, NamespaceCall::Schema).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            // A key may be allowed to write and not to read.
+            schema => Some(schema.unwrap_or_default()),
+        };
+        let mut args = args.clone();
+        args.declare_embedding(schema.as_ref().unwrap_or(&Value::Null));
+        if text_files.is_requested() {
+            texts::import(client, &name, &text_files, schema.as_ref(), &args).await?;
         }
         // A shell expands `data/*` to the descriptions too.
         let describes = |input: &Input| {
@@ -49,7 +66,19 @@ pub(super) fn import(args: &ImportArgs) -> Result<()> {
         if !inputs.iter().all(describes) {
             inputs.retain(|input| !describes(input));
         }
-        import_all(client, &name, &inputs, args).await
+        match inputs.is_empty() {
+            true => Ok(()),
+            false => {
+                import_all(
+                    client,
+                    &name,
+                    &inputs,
+                    &args,
+                    schema.is_none() && !text_files.is_requested(),
+                )
+                .await
+            }
+        }
     })
 }
 
@@ -58,18 +87,17 @@ async fn import_all(
     name: &NamespaceName,
     inputs: &[Input],
     args: &ImportArgs,
+    is_new_namespace: bool,
 ) -> Result<()> {
     let all_findings = tokio::task::block_in_place(|| survey(inputs, args))?;
     let partitions = partition_values(&Vec::from_iter(
         inputs.iter().map(|input| input.found_path.as_str()),
     ));
-    let schema = client.call_namespace(name, NamespaceCall::Schema).await;
-    let is_new_namespace = schema.is_err_and(|error| error.kind() == ErrorKind::NotFound);
     let is_creating = is_new_namespace && !args.dry_run;
     if let Some(input) = inputs.first().filter(|_| is_creating)
         && let Some(body) = args.creation(input)?
     {
-        let creation = client.call_namespace(name, NamespaceCall::Create(&body));
+        let creation = client.call_namespace(name, NamespaceCall::Write(&body));
         creation.await?;
     }
     let (mut n_rows, mut n_written) = (0, 0);

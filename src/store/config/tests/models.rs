@@ -57,7 +57,19 @@ fn invalid_models_are_refused_without_quoting_secrets() {
         ),
         (
             format!("{ENTRY}api = \"other\""),
-            "expected `openai` or `cohere`",
+            "expected `openai`, `cohere` or `local`",
+        ),
+        (
+            format!("{ENTRY}path = \"folder\""),
+            "`models.0.path` needs `api` `local`",
+        ),
+        (
+            format!("{ENTRY}api = \"local\"\nmodel = \"../other\""),
+            "`models.0.model` is invalid",
+        ),
+        (
+            format!("{ENTRY}api = \"local\"\nfile = \"/etc/model.onnx\""),
+            "`models.0.file` is invalid",
         ),
         (
             format!("{ENTRY}api_key_env = \"hunter2\""),

@@ -57,6 +57,7 @@ struct Resolver<'a> {
     synonym_keys: BTreeMap<(Analysis, String), String>,
     /// The words of the root; `None` if it has other operands that score.
     plain_words: Option<Vec<PlainWord>>,
+    conditions: Option<Clause>,
     warnings: Vec<String>,
 }
 
@@ -79,6 +80,7 @@ pub(super) fn resolve(
         synonym_budget: SYNONYM_BUDGET,
         synonym_keys: BTreeMap::new(),
         plain_words: Some(Vec::new()),
+        conditions: None,
         warnings: Vec::new(),
     };
     let is_attribute = |name: &str| resolver.attribute(name).is_some();
@@ -119,6 +121,7 @@ pub(super) fn resolve(
     };
     Ok(Translation {
         root,
+        conditions: resolver.conditions,
         words: resolver.words,
         typed_words: resolver.typed_words,
         tiers: (resolver.plain_words).and_then(|words| Tiers::new(words, fields)),
@@ -257,6 +260,15 @@ impl Resolver<'_> {
         group
             .filter
             .extend(values.into_values().filter_map(Clause::any));
+        if context.is_root {
+            let conditions = Group {
+                must: group.must.clone(),
+                filter: group.filter.clone(),
+                should: Vec::new(),
+                must_not: group.must_not.clone(),
+            };
+            self.conditions = conditions.into_clause();
+        }
         if group.must.is_empty() && !group.filter.is_empty() {
             group
                 .must

@@ -13,6 +13,8 @@ export function attributesOf(schema) {
 /** @param {Attribute} attribute */
 export const isVector = ({ type }) => /^\[\d+\]/.test(type);
 /** @param {Attribute} attribute */
+export const isVectorList = ({ type }) => type.startsWith("[][");
+/** @param {Attribute} attribute */
 export const isList = ({ type }) => type.startsWith("[]");
 /** @param {Attribute} attribute */
 export const isString = ({ type }) => type.endsWith("string");
@@ -39,7 +41,8 @@ export function shownAttributes(namespace) {
   const title = titleAttribute(namespace);
   /** @param {Attribute} attribute */
   const rank = (attribute) => (attribute === title ? 0 : attribute.full_text_search ? 1 : 2);
-  return namespace.attributes.filter((attribute) => !isVector(attribute)).sort((a, b) => rank(a) - rank(b));
+  const shown = namespace.attributes.filter((attribute) => !isVector(attribute) && !isVectorList(attribute));
+  return shown.sort((a, b) => rank(a) - rank(b));
 }
 
 /**

@@ -13,7 +13,7 @@ import { Outlet } from "../ui/outlet.js";
 import { facets } from "./facets.js";
 import { hits } from "./hits.js";
 import { pictureConsent } from "./pictures.js";
-import { FUSED_ROWS, hitsQuery, PAGE_ROWS, ROWS_MAX } from "./query.js";
+import { FUSED_ROWS, hitsQuery, isSemantic, PAGE_ROWS, ROWS_MAX } from "./query.js";
 import { parseSort, readState, stateHref } from "./state.js";
 
 /** @typedef {(change: Partial<SearchState>) => void} Update */
@@ -60,7 +60,8 @@ export async function searchPage(page) {
       throw error;
     });
     const { rows = [], total: count = 0, search: interpretation } = reply.results?.[0] ?? reply;
-    fill(summary, t(state.like ? "hits.nearest" : "hits.count", { count, ms: reply.performance.server_total_ms }));
+    const isByDistance = state.like || isSemantic(namespace, state);
+    fill(summary, t(isByDistance ? "hits.nearest" : "hits.count", { count, ms: reply.performance.server_total_ms }));
     map?.highlight(state.text || state.like || state.choices.size > 0 ? rows : []);
     const pages = Math.min(
       Math.ceil(count / PAGE_ROWS),

@@ -1,7 +1,7 @@
 // Translates the state of the search page into queries.
 
 import { own } from "../lib/json.js";
-import { isList, isVector, searchedAttributes, unusedName } from "../lib/schema.js";
+import { isList, isVector, isVectorList, searchedAttributes, unusedName } from "../lib/schema.js";
 
 export const PAGE_ROWS = 12;
 /** The server's limit on `offset + limit`. */
@@ -39,6 +39,14 @@ function searchOf(namespace, state) {
   return scoredAttributes(namespace, state).length > 0 ? { query: state.text, last_as_prefix: true } : undefined;
 }
 
+/**
+ * Whether the hits are ranked by the meaning of the text too.
+ * @param {Namespace} namespace @param {SearchState} state
+ */
+export function isSemantic(namespace, { text, like, sort }) {
+  return text.trim() !== "" && !like && !sort && namespace.attributes.some((attribute) => attribute.embed);
+}
+
 /** @param {string} operator @param {Json[]} operands @returns {Json | undefined} */
 function combine(operator, operands) {
   return operands.length > 1 ? [operator, operands] : operands[0];
@@ -69,7 +77,7 @@ export function filtersOf(namespace, state, except) {
     attribute.name === except ? [] : choiceFilters(attribute, state.choices.get(attribute.name) ?? {}),
   );
   if (state.like) filters.push(["id", "NotEq", state.like.row.id]);
-  if (scoredAttributes(namespace, state).length > 0) return filters;
+  if (scoredAttributes(namespace, state).length > 0 || isSemantic(namespace, state)) return filters;
   for (const word of wordsOf(state.text).slice(0, PATTERN_WORDS_MAX)) {
     const anywhere = combine(
       "Or",
@@ -101,10 +109,11 @@ function highlights(namespace, state) {
  */
 export function hitsQuery(namespace, state, compute_attributes = highlights(namespace, state)) {
   const { like, sort } = state;
-  const vectors = namespace.attributes.filter(isVector).map(({ name }) => name);
+  const vectors = namespace.attributes.filter((one) => isVector(one) || isVectorList(one)).map(({ name }) => name);
   const returned = vectors.length > 0 ? { exclude_attributes: vectors } : { include_attributes: true };
   const page = { limit: PAGE_ROWS, offset: state.page * PAGE_ROWS || undefined };
-  const [search, filters] = [searchOf(namespace, state), combine("And", filtersOf(namespace, state))];
+  const [byWords, filters] = [searchOf(namespace, state), combine("And", filtersOf(namespace, state))];
+  const search = isSemantic(namespace, state) ? { query: state.text, ...byWords, semantic: true } : byWords;
   const byVector = like && [like.attribute, "ANN", own(like.row, like.attribute) ?? null];
   if (!search || !byVector) {
     const rank_by = byVector ?? sort ?? (search ? undefined : ["id", "asc"]);

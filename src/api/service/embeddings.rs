@@ -1,0 +1,50 @@
+//! The embeddings of a tenant's namespace.
+
+use super::Call;
+use super::action::Action;
+use super::tenant::Tenant;
+use crate::engine::EmbeddingStatus;
+use crate::query::comparison::{ComparedQuery, EmbeddingComparison};
+use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
+
+impl Tenant {
+    /// Lists the embeddings, with the progress of their backfills. Needs [`Action::Inspect`].
+    pub fn embeddings(&self) -> Call<'_, Vec<EmbeddingStatus>> {
+        self.perform(Action::Inspect, self.engine().embeddings(self.name()))
+    }
+
+    /// Embeds a text attribute, also beside another model. Needs [`Action::Write`], as any change of the schema.
+    pub fn add_embedding<'a>(&'a self, source: &'a str, spec: EmbedSpec) -> Call<'a, ()> {
+        self.perform(
+            Action::Write,
+            self.engine().add_embedding(self.name(), source, spec),
+        )
+    }
+
+    /// Changes the embedding that fills an attribute. Needs [`Action::Write`].
+    pub fn update_embedding<'a>(
+        &'a self,
+        attribute: &'a str,
+        update: EmbeddingUpdate,
+    ) -> Call<'a, ()> {
+        self.perform(
+            Action::Write,
+            self.engine()
+                .update_embedding(self.name(), attribute, update),
+        )
+    }
+
+    /// Compares an embedding with the primary one of its text. Needs [`Action::Maintain`]: its many queries pass no quota.
+    pub fn compare_embedding<'a>(
+        &'a self,
+        attribute: &'a str,
+        queries: Vec<ComparedQuery>,
+        limit: usize,
+    ) -> Call<'a, EmbeddingComparison> {
+        self.perform(
+            Action::Maintain,
+            self.engine()
+                .compare_embedding(self.name(), attribute, queries, limit),
+        )
+    }
+}

@@ -1,0 +1,193 @@
+//! Search by words and meaning: rewrites a search box as a fusion of itself with searches for its embedding.
+
+use tantivy_query_grammar::{Occur, UserInputAst, UserInputLeaf};
+
+use super::leaf::Literal;
+use super::{SearchBox, SearchQuery, Translation, lower, syntax};
+use crate::error::{Error, Result};
+use crate::query::embed::Embed;
+use crate::query::request::{Fuse, FuseBy, Query, QueryRequest, RankBy, Subquery};
+use crate::types::embedding::is_blank;
+use crate::types::filter::Filter;
+use crate::types::{NamespaceSchema, limits};
+
+/// The weight of meaning if a search asks for it without naming one.
+pub const DEFAULT_WEIGHT: f64 = 0.5;
+/// The entry among the fields of a search box that holds the weight.
+pub(super) const FIELD: &str = "$semantic";
+/// Each side ranks a multiple of this many rows, so that the pages within one multiple agree with each other.
+const DEPTH_STEP: usize = 100;
+
+fn invalid(problem: &str) -> Error {
+    Error::invalid(format!("`search.semantic`: {problem}"))
+}
+
+/// Whether a subquery has a search box with a semantic weight.
+pub fn is_requested(subquery: &Subquery) -> bool {
+    let has_weight = |search_box: &SearchBox| {
+        search_box
+            .fields
+            .iter()
+            .any(|field| field.attribute == FIELD)
+    };
+    matches!(subquery, Subquery::Search(search) if search.search.as_ref().is_some_and(has_weight))
+}
+
+fn take_weight(search: &mut SearchQuery) -> Option<f64> {
+    let weights = search
+        .search
+        .as_mut()?
+        .fields
+        .extract_if(.., |field| field.attribute == FIELD);
+    weights.last().map(|field| field.weight)
+}
+
+/// Returns the request without any semantic weight. Errors: `InvalidRequest`.
+pub fn expand(request: &QueryRequest, schema: &NamespaceSchema) -> Result<QueryRequest> {
+    let mut request = request.clone();
+    let weighted_search = request.asks.iter_mut().find_map(|subquery| match subquery {
+        Subquery::Search(search) => Some((take_weight(search)?, SearchQuery::clone(search))),
+        _ => None,
+    });
+    let Some((weight, search)) = weighted_search else {
+        return Ok(request);
+    };
+    if !(0.0..=1.0).contains(&weight) {
+        return Err(invalid(&format!(
+            "expected a weight of 0 to 1, found {weight}"
+        )));
+    }
+    let (Subquery::Rows(base), Some(search_box), 1, None) = (
+        &search.base,
+        &search.search,
+        request.asks.len(),
+        &request.since,
+    ) else {
+        return Err(invalid("expected a single query for rows, without `since`"));
+    };
+    if base.rank_by != RankBy::Id || base.per.is_some() || base.paging.is_on() {
+        return Err(invalid(
+            "it ranks by relevance, so it cannot be combined with `rank_by`, `limit.per` or `cursor`",
+        ));
+    }
+    let attributes = vector_attributes(search_box, schema)?;
+    let translation = search_box.translate(schema, &[])?;
+    let text = meaning(search_box, schema, &translation);
+    if weight == 0.0 || is_blank(&text) {
+        return Ok(request);
+    }
+    let depth = (base.offset.saturating_add(base.limit))
+        .clamp(1, limits::QUERY_LIMIT_MAX)
+        .next_multiple_of(DEPTH_STEP);
+    let candidates = Query {
+        limit: depth,
+        offset: 0,
+        ..base.clone()
+    };
+    let by_words = SearchQuery {
+        base: Subquery::Rows(candidates.clone()),
+        facets: None,
+        ..search.clone()
+    };
+    let (mut weights, mut facets) = (vec![1.0 - weight], search.facets.clone());
+    request.asks = vec![Subquery::Search(Box::new(by_words))];
+    for attribute in &attributes {
+        // Every document within the conditions has some relevance, so the facets count all of them.
+        request.asks.push(Subquery::Search(Box::new(SearchQuery {
+            base: Subquery::Rows(by_meaning(&candidates, &translation, attribute, &text)),
+            search: None,
+            facets: facets.take(),
+        })));
+        weights.push(weight / attributes.len() as f64);
+    }
+    request.fuse = Some(Fuse {
+        by: FuseBy::Scores,
+        weights,
+        limit: base.limit,
+        offset: base.offset,
+    });
+    Ok(request)
+}
+
+/// The vectors of the primary embeddings of the searched attributes.
+fn vector_attributes<'a>(
+    search_box: &SearchBox,
+    schema: &'a NamespaceSchema,
+) -> Result<Vec<&'a str>> {
+    let fields = &search_box.fields;
+    let is_searched =
+        |source: &str| fields.is_empty() || fields.iter().any(|field| field.attribute == source);
+    let embeddings = schema
+        .embeddings()
+        .filter(|(_, embedding)| !embedding.is_secondary && is_searched(&embedding.source));
+    let attributes: Vec<&str> = embeddings.map(|(attribute, _)| attribute).collect();
+    match attributes.is_empty() {
+        true => Err(invalid(
+            "no searched attribute is embedded: set `embed` on one in the schema",
+        )),
+        false => Ok(attributes),
+    }
+}
+
+fn by_meaning(base: &Query, translation: &Translation, attribute: &str, text: &str) -> Query {
+    let mut query = base.clone();
+    translation.add_highlights(&mut query);
+    query.filter = Filter::both(
+        query.filter,
+        translation.conditions.as_ref().map(lower::filter),
+    );
+    query.rank_by = RankBy::Vector {
+        attribute: attribute.to_owned(),
+        vector: Embed::new(text).into_vector(),
+        exact: false,
+    };
+    query
+}
+
+/// The text to embed: all that was typed, unless it has conditions, whose words would distort it.
+fn meaning(search_box: &SearchBox, schema: &NamespaceSchema, translation: &Translation) -> String {
+    if translation.conditions.is_none() && search_box.text.contains(char::is_alphanumeric) {
+        return search_box.text.clone();
+    }
+    let find = |name: &str| {
+        schema
+            .attributes
+            .iter()
+            .find(|(other, _)| other.eq_ignore_ascii_case(name))
+    };
+    let is_attribute = |name: &str| name == "id" || find(name).is_some();
+    let is_text = |name: &str| {
+        !is_attribute(name)
+            || find(name).is_some_and(|(_, attribute)| attribute.full_text.is_some())
+    };
+    let (operands, _) = syntax::parse(&search_box.text, false, &is_attribute);
+    let mut words = Vec::new();
+    let root = UserInputAst::Clause(operands.unwrap_or_default());
+    collect_words(&root, &is_text, &mut words);
+    words.join(" ")
+}
+
+fn collect_words<'a>(
+    ast: &'a UserInputAst,
+    is_text: &dyn Fn(&str) -> bool,
+    words: &mut Vec<&'a str>,
+) {
+    match ast {
+        UserInputAst::Clause(operands) => {
+            for (_, operand) in operands
+                .iter()
+                .filter(|(sign, _)| *sign != Some(Occur::MustNot))
+            {
+                collect_words(operand, is_text, words);
+            }
+        }
+        UserInputAst::Boost(inner, _) => collect_words(inner, is_text, words),
+        UserInputAst::Leaf(leaf) => {
+            if let UserInputLeaf::Literal(literal) = &**leaf
+                && literal.field_name.as_deref().is_none_or(is_text)
+            {
+                words.push(Literal::from_input(literal).text);
+            }
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The embeddings of a namespace: their progress, a second model for a text, and the comparison before a switch.
+
+use std::collections::BTreeMap;
+
+use super::Engine;
+use super::backfill::unembedded_filter;
+use crate::boxed;
+use crate::catalog::Attempt;
+use crate::error::{Code, Error, ErrorKind, Result};
+use crate::query::comparison::{ComparedQuery, EmbeddingComparison, QueryComparison};
+use crate::query::embed::Embed;
+use crate::query::request::{Query, QueryRequest, RankBy, Subquery};
+use crate::types::document::{AttributeSpec, SchemaSpec, WriteBatch};
+use crate::types::embedding::{EmbedChange, EmbedSpec, Embedding, EmbeddingUpdate};
+use crate::types::{AttributeType, NamespaceName, NamespaceSchema, ScalarType};
+use crate::{maintain, read};
+
+/// Maximum queries of a comparison, and rows of each.
+const COMPARED_QUERIES_MAX: usize = 200;
+const COMPARED_ROWS_MAX: usize = 100;
+
+/// An embedding, with the progress of its backfill.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EmbeddingStatus {
+    /// The vector attribute that it fills.
+    pub attribute: String,
+    /// The dimensions of that attribute.
+    pub dims: u32,
+    /// The text, the model and the state.
+    pub embedding: Embedding,
+    /// The documents whose texts have no vector yet, hidden ones included. Blank texts count until the backfill is complete.
+    pub remaining_rows: u64,
+}
+
+/// Finds the embedding that fills an attribute. Errors: `NotFound`.
+fn find_embedding<'a>(schema: &'a NamespaceSchema, target: &str) -> Result<&'a Embedding> {
+    let embedding = schema
+        .get(target)
+        .and_then(|attribute| attribute.embedding.as_ref());
+    embedding.ok_or_else(|| {
+        let names: Vec<String> = schema
+            .embeddings()
+            .map(|(name, _)| format!("`{name}`"))
+            .collect();
+        let advice = match names.is_empty() {
+            true => "the namespace has no embedding".to_owned(),
+            false => format!("expected {}", names.join(" or ")),
+        };
+        let target: String = target.chars().take(200).collect();
+        Error::new(
+            ErrorKind::NotFound,
+            Code::EmbeddingNotFound,
+            format!("no model fills attribute `{target}`: {advice}"),
+        )
+    })
+}
+
+fn change_batch(source: &str, change: EmbedChange) -> WriteBatch {
+    let text = AttributeSpec {
+        embed: Some(change),
+        ..AttributeSpec::plain(AttributeType::Scalar(ScalarType::String))
+    };
+    let spec = SchemaSpec {
+        attributes: BTreeMap::from([(source.to_owned(), text)]),
+        ..SchemaSpec::default()
+    };
+    WriteBatch {
+        schema: Some(spec),
+        ..WriteBatch::default()
+    }
+}
+
+/// The write that changes the embedding of `target`. Errors: `NotFound`.
+pub(super) fn update_batch(
+    schema: &NamespaceSchema,
+    target: &str,
+    update: EmbeddingUpdate,
+) -> Result<WriteBatch> {
+    let source = &find_embedding(schema, target)?.source;
+    Ok(change_batch(
+        source,
+        EmbedChange::Update(target.to_owned(), update),
+    ))
+}
+
+impl Engine {
+    /// Lists the embeddings by attribute. Reads the ids of the documents that a backfill has left.
+    ///
+    /// Errors: `NotFound`, `Unavailable`. Cancel safe.
+    #[boxed]
+    pub async fn embeddings(&self, name: &NamespaceName) -> Result<Vec<EmbeddingStatus>> {
+        let attempt = || async {
+            let namespace = self.catalog.require(name).await?;
+            let statuses = async {
+                let (view, mut statuses) = (namespace.live_view().await?, Vec::new());
+                for (attribute, embedding) in view.schema.embeddings() {
+                    let filter = unembedded_filter(&view.schema, attribute);
+                    let remaining_rows = match filter.filter(|_| embedding.backfill.is_some()) {
+                        Some(filter) => {
+                            read::count_matching(&namespace, &view, &filter, maintain::on_read)
+                                .await?
+                        }
+                        None => 0,
+                    };
+                    statuses.push(EmbeddingStatus {
+                        attribute: attribute.to_owned(),
+                        dims: view.schema.dims_of(attribute).unwrap_or(0),
+                        embedding: embedding.clone(),
+                        remaining_rows,
+                    });
+                }
+                Ok(statuses)
+            };
+            let statuses = self.shared.inspect_damage(statuses.await);
+            Attempt::from_outcome(namespace, statuses)
+        };
+        self.catalog.retry(name, attempt).await
+    }
+
+    /// Embeds a text attribute, also one that another model embeds already. A backfill follows if there are documents.
+    ///
+    /// Errors and cancel safety: as `write`.
+    #[boxed]
+    pub async fn add_embedding(
+        &self,
+        name: &NamespaceName,
+        source: &str,
+        spec: EmbedSpec,
+    ) -> Result<()> {
+        if self.describe(name).await?.schema.get(source).is_none() {
+            let source: String = source.chars().take(200).collect();
+            return Err(Error::invalid(format!(
+                "`source`: attribute `{source}` not found"
+            )));
+        }
+        let batch = change_batch(source, EmbedChange::Add(spec));
+        self.write_or_forward(name, batch, None).await.map(drop)
+    }
+
+    /// Changes the embedding that fills an attribute. Errors: `NotFound`; otherwise, and cancel safety, as `write`.
+    #[boxed]
+    pub async fn update_embedding(
+        &self,
+        name: &NamespaceName,
+        attribute: &str,
+        update: EmbeddingUpdate,
+    ) -> Result<()> {
+        let batch = update_batch(&self.describe(name).await?.schema, attribute, update)?;
+        self.write_or_forward(name, batch, None).await.map(drop)
+    }
+
+    /// Runs each query on an embedding and on the primary one of its text. Errors: `NotFound`; as `query`. Cancel safe.
+    #[boxed]
+    pub async fn compare_embedding(
+        &self,
+        name: &NamespaceName,
+        attribute: &str,
+        queries: Vec<ComparedQuery>,
+        limit: usize,
+    ) -> Result<EmbeddingComparison> {
+        for (field, count, max) in [
+            ("queries", queries.len(), COMPARED_QUERIES_MAX),
+            ("limit", limit, COMPARED_ROWS_MAX),
+        ] {
+            if !(1..=max).contains(&count) {
+                return Err(Error::invalid(format!(
+                    "`{field}`: expected 1 to {max}, found {count}"
+                )));
+            }
+        }
+        let schema = self.describe(name).await?.schema;
+        let candidate = find_embedding(&schema, attribute)?;
+        let (primary_attribute, primary) = (schema.embedding_of(&candidate.source))
+            .filter(|_| candidate.is_secondary)
+            .ok_or_else(|| Error::invalid(format!("attribute `{attribute}` is the primary embedding: name the one to compare with it")))?;
+        if primary.backfill.is_some() || candidate.backfill.is_some() {
+            return Err(Error::invalid(
+                "a backfill is not complete, so the results would not be comparable: wait for it",
+            ));
+        }
+        let mut comparisons = Vec::new();
+        for query in queries {
+            let nearest = |attribute: &str| {
+                let (attribute, vector) =
+                    (attribute.to_owned(), Embed::new(&query.text).into_vector());
+                Subquery::Rows(Query::new(
+                    RankBy::Vector {
+                        attribute,
+                        vector,
+                        exact: false,
+                    },
+                    limit,
+                ))
+            };
+            let request = QueryRequest::new(vec![nearest(primary_attribute), nearest(attribute)]);
+            let results = self.query(name, &request).await?.found.into_iter();
+            let mut rankings =
+                results.map(|result| result.into_rows().into_iter().map(|row| row.id).collect());
+            let rankings = [(); 2].map(|()| rankings.next().unwrap_or_default());
+            comparisons.push(QueryComparison::new(
+                query,
+                schema.id_kind,
+                rankings,
+                limit,
+            )?);
+        }
+        Ok(EmbeddingComparison::new(comparisons))
+    }
+}
