@@ -10,6 +10,7 @@ import math
 import threading
 import time
 from collections.abc import Iterable
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 CHUNK = 1 << 20
@@ -85,6 +86,15 @@ class Proxy:
                     await to_client.drain()
 
         await asyncio.gather(requests(), answers())
+
+    @contextlib.contextmanager
+    def without_delay(self) -> Iterator[None]:
+        delays = self.delay_seconds, self.write_delay_seconds
+        self.delay_seconds = self.write_delay_seconds = 0
+        try:
+            yield
+        finally:
+            self.delay_seconds, self.write_delay_seconds = delays
 
     def reset(self) -> None:
         """Waits for a gap in the requests, such as after a server's start, and counts from there."""

@@ -223,7 +223,10 @@ class Run:
         reported: dict[str, list[Sample]] = {queries.kind: [] for queries in kinds}
         for first in range(0, self.options.rounds * COLD_STARTS, COLD_STARTS):
             for number, queries in itertools.product(range(first, first + COLD_STARTS), kinds):
-                with self.serve(remote.settings, remote.url) as server:
+                # The check of the store at a start is a long chain of requests.
+                with remote.proxy.without_delay():
+                    server = self.serve(remote.settings, remote.url)
+                with server:
                     remote.proxy.reset()
                     sample = over_http(server, queries[number : number + 1], ["stock"] if share < 1 else [])
                     row = self.record(state, queries.kind, server.process, replace(sample, reads=remote.proxy.reads()))

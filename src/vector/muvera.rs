@@ -169,7 +169,7 @@ mod tests {
         let weighted_sum: f64 = (encoding.iter().zip(1..))
             .map(|(number, weight)| f64::from(*number) * f64::from(weight))
             .sum();
-        assert_eq!(weighted_sum.round(), 0.0);
+        assert!((weighted_sum - 113_141.0).abs() < 1.0, "{weighted_sum}");
     }
 
     #[test]

@@ -9,10 +9,12 @@
 
 mod api;
 mod failure;
-#[cfg_attr(not(feature = "local-models"), path = "no_local.rs")]
+#[cfg(feature = "local-models")]
 mod local;
 mod meter;
 mod model;
+#[cfg(not(feature = "local-models"))]
+mod no_local;
 mod texts;
 mod transport;
 

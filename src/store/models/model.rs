@@ -9,8 +9,11 @@ use tokio::sync::OnceCell;
 
 use super::api;
 use super::failure::Failure;
+#[cfg(feature = "local-models")]
 use super::local::LocalModel;
 use super::meter::ModelMeter;
+#[cfg(not(feature = "local-models"))]
+use super::no_local::LocalModel;
 use super::texts::{self, TextRole};
 use super::transport::Transport;
 use crate::boxed;

@@ -34,7 +34,12 @@ impl Embedding {
 
 /// The state of the work that embeds stored texts.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(
+    tag = "state",
+    content = "error",
+    rename_all = "snake_case",
+    deny_unknown_fields
+)]
 pub enum Backfill {
     /// Servers work on it.
     Running,

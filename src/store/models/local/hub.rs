@@ -26,7 +26,7 @@ const DESCRIPTION_BYTES_MAX: usize = 16 << 20;
 
 /// The files of one commit.
 #[derive(Serialize, Deserialize)]
-struct Listing {
+struct CommitFiles {
     commit: String,
     files: Vec<ListedFile>,
 }
@@ -127,7 +127,7 @@ fn temporary_file_for(path: &Path) -> io::Result<NamedTempFile> {
 }
 
 impl Download<'_> {
-    async fn listing(&self, revision: &str) -> Result<Listing, Failure> {
+    async fn listing(&self, revision: &str) -> Result<CommitFiles, Failure> {
         let path = self.folder.join(LISTING);
         let kept_path = path.clone();
         let kept_bytes = self
@@ -142,7 +142,7 @@ impl Download<'_> {
         let files = self
             .describe(&format!("{api}/tree/{commit}?recursive=true"))
             .await?;
-        let listing = Listing { commit, files };
+        let listing = CommitFiles { commit, files };
         // A listing that lacks the model is not kept, since a later commit may add it.
         needed_files(self.settings, |name| {
             listing.files.iter().any(|file| file.path == name)
