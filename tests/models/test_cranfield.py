@@ -17,7 +17,7 @@ STOP_WORDS = set(
         "this to was will with",
     )
 )
-FUSED_ROWS, RERANKED_ROWS, RERANKED_TOKENS = 100, 20, 256
+FUSED_ROWS, RERANKED_ROWS, RERANKED_TOKENS = 100, 20, 128
 
 
 def ndcg(rankings, judgments):
@@ -94,8 +94,8 @@ def test_hybrid_beats_both_of_its_parts_and_each_stage_matches_python(request, p
     corpus = data_file(request.node.name, "ELACSYM_DATA_CRANFIELD", "corpus.ndjson.gz")
     queries, judgments = records(corpus.with_name("queries.ndjson")), defaultdict(dict)
     for line in corpus.with_name("qrels.tsv").read_text().splitlines()[1:]:
-        query, document, relevance = map(int, line.split())
-        judgments[query][document] = relevance
+        query, document, relevance = line.split()
+        judgments[query][document] = int(relevance)
     questions, judgments = [query["text"] for query in queries], [judgments[query["id"]] for query in queries]
 
     ranker = {"NAME": "ranker", "API": "local", "PATH": str(exported_reranker()), "MAX_TOKENS": str(RERANKED_TOKENS)}

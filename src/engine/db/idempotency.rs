@@ -59,8 +59,10 @@ impl ContentHasher {
             batch.create_namespace,
             batch.return_affected_ids,
         );
-        // Stores hold digests from before attributes had this option.
-        let options = format!("{options:?}").replace(", embed: None }", " }");
+        // Stores hold digests from before attributes had these options.
+        let options = format!("{options:?}")
+            .replace(", multi_vector: None }", " }")
+            .replace(", embed: None }", " }");
         self.add_text(&format!("{selection:?}{options}"));
     }
 
