@@ -21,6 +21,8 @@ pub struct Columns {
     names: Names,
     /// Whether to number rows from 1 if there is no id column.
     numbers_rows: bool,
+    /// Whether a null is a value, as in a patch, where it removes the attribute.
+    keeps_nulls: bool,
     rows: u64,
     row_offset: u64,
     schema: SchemaSpec,
@@ -35,12 +37,20 @@ impl Columns {
         Self {
             names,
             numbers_rows,
+            keeps_nulls: false,
             rows: 0,
             row_offset: 0,
             schema: SchemaSpec::default(),
             declared_types: BTreeMap::new(),
             noted_conversions: BTreeSet::new(),
         }
+    }
+
+    /// Gives the documents a null for each missing value.
+    #[must_use]
+    pub fn keeping_nulls(mut self) -> Self {
+        self.keeps_nulls = true;
+        self
     }
 
     /// Numbers the rows after those of earlier files.
@@ -146,6 +156,8 @@ impl Columns {
         for (row, (document, value)) in piece.documents.iter_mut().zip(values).enumerate() {
             if value != RawValue::Null && parent_nulls.is_none_or(|nulls| nulls.is_valid(row)) {
                 document.attributes.push((Arc::clone(name), value));
+            } else if self.keeps_nulls {
+                document.attributes.push((Arc::clone(name), RawValue::Null));
             }
         }
         for conversion in reader.conversions {

@@ -17,11 +17,10 @@ use super::{numbers, preview};
 use crate::engine::{BulkLoad, IdempotencyKey, Widener};
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::files::numbers::RowNumbers;
-use crate::files::plan::Plan;
 use crate::files::{Failure, Piece};
 use crate::tenancy::existing;
-use crate::types::document::{Document, SchemaSpec, WriteBatch};
-use crate::types::{DistanceMetric, NamespaceSchema, WalSeq, limits};
+use crate::types::document::{Document, WriteBatch};
+use crate::types::{NamespaceSchema, WalSeq, limits};
 use crate::wire::byte_stream::ByteStream;
 use crate::wire::idempotency::{check_key, short_digest};
 use crate::wire::write::load::{LoadPreview, LoadReply, LoadReport};
@@ -131,7 +130,11 @@ impl Loader<'_> {
             if std::mem::replace(&mut rows_before, self.n_accepted_rows) < self.n_accepted_rows {
                 declarations = WriteBatch::default();
             }
-            self.declare(&mut declarations, std::mem::take(&mut parsed_piece.plan));
+            self.options.declare(
+                &self.schema,
+                &mut declarations,
+                std::mem::take(&mut parsed_piece.plan),
+            );
             source.prefer_small_pieces(self.writer.is_buffering());
             let (read_signal, read_done) = oneshot::channel::<()>();
             let write_piece = async {
@@ -159,7 +162,7 @@ impl Loader<'_> {
             None => (Piece::default(), source.plan(&[])),
         };
         let mut declarations = WriteBatch::default();
-        self.declare(&mut declarations, plan);
+        self.options.declare(&self.schema, &mut declarations, plan);
         let n_rows = self.batch_sizer.max_batch_rows(&piece.documents);
         piece.documents.truncate(n_rows);
         piece.lines.truncate(n_rows);
@@ -168,32 +171,6 @@ impl Loader<'_> {
         let validate_piece =
             move || preview::validate(schema, declarations, piece, skips_invalid_rows, widener);
         self.target.compute().run(validate_piece).await?
-    }
-
-    /// Adds a piece's plan to the schema and the metric that are sent with its documents.
-    fn declare(&self, declarations: &mut WriteBatch, plan: Plan) {
-        let needs_metric = self.schema.metric.is_none() && plan.has_vectors;
-        let metric = self
-            .options
-            .metric
-            .or(declarations.distance_metric)
-            .or_else(|| self.declared_metric());
-        declarations.distance_metric = metric.or(needs_metric.then_some(DistanceMetric::Cosine));
-        if plan.schema != SchemaSpec::default() {
-            let schema = declarations.schema.get_or_insert_default();
-            schema.attributes.extend(plan.schema.attributes);
-            schema.drops.extend(plan.schema.drops);
-            schema.id_kind = schema.id_kind.or(plan.schema.id_kind);
-        }
-    }
-
-    /// The metric that the load's schema gives a vector.
-    fn declared_metric(&self) -> Option<DistanceMetric> {
-        self.options
-            .schema
-            .attributes
-            .values()
-            .find_map(|spec| spec.metric)
     }
 
     async fn write(&mut self, parsed_piece: ParsedPiece, declarations: &WriteBatch) -> Result<()> {

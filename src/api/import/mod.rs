@@ -6,6 +6,7 @@
 mod batch_size;
 mod decompress;
 mod disk;
+mod distributed;
 mod failures;
 mod format;
 mod input;
@@ -28,6 +29,7 @@ mod tests;
 mod upload;
 
 pub(crate) use disk::{SpoolFile, SpoolSpace};
+pub(crate) use distributed::{begin_load, write_segments};
 pub use format::format_of_path;
 pub use library::Import;
 pub(crate) use loader::load;

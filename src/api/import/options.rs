@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::files::Names;
+use crate::files::plan::Plan;
 use crate::files::table::{ColumnType, QuoteStyle, TableOptions};
 use crate::files::text::Text;
 use crate::runtime::{MemoryBudget, Meter};
+use crate::types::document::WriteBatch;
 use crate::types::document::{RawValue, SchemaSpec};
 use crate::types::{AttributeType, DistanceMetric, IdKind, NamespaceSchema};
 use crate::wire::namespace::schema::parse_schema_body;
@@ -206,6 +208,28 @@ impl ImportOptions {
     pub fn dry_run(mut self, is_enabled: bool) -> Self {
         self.is_dry_run = is_enabled;
         self
+    }
+
+    /// Adds a piece's plan to the schema and the metric that are sent with its documents, given the schema before the load.
+    pub(super) fn declare(
+        &self,
+        old_schema: &NamespaceSchema,
+        declarations: &mut WriteBatch,
+        plan: Plan,
+    ) {
+        let needs_metric = old_schema.metric.is_none() && plan.has_vectors;
+        let declared_metric = || self.schema.attributes.values().find_map(|spec| spec.metric);
+        let metric = self
+            .metric
+            .or(declarations.distance_metric)
+            .or_else(declared_metric);
+        declarations.distance_metric = metric.or(needs_metric.then_some(DistanceMetric::Cosine));
+        if plan.schema != SchemaSpec::default() {
+            let schema = declarations.schema.get_or_insert_default();
+            schema.attributes.extend(plan.schema.attributes);
+            schema.drops.extend(plan.schema.drops);
+            schema.id_kind = schema.id_kind.or(plan.schema.id_kind);
+        }
     }
 
     /// The types of the attributes that the namespace has and the load declares.

@@ -8,6 +8,7 @@
 mod action;
 mod admin;
 mod caller;
+mod distributed;
 mod embeddings;
 mod feed;
 mod history;

@@ -9,7 +9,9 @@ use super::Call;
 use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::describe::{Description, Stats};
-use crate::engine::{Distribution, Operation, WarmProgress, after_commit};
+use crate::engine::{
+    Distribution, IcebergTable, Operation, UnsignedValues, WarmProgress, after_commit,
+};
 use crate::error::Result;
 use crate::query::reply::SubqueryResult;
 use crate::query::request::{Aggregate, QueryRequest, Subquery};
@@ -53,6 +55,14 @@ impl Tenant {
     /// Returns the storage statistics. Needs [`Action::Inspect`].
     pub fn stats(&self) -> Call<'_, Stats> {
         self.perform(Action::Inspect, self.engine().stats(self.name()))
+    }
+
+    /// Stores the metadata of the namespace's Iceberg table. Needs [`Action::Inspect`], since readers of the files see every row.
+    pub fn iceberg_table(&self, unsigned: UnsignedValues) -> Call<'_, IcebergTable> {
+        self.perform(
+            Action::Inspect,
+            self.engine().iceberg_table(self.name(), unsigned),
+        )
     }
 
     /// Changes the settings, and describes the result. Needs [`Action::Manage`].

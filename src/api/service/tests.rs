@@ -11,13 +11,14 @@ use sha2::{Digest, Sha256};
 use super::{Action, Call, Caller, Service, ServiceParts};
 use crate::config::{KeyDigest, Settings};
 use crate::db::{Node, Parts};
+use crate::engine::{LoadJob, UnsignedValues};
 use crate::error::{ErrorKind, Result};
 use crate::format::access::TenantStatus;
 use crate::import::{ImportOptions, Upload};
 use crate::runtime::{MemoryBudget, Meter};
-use crate::types::NamespaceName;
 use crate::types::document::RawValue;
 use crate::types::embedding::{EmbedSpec, EmbeddingUpdate};
+use crate::types::{NamespaceName, NamespaceSchema};
 use crate::wire::admin::keys::{parse_key, parse_key_quotas};
 use crate::wire::admin::page::Page;
 use crate::wire::admin::tenants::parse_quotas;
@@ -88,6 +89,15 @@ fn upload() -> Upload {
     }
 }
 
+/// A load that no namespace has begun.
+fn unknown_load() -> LoadJob {
+    let job = json!({
+        "namespace": "00000000-0000-0000-0000-000000000000", "claim": 1, "batch": "0".repeat(32),
+        "schema": NamespaceSchema::default(), "segment_bytes": 1, "segment_rows": 1, "index_rows": 0, "sample": null,
+    });
+    serde_json::from_value(job).expect("a job")
+}
+
 fn debug(value: impl Debug) -> String {
     format!("{value:?}")
 }
@@ -142,6 +152,7 @@ fn cases() -> Vec<Case> {
         tenant!(Restricted, Suspension, metadata(), debug),
         tenant!(Reader, Suspension, estimate(&all_rows().request)),
         tenant!(Reader, Suspension, stats()),
+        tenant!(Reader, Suspension, iceberg_table(UnsignedValues::Exact)),
         tenant!(Reader, Suspension, warm()),
         tenant!(Reader, Suspension, evict()),
         tenant!(Reader, Suspension, snapshots()),
@@ -165,6 +176,7 @@ fn cases() -> Vec<Case> {
         tenant!(Writer, ReadOnly, flush()),
         tenant!(Writer, ReadOnly, compact()),
         tenant!(Writer, ReadOnly, begin_compaction(true)),
+        tenant!(Writer, ReadOnly, begin_rewrite(1)),
         tenant!(Writer, ReadOnly, create_snapshot("first")),
         tenant!(Writer, ReadOnly, branch_from(&name("acme-source"))),
         tenant!(Writer, ReadOnly, begin_copy(parse(parse_copy, json!({"source_namespace": "acme-source"})))),
@@ -179,6 +191,11 @@ fn cases() -> Vec<Case> {
         tenant!(Operator, Suspension, restore_snapshot("missing", Some(&name("other")))),
         tenant!(Admin, ReadOnly, delete_snapshot("missing")),
         tenant!(Admin, ReadOnly, begin_undo(parse(parse_undo, json!({"since": {"seq": 0}, "dry_run": true})))),
+        tenant!(Admin, ReadOnly, begin_load(ImportOptions::default(), upload())),
+        tenant!(Admin, ReadOnly, write_segments(&unknown_load(), ImportOptions::default(), upload())),
+        tenant!(Admin, ReadOnly, index_load(&unknown_load(), Vec::new())),
+        tenant!(Admin, ReadOnly, commit_load(&unknown_load(), Vec::new())),
+        tenant!(Admin, ReadOnly, abort_load(&unknown_load())),
         tenant!(Admin, ReadOnly, set_shards(Some(2))),
         tenant!(Restricted, Suspension, distribution(), debug),
         tenant!(Reader, Suspension, shared_operation("0")),

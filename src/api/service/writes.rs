@@ -85,6 +85,14 @@ impl Tenant {
         )
     }
 
+    /// Starts to rewrite up to `max_segments` of the segments that Iceberg readers would misread. Needs [`Action::Write`].
+    pub fn begin_rewrite(&self, max_segments: usize) -> Call<'_, Arc<Operation>> {
+        self.perform(
+            Action::Write,
+            self.engine().begin_rewrite(self.name(), max_segments),
+        )
+    }
+
     /// Compacts fully and reports what that freed, which is nothing in a missing namespace. Needs [`Action::Write`].
     pub fn compact(&self) -> Call<'_, VecStoreCompaction> {
         self.perform(Action::Write, async move {

@@ -148,9 +148,7 @@ impl Tenancy {
             }
         };
         futures::join!(
-            run_periodically(self.refresh_ms, "cannot read the access log", || self
-                .log
-                .refresh()),
+            self.follow_access_log(),
             run_periodically(self.refresh_ms, "cannot delete a marked namespace", || self
                 .delete_due()),
             run_periodically(servers::TICK_MS, "cannot count the servers", || self
@@ -158,6 +156,14 @@ impl Tenancy {
             usage,
             self.auth.follow_key_set(),
         );
+    }
+
+    /// Keeps the keys, statuses and quotas up to date, for ever. Cancel safe.
+    pub async fn follow_access_log(&self) {
+        run_periodically(self.refresh_ms, "cannot read the access log", || {
+            self.log.refresh()
+        })
+        .await;
     }
 
     /// Announces this server and counts the others, if a quota is divided among them. Errors: `Unavailable`. Cancel safe.

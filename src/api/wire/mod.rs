@@ -7,6 +7,7 @@
 pub mod admin;
 pub mod byte_stream;
 pub mod history;
+pub mod iceberg;
 pub mod idempotency;
 pub(crate) mod json;
 pub mod namespace;

@@ -12,6 +12,7 @@ pub mod deletions;
 pub mod dirty;
 mod effects;
 pub mod frame;
+pub mod iceberg;
 mod json;
 pub mod manifest;
 pub mod path;

@@ -322,6 +322,23 @@ pub fn parse_segment_file(id: NamespaceId, key: &str) -> Result<(WalSeq, u32, Se
     Ok((claim, n, file))
 }
 
+/// Prefix of the Iceberg metadata that lives as long as a manifest. Below `seg/`, which garbage collection lists anyway.
+pub fn iceberg_prefix(id: NamespaceId, manifest: WalSeq) -> String {
+    format!("ns/{id}/seg/iceberg/{:020}/", manifest.0)
+}
+
+/// A file of Iceberg metadata.
+pub fn iceberg_file(id: NamespaceId, manifest: WalSeq, name: &str) -> String {
+    iceberg_prefix(id, manifest) + name
+}
+
+/// Parses the key of Iceberg metadata into the position of its manifest.
+pub fn parse_iceberg_file(id: NamespaceId, key: &str) -> Option<WalSeq> {
+    let manifest = WalSeq(key.rsplit('/').nth(1)?.parse().ok()?);
+    key.starts_with(&iceberg_prefix(id, manifest))
+        .then_some(manifest)
+}
+
 /// Prefix of a namespace's deletion bitmaps.
 pub fn deletions_prefix(id: NamespaceId) -> String {
     format!("ns/{id}/dv/")

@@ -32,7 +32,7 @@ pub struct References {
 /// The reachability of an object under `seg/`, `dv/` or `wal/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Reachability {
-    /// Referenced by a state, or part of the live log.
+    /// Referenced by a state, part of the live log, or Iceberg metadata of a manifest that is kept.
     Referenced,
     /// Written under an active claim, so it may still be committed.
     Pending(WalSeq),
@@ -155,6 +155,11 @@ impl References {
                 Ok(_) => Reachability::Referenced,
                 Err(_) => Reachability::Unrecognized,
             };
+        }
+        match path::parse_iceberg_file(id, key) {
+            Some(manifest) if newest_state.has_released(manifest) => return Reachability::Orphan,
+            Some(_) => return Reachability::Referenced,
+            None => {}
         }
         let segment = path::parse_segment_file(id, key).map(|(claim, ..)| claim);
         let Ok(claim) = segment.or_else(|_| path::parse_deletions(id, key).map(|(claim, _)| claim))

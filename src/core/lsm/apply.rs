@@ -1,9 +1,9 @@
-//! State transitions: the effect of each log entry on a state. See also `merge.rs`, `vector_index.rs` and `checkpoint.rs`.
+//! State transitions: the effect of each log entry on a state. See also `merge.rs`, `vector_index.rs`, `load.rs` and `checkpoint.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::entry::{ClaimKind, Entry, Id16, KeyedRequest, SlotHeader};
+use super::entry::{ClaimKind, Entry, Id16, KeyedRequest, SlotHeader, WriteEntry};
 use super::segment::{DeletionUpdate, IndexUpdate, Segment};
 use super::state::{ApplyOutcome, Block, Lifecycle, PinState, State};
 use super::types::Rotation;
@@ -73,13 +73,7 @@ impl State {
                 created_at_ms,
                 rotation,
             } => self.apply_init(header, *created_at_ms, *rotation),
-            Entry::Write(write) => {
-                let outcome = self.apply_schema(write.schema.as_ref());
-                if outcome == ApplyOutcome::Effective {
-                    self.remember_keyed(header.seq, &write.keyed);
-                }
-                outcome
-            }
+            Entry::Write(write) => self.apply_write(header.seq, write),
             Entry::Claim { claim, inputs } => self.apply_claim(header.seq, *claim, inputs),
             Entry::Abort { claim } => match self.end_claim(*claim) {
                 Some(_) => ApplyOutcome::Effective,
@@ -133,6 +127,18 @@ impl State {
                 source, checkpoint, ..
             } => self.apply_restore(*source, checkpoint),
         }
+    }
+
+    fn apply_write(&mut self, seq: WalSeq, write: &WriteEntry) -> ApplyOutcome {
+        let mut outcome = self.apply_schema(None);
+        if let (ApplyOutcome::Effective, Some(load)) = (outcome, &write.load) {
+            outcome = self.apply_load(load);
+        }
+        if outcome == ApplyOutcome::Effective {
+            self.apply_schema(write.schema.as_ref());
+            self.remember_keyed(seq, &write.keyed);
+        }
+        outcome
     }
 
     /// Checks that the namespace is writable, then installs the entry's schema, if any.
@@ -218,7 +224,7 @@ impl State {
     }
 
     /// The live segments with their deletions updated; `None` if one was removed or its generation changed.
-    fn with_deletions(&self, updates: &[DeletionUpdate]) -> Option<Vec<Arc<Segment>>> {
+    pub(super) fn with_deletions(&self, updates: &[DeletionUpdate]) -> Option<Vec<Arc<Segment>>> {
         let mut segments = self.segments.clone();
         for update in updates {
             let segment_index = self.segment_at(update.segment)?;

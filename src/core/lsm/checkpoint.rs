@@ -160,12 +160,13 @@ impl State {
 
     /// Whether the segments still hold the contents of a checkpoint of this log, whatever was merged or indexed since.
     ///
-    /// Their documents change only with `flushed_seq`. A bulk load raises it to its claim, which precedes its rows, so at the
+    /// Their documents change only with `loaded_at` and `flushed_seq`. A bulk load raises the latter to its claim, which precedes its rows, so at the
     /// checkpoint's own position only a fork or a restore is known to be included.
     pub fn is_unchanged_since(&self, checkpoint: &Checkpoint) -> bool {
         let is_included = self.flushed_seq < checkpoint.seq
             || (self.flushed_seq == checkpoint.seq && self.reset_at == Some(checkpoint.seq));
         is_included
+            && !self.has_load_after(checkpoint.seq)
             && self.schema == checkpoint.schema
             && settings::inherited(&self.config) == checkpoint.config
     }

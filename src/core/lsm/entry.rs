@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{self, Checkpoint, Parent, RestoreSource, Snapshot};
+use super::load::{self, Load};
 use super::segment::{DeletionUpdate, IndexUpdate, Segment, SegmentId};
 use super::types::{Link, MergeInput, Rotation};
 use super::vector_index::{self, BuiltVectorIndex};
@@ -69,6 +70,9 @@ pub struct WriteEntry {
     /// The API keys of the requests, in row and delete order; empty if no keys are configured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub authors: Vec<Author>,
+    /// The segments of a distributed load, which take effect before the rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<Box<Load>>,
 }
 
 /// An API key and the part of a write entry that was sent with it.
@@ -88,7 +92,7 @@ pub struct Author {
 pub enum ClaimKind {
     /// To turn a prefix of the tail into segments.
     Flush,
-    /// To upload the files of a restore.
+    /// To upload the files of a restore or of a distributed load.
     Write,
     /// To give one segment a new index file.
     IndexBuild,
@@ -262,6 +266,7 @@ impl Entry {
     /// The format level that a reader must support.
     pub fn level(&self) -> u16 {
         match self {
+            Self::Write(write) if write.load.is_some() => load::LEVEL,
             Self::Write(WriteEntry {
                 schema: Some(schema),
                 ..

@@ -165,13 +165,13 @@ const STEP_RULES: &[StepRule] = &[
         },
     },
     StepRule {
-        name: "only a flush changes the live row count, and a flush removes no segment",
+        name: "only a flush or a load changes the live row count, and neither removes a segment",
         holds: |before, after| {
             let live_total = |state: &State| {
                 let rows = state.segments.iter().map(|segment| segment.live_rows());
                 rows.fold(0_u64, u64::saturating_add)
             };
-            match after.flushed_seq == before.flushed_seq {
+            match (after.flushed_seq, after.loaded_at) == (before.flushed_seq, before.loaded_at) {
                 _ if after.reset_at != before.reset_at => true,
                 true => live_total(after) == live_total(before),
                 false => {

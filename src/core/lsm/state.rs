@@ -110,6 +110,9 @@ pub struct State {
     /// Snapshots by name. Shared, since every commit clones the state.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: Arc<BTreeMap<String, Snapshot>>,
+    /// The position of the last distributed load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loaded_at: Option<WalSeq>,
 }
 
 /// The outcome of applying an entry.
@@ -163,6 +166,7 @@ impl State {
             parent: None,
             reset_at: None,
             snapshots: Arc::default(),
+            loaded_at: None,
         }
     }
 

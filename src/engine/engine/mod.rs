@@ -8,6 +8,7 @@ mod backups;
 mod bulk;
 mod census;
 pub mod describe;
+mod distributed;
 mod embeddings;
 mod expiry;
 mod finder;
@@ -15,6 +16,7 @@ mod fleet;
 pub mod fsck;
 mod health;
 mod history;
+mod iceberg;
 mod lifecycle;
 mod models;
 mod operations;
@@ -48,11 +50,12 @@ pub use self::widen::Widener;
 pub use crate::catalog::ReapReport;
 pub use crate::format::backup::Backup;
 pub use crate::history::backup::{BackupList, BackupReport};
+pub use crate::history::iceberg::{IcebergTable, UnsignedValues};
 pub use crate::history::{
     Commits, CopyReport, Location, Merge, MergeReport, OnConflict, Undo, UndoReport, Version,
     Versions,
 };
-pub use crate::lsm::Snapshot;
+pub use crate::lsm::{LoadJob, Segment, Snapshot};
 pub use crate::maintain::{CompactionReport, FlushOutcome, GcReport};
 pub use crate::namespace::{
     BackupOptions, Compaction, DirtyNote, EngineOptions, GarbageCollection, IdempotencyKey,
@@ -64,6 +67,7 @@ pub use crate::read::{Estimate, StoreCost};
 pub use crate::rows::Fields;
 pub use crate::rows::raw::datetime as parse_datetime;
 pub use crate::write::bind;
+pub use crate::write::distributed::SegmentWriter;
 
 /// The engine of one node. Cheap to clone.
 #[derive(Debug, Clone)]

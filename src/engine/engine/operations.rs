@@ -180,7 +180,7 @@ impl Engine {
         self.spawn_operation(name, false, work.boxed())
     }
 
-    fn spawn_operation(
+    pub(super) fn spawn_operation(
         &self,
         name: &NamespaceName,
         is_compaction: bool,

@@ -1,4 +1,4 @@
-//! Operations on a namespace's history: copies, restores, backups, merges of branches, undos and the versions of a document.
+//! Operations on a namespace's history: copies, restores, backups, merges of branches, undos, the versions of a document, Iceberg tables.
 //!
 //! Owns: other buckets, and reading the log for its writes. Must not know: HTTP, query execution. Read `copy.rs` first, then
 //! `backup/`; `merge.rs` and `undo.rs` each name their own parts.
@@ -6,6 +6,7 @@
 pub(crate) mod backup;
 mod copy;
 mod fold;
+pub(crate) mod iceberg;
 mod merge;
 mod reader;
 mod receipts;

@@ -42,6 +42,7 @@ pub(super) async fn void_receipts(
             keyed: void_requests.collect(),
             schema: None,
             authors: Vec::new(),
+            load: None,
         })))
     });
     void_commit.await.map(drop)

@@ -1,11 +1,12 @@
 //! Reads the log for its writes: the documents of each commit, and the API keys that wrote them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::reader::{Conversion, PastReader};
 use crate::error::{Code, Error, Fact, Result};
 use crate::format::{Effects, path};
-use crate::lsm::entry::Author;
+use crate::lsm::entry::{Author, WriteEntry};
 use crate::lsm::{Entry, Segment, SlotHeader};
 use crate::namespace::{Namespace, View, is_missing, not_retained};
 use crate::query::request::Point;
@@ -25,7 +26,7 @@ pub(super) type AuthorKey = Option<Arc<str>>;
 #[derive(Debug)]
 pub(super) enum Step {
     Write(Write),
-    /// A bulk load, which writes segments directly.
+    /// A bulk or distributed load, which writes segments directly. Of several with one id, the last counts.
     Load(Vec<Segment>),
     /// The key of the last bulk load.
     Receipt(Arc<str>),
@@ -61,6 +62,8 @@ pub(super) struct Replay {
     seq: WalSeq,
     /// The last entry with rows in the log, or a later flushed position. A flush that begins after it is a bulk load.
     last_write: WalSeq,
+    /// Whether the last load was of the kind whose key follows in an entry of its own.
+    awaits_receipt: bool,
     schema: Arc<NamespaceSchema>,
     /// The changes of type so far.
     pub(super) conversions: Vec<Conversion>,
@@ -91,6 +94,7 @@ impl Replay {
                 .unflushed_seqs()
                 .pop()
                 .unwrap_or(start.state.flushed_seq),
+            awaits_receipt: false,
             schema: Arc::clone(&start.schema),
             conversions: Vec::new(),
         })
@@ -111,6 +115,16 @@ impl Replay {
             self.seq = slot.header.seq;
             let converts_types = self.follow_schema(&slot.entry);
             let step = match slot.entry {
+                // Its rows repeat those of its segments.
+                Entry::Write(WriteEntry {
+                    load: Some(load), ..
+                }) => {
+                    if !slot.effects.is_empty() {
+                        self.last_write = self.seq;
+                    }
+                    self.awaits_receipt = false;
+                    Step::Load(load.segments)
+                }
                 Entry::Write(write) if !slot.effects.is_empty() => {
                     self.last_write = self.seq;
                     let undo = write.authors.last().and_then(Selection::from_mark);
@@ -122,15 +136,18 @@ impl Replay {
                     })
                 }
                 Entry::Write(write) => match write.authors.first() {
-                    Some(author) => Step::Receipt(Arc::clone(&author.key)),
-                    None => continue,
+                    Some(author) if self.awaits_receipt => Step::Receipt(Arc::clone(&author.key)),
+                    _ => continue,
                 },
                 Entry::Flush {
                     base,
                     claim,
                     segments,
                     ..
-                } if self.last_write <= base && claim.next() == self.seq => Step::Load(segments),
+                } if self.last_write <= base && claim.next() == self.seq => {
+                    self.awaits_receipt = true;
+                    Step::Load(segments)
+                }
                 Entry::Restore { .. } => return Err(spans_restore(self.seq)),
                 _ => continue,
             };
@@ -220,16 +237,17 @@ impl Step {
                 }
             }
             Self::Load(segments) => {
+                let mut stored_versions = BTreeMap::new();
                 for segment in segments {
-                    let stored_versions = reader.find_in_segment(namespace, segment, ids).await?;
-                    edits.extend(stored_versions.into_iter().map(|(id_index, fields)| {
-                        WrittenVersion {
-                            id_index,
-                            key: None,
-                            fields: Some(fields),
-                        }
-                    }));
+                    stored_versions.extend(reader.find_in_segment(namespace, segment, ids).await?);
                 }
+                edits.extend(stored_versions.into_iter().map(|(id_index, fields)| {
+                    WrittenVersion {
+                        id_index,
+                        key: None,
+                        fields: Some(fields),
+                    }
+                }));
             }
             Self::Receipt(_) => {}
         }

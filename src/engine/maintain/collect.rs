@@ -65,6 +65,8 @@ struct GcCandidates {
     orphans: BTreeMap<String, u64>,
     /// Newest write time and object count of each active claim.
     uploads_by_claim: BTreeMap<WalSeq, (Timestamp, u64)>,
+    /// Iceberg metadata with its manifest and size. It lives as long as that manifest, which this pass may release.
+    iceberg_files: Vec<(WalSeq, String, u64)>,
 }
 
 /// Schedules a delayed pass after objects were replaced.
@@ -160,6 +162,7 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
     let GcCandidates {
         mut orphans,
         uploads_by_claim,
+        iceberg_files,
     } = list_unreferenced(namespace, &state, &pin).await?;
     let mut n_kept: u64 = uploads_by_claim.values().map(|(_, objects)| objects).sum();
     if !dry_run {
@@ -181,6 +184,11 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
         n_kept += (n_before - orphans.len()) as u64;
     }
     n_held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;
+    let newest_view = namespace.view();
+    let iceberg_files = iceberg_files.into_iter();
+    let released_files =
+        iceberg_files.filter(|(manifest, ..)| newest_view.state.has_released(*manifest));
+    orphans.extend(released_files.map(|(_, key, bytes)| (key, bytes)));
     let n_borrowed = pin.len();
     orphans.retain(|key, _| !pin.remove(key));
     let report = GcReport {
@@ -232,6 +240,12 @@ async fn list_unreferenced(
             start_after = listing.last().map(|last_object| last_object.key.clone());
             let is_last_page = listing.len() < KEYS_PER_REQUEST;
             for object in listing {
+                if let Some(manifest) = path::parse_iceberg_file(namespace.id(), &object.key) {
+                    candidates
+                        .iceberg_files
+                        .push((manifest, object.key, object.size_bytes));
+                    continue;
+                }
                 match references.reachability(namespace.id(), state, &object.key) {
                     Reachability::Orphan => {
                         candidates.orphans.insert(object.key, object.size_bytes);

@@ -33,24 +33,27 @@ pub(crate) use self::claims::{ClaimOutcome, abort_claim, acquire_claim};
 pub(crate) use self::clusters::clusters_to_share;
 pub use self::collect::GcReport;
 pub(crate) use self::collect::{collect, collect_soon, consider_collection};
+#[cfg(test)]
+pub(crate) use self::commit::commit_claimed;
 pub(crate) use self::commit::{append_plain, commit_in_lifecycle, commit_with};
 pub use self::compact::CompactionReport;
-pub(crate) use self::compact::{CompactionPause, compact, pause_compactions};
+pub(crate) use self::compact::{CompactionPause, compact, pause_compactions, rewrite};
 pub(crate) use self::delete::delete_objects;
 pub use self::flush::FlushOutcome;
 pub(crate) use self::flush::{
     flush, flush_and_hold, flush_for_status_poll, flush_soon, flush_unless_running,
 };
-pub(crate) use self::manifests::{create_manifest, put_manifest};
+pub(crate) use self::manifests::{create_manifest, list_manifests, put_manifest};
 pub(crate) use self::snapshot::{
     change_snapshots, check_writable, checkpoint, contended_error, create_snapshot,
     delete_snapshot, restore,
 };
 pub(crate) use self::suspects::{consider_repair, rebuild_if_corrupt};
 pub(crate) use self::truncate::{clean_log, delete_blocks_below, finish_log_cleanup, log_grace_ms};
-pub(crate) use self::upload::{describe_segment, seal_tail, store_deletions, upload_segment};
-#[cfg(test)]
-pub(crate) use self::{commit::commit_claimed, manifests::list_manifests};
+pub(crate) use self::upload::{
+    describe_segment, seal_tail, store_bitmap, store_deletions, upload_segment,
+};
+pub(crate) use self::vector_index::index_unpublished;
 
 /// Starts the work that a commit left due. Call it before the next await, so that cancellation cannot skip it.
 pub(crate) fn after_commit(namespace: &Arc<Namespace>, due_work: DueAfterCommit) {

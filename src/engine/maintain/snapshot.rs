@@ -35,12 +35,13 @@ pub(crate) async fn checkpoint(namespace: &Arc<Namespace>) -> Result<(Checkpoint
             flush(namespace).await?;
             view = namespace.view();
         }
-        // Writes during the flush are left out, so the schema must not be one of theirs.
+        // Writes during the flush are left out, so neither the schema nor a load may come after the first of them.
         let seq = match view.first_unflushed_seq() {
             None => view.seq,
             Some(first_unflushed_seq)
                 if first_unflushed_seq > unflushed_view.seq
-                    && view.schema == unflushed_view.schema =>
+                    && view.schema == unflushed_view.schema
+                    && view.state.loaded_at < Some(first_unflushed_seq) =>
             {
                 WalSeq(first_unflushed_seq.0 - 1)
             }

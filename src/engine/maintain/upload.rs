@@ -118,7 +118,7 @@ pub(crate) async fn store_deletions(
 }
 
 /// Inlines a small bitmap in the log, or uploads a large one under `claim` and `attempt`.
-pub(super) async fn store_bitmap(
+pub(crate) async fn store_bitmap(
     namespace: &Namespace,
     claim: WalSeq,
     attempt: u32,

@@ -439,6 +439,7 @@ impl<'a> Draft<'a> {
                 .collect(),
             schema: is_new_schema.then_some(self.schema),
             authors: self.authors.into_entry_authors(None),
+            load: None,
         });
         let body = Body::encode(&entry, &effects)?;
         Ok(Commit {

@@ -10,6 +10,7 @@ mod bulk;
 mod cast;
 mod commit;
 mod creation;
+pub(crate) mod distributed;
 pub(crate) mod embed;
 mod forward;
 mod gather;

@@ -117,6 +117,7 @@ fn is_current(log: &Log, base_view: &View, ids: &[DocId]) -> bool {
         .between(base_view.seq, log.state.seq);
     let mut touched_ids = touched_ids.iter().flat_map(|(_, ids)| rows::ids_of(ids));
     is_in_tail
+        && !log.state.has_load_after(base_view.seq)
         && log.state.schema == base_view.schema
         // A merge that replaces another stops it with a key of the configuration.
         && log.state.config == base_view.state.config
@@ -164,6 +165,7 @@ fn encode(
         keyed: Vec::new(),
         schema: is_new_schema.then(|| Arc::clone(schema)),
         authors: authors.into_entry_authors(undo.as_ref()),
+        load: None,
     });
     let body = Body::encode(&entry, &effects)?;
     Ok((entry, effects, body))

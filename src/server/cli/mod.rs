@@ -11,6 +11,7 @@ mod arguments;
 mod client;
 mod demo;
 mod doctor;
+mod embedded;
 mod export;
 mod fsck;
 mod gc;
@@ -27,6 +28,7 @@ mod serve_args;
 mod startup;
 mod top;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -34,6 +36,8 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::config::{self, Settings};
 use crate::error::{Code, Error, Result};
+
+pub use self::embedded::EmbeddedService;
 
 /// A search engine whose only shared state is an object store.
 #[derive(Debug, Parser)]
@@ -159,8 +163,12 @@ impl SettingsArgs {
 
 /// Runs the CLI. Exit codes: 0 success, 1 failure, 2 invalid usage or settings.
 pub fn run() -> ExitCode {
+    ExitCode::from(run_with(std::env::args_os().collect()))
+}
+
+/// Like [`run`], for a command line that begins with the program's name. Help and invalid usage exit the process.
+pub fn run_with(command_line: Vec<OsString>) -> u8 {
     crate::runtime::open_files::raise_limit();
-    let command_line = std::env::args_os().collect();
     let cli = Cli::parse_from(arguments::with_positional_namespace(
         &Cli::command(),
         command_line,
@@ -203,10 +211,10 @@ pub fn run() -> ExitCode {
             .and_then(|settings| health::health(&settings)),
     };
     match outcome.and_then(|()| output::check()) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => 0,
         Err(error) => {
             eprintln!("elacsym: {}", error.chain());
-            ExitCode::from(exit_code(&error))
+            exit_code(&error)
         }
     }
 }

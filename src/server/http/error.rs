@@ -86,7 +86,7 @@ impl IntoResponse for Problem {
 }
 
 /// The status of the response to an error, as a number.
-pub(crate) fn status_code(error: &Error) -> u16 {
+pub fn status_code(error: &Error) -> u16 {
     error_status(error).as_u16()
 }
 

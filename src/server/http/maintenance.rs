@@ -16,6 +16,9 @@ use super::extract::StartTime;
 use super::operations::{WAIT_MS_MAX, respond};
 use crate::engine::FlushOutcome;
 
+/// The most segments that one request rewrites.
+const REWRITTEN_SEGMENTS_MAX: usize = 100;
+
 /// `POST /v1/namespaces/{ns}/flush`: moves the tail into segments and waits for it.
 pub(super) async fn flush(
     State(state): State<AppState>,
@@ -34,13 +37,16 @@ pub(super) async fn flush(
     }))
 }
 
-/// `POST /v1/namespaces/{ns}/compact`: starts a compaction and waits up to `wait_ms` for it.
+/// `POST /v1/namespaces/{ns}/compact`: starts a compaction, or a rewrite for Iceberg readers, and waits up to `wait_ms` for it.
 pub(super) async fn compact(tenant: Tenant, parameters: Parameters) -> Reply {
     let if_needed = parameters
-        .only(&["if_needed", "wait_ms"])?
+        .only(&["if_needed", "rewrite", "wait_ms"])?
         .flag("if_needed")?;
     let wait_ms = parameters.number("wait_ms", 0..=WAIT_MS_MAX)?;
-    let operation = tenant.begin_compaction(if_needed).await?;
+    let operation = match parameters.number("rewrite", 1..=REWRITTEN_SEGMENTS_MAX)? {
+        Some(max_segments) => tenant.begin_rewrite(max_segments).await?,
+        None => tenant.begin_compaction(if_needed).await?,
+    };
     respond(&tenant, &operation, wait_ms.unwrap_or(WAIT_MS_MAX)).await
 }
 

@@ -17,6 +17,7 @@ mod error;
 mod extract;
 mod feed;
 mod history;
+mod iceberg;
 mod keys;
 pub mod local;
 mod maintenance;
@@ -57,7 +58,8 @@ pub use tls::Tls;
 // The parts that gRPC and the command line share.
 pub(crate) use authorize::{bearer, check_headers};
 pub(crate) use body::byte_stream;
-pub(crate) use error::{Problem, status_code};
+pub(crate) use error::Problem;
+pub use error::status_code;
 pub(crate) use extract::{LogLabel, StartTime, idempotency_text};
 pub(crate) use observe::{NO_ROUTE, Observation, RouteKind, report_stream_error};
 pub(crate) use permission::Permission;

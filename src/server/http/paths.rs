@@ -66,6 +66,14 @@ pub(super) const KEY_ROTATE: &str = "/v1/admin/keys/{name}/rotate";
 pub(super) const REPLICATION: &str = "/v1/admin/replication";
 pub(super) const REPLICAS: &str = "/v1/admin/replication/replicas";
 pub(super) const AUDIT: &str = "/v1/admin/audit";
+// Apache Iceberg's REST catalog.
+pub(super) const ICEBERG: &str = "/iceberg/";
+pub(super) const ICEBERG_CONFIG: &str = "/iceberg/v1/config";
+pub(super) const ICEBERG_SCHEMAS: &str = "/iceberg/v1/namespaces";
+pub(super) const ICEBERG_SCHEMA: &str = "/iceberg/v1/namespaces/{name}";
+pub(super) const ICEBERG_TABLES: &str = "/iceberg/v1/namespaces/{name}/tables";
+pub(super) const ICEBERG_TABLE: &str = "/iceberg/v1/namespaces/{name}/tables/{ns}";
+
 // VecStore's addresses.
 pub(super) const VS_TENANTS: &str = "/admin/namespaces";
 pub(super) const VS_TENANT: &str = "/admin/namespaces/{ns}";

@@ -58,8 +58,8 @@ use super::openapi::{
 use super::paths::*;
 use super::permission::Permission::{self, InBody, InPath, Key, Operator, Owner, Public};
 use super::{
-    AppState, admin, bulk, console, data_plane, documents, embeddings, history, keys, maintenance,
-    mcp, openapi, operations, process, stream, unserved, vecstore,
+    AppState, admin, bulk, console, data_plane, documents, embeddings, history, iceberg, keys,
+    maintenance, mcp, openapi, operations, process, stream, unserved, vecstore,
 };
 
 /// A method on a path, and the permission that it needs.
@@ -251,7 +251,8 @@ fn table() -> Table {
             .reply::<FlushReply>(200)
         }
         POST COMPACT, InPath(Write), maintenance::compact, "compact", "Merges segments and reclaims deleted rows (extension)." {
-            .query("wait_ms", &range(0, 30_000)).query("if_needed", &flag()).reply::<CompactionReply>(200)
+            .query("wait_ms", &range(0, 30_000)).query("if_needed", &flag()).query("rewrite", &range(1, 100))
+            .reply::<CompactionReply>(200)
             .reply::<OperationHandle>(202)
         }
         GET OPERATION, InPath(Inspect), operations::status, "operation", "Returns the status of a copy, or of work that answered 202." {
@@ -372,6 +373,21 @@ fn table() -> Table {
         }
         GET VERSIONS, InPath(Inspect), history::versions, "documentHistory", "Lists the recent writes of a document (extension)." {
             .query("limit", &range(1, 1_000)).query("since_seq", &at_least(0)).reply::<VersionsReply>(200)
+        }
+        GET ICEBERG_CONFIG, Key, iceberg::config, "icebergConfig", "Returns the configuration of a client (Iceberg)." {
+            .query("warehouse", &text()).reply::<Map<String, Value>>(200)
+        }
+        GET ICEBERG_SCHEMAS, Key, iceberg::schemas, "icebergSchemas", "Lists `default` and `signed` (Iceberg)." {
+            .query("parent", &text()).reply::<Map<String, Value>>(200)
+        }
+        GET ICEBERG_SCHEMA, Key, iceberg::schema, "icebergSchema", "Describes `default` or `signed` (Iceberg)." {
+            .reply::<Map<String, Value>>(200)
+        }
+        GET ICEBERG_TABLES, Key, iceberg::tables, "icebergTables", "Lists the namespaces as tables (Iceberg)." {
+            .query("pageToken", &text()).reply::<Map<String, Value>>(200)
+        }
+        GET ICEBERG_TABLE, InPath(Inspect), iceberg::table, "icebergTable", "Returns the metadata of a namespace's table (Iceberg)." {
+            .reply::<Map<String, Value>>(200)
         }
         POST VS_UPSERT, InBody(Write), vecstore::upsert, "vecstoreUpsert", "Inserts or replaces `{id, vector, metadata}` (VecStore)." {
             .query("namespace", &text()).idempotent().body::<Map<String, Value>>().reply::<Map<String, Value>>(200)

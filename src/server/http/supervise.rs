@@ -4,13 +4,14 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use elacsym_api::wire::iceberg;
 
 use super::authorize::permission_of;
 use super::error::Problem;
 use super::observe::{NO_ROUTE, Observation, RouteKind};
 use super::paths::{
-    BATCH, BULK, COMPACT, FLUSH, MCP, NAMESPACE, QUERY, VS_BATCH, VS_BATCH_UPSERT, VS_COMPACT,
-    VS_EXPLAIN, VS_HYBRID, VS_QUERY, VS_QUERY_SHORT,
+    BATCH, BULK, COMPACT, FLUSH, ICEBERG, MCP, NAMESPACE, QUERY, VS_BATCH, VS_BATCH_UPSERT,
+    VS_COMPACT, VS_EXPLAIN, VS_HYBRID, VS_QUERY, VS_QUERY_SHORT,
 };
 use super::permission::Permission;
 use super::routes::routes_of;
@@ -34,6 +35,7 @@ pub(super) async fn supervise(
         .set(namespace_label(route, request.uri().path()));
     request.extensions_mut().insert(observation.start_time());
     request.extensions_mut().insert(observation.caller.clone());
+    let is_iceberg = request.uri().path().starts_with(ICEBERG);
     let limit_ms = observation.time_limit_ms();
     let mut response = match observation.run(limit_ms, next_handler.run(request)).await {
         Some(Ok(response)) => response,
@@ -46,6 +48,14 @@ pub(super) async fn supervise(
             &observation.request_id,
             std::mem::take(response.headers_mut()),
         );
+        if is_iceberg {
+            let body = iceberg::error(
+                problem.error(),
+                problem.status().as_u16(),
+                &observation.request_id,
+            );
+            *response.body_mut() = body.to_string().into();
+        }
     }
     observation.end(response.status(), response.headers_mut());
     response

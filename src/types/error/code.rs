@@ -74,6 +74,8 @@ codes! {
     KeyExists => "key_exists",
     /// The API key does not exist.
     KeyNotFound => "key_not_found",
+    /// A distributed load can no longer be committed.
+    LoadEnded => "load_ended",
     /// The request has the wrong shape.
     Malformed => "malformed",
     /// A branch and its source changed the same documents.
@@ -128,6 +130,8 @@ codes! {
     RateLimited => "rate_limited",
     /// The embeddings of the schema changed while a write was being prepared.
     SchemaChanged => "schema_changed",
+    /// Segments must be rewritten before Iceberg readers can read them.
+    SegmentsOutdated => "segments_outdated",
     /// A server returned an error to the command line.
     ServerRefused => "server_refused",
     /// A snapshot of this name exists.

@@ -271,6 +271,24 @@ pub fn encode_query(
     ))
 }
 
+/// Like [`encode_query`], with `rows` left out, for a caller that takes them in another form.
+pub fn encode_summary(
+    response: &QueryResponse,
+    response_format: ResponseFormat,
+    elapsed_ms: u64,
+) -> Result<Vec<u8>> {
+    let mut reply = QueryReply::new(response, response_format, elapsed_ms, true);
+    for result in reply
+        .results
+        .iter_mut()
+        .flatten()
+        .chain([&mut reply.result])
+    {
+        result.rows = None;
+    }
+    encode(&reply)
+}
+
 impl<'a> QueryReply<'a> {
     /// Builds the response; without `with_rows`, all of it but rows and groups.
     pub(crate) fn new(

@@ -170,13 +170,46 @@ pub fn build_write(
     patches: Vec<Document>,
     deletes: Vec<RawValue>,
 ) -> Result<WriteBatch> {
-    let fields = Write {
-        upsert_rows: (!upserts.is_empty()).then_some(upserts),
-        patch_rows: (!patches.is_empty()).then_some(patches),
+    let documents = WriteDocuments {
+        upserts: (!upserts.is_empty()).then_some(upserts),
+        patches: (!patches.is_empty()).then_some(patches),
         deletes: (!deletes.is_empty()).then_some(deletes),
-        ..Write::read("", options)?
+        bytes: 0,
     };
-    into_batch(fields, 0)
+    documents.into_batch(options.clone())
+}
+
+/// The documents of a write that did not come as JSON. `None` stands for an absent field.
+#[derive(Default)]
+pub struct WriteDocuments {
+    pub upserts: Option<Vec<Document>>,
+    pub patches: Option<Vec<Document>>,
+    pub deletes: Option<Vec<RawValue>>,
+    /// The size of their values.
+    pub bytes: usize,
+}
+
+impl WriteDocuments {
+    /// Builds the write from them and its other fields. Errors: as [`parse_write`].
+    pub fn into_batch(self, mut options: Map<String, Value>) -> Result<WriteBatch> {
+        for name in UNSUPPORTED_FIELDS {
+            options
+                .remove(name)
+                .map_or(Ok(()), |value| reject_unsupported(name, &value))?;
+        }
+        let fields = Write {
+            upsert_rows: self.upserts,
+            patch_rows: self.patches,
+            deletes: self.deletes,
+            ..Write::read("", &options)?
+        };
+        if fields.copy_from_namespace.is_some() || fields.branch_from_namespace.is_some() {
+            return Err(Error::invalid(
+                "a copy or a branch cannot be combined with documents: send them in a second write",
+            ));
+        }
+        into_batch(fields, self.bytes)
+    }
 }
 
 impl Write {

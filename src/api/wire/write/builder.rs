@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::{Error, Result};
-use crate::types::document::{Document, RawValue};
+use crate::types::document::{Document, RawAttributes, RawValue};
 use crate::wire::json::value::Names;
 
 /// The attribute for a document's own vector.
@@ -43,6 +43,20 @@ impl DocumentBuilder {
                 .chain(attributes)
                 .collect::<Result<_>>()?,
         })
+    }
+
+    /// Builds a document from values that include its id. Errors: `Malformed` without one; as [`build`](Self::build).
+    pub fn build_with_id(&mut self, values: RawAttributes) -> Result<Document> {
+        self.n_documents += 1;
+        let (mut id, mut attributes) = (None, Vec::with_capacity(values.len()));
+        for (name, value) in values {
+            match self.names.intern(&name, self.n_documents)? {
+                name if &*name == "id" => id = Some(value),
+                name => attributes.push((name, value)),
+            }
+        }
+        let id = id.ok_or_else(|| Error::malformed("missing field `id`"))?;
+        Ok(Document { id, attributes })
     }
 }
 

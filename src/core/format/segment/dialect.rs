@@ -13,16 +13,16 @@ use crate::rows::{layout, sparse};
 use crate::types::{AttrId, AttributeType, IdKind, NamespaceSchema, ScalarType};
 
 /// The format level from which Parquet files are in [`Dialect::Iceberg`].
-const ICEBERG_LEVEL: u16 = 6;
+pub const ICEBERG_LEVEL: u16 = 6;
 /// The field metadata key of a column's type as the API names it. Signed integers and plain lists do not reveal it.
 const TYPE_KEY: &str = "elacsym:type";
 /// The field id of the ids in [`Dialect::Iceberg`], above those of all attributes. An index rebuild reads no footer, so this is
 /// what stops a version without that dialect, which expects 0, from taking unsigned columns for signed ones.
-const ID_FIELD_ID: u64 = 500_000_000;
+pub(in crate::format) const ID_FIELD_ID: u64 = 500_000_000;
 /// Added to a column's field id to number its list element or map key.
-const ELEMENT_ID_OFFSET: u64 = ID_FIELD_ID;
+pub(in crate::format) const ELEMENT_ID_OFFSET: u64 = ID_FIELD_ID;
 /// Added to a column's field id to number its map value.
-const VALUE_ID_OFFSET: u64 = 2 * ELEMENT_ID_OFFSET;
+pub(in crate::format) const VALUE_ID_OFFSET: u64 = 2 * ELEMENT_ID_OFFSET;
 /// The name that the Parquet specification gives to the elements of a list.
 pub(super) const ELEMENT_FIELD: &str = "element";
 /// The names that the Parquet specification gives to the parts of a map.
@@ -150,7 +150,7 @@ impl Dialect {
 }
 
 /// The field id of an attribute's column.
-pub(super) fn column_id(attr: AttrId) -> u64 {
+pub(in crate::format) fn column_id(attr: AttrId) -> u64 {
     u64::from(attr.0) + 1
 }
 

@@ -10,16 +10,20 @@ mod replication;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::future::{join, join_all};
+use bytes::Bytes;
+use futures::future::{BoxFuture, join, join_all, ready};
 
 use self::replication::Follower;
 use super::Engine;
 use crate::boxed;
+use crate::error::{Error, Result};
 use crate::fleet::messages::PeerRequest;
 use crate::fleet::{ServerId, ServerRecord};
+use crate::lsm::entry::Id16;
 use crate::peers::{Fleet, PING_INTERVAL_MS, Peer, Transport};
 use crate::runtime::clock::{sleep_ms, within_ms};
 use crate::types::NamespaceName;
+use crate::types::role::ServerRole;
 
 pub use self::pinning::{Distribution, PinningStatus};
 pub use self::replication::Replication;
@@ -33,17 +37,39 @@ impl Engine {
     /// Announces this node to the other servers, once. The caller then keeps [`run_fleet`](Self::run_fleet) running.
     #[boxed]
     pub async fn join_fleet(&self, record: ServerRecord, transport: Arc<dyn Transport>) {
+        let fleet = self
+            .shared
+            .fleet
+            .get_or_init(|| self.new_fleet(record, transport));
+        fleet.beat().await;
+        Follower::default().step(self, fleet);
+    }
+
+    /// Lets a node that is no server queue for a contended log, where a busy server would otherwise win every slot. It has no
+    /// heartbeat, and neither makes nor gets calls.
+    pub fn join_queues(&self) {
         let shared = &self.shared;
-        let fleet = Fleet::new(
+        let record = ServerRecord {
+            id: Id16(shared.entropy.next_u128()),
+            host: String::new(),
+            port: 0,
+            role: ServerRole::default(),
+            public_key: String::new(),
+        };
+        shared
+            .fleet
+            .get_or_init(|| self.new_fleet(record, Arc::new(NoTransport)));
+    }
+
+    fn new_fleet(&self, record: ServerRecord, transport: Arc<dyn Transport>) -> Arc<Fleet> {
+        let shared = &self.shared;
+        Arc::new(Fleet::new(
             record,
             transport,
             Arc::clone(&shared.bucket),
             Arc::clone(&shared.clock),
             shared.metrics.fleet.clone(),
-        );
-        let fleet = shared.fleet.get_or_init(|| Arc::new(fleet));
-        fleet.beat().await;
-        Follower::default().step(self, fleet);
+        ))
     }
 
     /// Keeps in touch with the other servers, follows their commits and keeps pinned namespaces warm, for ever. Cancel safe.
@@ -118,6 +144,16 @@ impl Engine {
             .fleet
             .get()
             .map_or(n_servers, |fleet| fleet.claim_quota_share(name, n_servers))
+    }
+}
+
+/// The transport of a node without peers.
+#[derive(Debug)]
+struct NoTransport;
+
+impl Transport for NoTransport {
+    fn call<'a>(&'a self, _: &'a ServerRecord, _: Bytes) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(ready(Err(Error::unavailable("this node calls no server"))))
     }
 }
 

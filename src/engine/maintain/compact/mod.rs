@@ -31,7 +31,7 @@ use crate::fleet::messages::DelegatedJob;
 use crate::lsm::entry::ClaimKind;
 use crate::lsm::pick::{self, Reason};
 use crate::lsm::state::Lifecycle;
-use crate::lsm::{Job, State};
+use crate::lsm::{Job, SegmentId, State};
 use crate::namespace::{CLAIM_TIMEOUT_MS_MAX, CompactionScope, Namespace, RecentMerges, View};
 use crate::runtime::clock::within_ms;
 use crate::telemetry::Span;
@@ -96,7 +96,7 @@ pub(super) fn consider_compaction(namespace: &Arc<Namespace>, view: &View) {
     }
     let job = namespace.due_compaction(view).map(|scope| match scope {
         CompactionScope::Small => DelegatedJob::MergeSmall,
-        CompactionScope::Due | CompactionScope::All => DelegatedJob::Upkeep,
+        _ => DelegatedJob::Upkeep,
     });
     if job.is_some_and(|job| !namespace.delegate(job)) {
         spawn_job(
@@ -116,7 +116,7 @@ pub(super) fn consider_compaction_later(namespace: &Arc<Namespace>, view: &View)
         None => return,
         // Only the reading node knows that this merge is due.
         Some(CompactionScope::Small) => {}
-        Some(CompactionScope::Due | CompactionScope::All) => {
+        Some(_) => {
             let now = namespace.shared.clock.monotonic_ms();
             let wait_ms = namespace
                 .shared
@@ -203,20 +203,44 @@ pub(crate) async fn compact(
     if_needed: bool,
 ) -> Result<CompactionReport> {
     let began_ms = namespace.shared.clock.monotonic_ms();
-    let scope = if if_needed {
-        CompactionScope::Due
-    } else {
-        CompactionScope::All
-    };
-    if !if_needed {
-        // Flush first, so that rows deleted or replaced in the tail are removed too.
-        flush(namespace).await?;
+    if if_needed {
+        return run_manual(namespace, &[CompactionScope::Due], began_ms).await;
     }
+    // Flush first, so that rows deleted or replaced in the tail are removed too.
+    flush(namespace).await?;
+    run_manual(namespace, &[CompactionScope::All], began_ms).await
+}
+
+/// Writes segments again in this node's format, each by itself. Errors and cancel safety: as `compact`.
+pub(crate) async fn rewrite(
+    namespace: &Arc<Namespace>,
+    segments: &[SegmentId],
+) -> Result<CompactionReport> {
+    let scopes: Vec<CompactionScope> = segments
+        .iter()
+        .copied()
+        .map(CompactionScope::Segment)
+        .collect();
+    run_manual(namespace, &scopes, namespace.shared.clock.monotonic_ms()).await
+}
+
+/// Runs the merges of each scope in turn.
+#[boxed]
+async fn run_manual(
+    namespace: &Arc<Namespace>,
+    mut scopes: &[CompactionScope],
+    began_ms: u64,
+) -> Result<CompactionReport> {
+    // A rewrite keeps the vector indexes, and is asked for again until no segment is left.
+    let builds_indexes = matches!(scopes, [CompactionScope::Due | CompactionScope::All]);
     // A build on this node would hold segments that are to be merged.
     let _no_build = namespace.vector_builder.run_lock.lock().await;
     let segments_before = namespace.current_view().await?.state.segments.len() as u64;
     let (mut reason, mut removed_rows, mut waited_ms) = (None, 0, 0);
     for _ in 0..MANUAL_COMPACTIONS_MAX {
+        let Some((&scope, later_scopes)) = scopes.split_first() else {
+            break;
+        };
         let outcome = {
             let permit = namespace.shared.compactions.acquire().await;
             let _permit = permit.map_err(|_| Error::unavailable("the server is shutting down"))?;
@@ -230,7 +254,7 @@ pub(crate) async fn compact(
                 reason = reason.or(Some(trigger.name()));
                 removed_rows += removed;
             }
-            Ok(CompactionOutcome::Nothing) => break,
+            Ok(CompactionOutcome::Nothing) => scopes = later_scopes,
             // The claim ends with its merge, or expires if its node has died.
             Ok(CompactionOutcome::Busy) if waited_ms < MANUAL_WAIT_MS_MAX => {
                 let shutdown = namespace.shared.shutdown.triggered();
@@ -252,7 +276,9 @@ pub(crate) async fn compact(
             }
         }
     }
-    build_due_indexes(namespace, BuildReason::Request).await?;
+    if builds_indexes {
+        build_due_indexes(namespace, BuildReason::Request).await?;
+    }
     let now = namespace.shared.clock.monotonic_ms();
     let recent_merges = namespace.compactor.take_automatic(now);
     Ok(CompactionReport {
@@ -281,6 +307,11 @@ async fn compact_next(
             CompactionScope::Due => pick::pick(state, &policy, &skipped_segments),
             CompactionScope::Small => pick::pick_small(state, &policy, &skipped_segments),
             CompactionScope::All => pick::pick_all(state, &policy, &skipped_segments),
+            CompactionScope::Segment(id) => (state.segment(id).is_some() && !state.is_merging(id))
+                .then(|| Job {
+                    inputs: vec![id],
+                    reason: Reason::Asked,
+                }),
         }
     };
     let (running_claim, view, job) =

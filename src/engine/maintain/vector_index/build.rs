@@ -11,13 +11,13 @@ use crate::filter::RowMask;
 use crate::format::vector_index::DirectoryWriter;
 use crate::lsm::vector_index::{BuiltVectorIndex, IndexMember};
 use crate::lsm::vector_policy::{IndexJob, live_share};
-use crate::lsm::{Entry, Segment, State, VectorIndex};
+use crate::lsm::{Entry, IndexedRows, LoadJob, Segment, State, VectorIndex};
 use crate::maintain::commit::commit_claimed;
 use crate::namespace::{Namespace, View, with_segment_context};
 use crate::runtime::shutdown::Shutdown;
 use crate::segment::{SegmentReader, VectorPiece};
 use crate::store::cache::{Purpose, ScanShare};
-use crate::types::{AttrId, AttributeType, ObjectRef, WalSeq};
+use crate::types::{AttrId, AttributeType, NamespaceSchema, ObjectRef, WalSeq};
 use crate::vector::ivf::build::SerialExecutor;
 use crate::vector::leaves::{BuildOptions, Builder, Progress};
 
@@ -77,15 +77,60 @@ async fn build(
     view: &View,
     job: &IndexJob,
 ) -> Result<BuiltVectorIndex> {
-    let schema = &view.state.schema;
+    let segments = job.inputs.iter().map(|id| view.state.segment(*id).cloned());
+    let segments: Option<Vec<Arc<Segment>>> = segments.collect();
+    let segments = segments.ok_or_else(|| discarded_error(namespace, "a segment is gone"))?;
+    let files = IndexFiles::new(namespace, claim);
+    build_over(namespace, claim, &view.state.schema, &segments, job, files).await
+}
+
+/// Builds an index of `attribute` over the segments of a distributed load, and lists it in them. Their ids must differ.
+#[boxed]
+pub(crate) async fn index_unpublished(
+    namespace: &Namespace,
+    load: &LoadJob,
+    attribute: AttrId,
+    segments: &mut [Arc<Segment>],
+) -> Result<()> {
+    let job = IndexJob {
+        attribute,
+        inputs: segments.iter().map(|segment| segment.id).collect(),
+        replaced: Vec::new(),
+    };
+    // Other workers, and earlier attempts of this one, number their files under the same claim.
+    let first_number = namespace.shared.entropy.next_u128() as u32 / 2;
+    let files = IndexFiles::new(namespace, load.claim).starting_at(first_number);
+    let built = build_over(namespace, load.claim, &load.schema, segments, &job, files).await?;
+    for member in built.members {
+        if let Some(segment) = segments
+            .iter_mut()
+            .find(|segment| segment.id == member.segment)
+        {
+            Arc::make_mut(segment).vector_indexes.push(IndexedRows {
+                index: Arc::clone(&built.index),
+                rows: member.rows,
+                numbering: member.numbering,
+            });
+        }
+    }
+    Ok(())
+}
+
+#[boxed]
+async fn build_over(
+    namespace: &Namespace,
+    claim: WalSeq,
+    schema: &NamespaceSchema,
+    segments: &[Arc<Segment>],
+    job: &IndexJob,
+    files: IndexFiles<'_>,
+) -> Result<BuiltVectorIndex> {
     let kind = schema.by_id(job.attribute).map(|attribute| attribute.kind);
     let (Some(AttributeType::Vector { dims, .. }), Some(metric)) = (kind, schema.metric) else {
         return Err(discarded_error(namespace, "its attribute is gone"));
     };
     let (mut members, mut n_numbers) = (Vec::new(), 0);
-    for id in &job.inputs {
-        let segment = view.state.segment(*id);
-        let segment = segment.ok_or_else(|| discarded_error(namespace, "a segment is gone"))?;
+    for segment in segments {
         members.push(Arc::new(
             open_member(namespace, segment, job, &mut n_numbers).await?,
         ));
@@ -103,7 +148,7 @@ async fn build(
         claim,
         attribute: job.attribute,
         members,
-        files: IndexFiles::new(namespace, claim),
+        files,
     };
     let (directory, leaves) = build.write_index(options).await?;
     let (mut index_members, mut live_rows, mut estimated_rows) = (Vec::new(), 0, 0);

@@ -31,6 +31,14 @@ impl<'a> IndexFiles<'a> {
         }
     }
 
+    /// Numbers the files from `first_number`.
+    pub(super) fn starting_at(self, first_number: u32) -> Self {
+        Self {
+            n_files: first_number,
+            ..self
+        }
+    }
+
     pub(super) async fn upload(&mut self, bytes: Vec<u8>) -> Result<ObjectRef> {
         let (namespace, bytes) = (self.namespace, Bytes::from(bytes));
         let key = path::segment_file(

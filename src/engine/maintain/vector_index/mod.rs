@@ -36,6 +36,7 @@ use crate::namespace::{Namespace, View, not_found};
 use crate::runtime::clock::sleep_ms;
 use crate::runtime::shutdown::Shutdown;
 
+pub(crate) use self::build::index_unpublished;
 pub(super) use self::moved_rows::MovedRows;
 
 /// Quiet periods that a build waits for without progress of the merges, so that steady writes do not put it off forever.

@@ -48,6 +48,8 @@ pub(crate) enum CompactionScope {
     Small,
     /// Every merge that reduces the segment count or removes dead rows.
     All,
+    /// The rewrite of one segment.
+    Segment(crate::lsm::SegmentId),
 }
 
 impl Compactor {

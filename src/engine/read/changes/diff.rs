@@ -172,8 +172,12 @@ impl Diff {
             versions.extend(run.fetched_versions.drain(..count));
         }
         versions.sort();
-        // Restored rows bring the positions of another history, which later writes may repeat.
-        let trusted_seq = if self.includes_unwritten || self.spans_restore() {
+        // Restored rows bring the positions of another history, which later writes may repeat. A load repeats that of its claim,
+        // which may precede the old view.
+        let new_state = &self.new.view.state;
+        let may_repeat_seq =
+            new_state.reset_at.is_some() && new_state.has_load_after(self.old.view.seq);
+        let trusted_seq = if self.includes_unwritten || self.spans_restore() || may_repeat_seq {
             0
         } else {
             self.old.view.seq.0
@@ -190,9 +194,11 @@ impl Diff {
     }
 }
 
-/// Whether the tail of `new` knows every id that differs: nothing was flushed in between, and nothing can have expired.
+/// Whether the tail of `new` knows every id that differs: nothing was flushed or loaded in between, and nothing can have expired.
 fn differ_only_by_writes(old: &Documents, new: &Documents) -> bool {
-    old.view.state.flushed_seq == new.view.state.flushed_seq && new.cutoffs.expired.is_none()
+    old.view.state.flushed_seq == new.view.state.flushed_seq
+        && old.view.state.loaded_at == new.view.state.loaded_at
+        && new.cutoffs.expired.is_none()
 }
 
 fn tail_runs(

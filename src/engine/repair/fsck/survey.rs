@@ -309,6 +309,7 @@ impl Checker<'_> {
                 && matches!(
                     slot.entry,
                     Entry::Flush { .. }
+                        | Entry::Write(crate::lsm::entry::WriteEntry { load: Some(_), .. })
                         | Entry::Compact { .. }
                         | Entry::IndexBuild { .. }
                         | Entry::VectorIndex { .. }

@@ -22,7 +22,7 @@ use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
 pub(crate) use self::buffer::{RunBuffer, needs_log};
-pub(crate) use self::run::Run;
+pub(crate) use self::run::{Batch, Run, last_rows};
 
 /// Sorts and indexes a run. This needs no claim, so it overlaps with the previous run's upload.
 pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Result<SegmentDraft> {
@@ -30,7 +30,7 @@ pub(crate) async fn draft_segment(namespace: &Namespace, run: &Arc<Run>) -> Resu
     let run = Arc::clone(run);
     let draft = move || {
         allocator::purge();
-        SegmentDraft::new(&run.rows()?, &run.schema, &clusters)
+        SegmentDraft::new(&last_rows(&run.batches)?, &run.schema, &clusters)
     };
     namespace.shared.compute.run_background(draft).await?
 }

@@ -19,7 +19,7 @@ pub(crate) struct Batch {
     rows: RecordBatch,
     pub(crate) ids: Vec<DocId>,
     pub(crate) key: Option<IdempotencyKey>,
-    logical_bytes: u64,
+    pub(crate) logical_bytes: u64,
     pub(crate) memory_bytes: u64,
 }
 
@@ -74,33 +74,6 @@ impl Run {
             .sum()
     }
 
-    /// The last row of each id.
-    pub(crate) fn rows(&self) -> Result<Vec<RecordBatch>> {
-        let are_unique = self
-            .batches
-            .iter()
-            .flat_map(|batch| &batch.ids)
-            .is_sorted_by(|a, b| a < b);
-        let (mut later_ids, mut batches) =
-            (RowSet::default(), Vec::with_capacity(self.batches.len()));
-        for batch in self.batches.iter().rev() {
-            let last_rows = batch
-                .ids
-                .iter()
-                .zip(0..)
-                .filter(|(id, _)| are_unique || later_ids.insert(*id));
-            let last_rows: Vec<u32> = last_rows.map(|(_, row)| row).collect();
-            let rows = match last_rows.len() {
-                0 => continue,
-                n if n == batch.ids.len() => batch.rows.clone(),
-                _ => rows::take_rows(&batch.rows, &last_rows)?,
-            };
-            batches.push(rows);
-        }
-        batches.reverse();
-        Ok(batches)
-    }
-
     /// The outcome of its commit at `seq`.
     pub(crate) fn outcome(&self, seq: WalSeq) -> WriteOutcome {
         WriteOutcome {
@@ -134,6 +107,7 @@ impl Run {
             keyed: keyed_requests.collect(),
             schema: None,
             authors: author.into_iter().collect(),
+            load: None,
         };
         (!entry.keyed.is_empty() || !entry.authors.is_empty()).then_some(entry)
     }
@@ -170,6 +144,31 @@ impl Run {
             ..WriteBatch::default()
         }
     }
+}
+
+/// The last row of each id in some batches.
+pub(crate) fn last_rows(all_batches: &[Batch]) -> Result<Vec<RecordBatch>> {
+    let are_unique = all_batches
+        .iter()
+        .flat_map(|batch| &batch.ids)
+        .is_sorted_by(|a, b| a < b);
+    let (mut later_ids, mut batches) = (RowSet::default(), Vec::with_capacity(all_batches.len()));
+    for batch in all_batches.iter().rev() {
+        let last_rows = batch
+            .ids
+            .iter()
+            .zip(0..)
+            .filter(|(id, _)| are_unique || later_ids.insert(*id));
+        let last_rows: Vec<u32> = last_rows.map(|(_, row)| row).collect();
+        let rows = match last_rows.len() {
+            0 => continue,
+            n if n == batch.ids.len() => batch.rows.clone(),
+            _ => rows::take_rows(&batch.rows, &last_rows)?,
+        };
+        batches.push(rows);
+    }
+    batches.reverse();
+    Ok(batches)
 }
 
 /// Converts a value back to its request representation.

@@ -9,6 +9,7 @@ use elacsym_api::wire::history::requests::{
     Backups, CheckpointView, RestoreReply, Snapshots, parse_backup, parse_backup_restore,
     parse_snapshot, parse_snapshot_restore,
 };
+use elacsym_api::wire::iceberg;
 use elacsym_api::wire::namespace::metadata::{
     MetadataVersion, list_view, metadata_view, parse_list, schema_view,
 };
@@ -27,7 +28,8 @@ use serde_json::Value;
 use super::call::{Call, ImportCall, NamespaceCall, OperatorCall};
 use super::refusal::refusal;
 use super::retry::while_rate_limited;
-use crate::config::{self, AuthSettings, JwtSettings, Settings};
+use crate::cli::embedded;
+use crate::config::Settings;
 use crate::db::{Node, Parts};
 use crate::engine::Operation;
 use crate::error::{Error, Result};
@@ -45,14 +47,10 @@ pub(in crate::cli) struct BucketClient {
 impl BucketClient {
     /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable.
     pub(super) async fn open(mut settings: Settings) -> Result<Self> {
-        // The command has only its user's own access to other buckets.
-        settings.remote.allowed_urls.push("*".to_owned());
-        // Direct access to the bucket needs no API key, and is not metered.
-        (settings.auth, settings.jwt, settings.usage.flush_secs) =
-            (AuthSettings::default(), JwtSettings::default(), 0);
-        config::load::add_default_model(&mut settings);
+        embedded::adapt_settings(&mut settings);
         let node_parts = Parts::open(&settings).await?;
         let node = Node::without_disk_cache(&settings, &node_parts)?;
+        node.engine().join_queues();
         let service = Service::new(ServiceParts::open(&node, &settings).await?);
         Ok(Self { service, node })
     }
@@ -132,7 +130,10 @@ impl BucketClient {
 fn required_action(call: NamespaceCall<'_>) -> Action {
     match call {
         NamespaceCall::Schema | NamespaceCall::Metadata | NamespaceCall::Query(_) => Action::Read,
-        NamespaceCall::Stats | NamespaceCall::ListSnapshots => Action::Inspect,
+        NamespaceCall::Stats
+        | NamespaceCall::ListSnapshots
+        | NamespaceCall::IcebergTable { .. } => Action::Inspect,
+        NamespaceCall::RewriteSegment => Action::Write,
         NamespaceCall::Write(_) | NamespaceCall::Branch(_) | NamespaceCall::CreateSnapshot(_) => {
             Action::Write
         }
@@ -176,6 +177,10 @@ async fn run_as_tenant(tenant: &Tenant, call: NamespaceCall<'_>) -> Result<Value
         }
         NamespaceCall::Delete => to_status(tenant.delete().await),
         NamespaceCall::Undelete => to_status(tenant.undelete().await),
+        NamespaceCall::IcebergTable { schema } => Ok(iceberg::table(
+            &tenant.iceberg_table(iceberg::parse_schema(schema)?).await?,
+        )),
+        NamespaceCall::RewriteSegment => wait_for(&*tenant.begin_rewrite(1).await?).await,
         NamespaceCall::ListSnapshots => to_json(Snapshots::from(tenant.snapshots().await?)),
         NamespaceCall::CreateSnapshot(body) => {
             let name = parse(caller, body, parse_snapshot).await?;

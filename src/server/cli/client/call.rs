@@ -35,6 +35,8 @@ pub(in crate::cli) enum NamespaceCall<'a> {
     Branch(&'a Value),
     Delete,
     Undelete,
+    IcebergTable { schema: &'a str },
+    RewriteSegment,
     ListSnapshots,
     CreateSnapshot(&'a Value),
     DeleteSnapshot { name: &'a str },
@@ -78,7 +80,10 @@ impl NamespaceCall<'_> {
     pub(super) fn starts_operation(self) -> bool {
         matches!(
             self,
-            Self::CreateBackup(_) | Self::VerifyBackup { .. } | Self::RestoreBackup { .. }
+            Self::RewriteSegment
+                | Self::CreateBackup(_)
+                | Self::VerifyBackup { .. }
+                | Self::RestoreBackup { .. }
         )
     }
 }
@@ -97,6 +102,7 @@ impl Call<'_> {
                     | NamespaceCall::Metadata
                     | NamespaceCall::Stats
                     | NamespaceCall::Query(_)
+                    | NamespaceCall::IcebergTable { .. }
                     | NamespaceCall::ListSnapshots
                     | NamespaceCall::ListBackups { .. }
                     | NamespaceCall::VerifyBackup { .. }

@@ -6,7 +6,11 @@ use crate::error::{Code, Error, ErrorKind, Fact};
 
 /// Converts an error response to an `Error`.
 pub(super) fn refusal(status: u16, body: &Value) -> Error {
-    let message = body["error"].as_str().unwrap_or_default();
+    // Iceberg's errors are objects.
+    let message = body["error"]
+        .as_str()
+        .or(body["error"]["message"].as_str())
+        .unwrap_or_default();
     let message = match message {
         "" => format!("the server returned status {status}"),
         message => message.to_owned(),
@@ -15,6 +19,7 @@ pub(super) fn refusal(status: u16, body: &Value) -> Error {
         Code::RateLimited,
         Code::QuotaExceeded,
         Code::IdempotencyKeyReused,
+        Code::SegmentsOutdated,
     ]
     .into_iter()
     .find(|code| body["type"] == code.name())
@@ -41,8 +46,12 @@ pub(super) fn refusal(status: u16, body: &Value) -> Error {
     let limit = body["details"]["limit"]
         .as_str()
         .and_then(|limit| limit.parse().ok());
+    let found = body["details"]["found"]
+        .as_str()
+        .filter(|_| code == Code::SegmentsOutdated);
     limit
         .map(Fact::Limit)
         .into_iter()
+        .chain(found.map(|found| Fact::Found(found.to_owned())))
         .fold(error, Error::with_fact)
 }

@@ -180,6 +180,14 @@ fn namespace_request<'a>(namespace: &NamespaceName, call: NamespaceCall<'a>) -> 
         }
         NamespaceCall::Delete => (Method::DELETE, v2_path, None),
         NamespaceCall::Undelete => (Method::POST, format!("{v1_path}/undelete"), None),
+        NamespaceCall::IcebergTable { schema } => (
+            Method::GET,
+            format!("/iceberg/v1/namespaces/{schema}/tables/{namespace}"),
+            None,
+        ),
+        NamespaceCall::RewriteSegment => {
+            (Method::POST, format!("{v1_path}/compact?rewrite=1"), None)
+        }
         NamespaceCall::ListSnapshots => (Method::GET, format!("{v1_path}/snapshots"), None),
         NamespaceCall::CreateSnapshot(body) => {
             (Method::POST, format!("{v1_path}/snapshots"), Some(body))

@@ -2,6 +2,7 @@
 
 mod columns;
 mod destination;
+mod iceberg;
 mod nesting;
 
 use std::io::Write;
@@ -31,7 +32,7 @@ pub(super) struct ExportArgs {
     /// Output file; the schema goes to FILE.schema.json, which `import` reads [default: standard output]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// ndjson, json, csv, tsv or parquet [default: from the file extension, otherwise ndjson]
+    /// ndjson, json, csv, tsv, parquet, or iceberg, which writes only metadata and prints its location [default: from the file extension, otherwise ndjson]
     #[arg(long)]
     format: Option<String>,
     /// Export only documents that match a filter, such as "year >= 1900"
@@ -40,6 +41,12 @@ pub(super) struct ExportArgs {
     /// Write text that begins with = + - or @ as it is; otherwise it gets a ' in front, so that no spreadsheet runs it
     #[arg(long)]
     no_formula_guard: bool,
+    /// With --format iceberg: first rewrite the segments that Iceberg readers would misread
+    #[arg(long)]
+    rewrite: bool,
+    /// With --format iceberg: accept that unsigned integers from 2^63 show as negative
+    #[arg(long)]
+    signed: bool,
 }
 
 /// Writer for the chosen output format.
@@ -61,6 +68,16 @@ enum ExportWriter {
 /// Writes a namespace to a file. Errors: the server's error; `Unavailable` if the file cannot be written.
 pub(super) fn export(args: &ExportArgs) -> Result<()> {
     let name = NamespaceName::parse(&args.namespace)?;
+    if args.format.as_deref() == Some(iceberg::FORMAT) {
+        return with_client(&args.target, async |client| {
+            iceberg::export(client, &name, args).await
+        });
+    }
+    if args.rewrite || args.signed {
+        return Err(Error::invalid(
+            "--rewrite and --signed need --format iceberg",
+        ));
+    }
     let n_rows = match with_client(&args.target, async |client| {
         write_rows(client, &name, args).await
     }) {
@@ -232,7 +249,7 @@ fn open_writer(
             ParquetFile::new(output, schema)?,
         ))),
         (Some(other), _) | (None, other) => Err(Error::invalid(format!(
-            "--format: expected ndjson, json, csv, tsv or parquet, found `{other}`"
+            "--format: expected ndjson, json, csv, tsv, parquet or iceberg, found `{other}`"
         ))),
     }
 }

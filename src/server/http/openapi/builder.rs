@@ -40,7 +40,13 @@ impl Builder {
 
     /// Adds an operation with its path parameters, its error response and its own schemas.
     pub(super) fn route(&mut self, method: &str, path: &str, description: Description) {
-        let error = content(self.responses.subschema_for::<ErrorReply<'_>>());
+        let error = match path.starts_with(crate::http::paths::ICEBERG) {
+            true => content(
+                self.responses
+                    .subschema_for::<serde_json::Map<String, Value>>(),
+            ),
+            false => content(self.responses.subschema_for::<ErrorReply<'_>>()),
+        };
         let json = &mut self.paths[path][method];
         *json = json!({"operationId": description.id, "summary": description.summary});
         json["responses"]["default"] =

@@ -1,0 +1,93 @@
+//! Calls for the steps of a distributed load. The driver declares, begins and commits; workers on any node write and index.
+
+use std::sync::Arc;
+
+use super::Engine;
+use crate::boxed;
+use crate::error::Result;
+use crate::lsm::{LoadJob, Segment};
+use crate::types::document::{WriteBatch, WriteOutcome};
+use crate::types::{NamespaceName, NamespaceSchema};
+use crate::write::distributed::{self, SegmentWriter};
+
+impl Engine {
+    /// Gives a namespace the schema that a write of `sample` would, and creates it if needed. Stores no document.
+    ///
+    /// Errors: as [`write`](Self::write).
+    #[boxed]
+    pub async fn declare_load(&self, name: &NamespaceName, sample: WriteBatch) -> Result<()> {
+        if self.catalog.find(name).await?.is_none() {
+            // An invalid sample creates nothing.
+            distributed::bind_sample(&self.shared, name, &NamespaceSchema::default(), &sample)?;
+            self.catalog.find_or_create(name).await?;
+        }
+        let sample = Arc::new(sample);
+        let declare = |namespace| {
+            let sample = Arc::clone(&sample);
+            async move { distributed::declare(&namespace, &sample).await }
+        };
+        self.with_namespace(name, declare).await
+    }
+
+    /// Begins a load of documents with the namespace's present schema. Errors: `NotFound`; as [`write`](Self::write).
+    #[boxed]
+    pub async fn begin_load(&self, name: &NamespaceName) -> Result<LoadJob> {
+        self.with_namespace(name, |namespace| async move {
+            distributed::begin(&namespace).await
+        })
+        .await
+    }
+
+    /// Opens a writer of segments for a load. Errors: `NotFound`; `Conflict` if the load has ended; `Unavailable`.
+    #[boxed]
+    pub async fn segment_writer(
+        &self,
+        name: &NamespaceName,
+        job: &LoadJob,
+    ) -> Result<SegmentWriter> {
+        SegmentWriter::new(self.open_live(name).await?, job.clone()).await
+    }
+
+    /// Builds the vector indexes of some segments of a load, with up to `index_rows` rows. Returns the segments that list them.
+    ///
+    /// Errors: as [`segment_writer`](Self::segment_writer). Cancel safe.
+    #[boxed]
+    pub async fn index_load(
+        &self,
+        name: &NamespaceName,
+        job: &LoadJob,
+        segments: Vec<Segment>,
+    ) -> Result<Vec<Segment>> {
+        distributed::index_segments(&self.open_live(name).await?, job, segments).await
+    }
+
+    /// Publishes the segments of a load in one commit, as an upsert of their rows in order. Repeating it is safe.
+    ///
+    /// Errors: `Conflict` if the load has ended; as [`write`](Self::write). Cancel safe: the commit may still happen.
+    #[boxed]
+    pub async fn commit_load(
+        &self,
+        name: &NamespaceName,
+        job: &LoadJob,
+        segments: Vec<Segment>,
+    ) -> Result<WriteOutcome> {
+        let commit = |namespace| {
+            let (job, segments) = (job.clone(), segments.clone());
+            async move { distributed::commit_load(&namespace, &job, segments).await }
+        };
+        self.with_namespace(name, commit).await
+    }
+
+    /// Ends a load that is not committed, so that its files are collected. After a failure, the claim expires instead.
+    #[boxed]
+    pub async fn abort_load(&self, name: &NamespaceName, job: &LoadJob) -> Result<()> {
+        let abort = |namespace| {
+            let job = job.clone();
+            async move {
+                distributed::abort(&namespace, &job).await;
+                Ok(())
+            }
+        };
+        self.with_namespace(name, abort).await
+    }
+}

@@ -1,0 +1,169 @@
+//! Python's values as those of a request. They mean what they would after the turbopuffer client has made JSON of them.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use elacsym::error::Error;
+use elacsym::types::document::RawValue;
+use pyo3::buffer::PyUntypedBuffer;
+use pyo3::exceptions::PyTypeError;
+use pyo3::intern;
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
+use serde_json::{Map, Value};
+
+use super::errors::exception;
+
+/// The nesting that JSON requests may have. It also ends a list that contains itself.
+const DEPTH_MAX: usize = 128;
+
+pub(super) fn invalid(py: Python<'_>, message: impl Into<String>) -> PyErr {
+    exception(py, &Error::invalid(message))
+}
+
+/// Converts a value of a document.
+pub(super) fn to_raw(value: &Bound<'_, PyAny>) -> PyResult<RawValue> {
+    convert(value, 0)
+}
+
+/// Converts any other part of a request.
+pub(super) fn to_json(value: &Bound<'_, PyAny>) -> PyResult<Value> {
+    Ok(to_raw(value)?.to_json())
+}
+
+/// Converts the fields of a request.
+pub(super) fn to_fields(fields: &Bound<'_, PyDict>) -> PyResult<Map<String, Value>> {
+    fields
+        .iter()
+        .map(|(name, value)| Ok((to_name(&name)?.to_owned(), to_json(&value)?)))
+        .collect()
+}
+
+pub(super) fn to_name<'a>(name: &'a Bound<'_, PyAny>) -> PyResult<&'a str> {
+    match name.cast::<PyString>() {
+        Ok(name) => name.to_str(),
+        Err(_) => Err(PyTypeError::new_err(format!(
+            "expected a str as a key, found {}",
+            name.repr()?
+        ))),
+    }
+}
+
+fn convert(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<RawValue> {
+    let py = value.py();
+    if depth > DEPTH_MAX {
+        return Err(invalid(
+            py,
+            format!("a value is nested more than {DEPTH_MAX} levels deep"),
+        ));
+    }
+    if value.is_none() {
+        Ok(RawValue::Null)
+    } else if let Ok(text) = value.cast::<PyString>() {
+        // A lone surrogate becomes U+FFFD, as in JSON.
+        Ok(RawValue::String(text.to_string_lossy().into()))
+    } else if let Ok(flag) = value.cast::<PyBool>() {
+        Ok(RawValue::Bool(flag.is_true()))
+    } else if value.is_instance_of::<PyInt>() {
+        let integer = value
+            .extract()
+            .map(RawValue::Int)
+            .or_else(|_| value.extract().map(RawValue::Uint));
+        integer.map_err(|_| invalid(py, "expected an integer of at most 64 bits, found a larger one: send it as text or as a float"))
+    } else if let Ok(list) = value.cast::<PyList>() {
+        to_list(list.iter(), depth)
+    } else if let Ok(tuple) = value.cast::<PyTuple>() {
+        to_list(tuple.iter(), depth)
+    } else if let Ok(entries) = value.cast::<PyDict>() {
+        let entry = |(name, value): (Bound<'_, PyAny>, Bound<'_, PyAny>)| {
+            Ok((Arc::from(to_name(&name)?), convert(&value, depth + 1)?))
+        };
+        entries
+            .iter()
+            .map(entry)
+            .collect::<PyResult<_>>()
+            .map(RawValue::Object)
+    } else if let Ok(number) = value.cast::<PyFloat>() {
+        finite(py, number.value()).map(RawValue::Float)
+    } else if let Ok(bytes) = value.cast::<PyBytes>() {
+        Ok(RawValue::String(STANDARD.encode(bytes.as_bytes()).into()))
+    } else if let Some(values) = float_array(value)? {
+        values
+            .iter()
+            .try_for_each(|number| finite(py, *number).map(drop))?;
+        Ok(RawValue::Numbers {
+            values,
+            integers: false,
+        })
+    } else {
+        static TO_PLAIN: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let to_plain = TO_PLAIN.import(py, "elacsym._values", "to_plain")?;
+        convert(&to_plain.call1((value,))?, depth + 1)
+    }
+}
+
+fn finite(py: Python<'_>, number: f64) -> PyResult<f64> {
+    match number.is_finite() {
+        true => Ok(number),
+        false => Err(invalid(
+            py,
+            format!("expected a finite number, found {number}: use None for a missing value"),
+        )),
+    }
+}
+
+/// The numbers of a one-dimensional array of floats, read from its memory; `None` for anything else.
+fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
+    let py = value.py();
+    // A masked array has the same memory, but not all of it counts.
+    let is_plain_array = value
+        .get_type()
+        .getattr(intern!(py, "__name__"))?
+        .eq(intern!(py, "ndarray"))?;
+    let buffer = is_plain_array
+        .then(|| PyUntypedBuffer::get(value).ok())
+        .flatten();
+    let Some(buffer) = buffer.filter(|buffer| buffer.dimensions() == 1 && buffer.item_count() > 0)
+    else {
+        return Ok(None);
+    };
+    Ok(
+        match (
+            buffer.format().to_bytes(),
+            buffer.as_typed::<f32>(),
+            buffer.as_typed::<f64>(),
+        ) {
+            (b"f", Ok(floats), _) => Some(floats.to_vec(py)?.into_iter().map(f64::from).collect()),
+            (b"d", _, Ok(floats)) => Some(floats.to_vec(py)?),
+            _ => None,
+        },
+    )
+}
+
+/// Converts a list. One of numbers stays flat, as the JSON reader leaves it.
+fn to_list<'py>(
+    items: impl Iterator<Item = Bound<'py, PyAny>>,
+    depth: usize,
+) -> PyResult<RawValue> {
+    let items = items.map(|item| match item.cast_exact::<PyFloat>() {
+        Ok(number) => finite(item.py(), number.value()).map(RawValue::Float),
+        Err(_) => convert(&item, depth + 1),
+    });
+    let items: Vec<RawValue> = items.collect::<PyResult<_>>()?;
+    let exact_number = |item: &RawValue| match item {
+        RawValue::Float(number) => Some(*number),
+        RawValue::Int(integer) => RawValue::integer_of(*integer as f64).map(|_| *integer as f64),
+        _ => None,
+    };
+    Ok(
+        match items.iter().map(exact_number).collect::<Option<Vec<f64>>>() {
+            Some(values) if !values.is_empty() => RawValue::Numbers {
+                values,
+                integers: items.iter().all(|item| matches!(item, RawValue::Int(_))),
+            },
+            _ => RawValue::Array(items),
+        },
+    )
+}

@@ -1,0 +1,27 @@
+//! `elacsym._native`: the service for Python. The package in `package/` gives it the shape of the turbopuffer client.
+//!
+//! Queries, writes and uploads call the service directly, without JSON text on the way in. All else goes through the HTTP router in
+//! this process, so the package offers what the API does. Read `binding/database.rs` first.
+
+mod binding;
+
+use std::ffi::OsString;
+
+use pyo3::prelude::*;
+
+/// Python's own allocations are not affected.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Runs the command line, and returns its exit code.
+#[pyfunction]
+fn main(py: Python<'_>, command_line: Vec<OsString>) -> u8 {
+    py.detach(|| elacsym::cli::run_with(command_line))
+}
+
+#[pymodule]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
+    module.add_function(wrap_pyfunction!(main, module)?)?;
+    binding::register(module)
+}

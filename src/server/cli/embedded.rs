@@ -1,0 +1,59 @@
+//! The service inside another program, such as a command or a Python process, whose user has direct access to the bucket.
+
+use elacsym_api::{Service, ServiceParts};
+
+use crate::config::{self, AuthSettings, JwtSettings, Settings};
+use crate::db::{Node, Parts};
+use crate::error::Result;
+use crate::runtime::tasks::Tasks;
+
+/// A service with the node behind it. Dropping it stops the background work without waiting.
+#[derive(Debug)]
+pub struct EmbeddedService {
+    service: Service,
+    node: Node,
+    _tasks: Tasks,
+}
+
+impl EmbeddedService {
+    /// Opens the bucket of the settings, and starts the background work.
+    ///
+    /// Errors: `InvalidRequest` for invalid settings; `Unavailable` if the store is unreachable or fails its checks.
+    pub async fn open(mut settings: Settings) -> Result<Self> {
+        adapt_settings(&mut settings);
+        let node_parts = Parts::open(&settings).await?;
+        let mut node = Node::open(&settings, &node_parts).await?;
+        node.engine().join_queues();
+        let service_parts = ServiceParts::open(&node, &settings).await?;
+        node.start_background(&settings);
+        let (tasks, tenancy) = (
+            Tasks::default(),
+            std::sync::Arc::clone(&service_parts.tenancy),
+        );
+        tasks.spawn(async move { tenancy.follow_access_log().await });
+        Ok(Self {
+            service: Service::new(service_parts),
+            node,
+            _tasks: tasks,
+        })
+    }
+
+    /// The service, which asks for no key.
+    pub fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// Waits for commits in flight, and stops the background work.
+    pub async fn close(&self) {
+        self.node.finish().await;
+    }
+}
+
+pub(super) fn adapt_settings(settings: &mut Settings) {
+    // The program has only its user's own access to other buckets.
+    settings.remote.allowed_urls.push("*".to_owned());
+    // Direct access to the bucket needs no API key, and is not metered.
+    (settings.auth, settings.jwt, settings.usage.flush_secs) =
+        (AuthSettings::default(), JwtSettings::default(), 0);
+    config::load::add_default_model(settings);
+}

@@ -1,0 +1,40 @@
+//! `elacsym export --format iceberg`: stores the metadata of a table beside the segments, and prints its location.
+
+use super::ExportArgs;
+use crate::cli::client::{Client, NamespaceCall};
+use crate::error::{Code, Error, Result};
+use crate::types::NamespaceName;
+
+pub(super) const FORMAT: &str = "iceberg";
+
+/// Errors: `InvalidRequest` for the flags of other formats; the server's error.
+pub(super) async fn export(client: &Client, name: &NamespaceName, args: &ExportArgs) -> Result<()> {
+    if args.output.is_some() || args.filter.is_some() {
+        return Err(Error::invalid(
+            "--format iceberg describes all documents where they lie, so it takes neither --output nor --filter",
+        ));
+    }
+    let schema = if args.signed { "signed" } else { "default" };
+    let table = loop {
+        match client
+            .call_namespace(name, NamespaceCall::IcebergTable { schema })
+            .await
+        {
+            Err(error) if args.rewrite && error.code() == Code::SegmentsOutdated => {
+                eprintln!(
+                    "rewriting segments of `{name}`: {} left",
+                    error.found().unwrap_or("some")
+                );
+                client
+                    .call_namespace(name, NamespaceCall::RewriteSegment)
+                    .await?;
+            }
+            table => break table?,
+        }
+    };
+    println!(
+        "{}",
+        table["metadata-location"].as_str().unwrap_or_default()
+    );
+    Ok(())
+}
