@@ -93,6 +93,9 @@ impl Simulation {
         }
         for name in model.namespaces.keys() {
             self.restore_snapshots(name).await?;
+        }
+        self.collect_loads().await?;
+        for name in model.namespaces.keys() {
             call(self.any_server(), name, Action::Delete { purge: true }).await?;
         }
         for _ in 0..REAPER_PASSES {

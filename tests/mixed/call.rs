@@ -60,6 +60,19 @@ pub(super) struct Mark {
     pub(super) seq: u64,
 }
 
+/// A distributed load, with the upserts of each of its tasks.
+#[derive(Debug, Clone)]
+pub(super) struct Load {
+    pub(super) number: u64,
+    pub(super) tasks: Vec<Vec<(u64, Edit)>>,
+}
+
+impl Load {
+    pub(super) fn edits(&self) -> Vec<(u64, Edit)> {
+        self.tasks.concat()
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(super) enum Action {
     Write {
@@ -67,6 +80,9 @@ pub(super) enum Action {
         route: Route,
         edits: Vec<(u64, Edit)>,
     },
+    /// Begins a distributed load, and uploads a segment for each task.
+    BeginLoad(Load),
+    CommitLoad(Load),
     DropAttribute,
     SetFilterable(bool),
     Widen,
@@ -158,6 +174,8 @@ impl Action {
                 Route::Bulk { .. } => "bulk load",
                 Route::Segment => "bulk load of a segment",
             },
+            Self::BeginLoad(_) => "load begun",
+            Self::CommitLoad(_) => "load committed",
             Self::DropAttribute => "attribute dropped",
             Self::SetFilterable(_) => "attribute option changed",
             Self::Widen => "attribute widened",
@@ -225,7 +243,7 @@ impl Call {
             Action::Flush => post("flush", Value::Null),
             Action::Compact => post("compact", Value::Null),
             Action::Expire => post("expire", Value::Null),
-            Action::Collect => return None,
+            Action::Collect | Action::BeginLoad(_) | Action::CommitLoad(_) => return None,
             Action::Branch { target } => write(target, json!({"branch_from_namespace": name})),
             Action::Copy { target } => write(target, json!({"copy_from_namespace": name})),
             Action::Merge { from, on_conflict } => {

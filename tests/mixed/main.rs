@@ -1,12 +1,13 @@
-//! All features at once: writes, batches, expiry, soft deletes, purges, schema changes, bulk loads, branches, merges, snapshots,
-//! backups, undo, feeds and keys, drawn at random and sent through the HTTP router of two servers, beside compaction, store
-//! faults, stalls and kills.
+//! All features at once: writes, batches, expiry, soft deletes, purges, schema changes, bulk and distributed loads, branches, merges,
+//! snapshots, backups, undo, feeds and keys, drawn at random and sent through the HTTP router of two servers, beside compaction,
+//! store faults, stalls and kills.
 //!
 //! A run is a series of rounds. In each, a few clients call at once. Some order of their calls must explain every response and
 //! the state afterwards, by a reference model that shares no code with the engine.
 //!
 //! Read `round.rs` first. `draw/` has the workload, `model/` the expected results, `judge.rs` the search for an order,
-//! `feeds.rs` the consumers of change feeds, `vectors.rs` the vector searches, and `audit.rs` the restores of every snapshot and backup.
+//! `feeds.rs` the consumers of change feeds, `vectors.rs` the vector searches, `loads.rs` the steps of distributed loads, and
+//! `audit.rs` the restores of every snapshot and backup.
 //!
 //! `ELACSYM_TEST_SEEDS`, `ELACSYM_TEST_SEED` and `ELACSYM_TEST_SIM` select seeds as in `tests/sim`.
 
@@ -15,6 +16,7 @@ mod call;
 mod draw;
 mod feeds;
 mod judge;
+mod loads;
 mod model;
 mod observe;
 mod round;
@@ -38,6 +40,7 @@ use parking_lot::Mutex;
 use self::call::{Key, Mark};
 use self::draw::Workload;
 use self::feeds::Consumer;
+use self::loads::Upload;
 use self::model::{Documents, Model};
 use self::server::Server;
 
@@ -58,7 +61,7 @@ const ROUND_MS: u64 = 1_200_000;
 const ABANDONED: &str = "run abandoned";
 
 /// Events that must occur in a default run.
-const EVENTS: [&str; 37] = [
+const EVENTS: [&str; 41] = [
     "write forwarded",
     "shard scanned",
     "mask sent",
@@ -66,6 +69,10 @@ const EVENTS: [&str; 37] = [
     "batch",
     "bulk load",
     "bulk load of a segment",
+    "load committed",
+    "load with rows in its entry",
+    "load ended",
+    "file of a load collected",
     "attribute dropped",
     "attribute option changed",
     "attribute widened",
@@ -116,6 +123,8 @@ struct Simulation {
     /// The states that explain everything seen so far. They differ only in what no read has shown yet.
     possible: Vec<Model>,
     secrets: Mutex<BTreeMap<Key, String>>,
+    /// The distributed loads whose segments are uploaded, by number.
+    uploads: Mutex<BTreeMap<u64, Upload>>,
     /// The log positions of each name, at the ends of rounds.
     marks: BTreeMap<String, Vec<Mark>>,
     consumers: Vec<Consumer>,
@@ -188,6 +197,7 @@ fn simulate(seed: u64, keep_trace: bool) -> Outcome {
             round: 0,
             possible: vec![Model::default()],
             secrets: Mutex::default(),
+            uploads: Mutex::default(),
             marks: BTreeMap::new(),
             consumers: Vec::new(),
             viewer: String::new(),
@@ -227,6 +237,7 @@ impl Simulation {
                 self.world.count(ABANDONED);
                 return Ok(());
             }
+            self.forget_loads();
             self.poll_feeds(false).await?;
         }
         self.poll_feeds(true).await?;

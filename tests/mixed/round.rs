@@ -181,14 +181,26 @@ impl Simulation {
     async fn send(&self, server: &Server, call: &Call, load: &mut Option<BulkLoad>) -> Response {
         let engine = &server.node.engine;
         let name = NamespaceName::parse(&call.namespace).expect("a name");
+        match &call.action {
+            Action::BeginLoad(load) => {
+                return Response::of_engine(self.begin_load(engine, &name, load).await);
+            }
+            Action::CommitLoad(load) => {
+                return Response::of_engine(self.commit_load(engine, &name, load).await);
+            }
+            _ => {}
+        }
         let Some(request) = call.request(self.has_vectors) else {
             let Action::Write { key, edits, .. } = &call.action else {
                 return Response::of_engine(engine.collect(&name, false).await);
             };
             let load = load.get_or_insert_with(|| BulkLoad::new(engine, &name));
             let loaded = async {
-                load.write(&Arc::new(batch_of(key, edits, self.has_vectors)), None)
-                    .await?;
+                load.write(
+                    &Arc::new(batch_of(Some(key), edits, self.has_vectors)),
+                    None,
+                )
+                .await?;
                 if load.is_buffering() {
                     self.world.count("bulk load of a segment");
                 }
@@ -226,6 +238,9 @@ impl Simulation {
         match response {
             None if is_merge => self.world.count("merge in doubt"),
             Some(Response { status: 409, .. }) if is_merge => self.world.count("merge conflict"),
+            Some(Response { status: 409, .. }) if matches!(call.action, Action::CommitLoad(_)) => {
+                self.world.count("load ended");
+            }
             Some(Response { status: 200, body }) if !is_engine_load => {
                 self.world.count(call.action.name());
                 let purged = ["purged_count", "expired_count"].map(|field| body[field].as_u64());
@@ -237,7 +252,7 @@ impl Simulation {
     }
 }
 
-fn batch_of(key: &Key, edits: &[(u64, Edit)], has_vectors: bool) -> WriteBatch {
+pub(super) fn batch_of(key: Option<&Key>, edits: &[(u64, Edit)], has_vectors: bool) -> WriteBatch {
     let document = |(id, edit): &(u64, Edit)| {
         let Edit::Upsert(fields) = edit else {
             panic!("a load has only upserts: {edit:?}");
@@ -259,7 +274,7 @@ fn batch_of(key: &Key, edits: &[(u64, Edit)], has_vectors: bool) -> WriteBatch {
         upserts: edits.iter().map(document).collect(),
         has_upserts: true,
         distance_metric: has_vectors.then_some(DistanceMetric::EuclideanSquared),
-        author: Some(key.name.into()),
+        author: key.map(|key| key.name.into()),
         ..WriteBatch::default()
     }
 }

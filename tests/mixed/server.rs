@@ -41,6 +41,7 @@ impl Response {
         };
         let status = match error.kind() {
             ErrorKind::NotFound => 404,
+            ErrorKind::Conflict => 409,
             ErrorKind::Unavailable | ErrorKind::OutcomeUnknown => 503,
             _ => 500,
         };

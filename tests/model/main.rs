@@ -4,7 +4,7 @@
 //! Every scenario must be safe as it is, and every mutation must be caught. `ELACSYM_TEST_MODEL=full` explores
 //! up to five million states of each scenario, `long` 300,000, and the default 100,000. Read `world.rs` first, then
 //! `node.rs`, `system.rs` (with a file for each phase of an operation) and `scenario.rs`. `garbage/`, `names/`, `branches.rs`,
-//! `backups.rs` and `vector_index.rs` are configurations of their own.
+//! `backups.rs`, `vector_index.rs` and `load.rs` are configurations of their own.
 
 // The bounds come from the environment, and the table shows how long each exploration took.
 #![allow(clippy::disallowed_methods)]
@@ -17,6 +17,7 @@ mod catch_up;
 mod end;
 mod flush;
 mod garbage;
+mod load;
 mod names;
 mod node;
 mod open;

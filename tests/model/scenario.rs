@@ -211,6 +211,7 @@ fn written(batch: u8) -> Entry {
         keyed: Vec::new(),
         schema: None,
         authors: Vec::new(),
+        load: None,
     })
 }
 

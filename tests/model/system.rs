@@ -265,6 +265,7 @@ impl System {
             keyed: keyed.collect(),
             schema: None,
             authors: Vec::new(),
+            load: None,
         })
     }
 

@@ -3,8 +3,8 @@
 //!
 //! The same seed gives the same trace. `ELACSYM_TEST_SEEDS=5000` runs more seeds, `ELACSYM_TEST_SEEDS=5000..10000` a slice,
 //! `ELACSYM_TEST_SEED=123` one, with its trace. Read `run.rs` first; `client/` has the workload, `laws.rs` and `linear.rs`
-//! the invariants, and `tests/harness` the nodes and faults. `names/`, `branches/`, `vectors.rs` and `tests/mixed` are separate
-//! simulations.
+//! the invariants, and `tests/harness` the nodes and faults. `names/`, `branches/`, `vectors.rs`, `loads.rs` and `tests/mixed`
+//! are separate simulations.
 
 #![allow(missing_docs, unreachable_pub)]
 
@@ -17,6 +17,7 @@ mod history;
 mod laws;
 mod ledger;
 mod linear;
+mod loads;
 mod names;
 mod objects;
 mod past;
@@ -44,6 +45,10 @@ const BRANCH_SEEDS: SeedCounts = SeedCounts {
 };
 const VECTOR_SEEDS: SeedCounts = SeedCounts {
     default: 16,
+    full: 100,
+};
+const LOAD_SEEDS: SeedCounts = SeedCounts {
+    default: 10,
     full: 100,
 };
 /// Seeds within which a broken store must be detected.
@@ -161,6 +166,17 @@ fn vector_searches_match_the_model_beside_index_builds_and_kills() {
     assert!(
         n_nearest * 10 >= n_rows * 9,
         "only {n_nearest} of {n_rows} rows are among the nearest"
+    );
+}
+
+#[test]
+fn distributed_loads_are_upserts_at_their_commit_and_leave_no_garbage() {
+    run_seeds(
+        "sim",
+        "distributed_loads",
+        LOAD_SEEDS,
+        &loads::EVENTS,
+        loads::simulate,
     );
 }
 

@@ -46,7 +46,7 @@ impl Draw<'_> {
         fields
     }
 
-    fn upsert(&mut self) -> Edit {
+    pub(super) fn upsert(&mut self) -> Edit {
         let mut fields = self.fields();
         if self.random.strikes(self.workload.expiring) {
             fields.insert(EXPIRES_AT, self.expiry());

@@ -1,13 +1,14 @@
 //! The workload. Each seed favours a few kinds of rounds, so that rare features meet often in some seeds.
 
 mod edits;
+mod loads;
 
 use std::collections::BTreeMap;
 
 use harness::random::Random;
 use harness::world::Delays;
 
-use super::call::{Action, Call, Key, Mark, OnConflict, Route};
+use super::call::{Action, Call, Key, Load, Mark, OnConflict, Route};
 use super::model::{Model, Moment};
 
 const WRITERS: [&str; 2] = ["ann", "bob"];
@@ -25,6 +26,7 @@ enum Kind {
     /// Two keys patch one document through one server at the same moment.
     Collision,
     Load,
+    DistributedLoad,
     Schema,
     Maintenance,
     Fork,
@@ -38,10 +40,11 @@ enum Kind {
     Access,
 }
 
-const KINDS: [Kind; 13] = [
+const KINDS: [Kind; 14] = [
     Kind::Writes,
     Kind::Collision,
     Kind::Load,
+    Kind::DistributedLoad,
     Kind::Schema,
     Kind::Maintenance,
     Kind::Fork,
@@ -98,6 +101,8 @@ pub(super) struct Workload {
     keys: Vec<Key>,
     /// The bulk loads so far, which may be sent again.
     loads: Vec<Call>,
+    /// The distributed loads that may be committed late, again or never, with their namespaces.
+    distributed_loads: Vec<(String, Load)>,
 }
 
 /// The choices of one round.
@@ -126,6 +131,7 @@ impl Workload {
             last_undo_round: 0,
             keys: Vec::new(),
             loads: Vec::new(),
+            distributed_loads: Vec::new(),
         }
     }
 
@@ -204,10 +210,14 @@ impl Draw<'_> {
         if !self.model.namespaces.contains_key(&self.name) {
             return self.revive();
         }
+        if self.has_distributed_load() && self.random.below(3) == 0 {
+            return self.distributed_load();
+        }
         match self.random.pick(&self.workload.kinds) {
             Kind::Writes => self.writes(3),
             Kind::Collision => self.collision(),
             Kind::Load => self.load(),
+            Kind::DistributedLoad => self.distributed_load(),
             Kind::Schema => self.schema(),
             Kind::Maintenance => self.maintenance(),
             Kind::Fork => self.fork(),

@@ -213,7 +213,9 @@ impl Namespace {
 
     /// The schemas that a merge may leave: it adds an attribute at least if a value arrives.
     fn with_schema_of(mut self, head: &Contents) -> Vec<Self> {
-        self.contents.is_widened |= head.is_widened;
+        if head.is_widened {
+            self.widen();
+        }
         let Some(theirs) = head.dropped else {
             return vec![self];
         };

@@ -3,6 +3,7 @@
 //! A call leads to a list of possible outcomes, since the documentation leaves some open, such as whether a purge has run.
 
 mod contents;
+mod load;
 mod merge;
 mod namespace;
 mod undo;
@@ -96,11 +97,20 @@ impl Model {
                 let empty = Namespace::new(call.number, Contents::default(), moment);
                 states.push(self.with(&call.namespace, empty));
             }
+            // The schema of a load is a commit of its own.
+            Action::BeginLoad(load) => {
+                let namespace = self.namespaces.get(&call.namespace);
+                states.extend(namespace.map(|own| self.with(&call.namespace, own.declare(load))));
+            }
             // A key whose limit cannot be stored is revoked again.
             Action::CreateKey(name) if !self.keys.contains_key(name) => {
                 let mut revoked = self.clone();
                 revoked.audit.extend([*name, *name].map(str::to_owned));
                 states.push(revoked);
+            }
+            Action::Collect => {
+                let namespace = states[0].namespaces.get_mut(&call.namespace);
+                namespace.into_iter().for_each(Namespace::doubt_loads);
             }
             // An undo voids receipts before it writes.
             Action::Undo { .. } => {
@@ -173,6 +183,8 @@ impl Model {
             Action::Write { key, route, edits } => {
                 return changed(namespace.write(key.name, *route, edits, moment));
             }
+            Action::BeginLoad(load) => return changed(namespace.begin_load(load)),
+            Action::CommitLoad(load) => return changed(namespace.commit_load(load, moment)),
             Action::Undo { key, since, until } => {
                 let selection = Selection {
                     key: *key,
@@ -186,9 +198,10 @@ impl Model {
             }
             Action::DropAttribute => own.drop_attribute(),
             Action::SetFilterable(on) => own.contents.add_attribute().is_filterable = *on,
-            Action::Widen => own.contents.is_widened = true,
+            Action::Widen => own.widen(),
             Action::Compact => own.contents.allow_purge(),
-            Action::Flush | Action::Expire | Action::Collect => {}
+            Action::Collect => own.doubt_loads(),
+            Action::Flush | Action::Expire => {}
             Action::Branch { target } => {
                 model = model.with(target, created(&own.contents).branched_from(&own, false));
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::contents::Contents;
+use super::load::LoadState;
 use super::merge::Parent;
 use super::undo::Journal;
 use super::{Moment, Outcomes};
@@ -32,6 +33,8 @@ pub(crate) struct Namespace {
     pub(super) n_restores: u32,
     /// Receipts by idempotency key, with the round and the key of their load.
     pub(super) receipts: BTreeMap<u64, (Receipt, u64, &'static str)>,
+    /// Distributed loads by number. One that is missing has ended without a commit.
+    pub(super) loads: BTreeMap<u64, LoadState>,
 }
 
 impl Namespace {
@@ -46,12 +49,14 @@ impl Namespace {
             n_drops: 0,
             n_restores: 0,
             receipts: BTreeMap::new(),
+            loads: BTreeMap::new(),
         }
     }
 
     pub(super) fn restore(&mut self, contents: &Contents, moment: Moment) {
         self.contents = contents.clone();
         self.n_restores += 1;
+        self.end_loads();
         self.journal = Journal::new(contents, moment);
         for (receipt, ..) in self.receipts.values_mut() {
             *receipt = Receipt::Void;
@@ -64,7 +69,14 @@ impl Namespace {
         }
     }
 
+    pub(super) fn widen(&mut self) {
+        if !std::mem::replace(&mut self.contents.is_widened, true) {
+            self.end_loads();
+        }
+    }
+
     pub(super) fn drop_attribute(&mut self) {
+        self.end_loads_with_attribute();
         self.n_drops += u32::from(self.contents.dropped.is_some());
         self.contents.drop_attribute();
         self.journal.drop_attribute();

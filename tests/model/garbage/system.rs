@@ -269,6 +269,7 @@ pub fn write(world: &mut World, puts: u8, deletes: u8) {
         keyed: Vec::new(),
         schema: None,
         authors: Vec::new(),
+        load: None,
     });
     world.append(&entry, None);
     let seq = world.newest.seq.0;

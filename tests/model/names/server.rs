@@ -268,6 +268,7 @@ impl Server {
                             keyed: Vec::new(),
                             schema: None,
                             authors: Vec::new(),
+                            load: None,
                         };
                         world.append(open.ns, &Entry::Write(write));
                         world.answer(open.ns);
