@@ -15,7 +15,7 @@ use std::pin::pin;
 
 use futures::future;
 
-use crate::engine::{Engine, World};
+use crate::engine::{Engine, ModelLoading, World};
 use crate::runtime::Shutdown;
 use crate::runtime::tasks::Tasks;
 use crate::types::limits;
@@ -61,13 +61,22 @@ pub struct Background {
 impl Background {
     /// Starts the loop. Needs a tokio runtime.
     pub fn start(engine: Engine, world: World, options: BackgroundOptions) -> Self {
+        Self::start_with(engine, world, options, ModelLoading::AtStart)
+    }
+
+    pub(crate) fn start_with(
+        engine: Engine,
+        world: World,
+        options: BackgroundOptions,
+        loading: ModelLoading,
+    ) -> Self {
         let (stop, tasks) = (Shutdown::new(), Tasks::default());
         let (maintained, stopped) = (engine.clone(), stop.clone());
         tasks.spawn(async move {
             let scheduled = future::join3(
                 maintained.run_maintenance(),
                 maintained.run_backups(),
-                maintained.run_models(),
+                maintained.run_models_with(loading),
             );
             future::select(pin!(stopped.triggered()), pin!(scheduled)).await;
         });

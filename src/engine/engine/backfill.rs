@@ -76,12 +76,30 @@ fn is_lasting(error: &Error) -> bool {
         && !matches!(error.code(), Code::ModelNotFound | Code::ModelChanged)
 }
 
+/// The moment at which local models are downloaded and loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ModelLoading {
+    /// So that no request has to wait for it.
+    AtStart,
+    /// So that a program which embeds nothing needs neither the network nor the memory.
+    OnFirstUse,
+}
+
 impl Engine {
     /// Loads the local models, then runs the backfills of the open namespaces, until the engine drains. Cancel safe.
-    #[boxed]
     pub async fn run_models(&self) {
+        self.run_models_with(ModelLoading::AtStart).await;
+    }
+
+    #[boxed]
+    pub(crate) async fn run_models_with(&self, loading: ModelLoading) {
         if !self.shared.models.is_empty() {
-            let work = futures::future::join(self.shared.models.load_all(), self.run_backfills());
+            let load = async {
+                if loading == ModelLoading::AtStart {
+                    self.shared.models.load_all().await;
+                }
+            };
+            let work = futures::future::join(load, self.run_backfills());
             select(pin!(self.shared.shutdown.triggered()), pin!(work)).await;
         }
     }

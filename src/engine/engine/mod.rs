@@ -40,6 +40,7 @@ use crate::read;
 use crate::types::document::{SchemaSpec, WriteBatch};
 use crate::types::{NamespaceName, NamespaceSchema};
 
+pub use self::backfill::ModelLoading;
 pub use self::bulk::BulkLoad;
 pub use self::embeddings::EmbeddingStatus;
 pub use self::finder::{AttendOutcome, OpenTail, UnflushedTail};

@@ -14,7 +14,7 @@ use self::options::{background_options, engine_options};
 use crate::background::Background;
 use crate::boxed;
 use crate::config::Settings;
-use crate::engine::{Engine, World};
+use crate::engine::{Engine, ModelLoading, World};
 use crate::error::Result;
 use crate::runtime::ComputePool;
 use crate::runtime::tasks::Tasks;
@@ -76,11 +76,17 @@ impl Node {
 
     /// Starts the background loop and the removal of files left by crashes.
     pub fn start_background(&mut self, settings: &Settings) {
+        self.start_background_with(settings, ModelLoading::AtStart);
+    }
+
+    /// Like [`start_background`](Self::start_background), with a choice of when local models are loaded.
+    pub fn start_background_with(&mut self, settings: &Settings, loading: ModelLoading) {
         let (engine, world) = (self.engine.clone(), self.world.clone());
-        self.background = Some(Background::start(
+        self.background = Some(Background::start_with(
             engine,
             world,
             background_options(settings),
+            loading,
         ));
         self.sweeper.spawn(sweep(settings.storage.url.clone()));
     }

@@ -4,6 +4,7 @@ use elacsym_api::{Service, ServiceParts};
 
 use crate::config::{self, AuthSettings, JwtSettings, Settings};
 use crate::db::{Node, Parts};
+use crate::engine::ModelLoading;
 use crate::error::Result;
 use crate::runtime::tasks::Tasks;
 
@@ -25,7 +26,7 @@ impl EmbeddedService {
         let mut node = Node::open(&settings, &node_parts).await?;
         node.engine().join_queues();
         let service_parts = ServiceParts::open(&node, &settings).await?;
-        node.start_background(&settings);
+        node.start_background_with(&settings, ModelLoading::OnFirstUse);
         let (tasks, tenancy) = (
             Tasks::default(),
             std::sync::Arc::clone(&service_parts.tenancy),
