@@ -19,6 +19,7 @@ const CRATE_ROOTS: &[&str] = &[
     "src/api/lib.rs",
     "src/server/lib.rs",
     "src/server/main.rs",
+    "src/python/lib.rs",
 ];
 
 /// Checks the length of a file.

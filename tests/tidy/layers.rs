@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("peers",            "CORE IO"),
     ("namespace",        "CORE IO STORAGE peers"),
     ("read maintain",    "CORE IO STORAGE peers namespace"),
-    ("write",            "CORE IO peers namespace read maintain"),
+    ("write",            "CORE IO segment peers namespace read maintain"),
     ("catalog",          "CORE IO STORAGE namespace maintain"),
     ("repair",           "CORE IO STORAGE namespace maintain catalog"),
     ("history",          "CORE IO STORAGE namespace read maintain write catalog"),
@@ -55,6 +55,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("http",             "BASE config telemetry runtime query format fleet engine access tenancy wire import service mcp"),
     ("grpc",             "BASE telemetry runtime filter query engine tenancy wire import service http"),
     ("cli",              "CORE IO STORAGE ENGINE API observability mcp http grpc"),
+    // Python
+    ("binding",          "BASE config runtime query engine files tenancy wire import service observability http cli"),
 ];
 
 /// Abbreviations for sets of modules in [`LAYERS`].
@@ -77,6 +79,7 @@ const CRATE_ROOTS: &[&str] = &[
     "elacsym_core",
     "elacsym_engine",
     "elacsym_api",
+    "elacsym",
 ];
 
 /// The modules in a list of modules and groups.

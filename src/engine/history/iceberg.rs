@@ -34,7 +34,7 @@ const CONCURRENCY: usize = 8;
 pub enum UnsignedValues {
     /// A table that has one is refused.
     Exact,
-    /// They show as the negative number with the same bits.
+    /// Such values show as the negative number with the same bits.
     Wrapped,
 }
 

@@ -45,7 +45,7 @@ impl DocumentBuilder {
         })
     }
 
-    /// Builds a document from values that include its id. Errors: `Malformed` without one; as [`build`](Self::build).
+    /// Builds a document from values that include its id. Errors: `InvalidRequest` without one; as [`build`](Self::build).
     pub fn build_with_id(&mut self, values: RawAttributes) -> Result<Document> {
         self.n_documents += 1;
         let (mut id, mut attributes) = (None, Vec::with_capacity(values.len()));
@@ -55,7 +55,9 @@ impl DocumentBuilder {
                 name => attributes.push((name, value)),
             }
         }
-        let id = id.ok_or_else(|| Error::malformed("missing field `id`"))?;
+        let id = id.ok_or_else(|| {
+            Error::invalid("missing `id`: expected an unsigned integer or a string")
+        })?;
         Ok(Document { id, attributes })
     }
 }

@@ -46,7 +46,7 @@ struct Commit<'a> {
     segments: Vec<LoadedSegment>,
     /// The rows that the load replaces in each older segment.
     replaced: BTreeMap<SegmentId, RoaringBitmap>,
-    /// Those rows joined with the committed deletions, by segment and generation; `None` if all were deleted already.
+    /// The replaced rows joined with the committed deletions, by segment and generation; `None` if all were deleted already.
     updates: BTreeMap<(SegmentId, u32), Option<DeletionUpdate>>,
     next_bitmap_number: u32,
 }

@@ -1,0 +1,145 @@
+"""NumPy, pandas, Polars and Arrow data as Arrow batches, and those as the frames of a stream."""
+
+from __future__ import annotations
+
+import io
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    import pyarrow
+
+# The size at which a batch is cut. A load holds a few at a time.
+FRAME_BYTES = 4 << 20
+
+
+def is_instance(data: object, module: str, name: str) -> bool:
+    """Like `isinstance`, without importing a module that the program does not use."""
+    return module in sys.modules and isinstance(data, getattr(sys.modules[module], name))
+
+
+def is_table(data: object) -> bool:
+    """Whether `data` has typed columns."""
+    return (
+        hasattr(data, "__arrow_c_stream__")
+        or is_instance(data, "pandas", "DataFrame")
+        or is_instance(data, "pyarrow.dataset", "Dataset")
+        or is_instance(data, "polars", "LazyFrame")
+    )
+
+
+def is_matrix(data: object) -> bool:
+    return is_instance(data, "numpy", "ndarray")
+
+
+def batches(data: Any, first_id: int = 0) -> Iterator[pyarrow.RecordBatch]:
+    """Reads a table, a dict of columns, or a matrix of vectors whose ids count from `first_id`."""
+    import pyarrow
+
+    if is_matrix(data):
+        if data.ndim != 2:
+            raise TypeError(f"expected a matrix with one vector in each row, found an array of shape {data.shape}")
+        import numpy
+
+        data = {"id": numpy.arange(first_id, first_id + len(data), dtype="uint64"), "vector": data}
+    if isinstance(data, Mapping):
+        yield from column_batches(data)
+    elif is_instance(data, "pandas", "DataFrame"):
+        # An index without a name only numbers the rows.
+        has_names = all(name is not None and name not in data.columns for name in data.index.names)
+        table = pyarrow.Table.from_pandas(data.reset_index() if has_names else data, preserve_index=False)
+        yield from table.replace_schema_metadata().to_batches()
+    elif is_instance(data, "pyarrow.dataset", "Dataset"):
+        yield from data.to_batches()
+    elif is_instance(data, "polars", "LazyFrame"):
+        for frame in data.collect_batches():
+            yield from batches(frame)
+    else:
+        yield from pyarrow.RecordBatchReader.from_stream(data)
+
+
+def column_batches(columns: Mapping[str, Any]) -> Iterator[pyarrow.RecordBatch]:
+    """Converts matrices a slice at a time, since they may be mapped from files larger than memory."""
+    import pyarrow
+
+    for name, column in columns.items():
+        if isinstance(column, str | bytes | Mapping) or not hasattr(column, "__len__"):
+            raise TypeError(
+                f"expected a column of values in `{name}`, found {type(column).__name__}: put rows in a list"
+            )
+    lengths = {name: len(column) for name, column in columns.items()}
+    if len(set(lengths.values())) > 1:
+        raise ValueError(f"expected columns of equal length, found {lengths}")
+    matrices = {name: column for name, column in columns.items() if is_matrix(column) and column.ndim > 1}
+    others = pyarrow.table({name: column for name, column in columns.items() if name not in matrices})
+    n_rows = max(lengths.values(), default=0)
+    row_bytes = sum(matrix[:1].nbytes for matrix in matrices.values())
+    step = max(1, FRAME_BYTES // row_bytes if row_bytes else n_rows)
+    for start in range(0, n_rows, step):
+        rows = slice(start, start + step)
+        arrays = {
+            name: vectors(name, matrices[name][rows]) if name in matrices else others[name][rows] for name in columns
+        }
+        yield from pyarrow.table(arrays).to_batches()
+
+
+def vectors(name: str, matrix: Any) -> pyarrow.Array:
+    import pyarrow
+
+    if matrix.ndim != 2:
+        raise TypeError(f"expected one vector in each row of `{name}`, found {matrix.ndim} axes: pass rows as dicts")
+    numbers = matrix.astype(matrix.dtype.newbyteorder("="), copy=False).reshape(-1)
+    return pyarrow.FixedSizeListArray.from_arrays(pyarrow.array(numbers), matrix.shape[1])
+
+
+def frames(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[tuple[bytes, int]]:
+    """Encodes batches of one schema in Arrow's stream format. Yields each frame with its number of rows."""
+    import pyarrow
+
+    sink, writer = io.BytesIO(), None
+
+    def take() -> bytes:
+        frame = sink.getvalue()
+        sink.seek(0)
+        sink.truncate()
+        return frame
+
+    for batch in batches:
+        batch = without_views(batch)
+        writer = writer or pyarrow.ipc.new_stream(sink, batch.schema)
+        step = max(1, len(batch) * FRAME_BYTES // max(batch.nbytes, 1))
+        for start in range(0, len(batch), step):
+            writer.write_batch(part := batch.slice(start, step))
+            yield take(), len(part)
+    if writer:
+        writer.close()
+        yield take(), 0
+
+
+def without_views(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
+    """Polars keeps text in views, of which each slice would be encoded with the text of all rows."""
+    import pyarrow
+
+    def plain(kind: pyarrow.DataType) -> pyarrow.DataType:
+        if pyarrow.types.is_large_list(kind):
+            return pyarrow.large_list(kind.value_field.with_type(plain(kind.value_type)))
+        if pyarrow.types.is_struct(kind):
+            return pyarrow.struct([field.with_type(plain(field.type)) for field in kind])
+        if pyarrow.types.is_binary_view(kind):
+            return pyarrow.large_binary()
+        return pyarrow.large_string() if pyarrow.types.is_string_view(kind) else kind
+
+    schema = pyarrow.schema([field.with_type(plain(field.type)) for field in batch.schema])
+    return batch if schema == batch.schema else batch.cast(schema)
+
+
+def encode(table: object) -> bytes:
+    """A whole table as one stream; empty without rows."""
+    return b"".join(frame for frame, _ in frames(batches(table)))
+
+
+def decode(stream: bytes) -> pyarrow.Table:
+    import pyarrow
+
+    return pyarrow.ipc.open_stream(stream).read_all()

@@ -1,0 +1,117 @@
+"""History, embedding, maintenance and Iceberg from Python."""
+
+import json
+import pathlib
+import select
+import socket
+import urllib.parse
+
+import provider
+import pytest
+
+import elacsym
+
+EVERYTHING = {"rank_by": ("id", "asc"), "limit": 100, "include_attributes": True}
+
+
+def prices(ns, **options):
+    return {row.id: row.price for row in ns.query(**EVERYTHING, **options).rows}
+
+
+def test_past_states_are_read_compared_undone_and_restored(ns):
+    ns.write(upsert_rows=[{"id": "a/b?", "price": 10}, {"id": "c", "price": 20}])
+    ns.create_snapshot("monday")
+    monday, before = {"snapshot": "monday"}, prices(ns)
+    ns.write(patch_rows=[{"id": "a/b?", "price": 12}], deletes=["c"])
+    assert prices(ns, as_of=monday) == before
+    feed = ns.query(since=monday)
+    assert [(row.id, row["$change"]) for row in feed.rows] == [("a/b?", "changed"), ("c", "left")]
+    assert ns.query(since=feed.next_since).rows == []
+    assert [version.document.price for version in ns.history("a/b?").versions] == [12, 10]
+    assert (ns.undo(since=monday).rows_matched, prices(ns)) == (2, before)
+    ns.write(deletes=["c"])
+    assert (ns.restore_snapshot("monday").rows, prices(ns)) == (2, before)
+    assert [snapshot.name for snapshot in ns.snapshots()] == ["monday"]
+    ns.delete_snapshot("monday")
+    with pytest.raises(elacsym.NotFoundError, match="monday"):
+        prices(ns, as_of=monday)
+
+
+def test_branch_is_merged_back(db, ns):
+    ns.write(upsert_rows=[{"id": 1, "price": 10}, {"id": 2, "price": 20}])
+    sale = db.namespace("sale")
+    sale.branch_from(source_namespace="books")
+    sale.write(patch_rows=[{"id": 1, "price": 8}, {"id": 2, "price": 16}])
+    ns.write(patch_rows=[{"id": 2, "price": 25}])
+    ns.merge("sale", on_conflict="ours")
+    assert prices(ns) == {1: 8, 2: 25}
+
+
+def test_pages_follow_their_cursor(ns):
+    ns.load({"id": range(5)})
+    first = ns.query(rank_by=("id", "asc"), limit=3, cursor=True)
+    second = ns.query(rank_by=("id", "asc"), limit=3, cursor=first.next_cursor)
+    assert ([row.id for row in first.rows + second.rows], second.next_cursor) == ([0, 1, 2, 3, 4], None)
+
+
+def test_model_embeds_writes_and_queries(monkeypatch):
+    monkeypatch.setenv("PROVIDER_KEY", provider.KEY)
+    url = f"http://127.0.0.1:{provider.Provider().server_port}"
+    model = {"name": "topics", "url": url, "dims": 4, "api_key_env": "PROVIDER_KEY"}
+    with elacsym.open("memory://", {"models": [model]}) as db:
+        ns = db.namespace("notes")
+        rows = [{"id": 1, "text": "boats at sea"}, {"id": 2, "text": "bread and cake"}]
+        ns.write(
+            upsert_rows=rows, schema={"text": {"type": "string", "embed": "topics"}}, distance_metric="cosine_distance"
+        )
+        assert ns.query(rank_by=("text", "ANN", ("Embed", "ships")), limit=1).rows[0].id == 1
+        ns.add_embedding("second", source="text", model="topics")
+        ns.update_embedding("second", backfill="paused")
+        assert "second" in ns.embeddings().to_json()
+        ns.delete_embedding("second")
+        assert "second" not in ns.embeddings().to_json()
+
+
+def test_local_model_is_not_fetched_before_it_is_used(tmp_path, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as hub:
+        url = f"http://127.0.0.1:{hub.getsockname()[1]}"
+        model = {"name": "small", "api": "local", "model": "maker/small", "url": url, "dims": 4}
+        monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+        with elacsym.open("memory://", {"models": [model]}) as db:
+            ns = db.namespace("notes")
+            ns.write(upsert_rows=[{"id": 1}])
+            assert select.select([hub], [], [], 0.5)[0] == []
+            with pytest.raises(elacsym.APITimeoutError):
+                schema = {"text": {"type": "string", "embed": "small"}}
+                ns.write(
+                    upsert_rows=[{"id": 1, "text": "a"}], schema=schema, distance_metric="cosine_distance", timeout=2
+                )
+            assert select.select([hub], [], [], 30)[0] == [hub]
+
+
+def test_compaction_merges_what_was_flushed(ns):
+    for id in range(2):
+        ns.write(upsert_rows=[{"id": id}])
+        assert ns.flush().triggered
+    assert ns.compact().triggered
+    assert ns.stats().segments.count == 1
+
+
+def test_iceberg_table_has_the_unflushed_rows(ns):
+    ns.write(upsert_rows=[{"id": 1}, {"id": 2}])
+    path = urllib.parse.urlparse(ns.to_iceberg()).path
+    assert json.loads(pathlib.Path(path).read_text())["snapshots"][-1]["summary"]["total-records"] == "2"
+    ns.write(upsert_rows=[{"id": 2**63}])
+    with pytest.raises(elacsym.BadRequestError, match="signed"):
+        ns.to_iceberg()
+    assert ns.to_iceberg(signed=True).endswith(".metadata.json")
+
+
+def test_iceberg_table_of_an_older_format_is_rewritten_on_request(tmp_path):
+    with elacsym.open(tmp_path, {"wal.format_level": 5}) as db:
+        db.namespace("books").write(upsert_rows=[{"id": 1, "tags": ["a"]}])
+        db.namespace("books").flush()
+    with elacsym.open(tmp_path) as db:
+        with pytest.raises(elacsym.BadRequestError, match="rewrite"):
+            db.namespace("books").to_iceberg()
+        assert db.namespace("books").to_iceberg(rewrite=True).endswith(".metadata.json")
