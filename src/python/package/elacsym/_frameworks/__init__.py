@@ -1,0 +1,1 @@
+"""What the stores for Haystack and LlamaIndex share. `docs/frameworks.md` describes the rows."""
