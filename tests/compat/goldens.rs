@@ -15,7 +15,7 @@ use elacsym::types::SlotHash;
 use elacsym::types::embedding::{Backfill, Embedding};
 use elacsym::types::multi_vector::MultiVector;
 
-use super::{access, segment, values, vector_index};
+use super::{access, load, segment, values, vector_index};
 
 /// A stored object of version 1.
 pub(crate) struct Golden {
@@ -208,6 +208,14 @@ pub(crate) const GOLDENS: &[Golden] = &[
             Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
         },
     ),
+    enveloped(
+        "manifest-load",
+        || manifest::encode(&load::state()),
+        |bytes| {
+            let state = load::state();
+            Ok(manifest::decode("manifest", Some(state.seq), bytes)? == state)
+        },
+    ),
     enveloped("row-map", vector_index::row_map, vector_index::is_row_map),
     enveloped(
         "deletions",
@@ -321,6 +329,12 @@ pub(crate) const GOLDENS: &[Golden] = &[
         false,
         || encode_slot(&vector_index::compact_slot()),
         |bytes| decode_slot(bytes, &vector_index::compact_slot()),
+    ),
+    slot(
+        "slot-load",
+        false,
+        || encode_slot(&load::slot()),
+        |bytes| decode_slot(bytes, &load::slot()),
     ),
 ];
 

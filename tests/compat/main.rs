@@ -9,6 +9,7 @@ mod bucket;
 mod campaign;
 mod damage;
 mod goldens;
+mod load;
 mod objects;
 mod segment;
 mod strange;

@@ -232,6 +232,7 @@ fn nonzero_reserved_header_byte_is_refused_as_an_unknown_format() {
     for golden in GOLDENS {
         let reserved: Vec<usize> = match golden.object {
             "slot-linked"
+            | "slot-load"
             | "slot-vector-index"
             | "slot-drop-vector-index"
             | "slot-compact-row-map" => (52..56).chain(120..124).collect(),

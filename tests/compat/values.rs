@@ -207,6 +207,7 @@ pub(crate) fn state() -> State {
         slot_hash: None,
         parent: None,
         reset_at: None,
+        loaded_at: None,
         snapshots: Default::default(),
     }
 }
@@ -344,6 +345,7 @@ pub(crate) fn write_slot() -> Slot {
             keyed: vec![keyed()],
             schema: Some(Arc::new(schema)),
             authors: Vec::new(),
+            load: None,
         }),
         effects: Effects {
             upserts: Some(upserts),

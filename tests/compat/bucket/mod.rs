@@ -7,6 +7,7 @@
 mod embedded;
 mod history;
 mod indexed;
+mod loaded;
 mod story;
 mod world;
 
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use elacsym::format::frame::NEWEST_LEVEL;
-use elacsym::lsm::vector_index;
+use elacsym::lsm::{load, vector_index};
 use elacsym::types::NamespaceSchema;
 use serde_json::{Value, json};
 
@@ -23,7 +24,14 @@ use story::{SHELVES, Step};
 use world::{Folder, Server};
 
 /// The stores that must be readable, oldest first; the newest is what this version writes.
-const VERSIONS: [&str; 9] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9"];
+const VERSIONS: [&str; 10] = ["v1", "v2", "v3", "v4", "v5", "v6", "v7", "v8", "v9", "v10"];
+
+/// The stores from `first` on.
+fn versions_from(first: &str) -> impl Iterator<Item = &'static str> {
+    VERSIONS
+        .into_iter()
+        .skip_while(move |version| *version != first)
+}
 
 struct Golden {
     objects: Objects,
@@ -66,6 +74,10 @@ impl Golden {
             let (status, answer) = server.send(&step).await;
             assert_eq!(status, 200, "{step:?}: {answer}");
         }
+        if level >= load::LEVEL {
+            loaded::write(&server).await;
+            questions.extend(loaded::questions());
+        }
         server.finish().await;
         let objects = bucket.objects();
         let server = Server::on(&bucket, 8).await;
@@ -89,7 +101,7 @@ impl Golden {
         // Start, middle and end of the last object of each kind.
         let last: BTreeMap<&str, (&String, usize)> = objects
             .iter()
-            .filter(|(_, bytes)| !bytes.is_empty())
+            .filter(|(_, bytes)| !bytes.is_empty() && !loaded::is_empty_bitmap(bytes))
             .map(|(key, bytes)| (kind_of(key), (key, bytes.len())))
             .collect();
         let flips = last
@@ -257,7 +269,7 @@ fn golden_bucket_of_each_version_supports_branch_backup_and_restore() {
                 ),
             ];
             let mut pairs = vec![("segments", "branched"), ("segments", "restored")];
-            if version >= "v6" {
+            if versions_from("v6").any(|later| later == version) {
                 steps.push(story::step(
                     "POST",
                     "/v1/namespaces/trunk/backups/second/restore",
@@ -284,7 +296,7 @@ fn golden_bucket_of_each_version_supports_branch_backup_and_restore() {
 
 #[test]
 fn golden_bucket_keeps_undone_idempotency_keys_and_merge_lineage() {
-    for version in VERSIONS.into_iter().filter(|version| *version >= "v7") {
+    for version in versions_from("v7") {
         let bucket = Folder::of(&Golden::read(version).objects);
         block(async {
             let server = Server::on(&bucket, 60).await;
@@ -339,7 +351,7 @@ fn golden_bucket_of_each_version_returns_the_same_results_after_compaction_and_g
 
 #[test]
 fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
-    for version in VERSIONS.into_iter().filter(|version| *version >= "v8") {
+    for version in versions_from("v8") {
         let golden = Golden::read(version);
         let files = golden.objects.keys().filter(|key| kind_of(key) == "vix");
         assert_eq!(files.count(), 3, "{version}: leaves, directory, row map");
@@ -357,7 +369,7 @@ fn golden_bucket_is_searched_by_its_vector_index_through_a_row_map() {
 fn golden_bucket_recognizes_the_model_of_its_embedding() {
     let mut other_model = embedded::model();
     other_model.revision = None;
-    for version in VERSIONS.into_iter().filter(|version| *version >= "v9") {
+    for version in versions_from("v9") {
         let bucket = Folder::of(&Golden::read(version).objects);
         // The model has no address, so a call fails at once.
         for (mut model, code) in [
@@ -380,10 +392,23 @@ fn golden_bucket_recognizes_the_model_of_its_embedding() {
 }
 
 #[test]
+fn golden_bucket_shows_its_load_as_an_upsert() {
+    for version in versions_from("v10") {
+        let bucket = Folder::of(&Golden::read(version).objects);
+        block(async {
+            let server = Server::on(&bucket, 100).await;
+            let (_, answer) = server.send(&story::everything(loaded::NAME)).await;
+            assert_eq!(answer["rows"], loaded::rows(), "{version}");
+            server.finish().await;
+        });
+    }
+}
+
+#[test]
 fn golden_bucket_gains_a_vector_index_and_answers_as_before() {
     let nearest = json!({"rank_by": ["vector", "ANN", story::place(12)], "limit": 5});
     let nearest = story::query(story::PLACES, nearest);
-    for version in VERSIONS.into_iter().filter(|version| *version >= "v2") {
+    for version in versions_from("v2") {
         let mut golden = Golden::read(version);
         golden
             .asked

@@ -87,7 +87,7 @@ impl Folder {
 
 /// A cold server.
 pub(super) struct Server {
-    engine: Engine,
+    pub(super) engine: Engine,
     clock: Arc<ManualClock>,
     app: axum::Router,
 }
