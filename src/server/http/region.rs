@@ -3,6 +3,8 @@
 use axum::http::Request;
 use axum::http::uri::{PathAndQuery, Uri};
 
+use super::paths::ICEBERG;
+
 /// Strips a region segment that precedes `/v1/` or `/v2/`.
 pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
     let full_path = request.uri().path_and_query();
@@ -21,7 +23,7 @@ pub(super) fn without_region<B>(mut request: Request<B>) -> Request<B> {
 
 fn path_after_region(path: &str) -> Option<&str> {
     let is_versioned = |path: &str| path.starts_with("/v1/") || path.starts_with("/v2/");
-    if is_versioned(path) {
+    if is_versioned(path) || path.starts_with(ICEBERG) {
         return None;
     }
     let segment = path.strip_prefix('/')?;
@@ -44,6 +46,7 @@ mod tests {
             ("/v2/namespaces/v1/query", "/v2/namespaces/v1/query"),
             ("/v1/v2/x", "/v1/v2/x"),
             ("/a/b/v1/x", "/a/b/v1/x"),
+            ("/iceberg/v1/config", "/iceberg/v1/config"),
             ("/health", "/health"),
             ("/", "/"),
         ] {
