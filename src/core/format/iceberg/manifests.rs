@@ -11,6 +11,8 @@ use crate::lsm::Segment;
 use crate::types::{Bound, NamespaceSchema};
 
 const STATUS_ADDED: i64 = 1;
+/// The field id that Iceberg reserves for the data file of a deleted position.
+const FILE_PATH_FIELD_ID: u64 = 2_147_483_546;
 
 /// The kind of the files in a manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +75,17 @@ pub(super) fn column_stats(segment: &Segment, schema: &NamespaceSchema) -> Vec<C
     });
     let id = column(ID_FIELD_ID, 0, Some(&stats.id_min), Some(&stats.id_max));
     [id].into_iter().chain(attributes).collect()
+}
+
+/// The statistics of a deletion vector. Without them, pyiceberg pairs every vector with every data file.
+pub(super) fn vector_stats(data_url: &str) -> Vec<ColumnStats> {
+    let bound = Some(data_url.as_bytes().to_vec());
+    vec![ColumnStats {
+        field_id: FILE_PATH_FIELD_ID,
+        nulls: 0,
+        is_float: false,
+        bounds: [bound.clone(), bound],
+    }]
 }
 
 fn encode_bound(bound: &Bound) -> Vec<u8> {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::manifests::{
-    Content, FileEntry, ManifestEntry, column_stats, encode_list, encode_manifest,
+    Content, FileEntry, ManifestEntry, column_stats, encode_list, encode_manifest, vector_stats,
 };
 use super::{puffin, schema};
 use crate::format::{deletions, path};
@@ -86,7 +86,7 @@ impl Snapshot {
                     url,
                     rows: hidden_rows.len(),
                     bytes,
-                    columns: Vec::new(),
+                    columns: vector_stats(&data_url),
                     vector: Some((data_url.clone(), blob)),
                 });
             }

@@ -9,6 +9,9 @@ use crate::types::NamespaceId;
 
 /// The number below the first that Iceberg gives a partition field.
 const LAST_PARTITION_ID: u32 = 999;
+/// The time by which a table's last update is dated back. DuckDB refuses a table that is newer than its query, and the query's own
+/// request may cause the flush.
+const BACKDATING_MS: i64 = 60_000;
 
 /// The snapshots of a table.
 #[derive(Debug)]
@@ -70,12 +73,13 @@ impl Table {
             );
         }
         let fields = || schemas.iter().copied().flatten();
+        let updated_ms = current.written_at.0.saturating_sub(BACKDATING_MS).max(0);
         let metadata = json!({
             "format-version": 3,
             "table-uuid": namespace.to_string(),
             "location": format!("{root}/{}", path::all_of(namespace).trim_end_matches('/')),
             "last-sequence-number": snapshots.iter().map(|snapshot| snapshot.seq.0).max(),
-            "last-updated-ms": snapshots.iter().map(|snapshot| snapshot.written_at.0).max(),
+            "last-updated-ms": updated_ms,
             "last-column-id": fields().flat_map(field_ids).max(),
             "next-row-id": snapshots.iter().map(|snapshot| snapshot.stored_rows).max(),
             "schemas": schemas.iter().enumerate().map(|(id, fields)| json!({"type": "struct", "schema-id": id, "fields": fields})).collect::<Value>(),
@@ -88,7 +92,7 @@ impl Table {
             "properties": properties,
             "current-snapshot-id": current.id,
             "snapshots": snapshots.iter().map(|snapshot| snapshot.to_json(schema_id(snapshot))).collect::<Value>(),
-            "snapshot-log": [{"snapshot-id": current.id, "timestamp-ms": current.written_at.0}],
+            "snapshot-log": [{"snapshot-id": current.id, "timestamp-ms": updated_ms}],
             "metadata-log": [],
             "refs": refs,
         });
