@@ -532,3 +532,38 @@ fn version_of(row: &Row) -> u64 {
         _ => u64::MAX,
     }
 }
+
+#[test]
+fn feed_reports_a_loaded_row_whose_claim_is_the_position_of_a_restored_one() {
+    let run = async {
+        let world = Arc::new(World::new(0, false));
+        let store = Arc::new(Store::new(StoreKind::Local, StoreDefect::None));
+        let mut options = options(&world);
+        options.flush.history_ms = HOUR_MS;
+        let node = start_node(&world, &store, options, "node");
+        let (engine, name) = (&node.engine, &NamespaceName::parse("main")?);
+        let write = |id| engine.write(name, batch_of(&[(id, Edit::Upsert(0))]), None);
+        while write(1).await?.seq < WalSeq(12) {}
+        let restored_seq = write(0).await?.seq;
+        engine.create_backup(name, "old", None, false).await?;
+        engine.purge(name).await?;
+        write(1).await?;
+        engine.restore_backup(name, "old", None, None).await?;
+        while write(1).await?.seq.next() < restored_seq {}
+        let job = engine.begin_load(name).await?;
+        assert_eq!(job.claim, restored_seq);
+        let mut writer = engine.segment_writer(name, &job).await?;
+        writer.write(batch_of(&[(0, Edit::Upsert(1))])).await?;
+        let segments = writer.finish().await?;
+        engine.commit_load(name, &job, segments).await?;
+        let (seq, namespace) = (job.claim, None);
+        let request = QueryRequest {
+            since: Some(AsOf { seq, namespace }.into()),
+            ..Query::new(RankBy::Id, 9).into()
+        };
+        engine.query(name, &request).await.map(Reply::from)
+    };
+    let rows = in_virtual_time(Box::pin(run)).expect("no faults").rows;
+    let ids = Vec::from_iter(rows.into_iter().map(|row| row.id));
+    assert_eq!(ids, [DocId::Uint(0)]);
+}
