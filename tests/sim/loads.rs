@@ -128,7 +128,9 @@ fn batch_of(edits: &[(u64, Edit)]) -> WriteBatch {
 }
 
 /// Repeats a call while it fails for a passing reason.
-async fn persist<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {
+async fn persist<T: Send, F: Future<Output = Result<T>> + Send>(
+    call: impl Fn() -> F + Send + Sync,
+) -> Result<T> {
     for _ in 0..ATTEMPTS_MAX {
         match Box::pin(call()).await {
             Err(error)
