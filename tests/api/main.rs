@@ -37,6 +37,7 @@ mod fuzz;
 #[path = "../fuzz/targets/mod.rs"]
 mod fuzz_targets;
 mod hostile;
+mod iceberg;
 mod inputs;
 mod late_interaction;
 mod lifecycle;

@@ -38,6 +38,14 @@ fn rule(route: &Route) -> (Level, bool) {
         ) => (Nobody, false),
         ("GET", "/livez" | "/ready" | "/readyz" | "/health" | "/metrics") => (Nobody, false),
         ("GET", "/v1/namespaces" | "/v1/limits" | "/admin/tiers") => (Stranger, false),
+        ("GET", "/iceberg/v1/namespaces/{name}/tables/{ns}") => (Reader, false),
+        (
+            "GET",
+            "/iceberg/v1/config"
+            | "/iceberg/v1/namespaces"
+            | "/iceberg/v1/namespaces/{name}"
+            | "/iceberg/v1/namespaces/{name}/tables",
+        ) => (Stranger, false),
         // Each tool checks its namespace: tests/protocols/test_permissions.py.
         ("POST", "/mcp") => (Stranger, false),
         ("POST", "NS/query" | "NS/explain_query" | "NS/_debug/recall") => (Restricted, false),
@@ -103,6 +111,7 @@ fn rule(route: &Route) -> (Level, bool) {
 fn request_for(route: &Route, namespace: &str) -> (String, Value) {
     let path = route
         .path
+        .replace("/namespaces/{name}", "/namespaces/default")
         .replace("{ns}", namespace)
         .replace("{id}", "2")
         .replace("{name}", "x")
@@ -218,6 +227,10 @@ async fn every_route_enforces_the_access_matrix_for_each_role_and_tenant_status(
                 let expected = match level {
                     Level::Nobody if needed > Level::Nobody => Some("unauthenticated".to_owned()),
                     _ if is_socket => None,
+                    // Readers of the files would see every row and attribute.
+                    Level::Restricted if route.path.starts_with("/iceberg/") => {
+                        Some("forbidden".to_owned())
+                    }
                     _ if *level < needed => Some("forbidden".to_owned()),
                     _ => is_blocked.then(|| format!("namespace_{status}")),
                 };

@@ -69,9 +69,10 @@ impl Reply {
     /// Expects an error whose message contains `part`.
     #[track_caller]
     fn refused(self, status: u16, part: &str) -> Self {
-        let is_named = self.json["error"]
-            .as_str()
-            .is_some_and(|error| error.contains(part));
+        // Iceberg's errors are objects.
+        let error = &self.json["error"];
+        let message = error.as_str().or(error["message"].as_str());
+        let is_named = message.is_some_and(|message| message.contains(part));
         assert!(
             self.status == status && is_named,
             "expected {status} with `{part}`, found {} {}",
