@@ -3,10 +3,9 @@ import subprocess
 import sys
 import textwrap
 
+import elacsym
 import pytest
 import turbopuffer
-
-import elacsym
 
 
 def pytest_addoption(parser):

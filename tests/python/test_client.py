@@ -4,11 +4,13 @@ import datetime
 import pickle
 import uuid
 
+import elacsym
 import numpy as np
 import pytest
 import turbopuffer
 
-import elacsym
+# The client's models do not know our default tokenizer.
+pytestmark = pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
 
 # Times, and counts of cache hits.
 VARYING = {"performance", "created_at", "updated_at", "last_write_at", "request_id", "token"}

@@ -6,10 +6,10 @@ import select
 import socket
 import urllib.parse
 
+import elacsym
 import provider
 import pytest
-
-import elacsym
+from elacsym import _load
 
 EVERYTHING = {"rank_by": ("id", "asc"), "limit": 100, "include_attributes": True}
 
@@ -115,3 +115,20 @@ def test_iceberg_table_of_an_older_format_is_rewritten_on_request(tmp_path):
         with pytest.raises(elacsym.BadRequestError, match="rewrite"):
             db.namespace("books").to_iceberg()
         assert db.namespace("books").to_iceberg(rewrite=True).endswith(".metadata.json")
+
+
+def test_distributed_load_refuses_a_low_format_level_and_segments_of_another_load(db):
+    def upload(upload):
+        return _load.send(upload, [(b'{"id": 1}\n', 1)])
+
+    parameters = [("format", "ndjson")]
+    first, second = (json.dumps(upload(db._native.begin_load("books", parameters))) for _ in range(2))
+    segments = json.dumps(upload(db._native.write_segments("books", parameters, first)))
+    with pytest.raises(elacsym.BadRequestError):
+        db._native.commit_load("books", second, segments)
+    with elacsym.open(db.url, {"wal.format_level": 7}) as older:
+        with pytest.raises(elacsym.BadRequestError, match="format_level"):
+            older._native.commit_load("books", first, segments)
+    assert db.namespace("books").query(**EVERYTHING).rows == []
+    db._native.commit_load("books", first, segments)
+    assert len(db.namespace("books").query(**EVERYTHING).rows) == 1

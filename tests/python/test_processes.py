@@ -8,10 +8,9 @@ import threading
 import time
 import urllib.request
 
+import elacsym
 import pytest
 import turbopuffer
-
-import elacsym
 
 EVERYTHING = {"rank_by": ("id", "asc"), "limit": 10_000, "include_attributes": True}
 EMBED = {"schema": {"text": {"type": "string", "embed": "silent"}}, "distance_metric": "cosine_distance"}

@@ -20,10 +20,9 @@ import pytest
 # Ray reads these when it is imported. The second keeps it on the loopback interface.
 os.environ |= {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
 
-import ray
-
 import elacsym
 import elacsym.ray
+import ray
 
 KEY, SECRET = "ray-test-key", "ray-test-secret"
 SMALL_SEGMENTS = {"compaction.target_size": "8MiB"}

@@ -3,6 +3,7 @@
 import datetime
 import gzip
 
+import elacsym
 import numpy as np
 import pandas as pd
 import polars as pl
@@ -10,8 +11,6 @@ import pyarrow as pa
 import pyarrow.dataset
 import pyarrow.parquet as pq
 import pytest
-
-import elacsym
 
 VECTORS = np.random.default_rng(1).standard_normal((300, 16), "float32")
 EVERYTHING = {"rank_by": ("id", "asc"), "limit": 1000, "include_attributes": True}

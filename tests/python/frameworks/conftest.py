@@ -4,9 +4,8 @@ import re
 import socket
 import uuid
 
-import pytest
-
 import elacsym
+import pytest
 
 # Haystack reads this when it is imported.
 os.environ["HAYSTACK_TELEMETRY_ENABLED"] = "False"

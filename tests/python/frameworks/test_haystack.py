@@ -5,7 +5,15 @@ import datetime
 import math
 import random
 
+import elacsym
 import pytest
+from elacsym._frameworks import collection, metadata
+from elacsym.haystack import (
+    ElacsymBM25Retriever,
+    ElacsymDocumentStore,
+    ElacsymEmbeddingRetriever,
+    ElacsymHybridRetriever,
+)
 from haystack import Document, Pipeline
 from haystack.core.errors import SerializationError
 from haystack.dataclasses import ByteStream, SparseEmbedding
@@ -16,15 +24,6 @@ from haystack.testing import document_store as suites
 from haystack.testing import document_store_async as async_suites
 from haystack.utils import Secret
 from haystack.utils.filters import document_matches_filter
-
-import elacsym
-from elacsym._frameworks import collection, metadata
-from elacsym.haystack import (
-    ElacsymBM25Retriever,
-    ElacsymDocumentStore,
-    ElacsymEmbeddingRetriever,
-    ElacsymHybridRetriever,
-)
 
 
 @pytest.fixture

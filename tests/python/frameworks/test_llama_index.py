@@ -1,6 +1,8 @@
 import random
 
 import pytest
+from elacsym._frameworks import collection
+from elacsym.llama_index import ElacsymVectorStore
 from llama_index.core import MockEmbedding, StorageContext, VectorStoreIndex
 from llama_index.core.schema import (
     Document,
@@ -14,9 +16,6 @@ from llama_index.core.schema import (
 )
 from llama_index.core.vector_stores.types import FilterOperator, MetadataFilter, MetadataFilters, VectorStoreQuery
 from llama_index.core.vector_stores.utils import build_metadata_filter_fn
-
-from elacsym._frameworks import collection
-from elacsym.llama_index import ElacsymVectorStore
 
 
 @pytest.fixture

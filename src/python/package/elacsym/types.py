@@ -9,7 +9,7 @@ from ._records import Record
 from ._values import to_json
 
 ID: TypeAlias = int | str
-DistanceMetric: TypeAlias = Literal["cosine_distance", "euclidean_squared"] | str
+DistanceMetric: TypeAlias = Literal["cosine_distance", "euclidean_squared", "dot_product"]
 Filter: TypeAlias = Sequence[Any]
 """Such as `("year", "Gte", 2020)`."""
 RankBy: TypeAlias = Sequence[Any]

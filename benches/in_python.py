@@ -1,0 +1,102 @@
+"""The Python package beside other libraries, each in a process of its own: benches/run python FOLDER...
+
+    PYTHONPATH=benches:benches/peers python benches/in_python.py FOLDER... [--peers faiss,lancedb,chroma]
+
+Each gets the rows as NumPy arrays, builds its index, and is asked one query at a time, in rounds that take turns.
+A query's time includes reading its ids. Memory is what a process grew by after its import.
+"""
+
+import argparse
+import contextlib
+import importlib
+import statistics
+import tempfile
+import time
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from vectors import datasets
+from vectors.datasets import K, Queries
+from vectors.loading import Batch, arrow
+from vectors.peers import Library, Peer, Tune
+
+QUERIES = 500
+ROUNDS = 5
+
+
+def open_namespace(folder: str) -> Any:
+    return importlib.import_module("elacsym").open(folder).namespace("vectors")
+
+
+def load_elacsym(rows: Iterable[Batch], folder: str) -> Tune:
+    namespace = open_namespace(folder)
+    namespace.load(map(arrow, rows), distance_metric="euclidean_squared")
+    namespace.compact(if_needed=True)
+
+    def tune(percent: int) -> Any:
+        options = {"limit": K, "target_recall": percent / 100}
+        return lambda query, _: [row.id for row in namespace.query(rank_by=("vector", "ANN", query), **options).rows]
+
+    return tune
+
+
+def measure_binding(folder: str, queries: Queries) -> None:
+    """Prints what a call takes in Python beyond the time that the service reports for it."""
+    namespace = open_namespace(folder)
+    added, reading = [], []
+    for query in [*queries.vectors] * 2 * ROUNDS:
+        began = time.perf_counter_ns()
+        response = namespace.query(rank_by=("vector", "ANN", query), limit=K)
+        returned = time.perf_counter_ns()
+        assert len(response.rows) == K
+        reading.append((time.perf_counter_ns() - returned) / 1000)
+        added.append((returned - began) / 1000 - response._response.elapsed_us)
+    call, rows = (statistics.median(times[len(times) // 2 :]) for times in (added, reading))
+    cpu = time.process_time()
+    recall = queries.recall(namespace.query_many(queries.vectors, limit=K).to_numpy()[0])
+    cpu = (time.process_time() - cpu) / len(queries)
+    print(f"  the binding adds {call:.1f} us to a query, and {rows:.1f} us for its {K} rows as objects")
+    print(f"  as one matrix: CPU {cpu * 1e6:.0f} us a query, recall {recall:.4f}")
+
+
+def bench(folder: Path, libraries: Iterable[tuple[Library, Iterable[int]]]) -> None:
+    dataset = datasets.read(folder, QUERIES)
+    queries = dataset.kinds[0]
+    requests = [(query, K) for query in queries.vectors]
+    print(f"{dataset.name}: {' x '.join(map(str, dataset.base.shape))}", flush=True)
+    with contextlib.ExitStack() as stack:
+        runs, folders = [], {}
+        for library, settings in libraries:
+            folders[library.name] = stack.enter_context(tempfile.TemporaryDirectory())
+            peer = Peer(library, folders[library.name], dataset.base, {})
+            stack.callback(peer.stop)
+            cost = f"{peer.build.cpu_seconds:.0f} s of CPU, peak {peer.build.peak_mib:.0f} MB"
+            print(f"  {library.name:<8} loaded and indexed in {peer.build_seconds:.0f} s, {cost}", flush=True)
+            runs += [(peer, setting) for setting in settings]
+        # The first rounds fill the caches.
+        rounds = [[peer.ask(setting, requests) for peer, setting in runs] for _ in range(2 * ROUNDS)][ROUNDS:]
+        for (peer, setting), results in zip(runs, zip(*rounds, strict=True), strict=True):
+            cpu, recall = np.median([cpu for cpu, _, _ in results]), queries.recall(results[-1][2])
+            name = f"{peer.library.name} {peer.library.knob.format(setting)}"
+            print(
+                f"  {name:<36} CPU {cpu * 1e6:6.0f} us  recall {recall:.4f}  memory {peer.memory:5.0f} MB", flush=True
+            )
+        measure_binding(folders["Elacsym"], queries)
+
+
+def main() -> None:
+    peers = importlib.import_module("libraries").PEERS
+    settings = {"faiss": (32, 128, 512), "lancedb": (20, 100), "chroma": (100, 400)}
+    parser = argparse.ArgumentParser()
+    parser.add_argument("folders", nargs="+", type=Path)
+    parser.add_argument("--peers", default=",".join(settings), help="separated by commas; none: --peers=")
+    arguments = parser.parse_args()
+    libraries = [(Library("Elacsym", "elacsym", load_elacsym, "target recall {} %"), (90, 98))]
+    for folder in arguments.folders:
+        bench(folder, libraries + [(peers[name], settings[name]) for name in arguments.peers.split(",") if name])
+
+
+if __name__ == "__main__":
+    main()
