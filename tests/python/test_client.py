@@ -142,6 +142,12 @@ def test_results_have_the_attributes_of_the_official_models(clients):
     assert ours == official
 
 
+def test_responses_can_be_pickled(clients):
+    ns = clients[1].namespace("books")
+    for response in (ns.query(**BY_WORDS), ns.multi_query(queries=[NEAREST]), ns.metadata()):
+        assert pickle.loads(pickle.dumps(response)) == response
+
+
 def test_numpy_values_are_written_and_filtered_like_plain_ones(ns):
     row = {"id": np.uint64(2**63), "vector": np.array([1, 2], "float16"), "n": np.int32(3), "x": np.float32(0.1)}
     row |= {"is_new": np.True_, "name": np.str_("a"), "day": np.datetime64("2024-05-06T07:08:09.123456789")}
@@ -169,6 +175,14 @@ def test_value_without_a_meaning_is_refused(ns, value, exception, message):
     with pytest.raises(exception, match=message):
         ns.write(upsert_rows=[{"id": 1, "value": value}])
     assert not ns.exists()
+
+
+def test_text_is_not_taken_for_a_list_of_its_characters(ns):
+    ns.write(upsert_columns={"id": iter("abc")})
+    for fields in ({"deletes": "abc"}, {"upsert_columns": {"id": "xy"}}, {"patch_columns": {"id": ["a"], "note": "x"}}):
+        with pytest.raises(TypeError, match="found str"):
+            ns.write(**fields)
+    assert [row.to_dict() for row in ns.query(**EVERYTHING).rows] == [{"id": id} for id in "abc"]
 
 
 def test_list_that_contains_itself_is_refused(ns):

@@ -148,10 +148,12 @@ def test_files_are_loaded_by_their_names(db, tmp_path):
         (".", {}, IsADirectoryError, "pyarrow.dataset"),
         (b"id\n1\n", {}, TypeError, "found bytes"),
         (VECTORS[0], {}, TypeError, "one vector in each row"),
-        ({"id": 1}, {}, TypeError, "put rows in a list"),
+        ({"id": 1}, {}, TypeError, "rows in a list"),
         ({"id": [1], "vector": VECTORS}, {}, ValueError, "equal length"),
         (pd.DataFrame({"isbn": [1]}), {}, elacsym.BadRequestError, "id"),
         (np.full((2, 8), np.nan), {}, elacsym.BadRequestError, "vector"),
+        (np.ma.masked_less(VECTORS[:1], 0), {}, ValueError, "masked"),
+        ([{"id": 1, "price": np.nan}], {}, elacsym.BadRequestError, "line 1.*`price`: found NaN"),
         (TABLE, {"metric": "cosine"}, elacsym.BadRequestError, "distance_metric"),
     ],
 )

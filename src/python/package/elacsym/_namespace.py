@@ -11,6 +11,7 @@ from ._errors import BadRequestError, NotFoundError
 from ._progress import ProgressLine
 from ._records import Record
 from ._requests import escape, with_query, without_none
+from ._values import to_column
 from .results import MultiQueryResponse, QueryResponse, QueryResponses
 from .types import (
     ID,
@@ -73,6 +74,10 @@ class Namespace:
                 body[columns] = body.pop(rows)
             if _tables.is_table(body.get(columns)):
                 body[columns] = _tables.encode(body[columns]) or {"id": []}
+            elif isinstance(values := body.get(columns), Mapping):
+                body[columns] = {name: to_column(name, column) for name, column in values.items()}
+        if "deletes" in body:
+            body["deletes"] = to_column("deletes", body["deletes"])
         return WriteResponse(json.loads(self._native.write(self.id, body, idempotency_key, timeout)))
 
     def load(

@@ -7,6 +7,8 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+from ._values import to_column
+
 if TYPE_CHECKING:
     import pyarrow
 
@@ -63,11 +65,7 @@ def column_batches(columns: Mapping[str, Any]) -> Iterator[pyarrow.RecordBatch]:
     """Converts matrices a slice at a time, since they may be mapped from files larger than memory."""
     import pyarrow
 
-    for name, column in columns.items():
-        if isinstance(column, str | bytes | Mapping) or not hasattr(column, "__len__"):
-            raise TypeError(
-                f"expected a column of values in `{name}`, found {type(column).__name__}: put rows in a list"
-            )
+    columns = {name: to_column(name, column) for name, column in columns.items()}
     lengths = {name: len(column) for name, column in columns.items()}
     if len(set(lengths.values())) > 1:
         raise ValueError(f"expected columns of equal length, found {lengths}")
@@ -89,6 +87,10 @@ def vectors(name: str, matrix: Any) -> pyarrow.Array:
 
     if matrix.ndim != 2:
         raise TypeError(f"expected one vector in each row of `{name}`, found {matrix.ndim} axes: pass rows as dicts")
+    if is_instance(matrix, "numpy.ma", "MaskedArray") and matrix.mask.any():
+        raise ValueError(
+            f"expected whole vectors in `{name}`, found masked numbers: fill them in, or leave out the rows"
+        )
     numbers = matrix.astype(matrix.dtype.newbyteorder("="), copy=False).reshape(-1)
     return pyarrow.FixedSizeListArray.from_arrays(pyarrow.array(numbers), matrix.shape[1])
 

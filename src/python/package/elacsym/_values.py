@@ -7,7 +7,7 @@ import enum
 import json
 import sys
 import uuid
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sized
 
 
 def to_plain(value: object) -> object:
@@ -50,5 +50,14 @@ def to_plain(value: object) -> object:
     raise TypeError(f"expected text, a number, a date, a list or a dict, found {type(value).__name__}")
 
 
+def to_column(name: str, values: object) -> Sized:
+    """Checks that `values` are several. A text would otherwise pass for a column of its characters."""
+    if isinstance(values, str | bytes | Mapping) or not isinstance(values, Iterable):
+        raise TypeError(
+            f"expected a list of values in `{name}`, found {type(values).__name__}: put values and rows in a list"
+        )
+    return values if isinstance(values, Sized) else list(values)
+
+
 def to_json(value: object) -> str:
-    return json.dumps(value, default=to_plain, allow_nan=False, separators=(",", ":"))
+    return json.dumps(value, default=to_plain, separators=(",", ":"))

@@ -65,7 +65,12 @@ class Result(Record, Tabular):
         return rows | self._fields
 
     def to_arrow(self) -> pyarrow.Table:
+        if "_response" not in self.__dict__:
+            raise TypeError("a copy of a response has only its rows: make the table before copying or pickling it")
         return _tables.decode(_native.Response.to_arrow([self._response], self._index, False))
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {"_fields": self._fields, "_rows": self.rows}
 
 
 class QueryResponse(Result):

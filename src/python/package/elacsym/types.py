@@ -14,7 +14,7 @@ Filter: TypeAlias = Sequence[Any]
 """Such as `("year", "Gte", 2020)`."""
 RankBy: TypeAlias = Sequence[Any]
 """Such as `("vector", "ANN", vector)` or `("title", "BM25", "rust")`."""
-Point: TypeAlias = Mapping[str, Any] | str | datetime.datetime
+Point: TypeAlias = Mapping[str, Any]
 """A past state, such as `{"snapshot": "monday"}` or `{"seq": 12}`."""
 Schema: TypeAlias = Mapping[str, str | Mapping[str, Any]]
 
