@@ -2,7 +2,7 @@
 //!
 //! Liveness does not depend on clocks. If neither a state nor its snapshots reference an object whose claim has ended, no
 //! later state does: only commits add references, and only to their own claim's objects, to live ones or to a snapshot's. Such an
-//! object is kept while any manifest or any branch's pin references it. A stalled node may still write a manifest of an old
+//! object is kept while any manifest, retained state or branch's pin references it. A stalled node may still write a manifest of an old
 //! state, so the newest state's manifest is written before anything is deleted, which keeps the late one from being the
 //! newest. A branch treats the objects of its source alike, but releases them from its pin instead of deleting them. Passes are
 //! idempotent and may run concurrently on any node.
@@ -19,6 +19,7 @@ use super::commit::append_plain;
 use super::holders::{borrowed_objects, exclude_snapshots, release_merge_base};
 use super::job::spawn_job;
 use super::manifests::{create_manifest, list_manifests, load_manifest, put_manifest};
+use super::replayed::exclude_replayed;
 use super::truncate::{finish_log_cleanup, truncate_log};
 use crate::boxed;
 use crate::error::{Code, Error, Result};
@@ -180,7 +181,8 @@ pub(crate) async fn collect(namespace: &Arc<Namespace>, dry_run: bool) -> Result
             renew_manifests(namespace, &orphans).await?;
             list_manifests(namespace).await?
         };
-        exclude_referenced(namespace, manifests, &mut orphans).await?;
+        exclude_referenced(namespace, manifests.clone(), &mut orphans).await?;
+        exclude_replayed(namespace, &state, &manifests, &mut orphans).await?;
         n_kept += (n_before - orphans.len()) as u64;
     }
     n_held += pins::exclude(bucket, id, &mut orphans).await?.len() as u64;

@@ -14,6 +14,7 @@ mod holders;
 mod index_build;
 mod job;
 mod manifests;
+mod replayed;
 mod segment_claims;
 mod snapshot;
 mod suspects;

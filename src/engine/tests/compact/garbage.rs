@@ -120,6 +120,52 @@ async fn gc_keeps_files_of_past_states_until_retention_expires() {
 }
 
 #[tokio::test]
+async fn gc_keeps_every_past_state_readable_whichever_manifests_were_never_written() {
+    for lost_manifests in 0..16 {
+        let bucket = memory();
+        let (writer, clock) = keeping(&bucket, 1, 1_000, 0);
+        let mut seqs = Vec::new();
+        for step in 0..4 {
+            write(&writer, upsert([(step, 1), (9, 2)])).await;
+            let manifests = async || {
+                maintain::list_manifests(&*handle(&writer).await)
+                    .await
+                    .expect("a listing")
+            };
+            let earlier_manifests = manifests().await;
+            flush(&writer).await;
+            seqs.push(view(&writer).await.seq);
+            writer.compact(&name(), false).await.expect("a merge");
+            for manifest in manifests().await {
+                if lost_manifests & (1 << step) != 0 && !earlier_manifests.contains(&manifest) {
+                    let key = path::manifest(handle(&writer).await.id(), manifest.0);
+                    bucket.delete(&key).await.expect("a delete");
+                }
+            }
+        }
+        assert_eq!(collect(&writer).await.keys, [""; 0], "{lost_manifests:04b}");
+        for seq in seqs {
+            let mut request: crate::query::request::QueryRequest = from(0).into();
+            request.as_of = Some(
+                crate::query::request::AsOf {
+                    seq,
+                    namespace: None,
+                }
+                .into(),
+            );
+            let reader = keeping(&bucket, 2, 1_000, 0).0;
+            reader
+                .query(&name(), &request)
+                .await
+                .expect("a state of the past");
+        }
+        clock.advance_ms(1 << 50);
+        collect(&writer).await;
+        only_needed(&bucket, &writer).await;
+    }
+}
+
+#[tokio::test]
 async fn gc_keeps_files_of_a_claim_until_it_is_revoked() {
     let bucket = memory();
     let (writer, _) = keeping(&bucket, 1, 0, u64::MAX);

@@ -1,0 +1,89 @@
+//! The files of past states that no manifest lists. A node that dies after a commit writes none, and a merge may then replace the
+//! commit's files before the next. Only the log tells them from the output of a job that failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::error::Result;
+use crate::format::path;
+use crate::lsm::{Entry, Rotation, State, truncate};
+use crate::manifest;
+use crate::namespace::Namespace;
+use crate::types::{NamespaceId, Timestamp, WalSeq};
+use crate::wal::AdvanceOutcome;
+
+/// Slots held in memory at once.
+const SLOTS_PER_STEP: u64 = 64;
+
+/// Removes from `orphans` every object of a state within `retention.history`. `manifests` are newest first, and reference no orphan.
+///
+/// Reads the log only between two manifests where the claim of an orphan was active. Errors: `Unavailable`; `Corrupted`.
+pub(super) async fn exclude_replayed(
+    namespace: &Namespace,
+    newest_state: &State,
+    manifests: &[(WalSeq, Timestamp)],
+    orphans: &mut BTreeMap<String, u64>,
+) -> Result<()> {
+    let (id, history_ms) = (namespace.id(), namespace.shared.options.history_ms);
+    let mut claims: BTreeSet<WalSeq> = orphans.keys().filter_map(|key| claim_of(id, key)).collect();
+    if history_ms == 0 || claims.is_empty() {
+        return Ok(());
+    }
+    let now = namespace.shared.store_time_or_own().await?;
+    let mut bounds = manifests.to_vec();
+    if bounds
+        .first()
+        .is_none_or(|(seq, _)| *seq < newest_state.seq)
+    {
+        bounds.insert(0, (newest_state.seq, newest_state.written_at));
+    }
+    let n_young = truncate::n_young(&bounds, now, history_ms);
+    for index in (0..n_young).rev() {
+        let (start, end) = (bounds.get(index + 1).map(|(seq, _)| *seq), bounds[index].0);
+        if claims.first().is_none_or(|claim| *claim >= end) {
+            continue;
+        }
+        let state = match start {
+            Some(seq) => manifest::load_at(&*namespace.shared.bucket, id, seq).await?,
+            None => (newest_state.floor == 0 && newest_state.parent.is_none())
+                .then(|| State::initial(Rotation::default())),
+        };
+        // Without it, the states after it cannot be read either.
+        let Some(state) = state else { continue };
+        claims.retain(|claim| *claim > state.seq || state.claims.contains_key(claim));
+        if claims.first().is_some_and(|claim| *claim < end) {
+            exclude_until(namespace, state, end, orphans).await?;
+        }
+    }
+    Ok(())
+}
+
+fn claim_of(id: NamespaceId, key: &str) -> Option<WalSeq> {
+    let segment_claim = path::parse_segment_file(id, key).map(|(claim, ..)| claim);
+    segment_claim
+        .or_else(|_| path::parse_deletions(id, key).map(|(claim, _)| claim))
+        .ok()
+}
+
+async fn exclude_until(
+    namespace: &Namespace,
+    mut state: State,
+    end: WalSeq,
+    orphans: &mut BTreeMap<String, u64>,
+) -> Result<()> {
+    while state.seq < end {
+        let until = end.min(WalSeq(state.seq.0 + SLOTS_PER_STEP));
+        let slots = match namespace.wal.advance_until(state.clone(), until).await? {
+            AdvanceOutcome::Current { adopted, .. } if !adopted.is_empty() => adopted,
+            _ => break,
+        };
+        for (slot, _) in slots {
+            state.apply(&slot.header, &slot.entry)?;
+            if !matches!(&slot.entry, Entry::Write(write) if write.load.is_none()) {
+                state
+                    .objects()
+                    .for_each(|object| _ = orphans.remove(&object.path));
+            }
+        }
+    }
+    Ok(())
+}
