@@ -97,7 +97,7 @@ def as_dataset(base, folder):
         vectors = pa.FixedSizeListArray.from_arrays(vectors.reshape(-1), base.shape[1])
         table = pa.table({"id": ids, "vector": vectors, "shelf": ids % 100})
         pq.write_table(table, folder / f"{start:09}.parquet", use_dictionary=False, compression="none")
-    return ray.data.read_parquet(str(folder))
+    return ray.data.read_parquet(str(folder), override_num_blocks=len(base) // ROWS_PER_FILE)
 
 
 def digest(ns):
