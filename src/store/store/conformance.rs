@@ -205,7 +205,11 @@ impl Scratch<'_> {
     }
 
     async fn must_create(&self, name: &str, bytes: &Bytes) -> Result<(), Violation> {
-        let (outcome, is_repeated) = self.create(name, bytes).await?;
+        let (mut outcome, mut is_repeated) = self.create(name, bytes).await?;
+        // As in `must_reject`: a connection that the store has closed would be met again after a restart.
+        if matches!(outcome, CreateOutcome::Unknown(_)) {
+            (outcome, is_repeated) = (self.create(name, bytes).await?.0, true);
+        }
         if is_repeated && matches!(outcome, CreateOutcome::Exists) {
             return self
                 .must_hold(name, bytes, "the bytes of an earlier attempt")

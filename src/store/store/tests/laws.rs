@@ -191,7 +191,9 @@ async fn conformance_check_tolerates_a_lost_create_or_response() {
 #[tokio::test]
 async fn conformance_check_tolerates_periodically_lost_creates() {
     // The first check makes three creates, of which the store rejects the last two.
-    for period in [2, 3] {
+    let whole_run = FaultLayer::scripted(memory(), []);
+    assert_conforms(&whole_run).await;
+    for period in [2, 3, whole_run.n_creates()] {
         for fault in [CreateFault::Lose, CreateFault::LoseAnswer] {
             let faults = (1..=4).map(|run| (run * period, fault));
             assert_conforms(&FaultLayer::scripted(memory(), faults)).await;
