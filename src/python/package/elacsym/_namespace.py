@@ -148,7 +148,7 @@ class Namespace:
     def metadata(self, *, timeout: float | None = None) -> NamespaceMetadata:
         return NamespaceMetadata(self._call("GET", self._path("metadata", version=2), None, timeout))
 
-    def update_metadata(self, *, timeout: float | None = None, **fields: object) -> NamespaceMetadata:
+    def update_metadata(self, /, *, timeout: float | None = None, **fields: object) -> NamespaceMetadata:
         """Sets `read_only` or `pinning`."""
         return NamespaceMetadata(self._call("PATCH", self._path("metadata"), fields, timeout))
 
@@ -182,11 +182,11 @@ class Namespace:
         """Creates this namespace as a branch, which shares the files of its source."""
         return self.write(branch_from_namespace={"source_namespace": source_namespace}, timeout=timeout)
 
-    def copy_from(self, *, source_namespace: str, timeout: float | None = None, **fields: object) -> WriteResponse:
+    def copy_from(self, /, *, source_namespace: str, timeout: float | None = None, **fields: object) -> WriteResponse:
         """Creates this namespace as a copy."""
         return self.write(copy_from_namespace={"source_namespace": source_namespace, **fields}, timeout=timeout)
 
-    def start_copy_from(self, *, source_namespace: str, timeout: float | None = None, **fields: object) -> Record:
+    def start_copy_from(self, /, *, source_namespace: str, timeout: float | None = None, **fields: object) -> Record:
         """Begins a copy, which goes on while the database is open. The response has its `token`."""
         body = {"copy_from_namespace": {"source_namespace": source_namespace, **fields}}
         return Record(self._call("POST", self._path("async", version=2), body, timeout))

@@ -6,7 +6,7 @@ import functools
 import json
 import types
 import typing
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 
@@ -55,9 +55,7 @@ class Record:
         return json.dumps(self.to_dict(), indent=indent)
 
 
-@functools.cache
-def type_hints(record_class: type) -> Mapping[str, Any]:
-    return typing.get_type_hints(record_class)
+type_hints: Callable[[type], Mapping[str, Any]] = functools.cache(typing.get_type_hints)
 
 
 def convert(value: Any, hint: Any) -> Any:

@@ -76,13 +76,13 @@ def column_batches(columns: Mapping[str, Any]) -> Iterator[pyarrow.RecordBatch]:
     step = max(1, FRAME_BYTES // row_bytes if row_bytes else n_rows)
     for start in range(0, n_rows, step):
         rows = slice(start, start + step)
-        arrays = {
+        arrays: dict[str, Any] = {
             name: vectors(name, matrices[name][rows]) if name in matrices else others[name][rows] for name in columns
         }
         yield from pyarrow.table(arrays).to_batches()
 
 
-def vectors(name: str, matrix: Any) -> pyarrow.Array:
+def vectors(name: str, matrix: Any) -> pyarrow.Array[Any]:
     import pyarrow
 
     if matrix.ndim != 2:

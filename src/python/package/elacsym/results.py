@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, overload
 
 from . import _native, _tables
 from ._records import Record
-from .types import NamespaceSummary, Row
+from .types import NamespaceSummary, Row, Table
 
 if TYPE_CHECKING:
     import numpy.typing
@@ -28,7 +28,10 @@ class Tabular:
         import pyarrow
 
         # With NumPy's types, one missing value would turn a column of integers into floats.
-        nullable = {pyarrow.int64(): pandas.Int64Dtype(), pyarrow.uint64(): pandas.UInt64Dtype()}
+        nullable: dict[pyarrow.DataType, pandas.api.extensions.ExtensionDtype] = {
+            pyarrow.int64(): pandas.Int64Dtype(),
+            pyarrow.uint64(): pandas.UInt64Dtype(),
+        }
         frame: pandas.DataFrame = self.to_arrow().to_pandas(types_mapper=nullable.get)
         return frame
 
@@ -38,7 +41,8 @@ class Tabular:
         return polars.DataFrame(self.to_arrow())
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        return self.to_arrow().__arrow_c_stream__(requested_schema)
+        table: Table = self.to_arrow()
+        return table.__arrow_c_stream__(requested_schema)
 
 
 class Result(Record, Tabular):
