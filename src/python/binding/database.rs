@@ -272,7 +272,16 @@ impl Database {
     }
 }
 
+/// Parses a query. The numbers of a plain vector query bypass the JSON values, which would take longer than all the rest.
 fn parse_query(fields: &Bound<'_, PyDict>) -> PyResult<QueryBody> {
+    if let Some((entries, new_vector)) = input::to_fields_and_vector(fields)?
+        && let Ok(mut body) = parse_query_fields(&entries)
+        && !body.follows
+        && let Some(vector) = vector_of(&mut body)
+    {
+        *vector = new_vector;
+        return Ok(body);
+    }
     let body = parse_query_fields(&input::to_fields(fields)?);
     let body = body.and_then(|body| match body.follows {
         true => Err(Error::invalid(
@@ -294,18 +303,22 @@ async fn run_query(service: &Service, namespace: &str, mut body: QueryBody) -> R
     ))
 }
 
-fn with_vector(body: &QueryBody, new_vector: RawValue) -> Result<QueryBody> {
-    let mut body = body.clone();
-    let rank_by = match body.request.asks.as_mut_slice() {
-        [Subquery::Rows(query)] => Some(&mut query.rank_by),
+/// The vector of a request that is a single vector query.
+fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
+    let [Subquery::Rows(query)] = body.request.asks.as_mut_slice() else {
+        return None;
+    };
+    match &mut query.rank_by {
+        RankBy::Vector { vector, .. } => Some(vector),
         _ => None,
-    };
-    let Some(RankBy::Vector { vector, .. }) = rank_by else {
-        return Err(Error::invalid(
-            "`query_many` takes the options of a single vector query",
-        ));
-    };
-    *vector = new_vector;
+    }
+}
+
+fn with_vector(body: &QueryBody, vector: RawValue) -> Result<QueryBody> {
+    let mut body = body.clone();
+    let other_query_error =
+        || Error::invalid("`query_many` takes the options of a single vector query");
+    *vector_of(&mut body).ok_or_else(other_query_error)? = vector;
     Ok(body)
 }
 

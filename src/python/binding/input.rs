@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use elacsym::error::Error;
 use elacsym::types::document::RawValue;
+use elacsym::types::limits::VECTOR_DIMS_MAX;
 use pyo3::buffer::PyUntypedBuffer;
 use pyo3::exceptions::PyTypeError;
 use pyo3::intern;
@@ -39,6 +40,40 @@ pub(super) fn to_fields(fields: &Bound<'_, PyDict>) -> PyResult<Map<String, Valu
         .iter()
         .map(|(name, value)| Ok((to_name(&name)?.to_owned(), to_json(&value)?)))
         .collect()
+}
+
+/// Like `to_fields` for a request that ranks by a vector of numbers, which is returned apart and replaced by a short one.
+pub(super) fn to_fields_and_vector(
+    fields: &Bound<'_, PyDict>,
+) -> PyResult<Option<(Map<String, Value>, RawValue)>> {
+    let rank_by = fields.get_item(intern!(fields.py(), "rank_by"))?;
+    let Some(rank_by) = rank_by.filter(|rank_by| {
+        rank_by.is_instance_of::<PyTuple>() || rank_by.is_instance_of::<PyList>()
+    }) else {
+        return Ok(None);
+    };
+    let RawValue::Array(mut parts) = to_raw(&rank_by)? else {
+        return Ok(None);
+    };
+    let vector = match parts.as_mut_slice() {
+        [_, _, RawValue::Numbers { values, integers }] if values.len() <= VECTOR_DIMS_MAX => {
+            RawValue::Numbers {
+                values: std::mem::replace(values, vec![1.0]),
+                integers: *integers,
+            }
+        }
+        _ => return Ok(None),
+    };
+    let mut entries = Map::new();
+    for (name, value) in fields {
+        let name = to_name(&name)?;
+        let value = match name {
+            "rank_by" => parts.iter().map(RawValue::to_json).collect(),
+            _ => to_json(&value)?,
+        };
+        entries.insert(name.to_owned(), value);
+    }
+    Ok(Some((entries, vector)))
 }
 
 pub(super) fn to_name<'a>(name: &'a Bound<'_, PyAny>) -> PyResult<&'a str> {

@@ -16,8 +16,9 @@ pub(super) fn to_rows<'py>(json: &[u8], class: &Bound<'py, PyAny>) -> PyResult<B
     let rows =
         rows.map_err(|error| PyValueError::new_err(format!("cannot convert the rows: {error}")))?;
     let rows = rows.cast_into::<PyList>()?;
+    let new_instance = class.getattr(intern!(py, "__new__"))?;
     for (index, fields) in rows.iter().enumerate() {
-        let row = class.call0()?;
+        let row = new_instance.call1((class,))?;
         row.setattr(intern!(py, "__dict__"), fields)?;
         rows.set_item(index, row)?;
     }
