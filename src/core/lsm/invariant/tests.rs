@@ -164,7 +164,7 @@ fn step_violations_of(rule: &str) -> &'static [StepViolation] {
                 segment_mut(after, 0).deletions.rows = 0;
             },
         ],
-        "only a flush changes the live row count, and a flush removes no segment" => &[
+        "only a flush or a load changes the live row count, and neither removes a segment" => &[
             |_, after| segment_mut(after, 0).deletions.rows += 1,
             |_, after| {
                 after.flushed_seq = WalSeq(5);
