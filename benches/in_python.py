@@ -24,10 +24,12 @@ from vectors.peers import Library, Peer, Tune
 
 QUERIES = 500
 ROUNDS = 5
+# The rounds repeat their queries, which must not be answered from the cache of results.
+SETTINGS = {"cache.result_size": "0B"}
 
 
 def open_namespace(folder: str) -> Any:
-    return importlib.import_module("elacsym").open(folder).namespace("vectors")
+    return importlib.import_module("elacsym").open(folder, SETTINGS).namespace("vectors")
 
 
 def load_elacsym(rows: Iterable[Batch], folder: str) -> Tune:
@@ -55,8 +57,9 @@ def measure_binding(folder: str, queries: Queries) -> None:
         added.append((returned - began) / 1000 - response._response.elapsed_us)
     call, rows = (statistics.median(times[len(times) // 2 :]) for times in (added, reading))
     cpu = time.process_time()
-    recall = queries.recall(namespace.query_many(queries.vectors, limit=K).to_numpy()[0])
+    responses = namespace.query_many(queries.vectors, limit=K)
     cpu = (time.process_time() - cpu) / len(queries)
+    recall = queries.recall(responses.to_numpy()[0])
     print(f"  the binding adds {call:.1f} us to a query, and {rows:.1f} us for its {K} rows as objects")
     print(f"  as one matrix: CPU {cpu * 1e6:.0f} us a query, recall {recall:.4f}")
 
