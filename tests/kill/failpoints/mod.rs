@@ -26,11 +26,11 @@ use stage::{InitialState, NAMESPACE, Stage, Stages};
 use table::{CASES, Case, UnansweredWrites, WriterOutcome};
 
 /// Concurrent cases; most wait for the disk or a deadline.
-const CASES_AT_ONCE: usize = 6;
+const CASES_AT_ONCE: usize = 8;
 /// Writes of each writer.
 const WRITES: u64 = 60;
-/// Request timeout for failpoints that hang.
-const DEADLINE: &str = "server.request_timeout_ms=2000";
+/// Request timeout for failpoints that hang. The requests that do not hang must meet it on an overloaded machine too.
+const DEADLINE: &str = "server.request_timeout_ms=10000";
 /// Shutdown grace period for a process with a hung task.
 const GRACE: &str = "server.shutdown_grace_ms=500";
 
@@ -243,8 +243,11 @@ fn failpoint_at_the_name_record_of_a_drop_leaves_the_namespace_dropped() {
         ("n1=hang-after@1", Some(503)),
     ] {
         let stage = stages.copy(InitialState::Small);
-        let armed =
-            Process::start_with(stage.path(), &[(VARIABLE, order)], &[DEADLINE, GRACE]).serving();
+        let settings = match answer {
+            Some(503) => &[DEADLINE, GRACE][..],
+            _ => &[],
+        };
+        let armed = Process::start_with(stage.path(), &[(VARIABLE, order)], settings).serving();
         let status = Client::new(&armed.url, NAMESPACE).try_delete_namespace();
         assert_eq!(status.ok(), answer, "{order}");
         armed.process.says("failpoint n1 struck");
