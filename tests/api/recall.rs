@@ -77,14 +77,14 @@ impl Sample {
         }
     }
 
-    /// The fraction of true neighbours found; rows in `gone` must appear in no result.
+    /// The fraction of true neighbours found; rows in `gone`, which ascend, must appear in no result.
     async fn recall(&self, app: &Router, target: Option<f64>, gone: &[u32]) -> f64 {
         let mut hits = 0;
         for query in self.queries.chunks_exact(self.dims) {
             let exact = PreparedQuery::new(self.metric, query);
             let mut nearest = TopK::new(TOP_K);
             for (row, vector) in (0..).zip(self.vectors.chunks_exact(self.dims)) {
-                if !gone.contains(&row) {
+                if gone.binary_search(&row).is_err() {
                     nearest.push(exact.finite_distance(vector), row);
                 }
             }

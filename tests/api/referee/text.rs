@@ -23,6 +23,10 @@ fn month_days(year: i64, month: i64) -> i64 {
     }
 }
 
+/// The calendar repeats itself after 400 years.
+const CYCLE_YEARS: i64 = 400;
+const CYCLE_DAYS: i64 = 146_097;
+
 fn year_days(year: i64) -> i64 {
     if is_leap(year) { 366 } else { 365 }
 }
@@ -39,10 +43,9 @@ pub(super) fn milliseconds(text: &str) -> Option<i64> {
     if !(1..=12).contains(&month) || !(1..=month_days(year, month)).contains(&day) {
         return None;
     }
-    let years: i64 = match year < 1970 {
-        true => -(year..1970).map(year_days).sum::<i64>(),
-        false => (1970..year).map(year_days).sum(),
-    };
+    let cycles = (year - 1970).div_euclid(CYCLE_YEARS);
+    let in_cycle: i64 = (1970 + cycles * CYCLE_YEARS..year).map(year_days).sum();
+    let years = cycles * CYCLE_DAYS + in_cycle;
     let months: i64 = (1..month).map(|month| month_days(year, month)).sum();
     let midnight = (years + months + day - 1) * DAY_MS;
     if rest.is_empty() {
@@ -91,11 +94,8 @@ fn numbers(text: &str, between: char, lengths: &[usize]) -> Option<Vec<i64>> {
 /// Formats a timestamp as the API does: UTC, with nine fractional digits.
 pub(super) fn time(ms: i64) -> String {
     let (mut days, in_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
-    let mut year = 1970;
-    while days < 0 {
-        year -= 1;
-        days += year_days(year);
-    }
+    let mut year = 1970 + days.div_euclid(CYCLE_DAYS) * CYCLE_YEARS;
+    days = days.rem_euclid(CYCLE_DAYS);
     while days >= year_days(year) {
         days -= year_days(year);
         year += 1;
