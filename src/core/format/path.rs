@@ -358,6 +358,14 @@ pub fn parse_deletions(id: NamespaceId, key: &str) -> Result<(WalSeq, u32)> {
         .ok_or_else(|| Error::corrupted(format!("object `{key}` is not a deletion bitmap")))
 }
 
+/// The claim under which a segment's file or a deletion bitmap was written; `None` for any other key.
+pub fn claim_of(id: NamespaceId, key: &str) -> Option<WalSeq> {
+    let segment_claim = parse_segment_file(id, key).map(|(claim, ..)| claim);
+    segment_claim
+        .or_else(|_| parse_deletions(id, key).map(|(claim, _)| claim))
+        .ok()
+}
+
 /// The n-th file copied into a namespace under `claim`, of the same kind as `original`.
 pub fn copied_file(id: NamespaceId, claim: WalSeq, n: u32, original: &str) -> String {
     match original.rsplit_once('.') {

@@ -161,9 +161,7 @@ impl References {
             Some(_) => return Reachability::Referenced,
             None => {}
         }
-        let segment = path::parse_segment_file(id, key).map(|(claim, ..)| claim);
-        let Ok(claim) = segment.or_else(|_| path::parse_deletions(id, key).map(|(claim, _)| claim))
-        else {
+        let Some(claim) = path::claim_of(id, key) else {
             return Reachability::Unrecognized;
         };
         if claim > newest_state.seq {

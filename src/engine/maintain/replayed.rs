@@ -8,7 +8,7 @@ use crate::format::path;
 use crate::lsm::{Entry, Rotation, State, truncate};
 use crate::manifest;
 use crate::namespace::Namespace;
-use crate::types::{NamespaceId, Timestamp, WalSeq};
+use crate::types::{Timestamp, WalSeq};
 use crate::wal::AdvanceOutcome;
 
 /// Slots held in memory at once.
@@ -24,7 +24,10 @@ pub(super) async fn exclude_replayed(
     orphans: &mut BTreeMap<String, u64>,
 ) -> Result<()> {
     let (id, history_ms) = (namespace.id(), namespace.shared.options.history_ms);
-    let mut claims: BTreeSet<WalSeq> = orphans.keys().filter_map(|key| claim_of(id, key)).collect();
+    let mut claims: BTreeSet<WalSeq> = orphans
+        .keys()
+        .filter_map(|key| path::claim_of(id, key))
+        .collect();
     if history_ms == 0 || claims.is_empty() {
         return Ok(());
     }
@@ -55,13 +58,6 @@ pub(super) async fn exclude_replayed(
         }
     }
     Ok(())
-}
-
-fn claim_of(id: NamespaceId, key: &str) -> Option<WalSeq> {
-    let segment_claim = path::parse_segment_file(id, key).map(|(claim, ..)| claim);
-    segment_claim
-        .or_else(|_| path::parse_deletions(id, key).map(|(claim, _)| claim))
-        .ok()
 }
 
 async fn exclude_until(
