@@ -1,6 +1,7 @@
 """Loads by a local Ray cluster with two workers, into MinIO, beside a server that takes writes."""
 
 import hashlib
+import itertools
 import json
 import os
 import pathlib
@@ -210,6 +211,19 @@ def test_failed_load_publishes_nothing(cluster, db):
     assert ns.query(rank_by=("id", "asc"), limit=9, include_attributes=True).to_arrow().to_pylist() == [
         {"id": 1, "year": 2000}
     ]
+
+
+def test_concurrency_limits_the_tasks_that_build_indexes(cluster, monkeypatch):
+    def build_index(job, segments):
+        began = time.monotonic()
+        time.sleep(0.5)
+        return [(segments[0]["number"], began, time.monotonic())]
+
+    monkeypatch.setattr(elacsym.ray, "build_index", build_index)
+    job = elacsym.ray.Job("", None, "books", [], {"index_rows": 1})
+    tasks = elacsym.ray.build_indexes(job, [{"rows": 1, "number": number} for number in range(6)], 1, {})
+    assert [number for number, _, _ in tasks] == list(range(6))
+    assert all(ended <= began for (_, _, ended), (_, began, _) in itertools.pairwise(tasks))
 
 
 def test_tensors_texts_options_and_an_empty_dataset(cluster, db):

@@ -118,6 +118,18 @@ def build_index(job: Job, segments: list[Segment]) -> Any:
         return json.loads(database._native.index_load(job.namespace, json.dumps(job.terms), json.dumps(segments)))
 
 
+def build_indexes(
+    job: Job, segments: list[Segment], concurrency: int | None, remote_args: Mapping[str, Any]
+) -> list[Segment]:
+    task, results = ray.remote(build_index).options(**remote_args), list[Any]()
+    for group in index_groups(segments, job.terms["index_rows"]):
+        if concurrency is not None and len(results) >= concurrency:
+            # Raises the error of a task before more are started.
+            ray.get(ray.wait(results, num_returns=len(results) - concurrency + 1)[0])
+        results.append(task.remote(job, group))
+    return [segment for group in ray.get(results) for segment in group]
+
+
 def write(
     dataset: Dataset,
     url: Location,
@@ -155,9 +167,7 @@ def write(
             dataset.write_datasink(sink, concurrency=concurrency, ray_remote_args=dict(remote_args))
             segments = sink.segments
             if terms["index_rows"]:
-                task = ray.remote(build_index).options(**remote_args)
-                groups = ray.get([task.remote(job, group) for group in index_groups(segments, terms["index_rows"])])
-                segments = [segment for group in groups for segment in group]
+                segments = build_indexes(job, segments, concurrency, remote_args)
             return WriteResponse(json.loads(native.commit_load(namespace, json.dumps(terms), json.dumps(segments))))
         except BaseException:
             # Otherwise the claim lapses after `gc.claim_grace`.
