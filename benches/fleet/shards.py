@@ -12,7 +12,7 @@ from typing import Any
 
 from vectors import datasets
 from vectors.loading import load_in_bulk
-from vectors.processes import wait_idle, wait_until
+from vectors.processes import wait_until
 from vectors.report import table
 from vectors.server import ADMIN, NAMESPACE, Client, Server, bodies
 
@@ -107,8 +107,7 @@ def compare_caches(binary: str, folder: Path, bucket: str | None, share: float) 
         with Server(binary, bucket or scratch) as server:
             if not bucket:
                 load_in_bulk(server.client, dataset.base, dataset.attributes, dataset.metric)
-                time.sleep(10)
-            wait_idle(server.process, server.claimed)
+            server.finish_index()
             segments = server.stats()["segments"]
         small_bytes = int(share * (segments["document_bytes"] + segments["index_bytes"]))
         with (

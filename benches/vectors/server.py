@@ -64,6 +64,14 @@ class Client:
             # Documents come faster than they are indexed: as the official clients do.
             time.sleep(0.1)
 
+    def compact(self) -> bool:
+        """Returns whether the work that is due has ended; otherwise it goes on in the background."""
+        head = f"POST {ADMIN}/compact?if_needed=true HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
+        self.socket.sendall(head.encode())
+        status, text = self.receive()
+        assert status in (200, 202), text
+        return status == 200
+
     def receive(self) -> tuple[int, bytes]:
         """Reads the status and the body of an answer; http.client would take longer than the server does."""
         answer = b""
@@ -122,6 +130,12 @@ class Server:
 
     def claimed(self) -> bool:
         return bool(self.stats()["claims"])
+
+    def finish_index(self) -> None:
+        """Merges and indexes what is due. An idle server may not have begun, and a starved one looks idle."""
+        self.client.reconnect()
+        while not self.client.compact():
+            pass
 
     def stop(self) -> None:
         self.client.socket.close()
