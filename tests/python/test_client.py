@@ -1,6 +1,7 @@
 """The same calls give the same results in process and through the official client."""
 
 import datetime
+import itertools
 import pickle
 import uuid
 
@@ -91,7 +92,42 @@ def test_call_gives_the_result_of_the_official_client(clients, name):
     assert ours == official
 
 
+def test_query_takes_nothing_from_the_one_before(clients):
+    filters = ["year", "Gte", 1992]
+    queries = [
+        NEAREST,
+        NEAREST | {"rank_by": ("vector", "ANN", [1, 0, 0])},
+        NEAREST | {"limit": 2},
+        NEAREST | {"filters": filters},
+        NEAREST | {"filters": filters, "rank_by": ("vector", "kNN", [0.5, 0, 1])},
+        NEAREST | {"include_attributes": ["title"]},
+        NEAREST | {"include_attributes": True},
+        BY_WORDS,
+    ]
+    remote, local = (client.namespace("books") for client in clients)
+    for before, query in itertools.product(queries, repeat=2):
+        local.query(**before)
+        # The same list with other contents.
+        filters[2] = 1992 + (filters[2] + 1) % 3
+        assert plain(local.query(**query)) == plain(remote.query(**query))
+
+
+@pytest.mark.parametrize("ids", [[0, 2**64 - 1], ["a", "東京 \\"], [str(uuid.UUID(int=n)) for n in (1, 2**127)]])
+@pytest.mark.parametrize("scale", [1e-20, 1, 1e15])
+def test_row_has_the_same_id_and_distance_with_and_without_attributes(ns, ids, scale):
+    schema = {"id": "uuid"} if len(str(ids[0])) == 36 else {}
+    columns = {"id": ids, "vector": [[0.1 * scale, 0], [0, 0.7 * scale]], "year": [1, 2]}
+    ns.write(upsert_columns=columns, schema=schema, distance_metric="euclidean_squared")
+    for rank_by in ("vector", "ANN", [0, 0]), ("id", "asc"):
+        bare, full = (ns.query(rank_by=rank_by, limit=2, include_attributes=names).rows for names in ([], ["year"]))
+        assert [row.to_dict() | {"year": year} for row, year in zip(bare, (1, 2), strict=True)] == [
+            row.to_dict() for row in full
+        ]
+        assert {row.id for row in bare} == set(ids)
+
+
 REFUSALS = {
+    "cursor": ("query", NEAREST | {"extra_body": {"cursor": True}}),
     "dimensions": ("query", {"rank_by": ("vector", "ANN", [1, 2]), "limit": 1}),
     "operator": ("query", EVERYTHING | {"filters": ("year", "Like", 1)}),
     "unknown field": ("query", NEAREST | {"extra_body": {"limt": 1}}),

@@ -8,13 +8,12 @@ use elacsym::engine::{LoadJob, Segment};
 use elacsym::error::{Error, Result};
 use elacsym::http::local;
 use elacsym::observability::log;
-use elacsym::query::request::{RankBy, Subquery};
 use elacsym::types::document::RawValue;
 use elacsym_api::wire::idempotency::{check_key, idempotency_key};
-use elacsym_api::wire::query::body::{QueryBody, parse_query_fields};
+use elacsym_api::wire::query::body::QueryBody;
 use elacsym_api::wire::query::reply::encode;
 use elacsym_api::wire::write::reply::encode_write;
-use elacsym_api::{Action, Service};
+use elacsym_api::{Action, Caller};
 use futures::stream;
 use parking_lot::Mutex;
 use pyo3::prelude::*;
@@ -24,11 +23,11 @@ use tokio::task::JoinSet;
 
 use super::documents::WriteInput;
 use super::errors::{exception, named};
-use super::input;
 use super::response::Response;
 use super::server::Server;
 use super::session::{Session, admit};
 use super::upload::{Purpose, Upload};
+use super::{input, queries};
 
 /// Queries of a batch that run at once. More than the cores, since a cold one mostly waits.
 const QUERIES_IN_FLIGHT: usize = 16;
@@ -99,7 +98,7 @@ impl Database {
         timeout: Option<f64>,
     ) -> PyResult<Response> {
         let (session, body) = (self.session(py)?, parse_query(fields)?);
-        session.run(py, timeout, run_query(session.service(), namespace, body))
+        session.run(py, timeout, run_query(session.caller(), namespace, body))
     }
 
     /// Runs a vector query once for each of `vectors`, in place of its own.
@@ -119,13 +118,13 @@ impl Database {
             let mut vectors = vectors.into_iter().enumerate();
             loop {
                 for (index, vector) in vectors.by_ref().take(QUERIES_IN_FLIGHT - running.len()) {
-                    let (service, namespace, body) = (
-                        session.service().clone(),
+                    let (caller, namespace, body) = (
+                        session.caller().clone(),
                         namespace.to_owned(),
-                        with_vector(&body, vector)?,
+                        queries::with_vector(&body, vector)?,
                     );
                     running
-                        .spawn(async move { (index, run_query(&service, &namespace, body).await) });
+                        .spawn(async move { (index, run_query(&caller, &namespace, body).await) });
                 }
                 let Some(outcome) = running.join_next().await else {
                     responses.sort_unstable_by_key(|(index, _)| *index);
@@ -159,7 +158,7 @@ impl Database {
         let service = session.service();
         let work = async {
             let began_ms = service.clock().monotonic_ms();
-            let tenant = admit(service, namespace, Action::Write).await?;
+            let tenant = admit(session.caller(), namespace, Action::Write)?;
             let key = match key.map(str::as_bytes) {
                 Some(text) => check_key(text)
                     .and(Ok(Some(idempotency_key(text, &input.canonical_bytes()?))))?,
@@ -230,10 +229,9 @@ impl Database {
         job: &str,
         segments: &str,
     ) -> PyResult<Vec<u8>> {
-        let (session, job, segments): (_, LoadJob, Vec<Segment>) =
-            (self.session(py)?, decode(py, job)?, decode(py, segments)?);
+        let (session, (job, segments)) = (self.session(py)?, decode_parts(py, job, segments)?);
         session.run(py, None, async {
-            let tenant = admit(session.service(), namespace, Action::Manage).await?;
+            let tenant = admit(session.caller(), namespace, Action::Manage)?;
             encode(&tenant.index_load(&job, segments).await?)
         })
     }
@@ -245,12 +243,11 @@ impl Database {
         job: &str,
         segments: &str,
     ) -> PyResult<Vec<u8>> {
-        let (session, job, segments): (_, LoadJob, Vec<Segment>) =
-            (self.session(py)?, decode(py, job)?, decode(py, segments)?);
+        let (session, (job, segments)) = (self.session(py)?, decode_parts(py, job, segments)?);
         let clock = session.service().clock();
         let began_ms = clock.monotonic_ms();
         session.run(py, None, async {
-            let tenant = admit(session.service(), namespace, Action::Manage).await?;
+            let tenant = admit(session.caller(), namespace, Action::Manage)?;
             let outcome = tenant.commit_load(&job, segments).await?;
             encode_write(&outcome, false, clock.monotonic_ms() - began_ms)
         })
@@ -259,8 +256,7 @@ impl Database {
     fn abort_load(&self, py: Python<'_>, namespace: &str, job: &str) -> PyResult<()> {
         let (session, job): (_, LoadJob) = (self.session(py)?, decode(py, job)?);
         session.run(py, None, async {
-            admit(session.service(), namespace, Action::Manage)
-                .await?
+            admit(session.caller(), namespace, Action::Manage)?
                 .abort_load(&job)
                 .await
         })
@@ -272,28 +268,12 @@ impl Database {
     }
 }
 
-/// Parses a query. The numbers of a plain vector query bypass the JSON values, which would take longer than all the rest.
 fn parse_query(fields: &Bound<'_, PyDict>) -> PyResult<QueryBody> {
-    if let Some((entries, new_vector)) = input::to_fields_and_vector(fields)?
-        && let Ok(mut body) = parse_query_fields(&entries)
-        && !body.follows
-        && let Some(vector) = vector_of(&mut body)
-    {
-        *vector = new_vector;
-        return Ok(body);
-    }
-    let body = parse_query_fields(&input::to_fields(fields)?);
-    let body = body.and_then(|body| match body.follows {
-        true => Err(Error::invalid(
-            "`follow` needs a server: here, repeat the query with its `next_since`",
-        )),
-        false => Ok(body),
-    });
-    body.map_err(|error| exception(fields.py(), &error))
+    queries::parse(input::to_fields(fields)?).map_err(|error| exception(fields.py(), &error))
 }
 
-async fn run_query(service: &Service, namespace: &str, mut body: QueryBody) -> Result<Response> {
-    let tenant = admit(service, namespace, Action::Read).await?;
+async fn run_query(caller: &Caller, namespace: &str, mut body: QueryBody) -> Result<Response> {
+    let (service, tenant) = (caller.service(), admit(caller, namespace, Action::Read)?);
     let began_us = service.clock().monotonic_us();
     let response = tenant.run_query(&mut body).await?;
     Ok(Response::new(
@@ -303,23 +283,8 @@ async fn run_query(service: &Service, namespace: &str, mut body: QueryBody) -> R
     ))
 }
 
-/// The vector of a request that is a single vector query.
-fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
-    let [Subquery::Rows(query)] = body.request.asks.as_mut_slice() else {
-        return None;
-    };
-    match &mut query.rank_by {
-        RankBy::Vector { vector, .. } => Some(vector),
-        _ => None,
-    }
-}
-
-fn with_vector(body: &QueryBody, vector: RawValue) -> Result<QueryBody> {
-    let mut body = body.clone();
-    let other_query_error =
-        || Error::invalid("`query_many` takes the options of a single vector query");
-    *vector_of(&mut body).ok_or_else(other_query_error)? = vector;
-    Ok(body)
+fn decode_parts(py: Python<'_>, job: &str, segments: &str) -> PyResult<(LoadJob, Vec<Segment>)> {
+    Ok((decode(py, job)?, decode(py, segments)?))
 }
 
 /// Decodes what an earlier step of a distributed load has returned.

@@ -6,14 +6,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use elacsym::error::Error;
 use elacsym::types::document::RawValue;
-use elacsym::types::limits::VECTOR_DIMS_MAX;
 use pyo3::buffer::PyUntypedBuffer;
 use pyo3::exceptions::PyTypeError;
-use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
-use serde_json::{Map, Value};
+use pyo3::types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple, PyType};
+use serde_json::Value;
 
 use super::errors::exception;
 
@@ -35,45 +33,8 @@ pub(super) fn to_json(value: &Bound<'_, PyAny>) -> PyResult<Value> {
 }
 
 /// Converts the fields of a request.
-pub(super) fn to_fields(fields: &Bound<'_, PyDict>) -> PyResult<Map<String, Value>> {
-    fields
-        .iter()
-        .map(|(name, value)| Ok((to_name(&name)?.to_owned(), to_json(&value)?)))
-        .collect()
-}
-
-/// Like `to_fields` for a request that ranks by a vector of numbers, which is returned apart and replaced by a short one.
-pub(super) fn to_fields_and_vector(
-    fields: &Bound<'_, PyDict>,
-) -> PyResult<Option<(Map<String, Value>, RawValue)>> {
-    let rank_by = fields.get_item(intern!(fields.py(), "rank_by"))?;
-    let Some(rank_by) = rank_by.filter(|rank_by| {
-        rank_by.is_instance_of::<PyTuple>() || rank_by.is_instance_of::<PyList>()
-    }) else {
-        return Ok(None);
-    };
-    let RawValue::Array(mut parts) = to_raw(&rank_by)? else {
-        return Ok(None);
-    };
-    let vector = match parts.as_mut_slice() {
-        [_, _, RawValue::Numbers { values, integers }] if values.len() <= VECTOR_DIMS_MAX => {
-            RawValue::Numbers {
-                values: std::mem::replace(values, vec![1.0]),
-                integers: *integers,
-            }
-        }
-        _ => return Ok(None),
-    };
-    let mut entries = Map::new();
-    for (name, value) in fields {
-        let name = to_name(&name)?;
-        let value = match name {
-            "rank_by" => parts.iter().map(RawValue::to_json).collect(),
-            _ => to_json(&value)?,
-        };
-        entries.insert(name.to_owned(), value);
-    }
-    Ok(Some((entries, vector)))
+pub(super) fn to_fields(fields: &Bound<'_, PyDict>) -> PyResult<Vec<(Arc<str>, RawValue)>> {
+    convert_entries(fields, 0)
 }
 
 pub(super) fn to_name<'a>(name: &'a Bound<'_, PyAny>) -> PyResult<&'a str> {
@@ -112,22 +73,15 @@ fn convert(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<RawValue> {
     } else if let Ok(tuple) = value.cast::<PyTuple>() {
         to_list(tuple.iter(), depth)
     } else if let Ok(entries) = value.cast::<PyDict>() {
-        let entry = |(name, value): (Bound<'_, PyAny>, Bound<'_, PyAny>)| {
-            Ok((Arc::from(to_name(&name)?), convert(&value, depth + 1)?))
-        };
-        entries
-            .iter()
-            .map(entry)
-            .collect::<PyResult<_>>()
-            .map(RawValue::Object)
+        convert_entries(entries, depth + 1).map(RawValue::Object)
     } else if let Ok(number) = value.cast::<PyFloat>() {
         finite(py, number.value()).map(RawValue::Float)
     } else if let Ok(bytes) = value.cast::<PyBytes>() {
         Ok(RawValue::String(STANDARD.encode(bytes.as_bytes()).into()))
     } else if let Some(values) = float_array(value)? {
-        values
-            .iter()
-            .try_for_each(|number| finite(py, *number).map(drop))?;
+        if let Some(number) = values.iter().find(|number| !number.is_finite()) {
+            finite(py, *number)?;
+        }
         Ok(RawValue::Numbers {
             values,
             integers: false,
@@ -137,6 +91,17 @@ fn convert(value: &Bound<'_, PyAny>, depth: usize) -> PyResult<RawValue> {
         let to_plain = TO_PLAIN.import(py, "elacsym._values", "to_plain")?;
         convert(&to_plain.call1((value,))?, depth + 1)
     }
+}
+
+fn convert_entries(
+    entries: &Bound<'_, PyDict>,
+    depth: usize,
+) -> PyResult<Vec<(Arc<str>, RawValue)>> {
+    let mut converted = Vec::with_capacity(entries.len());
+    for (name, value) in entries {
+        converted.push((Arc::from(to_name(&name)?), convert(&value, depth)?));
+    }
+    Ok(converted)
 }
 
 fn finite(py: Python<'_>, number: f64) -> PyResult<f64> {
@@ -152,12 +117,7 @@ fn finite(py: Python<'_>, number: f64) -> PyResult<f64> {
 /// The numbers of a one-dimensional array of floats, read from its memory; `None` for anything else.
 fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
     let py = value.py();
-    // A masked array has the same memory, but not all of it counts.
-    let is_plain_array = value
-        .get_type()
-        .getattr(intern!(py, "__name__"))?
-        .eq(intern!(py, "ndarray"))?;
-    let buffer = is_plain_array
+    let buffer = is_plain_array(value)?
         .then(|| PyUntypedBuffer::get(value).ok())
         .flatten();
     let Some(buffer) = buffer.filter(|buffer| buffer.dimensions() == 1 && buffer.item_count() > 0)
@@ -175,6 +135,12 @@ fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
             _ => None,
         },
     )
+}
+
+/// Whether it is a NumPy array, and of no subclass: a masked array has the same memory, but not all of it counts.
+fn is_plain_array(value: &Bound<'_, PyAny>) -> PyResult<bool> {
+    static ARRAY: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    Ok(value.is_exact_instance(ARRAY.import(value.py(), "numpy", "ndarray")?))
 }
 
 /// Converts a list. One of numbers stays flat, as the JSON reader leaves it.

@@ -1,28 +1,71 @@
-//! Rows as Python objects. They are read from their JSON, so each value is the one that a client of the server gets.
+//! Rows as Python objects. Attributes and distances are read from their JSON, so each value is the one that a client of the server gets.
 
 use std::fmt;
 
+use elacsym::query::reply::Row;
+use elacsym::types::DocId;
+use elacsym_api::wire::query::distance::DistView;
+use elacsym_api::wire::query::views::{RowFormat, RowView};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyValueError;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyList, PyString};
+use pyo3::types::{PyDict, PyList, PyString, PyTuple};
+use serde::Serialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Turns a JSON list of objects into instances of `class`, whose attributes are the fields.
-pub(super) fn to_rows<'py>(json: &[u8], class: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyList>> {
+/// Turns rows into instances of `class`, whose attributes are the fields.
+pub(super) fn to_rows<'py>(
+    rows: &[Row],
+    format: RowFormat<'_>,
+    class: &Bound<'py, PyAny>,
+) -> PyResult<Bound<'py, PyList>> {
     let py = class.py();
-    let rows = Objects(py).deserialize(&mut serde_json::Deserializer::from_slice(json));
-    let rows =
-        rows.map_err(|error| PyValueError::new_err(format!("cannot convert the rows: {error}")))?;
-    let rows = rows.cast_into::<PyList>()?;
-    let new_instance = class.getattr(intern!(py, "__new__"))?;
-    for (index, fields) in rows.iter().enumerate() {
-        let row = new_instance.call1((class,))?;
-        row.setattr(intern!(py, "__dict__"), fields)?;
-        rows.set_item(index, row)?;
+    let (new_instance, arguments) = (
+        class.getattr(intern!(py, "__new__"))?,
+        PyTuple::new(py, [class])?,
+    );
+    let (mut objects, mut json) = (Vec::with_capacity(rows.len()), Vec::new());
+    for row in rows {
+        let object = new_instance.call1(&arguments)?;
+        if row.attributes.is_empty() && row.computed.is_empty() && row.explained.is_empty() {
+            set_id_and_distance(&object, row, &mut json)?;
+        } else {
+            write_json(&RowView { row, format }, &mut json)?;
+            let fields = Objects(py).deserialize(&mut serde_json::Deserializer::from_slice(&json));
+            object.setattr(intern!(py, "__dict__"), fields.map_err(conversion_error)?)?;
+        }
+        objects.push(object);
     }
-    Ok(rows)
+    PyList::new(py, objects)
+}
+
+/// Fills a row that has nothing else, as in most vector queries. Python then makes no `dict` for it.
+fn set_id_and_distance(object: &Bound<'_, PyAny>, row: &Row, json: &mut Vec<u8>) -> PyResult<()> {
+    let (py, id_name) = (object.py(), intern!(object.py(), "id"));
+    match &row.id {
+        DocId::Uint(id) => object.setattr(id_name, id)?,
+        DocId::Uuid(id) => object.setattr(id_name, id.as_hyphenated().to_string())?,
+        DocId::String(id) => object.setattr(id_name, &**id)?,
+    }
+    let Some(dist) = row.dist else {
+        return Ok(());
+    };
+    write_json(&DistView(dist), json)?;
+    // JSON has `null` for what is not finite.
+    object.setattr(
+        intern!(py, "$dist"),
+        fast_float2::parse::<f64, _>(json).ok(),
+    )
+}
+
+fn write_json(value: &impl Serialize, json: &mut Vec<u8>) -> PyResult<()> {
+    json.clear();
+    serde_json::to_writer(json, value).map_err(conversion_error)
+}
+
+fn conversion_error(error: serde_json::Error) -> PyErr {
+    PyValueError::new_err(format!("cannot convert a row: {error}"))
 }
 
 /// A reader of any JSON value.

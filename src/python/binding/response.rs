@@ -2,8 +2,7 @@
 
 use elacsym::query::reply::{QueryResponse, Row, SubqueryResult};
 use elacsym_api::wire::query::body::ResponseFormat;
-use elacsym_api::wire::query::reply::{encode, encode_summary};
-use elacsym_api::wire::query::views::RowView;
+use elacsym_api::wire::query::reply::encode_summary;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyList;
@@ -50,10 +49,7 @@ impl Response {
         let Some(rows) = self.rows_at(index) else {
             return Ok(None);
         };
-        let format = self.format.row_format(&self.response);
-        let views: Vec<RowView<'_>> = rows.iter().map(|row| RowView { row, format }).collect();
-        let json = encode(&views).map_err(|error| exception(row_class.py(), &error))?;
-        output::to_rows(&json, row_class).map(Some)
+        output::to_rows(rows, self.format.row_format(&self.response), row_class).map(Some)
     }
 
     /// The body of the HTTP response, without the rows.

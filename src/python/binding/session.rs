@@ -13,12 +13,14 @@ use elacsym::http::{self, Router};
 use elacsym::runtime::SystemClock;
 use elacsym::runtime::clock::within_ms;
 use elacsym::types::{Clock, NamespaceName};
-use elacsym_api::{Action, Service, Tenant};
+use elacsym_api::{Action, Caller, Service, Tenant};
+use futures::FutureExt;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use tokio::runtime::{Builder, Runtime};
 
 use super::errors::{exception, named};
+use super::forks::Process;
 
 /// Interval between looks at Python's signals, milliseconds.
 const SIGNAL_CHECK_MS: u64 = 50;
@@ -59,7 +61,7 @@ impl Cancellation {
 #[derive(Debug)]
 struct ProcessRuntime {
     runtime: Option<Runtime>,
-    process_id: u32,
+    process: Process,
     clock: SystemClock,
 }
 
@@ -74,13 +76,13 @@ impl ProcessRuntime {
         })?;
         Ok(Self {
             runtime: Some(runtime),
-            process_id: std::process::id(),
+            process: Process::current(),
             clock: SystemClock::new(),
         })
     }
 
     fn is_forked(&self) -> bool {
-        std::process::id() != self.process_id
+        Process::current() != self.process
     }
 
     /// Runs `work` on this thread. It is dropped if the wait ends early.
@@ -101,9 +103,12 @@ impl ProcessRuntime {
             }) {
                 return Err(named(py, "Error", "the call was cancelled"));
             }
-            if let Some(result) =
-                py.detach(|| runtime.block_on(within_ms(SIGNAL_CHECK_MS, work.as_mut())))
-            {
+            // A warm query never waits, and so needs no timer.
+            let advance = || {
+                let result = work.as_mut().now_or_never();
+                result.or_else(|| runtime.block_on(within_ms(SIGNAL_CHECK_MS, work.as_mut())))
+            };
+            if let Some(result) = py.detach(advance) {
                 return result.map_err(|error| exception(py, &error));
             }
             py.check_signals()?;
@@ -147,6 +152,8 @@ impl Drop for ProcessRuntime {
 struct Parts {
     embedded: EmbeddedService,
     router: Router,
+    /// An embedded service has no keys, so one authentication lasts.
+    caller: Caller,
 }
 
 /// An open database. Calls and uploads share it, so it outlives `close` until the last of them has ended.
@@ -161,8 +168,13 @@ impl Session {
         let runtime = ProcessRuntime::new().map_err(|error| exception(py, &error))?;
         let embedded = runtime.run(py, None, Box::pin(EmbeddedService::open(settings)))?;
         let router = http::service_router(embedded.service().clone());
+        let caller = runtime.run(py, None, embedded.service().authenticate(None))?;
         Ok(Self {
-            parts: Some(Parts { embedded, router }),
+            parts: Some(Parts {
+                embedded,
+                router,
+                caller,
+            }),
             runtime,
         })
     }
@@ -173,6 +185,10 @@ impl Session {
 
     pub(super) fn service(&self) -> &Service {
         self.parts().embedded.service()
+    }
+
+    pub(super) fn caller(&self) -> &Caller {
+        &self.parts().caller
     }
 
     pub(super) fn router(&self) -> &Router {
@@ -211,7 +227,6 @@ impl Drop for Session {
 }
 
 /// Admits a call to a namespace.
-pub(super) async fn admit(service: &Service, namespace: &str, action: Action) -> Result<Tenant> {
-    let name = NamespaceName::parse(namespace)?;
-    service.authenticate(None).await?.admit(name, action)
+pub(super) fn admit(caller: &Caller, namespace: &str, action: Action) -> Result<Tenant> {
+    caller.admit(NamespaceName::parse(namespace)?, action)
 }

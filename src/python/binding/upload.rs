@@ -11,7 +11,7 @@ use elacsym::runtime::clock::within_ms;
 use elacsym_api::import::{self, ImportOptions};
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::wire::query::reply::encode;
-use elacsym_api::{Action, Service};
+use elacsym_api::{Action, Caller};
 use futures::stream::{self, StreamExt};
 use pyo3::prelude::*;
 use tokio::sync::mpsc;
@@ -59,10 +59,10 @@ impl Upload {
         let options = ImportOptions::parse(&Parameters::from_iter(parameters))
             .map_err(|error| exception(py, &error))?;
         let (frames, receiver) = mpsc::channel(QUEUED_FRAMES);
-        let (service, mut task) = (session.service().clone(), JoinSet::new());
+        let (caller, mut task) = (session.caller().clone(), JoinSet::new());
         let upload = import::Upload::new(stream::unfold(receiver, next_frame).fuse());
         session.run(py, None, async {
-            task.spawn(run(service, namespace, options, upload, purpose));
+            task.spawn(run(caller, namespace, options, upload, purpose));
             Ok(())
         })?;
         Ok(Self {
@@ -117,13 +117,13 @@ async fn next_frame(mut frames: Frames) -> Option<(io::Result<Bytes>, Frames)> {
 }
 
 async fn run(
-    service: Service,
+    caller: Caller,
     namespace: String,
     options: ImportOptions,
     mut upload: import::Upload,
     purpose: Purpose,
 ) -> Result<Vec<u8>> {
-    let tenant = admit(&service, &namespace, Action::Write).await?;
+    let tenant = admit(&caller, &namespace, Action::Write)?;
     match purpose {
         Purpose::Import { compression, key } => {
             (upload.content_encoding, upload.idempotency_key) =

@@ -4,7 +4,9 @@ use serde::{Serialize, Serializer};
 
 use crate::query::reply::Dist;
 
-pub(crate) struct DistView(pub(crate) Dist);
+/// The number that a response shows.
+#[derive(Debug)]
+pub struct DistView(pub Dist);
 
 impl Serialize for DistView {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

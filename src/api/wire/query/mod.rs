@@ -3,7 +3,7 @@
 pub(crate) mod aggregate;
 pub mod body;
 pub(crate) mod compute;
-pub(crate) mod distance;
+pub mod distance;
 pub mod estimate;
 pub mod explanation;
 pub mod export;

@@ -51,6 +51,10 @@ class Result(Record, Tabular):
     aggregations: dict[str, Any] | None
     aggregation_groups: list[dict[str, Any]] | None
 
+    # A copy has only its rows.
+    _response: _native.Response | None = None
+    _rows: list[Row] | None = None
+
     def __init__(self, response: _native.Response, index: int, fields: dict[str, Any]) -> None:
         self._response, self._index, self._fields = response, index, fields
 
@@ -58,18 +62,16 @@ class Result(Record, Tabular):
     def rows(self) -> list[Row] | None:
         """The documents; `None` for aggregates."""
         # Not `cached_property`, whose lock in Python 3.11 is shared by all instances.
-        cache = self.__dict__
-        if "_rows" not in cache:
-            cache["_rows"] = self._response.rows(self._index, Row)
-        rows: list[Row] | None = cache["_rows"]
-        return rows
+        if self._rows is None and self._response is not None:
+            self._rows = self._response.rows(self._index, Row)
+        return self._rows
 
     def to_dict(self) -> dict[str, Any]:
         rows = {} if self.rows is None else {"rows": [Row.to_dict(row) for row in self.rows]}
         return rows | self._fields
 
     def to_arrow(self) -> pyarrow.Table:
-        if "_response" not in self.__dict__:
+        if self._response is None:
             raise TypeError("a copy of a response has only its rows: make the table before copying or pickling it")
         return _tables.decode(_native.Response.to_arrow([self._response], self._index, False))
 
@@ -90,6 +92,7 @@ class QueryResponse(Result):
 
     @functools.cached_property
     def _fields(self) -> dict[str, Any]:  # type: ignore[override]
+        assert self._response is not None, "a copy has its fields"
         fields: dict[str, Any] = json.loads(self._response.summary())
         return fields
 
