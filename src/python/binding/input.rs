@@ -140,7 +140,12 @@ fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
 /// Whether it is a NumPy array, and of no subclass: a masked array has the same memory, but not all of it counts.
 fn is_plain_array(value: &Bound<'_, PyAny>) -> PyResult<bool> {
     static ARRAY: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    Ok(value.is_exact_instance(ARRAY.import(value.py(), "numpy", "ndarray")?))
+    let (py, class) = (value.py(), value.get_type());
+    // By its name, so that a program without arrays need not import NumPy.
+    if ARRAY.get(py).is_none() && class.fully_qualified_name()? == "numpy.ndarray" {
+        ARRAY.get_or_init(py, || class.clone().unbind());
+    }
+    Ok(ARRAY.get(py).is_some_and(|array| class.is(array)))
 }
 
 /// Converts a list. One of numbers stays flat, as the JSON reader leaves it.
