@@ -74,7 +74,6 @@ const UNSAFE_FOLDERS: &[&str] = &["src/vector/kernel/"];
 
 /// Other files that may contain `unsafe`, with the reason.
 const UNSAFE_FILES: &[(&str, &str)] = &[
-    ("src/python/binding/forks.rs", "calls `pthread_atfork`"),
     (
         "src/store/runtime/allocator.rs",
         "calls mimalloc, `madvise` and `sysconf`",

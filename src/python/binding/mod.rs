@@ -6,7 +6,6 @@
 mod database;
 mod documents;
 mod errors;
-mod forks;
 mod input;
 mod output;
 mod queries;
@@ -19,8 +18,6 @@ mod upload;
 use pyo3::prelude::*;
 
 pub(crate) fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
-    #[cfg(unix)]
-    forks::watch()?;
     module.add_class::<database::Database>()?;
     module.add_class::<response::Response>()?;
     module.add_class::<server::Server>()?;

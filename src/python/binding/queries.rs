@@ -1,6 +1,6 @@
 //! The arguments of a query as a request.
 //!
-//! Parsing costs more than the rest of a call. A program mostly repeats a query with other vectors, so each thread keeps its last one.
+//! A program mostly repeats a query with other vectors, so each thread keeps its last one parsed.
 
 use std::cell::RefCell;
 use std::sync::Arc;

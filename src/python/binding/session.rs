@@ -20,7 +20,6 @@ use pyo3::types::PyTuple;
 use tokio::runtime::{Builder, Runtime};
 
 use super::errors::{exception, named};
-use super::forks::Process;
 
 /// Interval between looks at Python's signals, milliseconds.
 const SIGNAL_CHECK_MS: u64 = 50;
@@ -61,7 +60,7 @@ impl Cancellation {
 #[derive(Debug)]
 struct ProcessRuntime {
     runtime: Option<Runtime>,
-    process: Process,
+    process_id: u32,
     clock: SystemClock,
 }
 
@@ -76,13 +75,13 @@ impl ProcessRuntime {
         })?;
         Ok(Self {
             runtime: Some(runtime),
-            process: Process::current(),
+            process_id: std::process::id(),
             clock: SystemClock::new(),
         })
     }
 
     fn is_forked(&self) -> bool {
-        Process::current() != self.process
+        std::process::id() != self.process_id
     }
 
     /// Runs `work` on this thread. It is dropped if the wait ends early.
