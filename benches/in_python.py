@@ -53,14 +53,16 @@ def measure_binding(folder: str, queries: Queries) -> None:
         response = namespace.query(rank_by=("vector", "ANN", query), limit=K)
         returned = time.perf_counter_ns()
         assert len(response.rows) == K
+        service_us = response._response.elapsed_us
+        del response
         reading.append((time.perf_counter_ns() - returned) / 1000)
-        added.append((returned - began) / 1000 - response._response.elapsed_us)
+        added.append((returned - began) / 1000 - service_us)
     call, rows = (statistics.median(times[len(times) // 2 :]) for times in (added, reading))
     cpu = time.process_time()
     responses = namespace.query_many(queries.vectors, limit=K)
     cpu = (time.process_time() - cpu) / len(queries)
     recall = queries.recall(responses.to_numpy()[0])
-    print(f"  the binding adds {call:.1f} us to a query, and {rows:.1f} us for its {K} rows as objects")
+    print(f"  the binding adds {call:.1f} us to a query, and {rows:.1f} us to make and free its {K} rows as objects")
     print(f"  as one matrix: CPU {cpu * 1e6:.0f} us a query, recall {recall:.4f}")
 
 

@@ -1,6 +1,8 @@
 """The same calls give the same results in process and through the official client."""
 
+import copy
 import datetime
+import inspect
 import itertools
 import pickle
 import uuid
@@ -110,6 +112,27 @@ def test_query_takes_nothing_from_the_one_before(clients):
         # The same list with other contents.
         filters[2] = 1992 + (filters[2] + 1) % 3
         assert plain(local.query(**query)) == plain(remote.query(**query))
+
+
+def test_query_reads_each_iterator_once(clients):
+    books = clients[1].namespace("books")
+    for ids in [1, 2], [1, 2], [3]:
+        rows = books.query(rank_by=("vector", "ANN", iter([1, 0, 0])), filters=("id", "In", iter(ids)), limit=9).rows
+        assert sorted(row.id for row in rows) == ids
+
+
+def test_query_behaves_like_a_method_written_in_python(clients):
+    books = clients[1].namespace("books")
+    expected = books.query(**NEAREST).rows
+    arguments = NEAREST | {"limit": 1, "timeout": 60, "extra_body": {"limit": 3}}
+    assert copy.copy(books).query(**arguments).rows == expected
+    assert arguments["limit"] == 1
+    assert books.query(**NEAREST, timeout=None, extra_body=None).rows == expected
+    assert list(inspect.signature(books.query).parameters) == ["timeout", "extra_body", "fields"]
+    with pytest.raises(TypeError, match="only keyword arguments"):
+        books.query(NEAREST)
+    with pytest.raises(TypeError, match="`timeout`: expected seconds or None, found '1s'"):
+        books.query(**NEAREST, timeout="1s")
 
 
 @pytest.mark.parametrize("ids", [[0, 2**64 - 1], ["a", "東京 \\"], [str(uuid.UUID(int=n)) for n in (1, 2**127)]])

@@ -90,7 +90,7 @@ impl Database {
         Ok((status, body.into()))
     }
 
-    fn query(
+    pub(super) fn query(
         &self,
         py: Python<'_>,
         namespace: &str,
@@ -273,13 +273,15 @@ fn parse_query(fields: &Bound<'_, PyDict>) -> PyResult<QueryBody> {
 }
 
 async fn run_query(caller: &Caller, namespace: &str, mut body: QueryBody) -> Result<Response> {
-    let (service, tenant) = (caller.service(), admit(caller, namespace, Action::Read)?);
-    let began_us = service.clock().monotonic_us();
-    let response = tenant.run_query(&mut body).await?;
+    let clock = caller.service().clock();
+    let began_us = clock.monotonic_us();
+    let response = admit(caller, namespace, Action::Read)?
+        .run_query(&mut body)
+        .await?;
     Ok(Response::new(
         response,
         body.format,
-        service.clock().monotonic_us() - began_us,
+        clock.monotonic_us() - began_us,
     ))
 }
 

@@ -7,6 +7,7 @@ mod database;
 mod documents;
 mod errors;
 mod input;
+mod namespace;
 mod output;
 mod queries;
 mod response;
@@ -19,6 +20,7 @@ use pyo3::prelude::*;
 
 pub(crate) fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<database::Database>()?;
+    module.add_class::<namespace::Namespace>()?;
     module.add_class::<response::Response>()?;
     module.add_class::<server::Server>()?;
     module.add_class::<session::Cancellation>()?;

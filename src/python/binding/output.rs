@@ -14,20 +14,37 @@ use pyo3::types::{PyDict, PyList, PyString, PyTuple};
 use serde::Serialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
+/// Makes instances of a Python class without running its `__init__`.
+#[derive(Debug)]
+pub(super) struct Instances {
+    new: Py<PyAny>,
+    arguments: Py<PyTuple>,
+}
+
+impl Instances {
+    pub(super) fn of(class: &Bound<'_, PyAny>) -> PyResult<Self> {
+        let py = class.py();
+        Ok(Self {
+            new: class.getattr(intern!(py, "__new__"))?.unbind(),
+            arguments: PyTuple::new(py, [class])?.unbind(),
+        })
+    }
+
+    pub(super) fn create<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.new.bind(py).call1(self.arguments.bind(py))
+    }
+}
+
 /// Turns rows into instances of `class`, whose attributes are the fields.
 pub(super) fn to_rows<'py>(
     rows: &[Row],
     format: RowFormat<'_>,
     class: &Bound<'py, PyAny>,
 ) -> PyResult<Bound<'py, PyList>> {
-    let py = class.py();
-    let (new_instance, arguments) = (
-        class.getattr(intern!(py, "__new__"))?,
-        PyTuple::new(py, [class])?,
-    );
+    let (py, instances) = (class.py(), Instances::of(class)?);
     let (mut objects, mut json) = (Vec::with_capacity(rows.len()), Vec::new());
     for row in rows {
-        let object = new_instance.call1(&arguments)?;
+        let object = instances.create(py)?;
         if row.attributes.is_empty() && row.computed.is_empty() && row.explained.is_empty() {
             set_id_and_distance(&object, row, &mut json)?;
         } else {

@@ -94,7 +94,7 @@ impl ProcessRuntime {
         let Some(runtime) = self.runtime.as_ref().filter(|_| !self.is_forked()) else {
             return Err(named(py, "ForkError", FORK_MESSAGE));
         };
-        let began_ms = self.clock.monotonic_ms();
+        let timeout = timeout.map(|seconds| (seconds, self.clock.monotonic_ms()));
         loop {
             if IS_CANCELLED.with_borrow(|flag| {
                 flag.as_ref()
@@ -111,7 +111,7 @@ impl ProcessRuntime {
                 return result.map_err(|error| exception(py, &error));
             }
             py.check_signals()?;
-            if let Some(seconds) = timeout.filter(|seconds| {
+            if let Some((seconds, _)) = timeout.filter(|(seconds, began_ms)| {
                 (self.clock.monotonic_ms() - began_ms) as f64 >= seconds * 1_000.0
             }) {
                 let message = format!(

@@ -12,7 +12,7 @@ from ._progress import ProgressLine
 from ._records import Record
 from ._requests import escape, with_query, without_none
 from ._values import to_column
-from .results import MultiQueryResponse, QueryResponse, QueryResponses
+from .results import MultiQueryResponse, QueryResponses
 from .types import (
     ID,
     AttributeSchema,
@@ -35,15 +35,11 @@ from .types import (
 Extra = Mapping[str, Any] | None
 
 
-class Namespace:
+class Namespace(_native.Namespace):
     """A set of documents with one schema, created by its first write. Safe to share between threads.
 
     A `timeout` is in seconds. `extra_body` adds fields to a request, as in the turbopuffer client.
     """
-
-    def __init__(self, native: _native.Database, name: str) -> None:
-        self._native = native
-        self.id = name
 
     def __repr__(self) -> str:
         return f"Namespace({self.id!r})"
@@ -94,12 +90,6 @@ class Namespace:
         rows, tables or matrices. Repeating a load with its `idempotency_key` skips what was committed.
         """
         return LoadReport(_load.load(self._native, self.id, data, options, idempotency_key, progress))
-
-    def query(
-        self, *, timeout: float | None = None, extra_body: Extra = None, **fields: Unpack[QueryFields]
-    ) -> QueryResponse:
-        """Searches by vector or text, filters, sorts or aggregates."""
-        return QueryResponse(self._native.query(self.id, {**fields, **extra_body} if extra_body else fields, timeout))
 
     def multi_query(
         self, *, timeout: float | None = None, extra_body: Extra = None, **fields: Unpack[MultiQueryFields]

@@ -1,6 +1,9 @@
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar, final
+from typing import Any, Self, TypeVar, Unpack, final
+
+from .results import QueryResponse
+from .types import QueryFields
 
 _T = TypeVar("_T")
 _Pairs = Sequence[tuple[str, str]]
@@ -54,3 +57,18 @@ class Database:
     def commit_load(self, namespace: str, job: str, segments: str) -> bytes: ...
     def abort_load(self, namespace: str, job: str) -> None: ...
     def serve(self, port: int) -> Server: ...
+
+class Namespace:
+    def __new__(cls, database: Database, id: str) -> Self: ...
+    @property
+    def _native(self) -> Database: ...
+    @property
+    def id(self) -> str: ...
+    def query(
+        self,
+        *,
+        timeout: float | None = None,
+        extra_body: Mapping[str, Any] | None = None,
+        **fields: Unpack[QueryFields],
+    ) -> QueryResponse:
+        """Searches by vector or text, filters, sorts or aggregates."""
