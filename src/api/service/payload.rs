@@ -1,5 +1,6 @@
 //! Request and response bodies: size limits, memory reservation and decompression.
 
+use std::any::Any;
 use std::fmt;
 use std::io::{Cursor, Read};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use futures::StreamExt;
 
+use super::Call;
 use super::node::ServiceParts;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::runtime::clock::within_ms;
@@ -15,6 +17,9 @@ use crate::runtime::{ComputePool, CpuShare, MemoryBudget, Meter, Permit};
 use crate::telemetry::Span;
 use crate::types::limits;
 use crate::wire::byte_stream::{ByteStream, IDLE_MS, stalled, truncated};
+
+type ErasedValue = Box<dyn Any + Send>;
+type ErasedParser = Box<dyn FnOnce(&[u8], &Meter) -> Result<ErasedValue> + Send>;
 
 /// Largest body parsed on the event loop; larger ones would delay other requests.
 const INLINE_BYTES_MAX: usize = 64 << 10;
@@ -136,6 +141,16 @@ impl Payload {
         self,
         parse: impl FnOnce(&[u8], &Meter) -> Result<T> + Send + 'static,
     ) -> Result<(T, Reservation)> {
+        let parse: ErasedParser = Box::new(move |bytes, meter| Ok(Box::new(parse(bytes, meter)?)));
+        let (value, reservation) = self.parse_erased(parse).await?;
+        let value = value
+            .downcast()
+            .map_err(|_| Error::internal("a parser returned a value of another type"))?;
+        Ok((*value, reservation))
+    }
+
+    /// The body of `parse`, compiled once for all routes.
+    fn parse_erased(self, parse: ErasedParser) -> Call<'static, (ErasedValue, Reservation)> {
         let Self {
             bytes,
             mut permits,
@@ -157,10 +172,13 @@ impl Payload {
             permits.extend(meter.into_permits());
             Ok((value, Reservation { _permits: permits }))
         };
-        if is_small_body {
-            return parse_body();
-        }
-        CpuShare::scope(share, async { compute.run(parse_body).await }).await?
+        Box::pin(async move {
+            let _span = span;
+            if is_small_body {
+                return parse_body();
+            }
+            CpuShare::scope(share, async { compute.run(parse_body).await }).await?
+        })
     }
 }
 
