@@ -1,6 +1,8 @@
 # Cached Python environments and Node packages, for the scripts that source this file.
 
 cache="${ELACSYM_TEST_CACHE:-$HOME/.cache/elacsym-tests}"
+# The tests import a small part of what they install, so a module is compiled at its first use, and outside the clone.
+export PYTHONPYCACHEPREFIX="$cache/bytecode"
 
 # environment NAME REQUIREMENT...: makes a virtual environment and prints its folder. The stamp names what is installed, so
 # a changed requirement makes a new one.
@@ -10,7 +12,7 @@ environment() {
         rm -rf "$venv"
         mkdir -p "$cache"
         python3 -m venv "$venv"
-        "$venv/bin/pip" install --quiet --disable-pip-version-check "${@:2}" >&2
+        "$venv/bin/pip" install --quiet --no-compile --disable-pip-version-check "${@:2}" >&2
         touch "$venv/ready"
     fi
     printf '%s' "$venv"

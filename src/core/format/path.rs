@@ -3,7 +3,6 @@
 //! Format: `docs/format/paths.md`.
 
 use serde::{Deserialize, Serialize};
-use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::error::{Error, Result};
@@ -41,7 +40,7 @@ pub fn namespace_of(object: &str) -> NamespaceId {
         .strip_prefix("ns/")
         .and_then(|rest| rest.split_once('/'))
         .and_then(|(id, _)| id.parse().ok());
-    NamespaceId(id.unwrap_or(Uuid::nil()))
+    NamespaceId(id.unwrap_or_default())
 }
 
 /// The kind of an object, inferred from its key.
