@@ -124,7 +124,20 @@ class Server:
         return [row["id"] for row in self.query()["rows"]]
 
     def operate(self, operation, **options):
-        return self.post(f"/v1/namespaces/books/{operation}", {}, **options)
+        """Flushes or compacts. On a busy machine, a compaction may outlast its request."""
+        base, headers = f"{self.url}/v1/namespaces/books", {"authorization": f"Bearer {self.key}"} | options
+        status, text = http(f"{base}/{operation}", {}, headers)
+        assert status in (200, 202), text
+        if status == 200:
+            return json.loads(text)
+        url = f"{base}/operations/{json.loads(text)['token']}"
+
+        def result():
+            status, text = http(url, None, headers)
+            assert status == 200, text
+            return json.loads(text).get("result")
+
+        return eventually(result, 300)
 
     def metrics(self):
         lines = [line.rsplit(" ", 1) for line in http(f"{self.url}/metrics")[1].splitlines() if line[0] != "#"]
