@@ -220,7 +220,7 @@ def random_vectors_load_in_bounded_memory(_: Fixture) -> None:
 # ------------------------------------------------------------------------------------- documents
 
 
-def same_as_python(server: Server, rows: list[dict], seed: int, when: str) -> None:
+def same_as_python(server: Server, rows: list[dict], seed: int, when: str, *, flush_follows: bool = False) -> None:
     """Compares every operator, random trees of them, orders and whole documents."""
     ns = server.client().namespace("tate")
     began, chance = time.monotonic(), random.Random(seed)
@@ -243,7 +243,10 @@ def same_as_python(server: Server, rows: list[dict], seed: int, when: str) -> No
     for found, expected in zip(answer.rows, rows, strict=True):
         expected = {key: value for key, value in expected.items() if value is not None}
         equal(found.to_dict(), expected, f"{when}: {expected['id']}")
-    equal(ns.metadata().approx_row_count, len(rows), when)
+    equal(ns.query(aggregate_by={"rows": ("Count",)}).aggregations["rows"], len(rows), when)
+    # A request for metadata starts a flush of its own, which would race with that of the test.
+    if not flush_follows:
+        equal(ns.metadata().approx_row_count, len(rows), when)
     print(f"  tate {when}: as in Python, {time.monotonic() - began:.1f} s", flush=True)
 
 
@@ -253,7 +256,7 @@ def tate_results_survive_flush_change_and_restart(fixture: Fixture) -> None:
     written = list(rows.values())
     for start in range(0, TATE_ROWS, 1_000):
         ns.write(upsert_rows=written[start : start + 1_000], schema=tate.SCHEMA)
-    same_as_python(fixture.server, tate.by_id(rows.values()), 1, "before a flush")
+    same_as_python(fixture.server, tate.by_id(rows.values()), 1, "before a flush", flush_follows=True)
     known = parquet_files.segments(fixture.folder)
     flush_all(fixture.server, "tate")
     same_as_python(fixture.server, tate.by_id(rows.values()), 2, "after a flush")
@@ -274,7 +277,7 @@ def tate_results_survive_flush_change_and_restart(fixture: Fixture) -> None:
         rows.update(changed)
         for key in gone:
             del rows[key]
-        same_as_python(fixture.server, tate.by_id(rows.values()), 3 + turn, f"change {turn}")
+        same_as_python(fixture.server, tate.by_id(rows.values()), 3 + turn, f"change {turn}", flush_follows=True)
         known = parquet_files.segments(fixture.folder)
         flush_all(fixture.server, "tate")
         same_as_python(fixture.server, tate.by_id(rows.values()), 5 + turn, f"flush {turn + 2}")
