@@ -285,7 +285,9 @@ def tate_results_survive_flush_change_and_restart(fixture: Fixture) -> None:
         files_hold(made, tate.by_id(changed.values()))
     # Kept rows in segments, and one more change that is only in the log.
     last = next(iter(rows))
-    ns.write(deletes=[last])
+    fresh = [row for row in tate.load(200, offset=9) if row["id"] != last]
+    ns.write(upsert_rows=fresh, deletes=[last])
+    rows.update((row["id"], row) for row in fresh)
     del rows[last]
     fixture.server.kill()
     fixture.server = Server(fixture.folder, **BY_HAND)
