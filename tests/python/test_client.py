@@ -1,5 +1,6 @@
 """The same calls give the same results in process and through the official client."""
 
+import concurrent.futures
 import copy
 import datetime
 import inspect
@@ -112,6 +113,49 @@ def test_query_takes_nothing_from_the_one_before(clients):
         # The same list with other contents.
         filters[2] = 1992 + (filters[2] + 1) % 3
         assert plain(local.query(**query)) == plain(remote.query(**query))
+
+
+def outcome(namespace, arguments):
+    try:
+        return namespace.query(**arguments).rows
+    except (elacsym.Error, TypeError) as error:
+        return repr(error)
+
+
+def outcome_on_a_new_thread(namespace, arguments):
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        return thread.submit(outcome, namespace, arguments).result()
+
+
+def test_repeated_query_gives_the_rows_or_the_error_of_a_first_one(clients):
+    books, shared = clients[1].namespace("books"), [0.5, 0.0, 1.0]
+    floats = np.array([0.0, 1.0, 0.5])
+    lists = [shared, [1, 0.5, 0], (1.0, 0.0, 0.5), [True, 0.0, 1.0], [1.0, 0.0], [], [np.nan] * 3, [1.0] * 20_000]
+    arrays = [floats, *map(floats.astype, ["f4", "f2", ">f4"]), floats[::-1], floats[None], floats[:0], np.ones(20_000)]
+    vectors = [*lists, *arrays, np.array([1, np.inf, 0], "f4"), np.ma.masked_equal(floats, 1), "AACAPwAAAAAAAAAA", None]
+    query = {"rank_by": ("vector", "ANN", shared), "limit": 1}
+    queries = [
+        *(query | {"rank_by": ("vector", "ANN", vector)} for vector in vectors),
+        *(query | {"limit": limit} for limit in (1.0, True, 2, np.int64(2), {"total": 1}, {"total": 2})),
+        *(query | {"filters": ("year", "In", years)} for years in ([1992], [1992, 1993], [[1992]], list(range(1993)))),
+        query | {"timeout": 60},
+        query | {"extra_body": {"rank_by": ("vector", "ANN", floats)}},
+        query | {"rank_by": ("vector", "ANN", floats), "extra_body": {"rank_by": query["rank_by"]}},
+        *(
+            {
+                "rank_by": ("vector", "ANN", near),
+                "limit": 1,
+                "compute_attributes": {"far": ("vector", "VectorDist", far)},
+            }
+            for near, far in itertools.product([shared, [0.0, 1.0, 0.5]], repeat=2)
+        ),
+    ]
+    expected = [outcome_on_a_new_thread(books, arguments) for arguments in queries]
+    assert all(isinstance(rows, list) for rows in expected[-7:]), expected[-7:]
+    for before in queries:
+        for arguments, first_outcome in zip(queries, expected, strict=True):
+            outcome(books, before)
+            assert outcome(books, arguments) == first_outcome, (before, arguments)
 
 
 def test_query_reads_each_iterator_once(clients):

@@ -38,7 +38,7 @@ const QUERIES_IN_FLIGHT: usize = 16;
 pub(super) struct Database(Mutex<Option<Arc<Session>>>);
 
 impl Database {
-    fn session(&self, py: Python<'_>) -> PyResult<Arc<Session>> {
+    pub(super) fn session(&self, py: Python<'_>) -> PyResult<Arc<Session>> {
         let session = self.0.lock().clone();
         session.ok_or_else(|| named(py, "ClosedError", "the database is closed: open it again"))
     }
@@ -90,15 +90,19 @@ impl Database {
         Ok((status, body.into()))
     }
 
-    pub(super) fn query(
+    fn query(
         &self,
         py: Python<'_>,
         namespace: &str,
         fields: &Bound<'_, PyDict>,
         timeout: Option<f64>,
     ) -> PyResult<Response> {
-        let (session, body) = (self.session(py)?, parse_query(fields)?);
-        session.run(py, timeout, run_query(session.caller(), namespace, body))
+        let (session, mut body) = (self.session(py)?, parse_query(fields)?);
+        session.run(
+            py,
+            timeout,
+            run_query(session.caller(), namespace, &mut body),
+        )
     }
 
     /// Runs a vector query once for each of `vectors`, in place of its own.
@@ -118,13 +122,14 @@ impl Database {
             let mut vectors = vectors.into_iter().enumerate();
             loop {
                 for (index, vector) in vectors.by_ref().take(QUERIES_IN_FLIGHT - running.len()) {
-                    let (caller, namespace, body) = (
+                    let (caller, namespace, mut body) = (
                         session.caller().clone(),
                         namespace.to_owned(),
                         queries::with_vector(&body, vector)?,
                     );
-                    running
-                        .spawn(async move { (index, run_query(&caller, &namespace, body).await) });
+                    running.spawn(async move {
+                        (index, run_query(&caller, &namespace, &mut body).await)
+                    });
                 }
                 let Some(outcome) = running.join_next().await else {
                     responses.sort_unstable_by_key(|(index, _)| *index);
@@ -272,11 +277,15 @@ fn parse_query(fields: &Bound<'_, PyDict>) -> PyResult<QueryBody> {
     queries::parse(input::to_fields(fields)?).map_err(|error| exception(fields.py(), &error))
 }
 
-async fn run_query(caller: &Caller, namespace: &str, mut body: QueryBody) -> Result<Response> {
+pub(super) async fn run_query(
+    caller: &Caller,
+    namespace: &str,
+    body: &mut QueryBody,
+) -> Result<Response> {
     let clock = caller.service().clock();
     let began_us = clock.monotonic_us();
     let response = admit(caller, namespace, Action::Read)?
-        .run_query(&mut body)
+        .run_query(body)
         .await?;
     Ok(Response::new(
         response,

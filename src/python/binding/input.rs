@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use elacsym::error::Error;
 use elacsym::types::document::RawValue;
-use pyo3::buffer::PyUntypedBuffer;
+use pyo3::buffer::{Element, PyUntypedBuffer};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -114,27 +114,71 @@ fn finite(py: Python<'_>, number: f64) -> PyResult<f64> {
     }
 }
 
-/// The numbers of a one-dimensional array of floats, read from its memory; `None` for anything else.
-fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
-    let py = value.py();
-    let buffer = is_plain_array(value)?
-        .then(|| PyUntypedBuffer::get(value).ok())
-        .flatten();
-    let Some(buffer) = buffer.filter(|buffer| buffer.dimensions() == 1 && buffer.item_count() > 0)
-    else {
-        return Ok(None);
+/// Replaces `values` with those of a NumPy array or a list of at most `length_max` finite floats. Returns false for anything else,
+/// without running Python code.
+pub(super) fn read_floats(
+    value: &Bound<'_, PyAny>,
+    length_max: usize,
+    values: &mut Vec<f64>,
+) -> bool {
+    values.clear();
+    let is_read = match value.cast_exact::<PyList>() {
+        Ok(list) if list.len() <= length_max => {
+            values.extend(
+                list.iter()
+                    .map_while(|item| Some(item.cast_exact::<PyFloat>().ok()?.value())),
+            );
+            values.len() == list.len()
+        }
+        Ok(_) => false,
+        Err(_) => read_array(value, length_max, values).unwrap_or(false),
     };
-    Ok(
-        match (
-            buffer.format().to_bytes(),
-            buffer.as_typed::<f32>(),
-            buffer.as_typed::<f64>(),
-        ) {
-            (b"f", Ok(floats), _) => Some(floats.to_vec(py)?.into_iter().map(f64::from).collect()),
-            (b"d", _, Ok(floats)) => Some(floats.to_vec(py)?),
-            _ => None,
-        },
-    )
+    // Without an early exit, so that it is vectorized.
+    is_read
+        && !values.is_empty()
+        && values
+            .iter()
+            .fold(true, |is_finite, number| is_finite & number.is_finite())
+}
+
+/// The numbers of a one-dimensional array of floats; `None` for anything else.
+fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
+    let mut values = Vec::new();
+    Ok(read_array(value, usize::MAX, &mut values)?.then_some(values))
+}
+
+/// Appends the numbers of a one-dimensional array of floats, from its memory. Returns false for anything else.
+fn read_array(
+    value: &Bound<'_, PyAny>,
+    length_max: usize,
+    values: &mut Vec<f64>,
+) -> PyResult<bool> {
+    let Some(buffer) = is_plain_array(value)?
+        .then(|| PyUntypedBuffer::get(value).ok())
+        .flatten()
+    else {
+        return Ok(false);
+    };
+    let is_vector = buffer.dimensions() == 1 && (1..=length_max).contains(&buffer.item_count());
+    let is_read = match buffer.format().to_bytes() {
+        b"f" if is_vector => read_buffer::<f32>(value.py(), &buffer, values)?,
+        b"d" if is_vector => read_buffer::<f64>(value.py(), &buffer, values)?,
+        _ => false,
+    };
+    buffer.release(value.py());
+    Ok(is_read)
+}
+
+fn read_buffer<T: Element + Into<f64>>(
+    py: Python<'_>,
+    buffer: &PyUntypedBuffer,
+    values: &mut Vec<f64>,
+) -> PyResult<bool> {
+    let Ok(buffer) = buffer.as_typed::<T>() else {
+        return Ok(false);
+    };
+    values.extend(buffer.to_vec(py)?.into_iter().map(T::into));
+    Ok(true)
 }
 
 /// Whether it is a NumPy array, and of no subclass: a masked array has the same memory, but not all of it counts.

@@ -3,12 +3,14 @@
 //! Owns: the runtime, the GIL, signals, conversions between Python and the service. Must not know: the engine. No thread of the
 //! runtime ever calls into Python. Read `database.rs` first, then `session.rs`.
 
+mod arguments;
 mod database;
 mod documents;
 mod errors;
 mod input;
 mod namespace;
 mod output;
+mod prepared;
 mod queries;
 mod response;
 mod server;

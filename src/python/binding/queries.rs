@@ -1,8 +1,5 @@
 //! The arguments of a query as a request.
-//!
-//! A program mostly repeats a query with other vectors, so each thread keeps its last one parsed.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 
 use elacsym::error::{Error, Result};
@@ -14,28 +11,23 @@ use elacsym_api::wire::query::body::{QueryBody, parse_query_fields};
 /// The arguments of a call, by name.
 pub(super) type Fields = Vec<(Arc<str>, RawValue)>;
 
-thread_local! {
-    /// The last vector query without its vector, and the request that it stands for.
-    static LAST_QUERY: RefCell<Option<(Fields, QueryBody)>> = const { RefCell::new(None) };
+pub(super) fn parse(mut fields: Fields) -> Result<QueryBody> {
+    parse_apart_from_vector(&mut fields).map_or_else(|| parse_whole(&fields), Ok)
 }
 
-pub(super) fn parse(mut fields: Fields) -> Result<QueryBody> {
-    if let Some(vector) = replace_vector(&mut fields, placeholder()) {
-        if let Some(mut body) = parse_without_vector(&fields)
-            && let Some(place) = vector_of(&mut body)
-        {
-            *place = vector;
-            return Ok(body);
-        }
-        replace_vector(&mut fields, vector);
+/// Parses a vector query without making JSON of its vector. Returns `None`, and leaves `fields` as they were, if the request or
+/// its error may depend on the vector.
+pub(super) fn parse_apart_from_vector(fields: &mut Fields) -> Option<QueryBody> {
+    let vector = replace_vector(fields, placeholder())?;
+    if let Ok(mut body) = parse_whole(fields)
+        && body.format.cursor_fingerprint.is_none()
+        && let Some(place) = vector_of(&mut body)
+    {
+        *place = vector;
+        return Some(body);
     }
-    let body = parse_whole(&fields)?;
-    if body.follows {
-        return Err(Error::invalid(
-            "`follow` needs a server: here, repeat the query with its `next_since`",
-        ));
-    }
-    Ok(body)
+    replace_vector(fields, vector);
+    None
 }
 
 /// Copies a vector query for another vector.
@@ -47,27 +39,17 @@ pub(super) fn with_vector(body: &QueryBody, vector: RawValue) -> Result<QueryBod
     Ok(body)
 }
 
-fn parse_whole(fields: &Fields) -> Result<QueryBody> {
+pub(super) fn parse_whole(fields: &Fields) -> Result<QueryBody> {
     let entries = fields
         .iter()
         .map(|(name, value)| (name.to_string(), value.to_json()));
-    parse_query_fields(&entries.collect())
-}
-
-/// Returns `None` if the request, or its error, may depend on the vector.
-fn parse_without_vector(fields: &Fields) -> Option<QueryBody> {
-    LAST_QUERY.with_borrow_mut(|last| {
-        if last
-            .as_ref()
-            .is_none_or(|(last_fields, _)| last_fields != fields)
-        {
-            let body = parse_whole(fields).ok();
-            let body =
-                body.filter(|body| !body.follows && body.format.cursor_fingerprint.is_none())?;
-            *last = Some((fields.clone(), body));
-        }
-        last.as_ref().map(|(_, body)| body.clone())
-    })
+    let body = parse_query_fields(&entries.collect())?;
+    if body.follows {
+        return Err(Error::invalid(
+            "`follow` needs a server: here, repeat the query with its `next_since`",
+        ));
+    }
+    Ok(body)
 }
 
 fn placeholder() -> RawValue {
@@ -92,7 +74,7 @@ fn replace_vector(fields: &mut Fields, new_vector: RawValue) -> Option<RawValue>
 }
 
 /// The vector of a request that is a single vector query.
-fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
+pub(super) fn vector_of(body: &mut QueryBody) -> Option<&mut RawValue> {
     let [Subquery::Rows(query)] = body.request.asks.as_mut_slice() else {
         return None;
     };

@@ -60,7 +60,8 @@ impl Cancellation {
 #[derive(Debug)]
 struct ProcessRuntime {
     runtime: Option<Runtime>,
-    process_id: u32,
+    /// Unlike the id of the process, it is read without a system call.
+    forks: forkguard::Guard,
     clock: SystemClock,
 }
 
@@ -75,13 +76,14 @@ impl ProcessRuntime {
         })?;
         Ok(Self {
             runtime: Some(runtime),
-            process_id: std::process::id(),
+            forks: forkguard::new(),
             clock: SystemClock::new(),
         })
     }
 
     fn is_forked(&self) -> bool {
-        std::process::id() != self.process_id
+        // A guard reports a fork only once.
+        self.forks.clone().detected_fork()
     }
 
     /// Runs `work` on this thread. It is dropped if the wait ends early.
