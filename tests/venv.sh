@@ -3,6 +3,8 @@
 cache="${ELACSYM_TEST_CACHE:-$HOME/.cache/elacsym-tests}"
 # The tests import a small part of what they install, so a module is compiled at its first use, and outside the clone.
 export PYTHONPYCACHEPREFIX="$cache/bytecode"
+# Containers often set this, and each process would then compile all that it imports, the standard library too.
+unset PYTHONDONTWRITEBYTECODE
 
 # environment NAME REQUIREMENT...: makes a virtual environment and prints its folder. The stamp names what is installed, so
 # a changed requirement makes a new one.

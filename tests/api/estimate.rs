@@ -9,7 +9,7 @@ use elacsym::store::Bucket;
 use elacsym::store::object::ObjectBucket;
 use serde_json::{Value, json};
 
-use super::relevance::{data, lines};
+use super::relevance::{data, first_lines, lines};
 use super::rig::{Rig, assert_includes};
 use super::slow::SlowBucket;
 use super::text::Rng;
@@ -178,7 +178,7 @@ impl Corpus {
                 .take(n_rows + QUERIES)
                 .map(<[u8]>::to_vec)
                 .collect(),
-            texts: lines(&paragraphs.join("paragraphs.ndjson.gz"))[..n_rows]
+            texts: first_lines(&paragraphs.join("paragraphs.ndjson.gz"), n_rows)[..n_rows]
                 .iter()
                 .map(|document| text(&document["text"]))
                 .collect(),

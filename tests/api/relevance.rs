@@ -31,6 +31,10 @@ fn number(id: &Value) -> u64 {
 }
 
 pub(super) fn lines(path: &Path) -> Vec<Value> {
+    first_lines(path, usize::MAX)
+}
+
+pub(super) fn first_lines(path: &Path, n_lines: usize) -> Vec<Value> {
     let file = std::fs::File::open(path).expect("a file of the set");
     let reader: Box<dyn BufRead> = match path.extension().is_some_and(|kind| kind == "gz") {
         true => Box::new(BufReader::new(GzDecoder::new(file))),
@@ -38,6 +42,7 @@ pub(super) fn lines(path: &Path) -> Vec<Value> {
     };
     let lines = reader
         .lines()
+        .take(n_lines)
         .map(|line| serde_json::from_str(&line.expect("text")).expect("JSON"));
     lines.collect()
 }

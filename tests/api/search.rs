@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::relevance::{data, lines};
+use super::relevance::{data, first_lines, lines};
 use super::rig::{QUERY, Rig, assert_includes, ids};
 use super::text::Rng;
 
@@ -419,13 +419,10 @@ async fn real_queries_never_fail_and_their_typos_are_corrected() {
     };
     let (rig, mut rng) = (Rig::new(), Rng(3));
     let corpus = [
-        lines(&cranfield.join("corpus.ndjson.gz")),
-        lines(&paragraphs.join("paragraphs.ndjson.gz")),
+        first_lines(&cranfield.join("corpus.ndjson.gz"), 5_000),
+        first_lines(&paragraphs.join("paragraphs.ndjson.gz"), 5_000),
     ];
-    let texts = corpus
-        .iter()
-        .flat_map(|documents| documents.iter().take(5_000))
-        .map(|document| &document["text"]);
+    let texts = corpus.iter().flatten().map(|document| &document["text"]);
     let rows: Vec<Value> = texts
         .zip(0..)
         .map(|(text, id)| json!({"id": id, "text": text}))
