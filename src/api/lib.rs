@@ -52,6 +52,7 @@ use elacsym_engine::{
     config, db, engine, error, filter, fleet, format, query, rows, runtime, store, telemetry, text,
     types,
 };
+use elacsym_macros::ThreadSafe;
 
 pub use elacsym_engine::types::quota::Quotas;
 pub use service::{

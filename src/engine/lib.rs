@@ -29,7 +29,7 @@ mod tests;
 pub mod wal;
 mod write;
 
-use elacsym_macros::boxed;
+use elacsym_macros::{ThreadSafe, boxed};
 
 #[doc(hidden)]
 pub use elacsym_core::{

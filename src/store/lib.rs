@@ -8,5 +8,5 @@ pub mod runtime;
 pub mod store;
 pub mod telemetry;
 
-use elacsym_macros::boxed;
+use elacsym_macros::{ThreadSafe, boxed};
 use elacsym_types::{error, types};

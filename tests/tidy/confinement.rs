@@ -75,6 +75,10 @@ const UNSAFE_FOLDERS: &[&str] = &["src/vector/kernel/"];
 /// Other files that may contain `unsafe`, with the reason.
 const UNSAFE_FILES: &[(&str, &str)] = &[
     (
+        "src/macros/thread_safe.rs",
+        "implements `Send` and `Sync` after checking each field",
+    ),
+    (
         "src/store/runtime/allocator.rs",
         "calls mimalloc, `madvise` and `sysconf`",
     ),

@@ -6,6 +6,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::action::Action;
+use crate::ThreadSafe;
 use crate::config::{ServerSettings, Settings};
 use crate::db::Node;
 use crate::engine::Engine;
@@ -64,7 +65,7 @@ impl ServiceParts {
 }
 
 /// The entry point of every protocol. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, ThreadSafe)]
 pub struct Service(Arc<ServiceState>);
 
 #[derive(Debug)]

@@ -10,6 +10,7 @@ use super::Call;
 use super::action::Action;
 use super::caller::Caller;
 use super::payload::{Body, Payload};
+use crate::ThreadSafe;
 use crate::engine::{Engine, with_creation_guard};
 use crate::error::Result;
 use crate::runtime::CpuShare;
@@ -22,7 +23,7 @@ use crate::types::quota::Quotas;
 ///
 /// Each operation checks its own [`Action`], whichever the request was admitted for, and fails with `PermissionDenied` without
 /// it. Its other errors and its cancel safety are those of the engine.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, ThreadSafe)]
 pub struct Tenant(Arc<Admission>);
 
 #[derive(Debug)]

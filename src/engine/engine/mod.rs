@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use self::describe::Description;
 use self::operations::Operations;
+use crate::ThreadSafe;
 use crate::boxed;
 use crate::catalog::{Attempt, Catalog, NamespacePage, name};
 use crate::error::{Error, ErrorKind, Result};
@@ -71,7 +72,7 @@ pub use crate::write::bind;
 pub use crate::write::distributed::SegmentWriter;
 
 /// The engine of one node. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, ThreadSafe)]
 pub struct Engine {
     pub(crate) shared: Arc<NodeState>,
     pub(crate) catalog: Arc<Catalog>,

@@ -20,6 +20,7 @@ use super::thesaurus::CachedThesaurus;
 use super::turns::Contention;
 use super::usage::Activity;
 use super::view::View;
+use crate::ThreadSafe;
 use crate::error::{Code, Error, ErrorKind, Fact};
 use crate::lsm::State;
 use crate::telemetry::Links;
@@ -27,7 +28,7 @@ use crate::types::{NamespaceId, NamespaceName, SlotName};
 use crate::wal::Wal;
 
 /// An open namespace.
-#[derive(Debug)]
+#[derive(Debug, ThreadSafe)]
 pub(crate) struct Namespace {
     pub(crate) shared: Arc<NodeState>,
     pub(crate) name: NamespaceName,

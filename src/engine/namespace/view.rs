@@ -11,6 +11,7 @@ use super::log::Log;
 use super::node::NodeState;
 use super::options::{Compaction, EngineOptions};
 use super::visibility::Visibility;
+use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::lsm::{self, Segment, State, TailView, vector_policy};
 use crate::segment::{SegmentReader, VectorIndexReader};
@@ -18,7 +19,7 @@ use crate::types::{NamespaceSchema, WalSeq};
 use crate::wal::Proof;
 
 /// A reader's snapshot of one state and its tail. Immutable once published, except for proof renewal.
-#[derive(Debug)]
+#[derive(Debug, ThreadSafe)]
 pub(crate) struct View {
     pub(crate) seq: WalSeq,
     pub(crate) schema: Arc<NamespaceSchema>,

@@ -10,6 +10,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::Mutex;
 
 use super::load_trigger::LoadTrigger;
+use crate::ThreadSafe;
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::format::segment::{Footer, IdBlock, IdRead};
@@ -29,7 +30,7 @@ const ID_LOOKUP_BYTES: u64 = 1 << 10;
 const PREFETCH_ID_BLOCKS_MAX: usize = 32;
 
 /// Reads one segment. The footer lives in the cache and may be evicted between uses.
-#[derive(Clone)]
+#[derive(Clone, ThreadSafe)]
 pub struct SegmentReader(Arc<Inner>);
 
 #[derive(Clone)]

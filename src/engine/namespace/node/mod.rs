@@ -31,6 +31,7 @@ use super::options::EngineOptions;
 use super::past::PastViews;
 use super::prefetch::Prefetch;
 use super::results::ResultCache;
+use crate::ThreadSafe;
 use crate::error::{Error, Result};
 use crate::format::{corrupt, path};
 use crate::lsm::{Segment, State};
@@ -86,7 +87,7 @@ pub struct World {
 }
 
 /// State shared by all namespaces of an engine.
-#[derive(Debug)]
+#[derive(Debug, ThreadSafe)]
 pub(crate) struct NodeState {
     pub(crate) bucket: Arc<dyn Bucket>,
     pub(crate) clock: Arc<dyn Clock>,

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use self::part::add_work;
 use super::index_fallback::UnreadableIndexes;
 use super::warmup::WarmupQueue;
+use crate::ThreadSafe;
 use crate::filter::RowMask;
 use crate::lsm::TailView;
 use crate::namespace::{NodeState, RecallFloor, View, Visibility};
@@ -35,7 +36,7 @@ pub(super) use self::tail_rows::TailRows;
 pub(super) use self::texts::{Clause, ScoreColumns, Texts};
 
 /// A state to read from. Clones share the data.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, ThreadSafe)]
 pub(crate) struct Source {
     pub(crate) schema: Arc<NamespaceSchema>,
     pub(crate) tail: TailView,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::texts::Texts;
+use crate::ThreadSafe;
 use crate::error::Result;
 use crate::filter::RowMask;
 use crate::index::RangeFilter;
@@ -20,7 +21,7 @@ use crate::types::AttrId;
 use crate::vector::ivf::SearchWork;
 
 /// A segment of a source.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, ThreadSafe)]
 pub(in crate::read) struct Part {
     pub(in crate::read) segment_number: usize,
     pub(in crate::read) reader: SegmentReader,

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 
 use super::{Bucket, count};
+use crate::ThreadSafe;
 use crate::error::Result;
 use crate::runtime::{FairSemaphore, MemoryBudget, Permit, SemaphoreLimits};
 use crate::telemetry::metrics::CacheMetrics;
@@ -137,7 +138,7 @@ impl CacheLimits {
 const VALUE_STEPS: u64 = 8;
 
 /// The block cache of one bucket, shared by clones.
-#[derive(Clone)]
+#[derive(Clone, ThreadSafe)]
 pub struct BlockCache(Arc<Inner>);
 
 /// Cache state, shared with fetches.
