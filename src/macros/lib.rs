@@ -1,7 +1,6 @@
 //! [`macro@boxed`] and [`ThreadSafe`], which keep the build of asynchronous code short.
 
-mod boxed;
-mod thread_safe;
+mod expansions;
 
 use proc_macro::TokenStream;
 
@@ -31,7 +30,7 @@ use proc_macro::TokenStream;
 #[proc_macro_attribute]
 pub fn boxed(_arguments: TokenStream, item: TokenStream) -> TokenStream {
     syn::parse(item)
-        .and_then(boxed::expand)
+        .and_then(expansions::boxed::expand)
         .unwrap_or_else(|error| error.into_compile_error().into())
 }
 
@@ -65,6 +64,6 @@ pub fn boxed(_arguments: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_derive(ThreadSafe)]
 pub fn thread_safe(item: TokenStream) -> TokenStream {
     syn::parse(item)
-        .and_then(thread_safe::expand)
+        .and_then(expansions::thread_safe::expand)
         .unwrap_or_else(|error| error.into_compile_error().into())
 }

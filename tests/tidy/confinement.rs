@@ -75,7 +75,7 @@ const UNSAFE_FOLDERS: &[&str] = &["src/vector/kernel/"];
 /// Other files that may contain `unsafe`, with the reason.
 const UNSAFE_FILES: &[(&str, &str)] = &[
     (
-        "src/macros/thread_safe.rs",
+        "src/macros/expansions/thread_safe.rs",
         "implements `Send` and `Sync` after checking each field",
     ),
     (

@@ -8,6 +8,8 @@ use super::tree::{self, Tree, crate_of, is_example, is_shipped, is_test_file, mo
 /// Modules from the bottom up, and their allowed imports. Modules of the same row may not import each other.
 #[rustfmt::skip]
 const LAYERS: &[(&str, &str)] = &[
+    // Macros
+    ("expansions",       ""),
     // Foundations
     ("sequence",         ""),
     ("error",            "sequence"),
