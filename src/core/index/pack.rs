@@ -12,7 +12,7 @@ pub(super) const BLOCK_VALUES: usize = 1_024;
 /// Bytes of one word of all lanes.
 const LINE_BYTES: usize = 128;
 /// Maximum bit width for u32 lanes.
-const NARROW_MAX: u32 = 32;
+const U32_LANE_BITS_MAX: u32 = 32;
 
 type Line = [u8; LINE_BYTES];
 
@@ -50,7 +50,7 @@ pub(super) fn pack(numbers: &[u64; BLOCK_VALUES], width: u32, out: &mut Vec<u8>)
 }
 
 fn lane_layout(width: u32) -> (usize, u32) {
-    if width <= NARROW_MAX {
+    if width <= U32_LANE_BITS_MAX {
         (32, 32)
     } else {
         (16, 64)
@@ -59,7 +59,7 @@ fn lane_layout(width: u32) -> (usize, u32) {
 
 /// Unpacks a block at most 32 bits wide; `None` if it is malformed.
 pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK_VALUES]) -> Option<()> {
-    if width == 0 || width > NARROW_MAX {
+    if width == 0 || width > U32_LANE_BITS_MAX {
         out.fill(0);
         return (width == 0).then_some(());
     }
@@ -95,7 +95,7 @@ pub(super) fn unpack_narrow(bytes: &[u8], width: u32, out: &mut [u32; BLOCK_VALU
 
 /// Unpacks a block of any width; `None` if it is malformed.
 pub(super) fn unpack(bytes: &[u8], width: u32, out: &mut [u64; BLOCK_VALUES]) -> Option<()> {
-    if width <= NARROW_MAX {
+    if width <= U32_LANE_BITS_MAX {
         let mut narrow_values = [0; BLOCK_VALUES];
         unpack_narrow(bytes, width, &mut narrow_values)?;
         for (number, value) in out.iter_mut().zip(&narrow_values) {
@@ -192,7 +192,7 @@ mod tests {
                     "{width}"
                 );
             }
-            if width <= NARROW_MAX {
+            if width <= U32_LANE_BITS_MAX {
                 let mut found = [1; BLOCK_VALUES];
                 unpack_narrow(&bytes, width, &mut found).expect("a block");
                 assert!(found.iter().zip(&numbers).all(|(a, b)| u64::from(*a) == *b));

@@ -42,7 +42,7 @@ const WAVE_MS_HTTP: f64 = 30.0;
 const WAVE_MS_LOCAL: f64 = 0.1;
 /// Typical CPU time in milliseconds: of a request, of a distance or a scanned row, and of a byte from the store.
 const REQUEST_MS: f64 = 0.1;
-const ROW_MS: f64 = 2e-5;
+const COMPUTED_VALUE_MS: f64 = 2e-5;
 const BYTE_MS: f64 = 2e-6;
 
 /// The store traffic of a query.
@@ -180,7 +180,7 @@ pub(crate) async fn estimate(
         work: cold.work,
         duration_ms: REQUEST_MS
             + wave_ms * cached_cost.waves as f64
-            + ROW_MS * computed_values as f64
+            + COMPUTED_VALUE_MS * computed_values as f64
             + BYTE_MS * cached_cost.bytes as f64,
         rows: live_rows(&view),
         limit: limits.max().unwrap_or(0),
