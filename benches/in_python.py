@@ -9,6 +9,7 @@ A query's time includes reading its ids. Memory is what a process grew by after 
 import argparse
 import contextlib
 import importlib
+import itertools
 import statistics
 import tempfile
 import time
@@ -44,25 +45,31 @@ def load_elacsym(rows: Iterable[Batch], folder: str) -> Tune:
     return tune
 
 
-def measure_binding(folder: str, queries: Queries) -> None:
-    """Prints what a call takes in Python beyond the time that the service reports for it."""
-    namespace = open_namespace(folder)
+def time_calls(namespace: Any, queries: Queries, limits: tuple[int, ...]) -> tuple[float, float]:
+    """Median microseconds that a call takes beyond the service's time, and that its rows take. `limits` take turns."""
     added, reading = [], []
-    for query in [*queries.vectors] * 2 * ROUNDS:
+    for query, limit in zip([*queries.vectors] * 2 * ROUNDS, itertools.cycle(limits)):
         began = time.perf_counter_ns()
-        response = namespace.query(rank_by=("vector", "ANN", query), limit=K)
+        response = namespace.query(rank_by=("vector", "ANN", query), limit=limit)
         returned = time.perf_counter_ns()
-        assert len(response.rows) == K
+        assert len(response.rows) == limit
         service_us = response._response.elapsed_us
         del response
         reading.append((time.perf_counter_ns() - returned) / 1000)
         added.append((returned - began) / 1000 - service_us)
-    call, rows = (statistics.median(times[len(times) // 2 :]) for times in (added, reading))
+    return statistics.median(added[len(added) // 2 :]), statistics.median(reading[len(reading) // 2 :])
+
+
+def measure_binding(folder: str, queries: Queries) -> None:
+    namespace = open_namespace(folder)
+    call, rows = time_calls(namespace, queries, (K,))
+    parsed_call, _ = time_calls(namespace, queries, (K, K + 1))
     cpu = time.process_time()
     responses = namespace.query_many(queries.vectors, limit=K)
     cpu = (time.process_time() - cpu) / len(queries)
     recall = queries.recall(responses.to_numpy()[0])
     print(f"  the binding adds {call:.1f} us to a query, and {rows:.1f} us to make and free its {K} rows as objects")
+    print(f"  a query with other options than the last one is parsed: {parsed_call:.1f} us in all")
     print(f"  as one matrix: CPU {cpu * 1e6:.0f} us a query, recall {recall:.4f}")
 
 

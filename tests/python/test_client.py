@@ -130,7 +130,7 @@ def outcome_on_a_new_thread(namespace, arguments):
 def test_repeated_query_gives_the_rows_or_the_error_of_a_first_one(clients):
     books, shared = clients[1].namespace("books"), [0.5, 0.0, 1.0]
     floats = np.array([0.0, 1.0, 0.5])
-    lists = [shared, [1, 0.5, 0], (1.0, 0.0, 0.5), [True, 0.0, 1.0], [1.0, 0.0], [], [np.nan] * 3, [1.0] * 20_000]
+    lists = [shared, [1, 0.5, 0], (1.0, 0.0, 0.5), (1.0, "0", 0.5), [True, 0.0, 1.0], [1.0, 0.0], [], [np.nan] * 3, [1.0] * 20_000]
     arrays = [floats, *map(floats.astype, ["f4", "f2", ">f4"]), floats[::-1], floats[None], floats[:0], np.ones(20_000)]
     vectors = [*lists, *arrays, np.array([1, np.inf, 0], "f4"), np.ma.masked_equal(floats, 1), "AACAPwAAAAAAAAAA", None]
     query = {"rank_by": ("vector", "ANN", shared), "limit": 1}
@@ -156,6 +156,19 @@ def test_repeated_query_gives_the_rows_or_the_error_of_a_first_one(clients):
         for arguments, first_outcome in zip(queries, expected, strict=True):
             outcome(books, before)
             assert outcome(books, arguments) == first_outcome, (before, arguments)
+
+
+def test_repeated_query_tells_dates_and_uuids_by_their_text(clients):
+    notes = clients[1].namespace("notes")
+    noon = datetime.datetime(2020, 1, 1, 12, tzinfo=datetime.UTC)
+    same_instant = noon.astimezone(datetime.timezone(datetime.timedelta(hours=1)))
+    values = [noon, same_instant, noon.date(), uuid.UUID(int=1), uuid.UUID(int=2)]
+    rows = [{"id": index, "vector": [1, 0], "text": value} for index, value in enumerate(values)]
+    notes.write(upsert_rows=rows, distance_metric="cosine_distance", schema={"text": "string"})
+    for indexes in itertools.product(range(len(values)), repeat=2):
+        for index in indexes:
+            found = notes.query(rank_by=("vector", "ANN", [1.0, 0.0]), filters=("text", "Eq", values[index]), limit=9)
+            assert [row.id for row in found.rows] == [index]
 
 
 def test_query_reads_each_iterator_once(clients):

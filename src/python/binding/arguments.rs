@@ -3,6 +3,7 @@
 use std::slice;
 
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple};
 
 /// Larger arguments are not recorded, so that a long filter is not kept alive.
@@ -12,14 +13,20 @@ const PARTS_MAX: usize = 256;
 #[derive(Debug)]
 enum Part {
     Scalar(Py<PyAny>),
-    Sequence { length: usize },
-    Dict { length: usize },
+    /// Compared by identity: equal times in two zones have different text.
+    DateOrUuid(Py<PyAny>),
+    Sequence {
+        length: usize,
+    },
+    Dict {
+        length: usize,
+    },
     Vector,
 }
 
 /// Arguments with a gap for one vector.
 ///
-/// Only built-in types count, and no subclass: reading others runs Python code, or uses up an iterator.
+/// Only types of the standard library count, and no subclass: others may have changed, or be used up by reading.
 #[derive(Debug)]
 pub(super) struct Arguments(Vec<Part>);
 
@@ -61,13 +68,22 @@ fn record(value: &Bound<'_, PyAny>, vector: &Bound<'_, PyAny>, parts: &mut Vec<P
         parts.push(Part::Dict { length: dict.len() });
         dict.iter()
             .all(|(key, item)| record(&key, vector, parts) && record(&item, vector, parts))
-    } else {
+    } else if is_scalar(value) {
         parts.push(Part::Scalar(value.clone().unbind()));
-        is_immutable(value)
+        true
+    } else {
+        parts.push(Part::DateOrUuid(value.clone().unbind()));
+        is_date_or_uuid(value)
     }
 }
 
-fn is_immutable(value: &Bound<'_, PyAny>) -> bool {
+fn is_date_or_uuid(value: &Bound<'_, PyAny>) -> bool {
+    static TYPES: PyOnceLock<Py<PyTuple>> = PyOnceLock::new();
+    let types = TYPES.import(value.py(), "elacsym._values", "DATE_AND_UUID_TYPES");
+    types.is_ok_and(|types| types.iter().any(|class| class.is(value.get_type())))
+}
+
+fn is_scalar(value: &Bound<'_, PyAny>) -> bool {
     value.is_none()
         || value.is_exact_instance_of::<PyString>()
         || value.is_exact_instance_of::<PyInt>()
@@ -82,6 +98,7 @@ fn is_same<'py>(
 ) -> bool {
     match parts.next() {
         Some(Part::Scalar(scalar)) => value.is(scalar) || is_equal(value, scalar.bind(value.py())),
+        Some(Part::DateOrUuid(object)) => value.is(object),
         Some(Part::Sequence { length }) => match value.cast_exact::<PyTuple>() {
             Ok(tuple) => {
                 tuple.len() == *length

@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 
 use super::documents::WriteInput;
 use super::errors::{exception, named};
-use super::response::Response;
+use super::response::{Outcome, Response};
 use super::server::Server;
 use super::session::{Session, admit};
 use super::upload::{Purpose, Upload};
@@ -98,11 +98,8 @@ impl Database {
         timeout: Option<f64>,
     ) -> PyResult<Response> {
         let (session, mut body) = (self.session(py)?, parse_query(fields)?);
-        session.run(
-            py,
-            timeout,
-            run_query(session.caller(), namespace, &mut body),
-        )
+        let work = run_query(session.caller(), namespace, &mut body);
+        session.run(py, timeout, work).map(Response::from)
     }
 
     /// Runs a vector query once for each of `vectors`, in place of its own.
@@ -135,7 +132,7 @@ impl Database {
                     responses.sort_unstable_by_key(|(index, _)| *index);
                     return Ok(responses
                         .into_iter()
-                        .map(|(_, response)| response)
+                        .map(|(_, response)| Response::from(response))
                         .collect());
                 };
                 let (index, response) = outcome.map_err(|error| {
@@ -281,17 +278,17 @@ pub(super) async fn run_query(
     caller: &Caller,
     namespace: &str,
     body: &mut QueryBody,
-) -> Result<Response> {
+) -> Result<Outcome> {
     let clock = caller.service().clock();
     let began_us = clock.monotonic_us();
     let response = admit(caller, namespace, Action::Read)?
         .run_query(body)
         .await?;
-    Ok(Response::new(
+    Ok(Outcome {
         response,
-        body.format,
-        clock.monotonic_us() - began_us,
-    ))
+        format: body.format,
+        elapsed_us: clock.monotonic_us() - began_us,
+    })
 }
 
 fn decode_parts(py: Python<'_>, job: &str, segments: &str) -> PyResult<(LoadJob, Vec<Segment>)> {

@@ -114,24 +114,20 @@ fn finite(py: Python<'_>, number: f64) -> PyResult<f64> {
     }
 }
 
-/// Replaces `values` with those of a NumPy array or a list of at most `length_max` finite floats. Returns false for anything else,
-/// without running Python code.
+/// Replaces `values` with those of a NumPy array, a list or a tuple of at most `length_max` finite floats. Returns false for
+/// anything else, without running Python code.
 pub(super) fn read_floats(
     value: &Bound<'_, PyAny>,
     length_max: usize,
     values: &mut Vec<f64>,
 ) -> bool {
     values.clear();
-    let is_read = match value.cast_exact::<PyList>() {
-        Ok(list) if list.len() <= length_max => {
-            values.extend(
-                list.iter()
-                    .map_while(|item| Some(item.cast_exact::<PyFloat>().ok()?.value())),
-            );
-            values.len() == list.len()
-        }
-        Ok(_) => false,
-        Err(_) => read_array(value, length_max, values).unwrap_or(false),
+    let is_read = if let Ok(list) = value.cast_exact::<PyList>() {
+        list.len() <= length_max && read_items(list.iter(), values)
+    } else if let Ok(tuple) = value.cast_exact::<PyTuple>() {
+        tuple.len() <= length_max && read_items(tuple.iter(), values)
+    } else {
+        read_array(value, length_max, values).unwrap_or(false)
     };
     // Without an early exit, so that it is vectorized.
     is_read
@@ -139,6 +135,18 @@ pub(super) fn read_floats(
         && values
             .iter()
             .fold(true, |is_finite, number| is_finite & number.is_finite())
+}
+
+/// Appends the items up to the first that is no float, and returns whether all were.
+fn read_items<'py>(
+    mut items: impl Iterator<Item = Bound<'py, PyAny>>,
+    values: &mut Vec<f64>,
+) -> bool {
+    items.all(|item| {
+        item.cast_exact::<PyFloat>()
+            .map(|number| values.push(number.value()))
+            .is_ok()
+    })
 }
 
 /// The numbers of a one-dimensional array of floats; `None` for anything else.

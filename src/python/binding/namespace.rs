@@ -9,6 +9,7 @@ use pyo3::types::{PyDict, PyTuple};
 use super::database::{Database, run_query};
 use super::output::Instances;
 use super::prepared::PreparedQuery;
+use super::response::Response;
 
 /// The base of the package's `Namespace`, which adds the other calls.
 #[pyclass(frozen, subclass, module = "elacsym._native")]
@@ -53,14 +54,15 @@ impl Namespace {
         }
         let session = self.database.get().session(py)?;
         let mut query = PreparedQuery::of(&fields.map_or_else(|| PyDict::new(py), Bound::clone))?;
-        let work = run_query(session.caller(), &self.id, &mut query.body);
-        let response = session.run(py, query.timeout, work)?;
-        query.keep();
+        // Before the search, which evicts Python's allocator from the processor's caches.
         let responses = RESPONSES.get_or_try_init(py, || {
             Instances::of(&py.import("elacsym.results")?.getattr("QueryResponse")?)
         })?;
-        let result = responses.create(py)?;
-        result.setattr(intern!(py, "_response"), response)?;
+        let (result, response) = (responses.create(py)?, Bound::new(py, Response::default())?);
+        result.setattr(intern!(py, "_response"), &response)?;
+        let work = run_query(session.caller(), &self.id, &mut query.body);
+        response.get().fill(session.run(py, query.timeout, work)?);
+        query.keep();
         Ok(result)
     }
 }

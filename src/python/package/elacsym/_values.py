@@ -9,6 +9,8 @@ import sys
 import uuid
 from collections.abc import Iterable, Mapping, Sized
 
+DATE_AND_UUID_TYPES = (datetime.date, datetime.datetime, uuid.UUID)
+
 
 def to_plain(value: object) -> object:
     """Converts one level of a value. Raises `TypeError` for a type without an obvious meaning."""
