@@ -130,9 +130,11 @@ def outcome_on_a_new_thread(namespace, arguments):
 def test_repeated_query_gives_the_rows_or_the_error_of_a_first_one(clients):
     books, shared = clients[1].namespace("books"), [0.5, 0.0, 1.0]
     floats = np.array([0.0, 1.0, 0.5])
-    lists = [shared, [1, 0.5, 0], (1.0, 0.0, 0.5), (1.0, "0", 0.5), [True, 0.0, 1.0], [1.0, 0.0], [], [np.nan] * 3, [1.0] * 20_000]
+    lists = [shared, [1, 0.5, 0], [True, 0.0, 1.0], [1.0, 0.0], [], [np.nan] * 3, [1.0] * 20_000]
+    tuples = [(1.0, 0.0, 0.5), (1.0, "0", 0.5)]
     arrays = [floats, *map(floats.astype, ["f4", "f2", ">f4"]), floats[::-1], floats[None], floats[:0], np.ones(20_000)]
-    vectors = [*lists, *arrays, np.array([1, np.inf, 0], "f4"), np.ma.masked_equal(floats, 1), "AACAPwAAAAAAAAAA", None]
+    others = [np.array([1, np.inf, 0], "f4"), np.ma.masked_equal(floats, 1), "AACAPwAAAAAAAAAA", None]
+    vectors = [*lists, *tuples, *arrays, *others]
     query = {"rank_by": ("vector", "ANN", shared), "limit": 1}
     queries = [
         *(query | {"rank_by": ("vector", "ANN", vector)} for vector in vectors),
