@@ -12,7 +12,7 @@ use pyo3::types::PyList;
 use super::errors::exception;
 use super::{output, tables};
 
-/// What the service has returned for a query request.
+/// The response of the service, with its format and the time that it took.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) response: QueryResponse,
