@@ -1,9 +1,15 @@
 """Several processes on one directory."""
 
+import contextlib
 import json
+import select
 import signal
+import socket
+import socketserver
+import threading
 import time
 from random import Random
+from urllib.parse import urlsplit
 
 import pytest
 from clients import WITH_KEYS, Node
@@ -119,6 +125,55 @@ def test_calls_between_servers_refuse_api_keys_and_tokens_made_from_the_heartbea
     tokens = [f"{record['id']}.{proof}" for record in records for proof in ("", record["public_key"], "A" * 86 + "==")]
     for token in ["", server.key, *tokens]:
         assert server.http("POST", "/internal/call", b"\xa4Ping", **{"elacsym-server": token})[0] == 401
+        assert server.http("GET", "/internal/call", upgrade="elacsym-calls", **{"elacsym-server": token})[0] == 401
+
+
+class Relay(socketserver.BaseRequestHandler):
+    """A proxy in front of a server that notes the first line of each connection."""
+
+    def handle(self):
+        proxy, first_bytes = self.server, self.request.recv(1 << 16)
+        proxy.first_lines.append(first_bytes.split(b"\r\n")[0])
+        if proxy.refuses_upgrades and b"upgrade:" in first_bytes:
+            self.request.sendall(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 2\r\n\r\nno")
+            self.request.recv(1)
+            return
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", proxy.target_port)) as target:
+            target.sendall(first_bytes)
+            other_end = {target: self.request, self.request: target}
+            while ready := select.select(other_end, [], [], 30)[0]:
+                if not (chunk := ready[0].recv(1 << 16)):
+                    return
+                other_end[ready[0]].sendall(chunk)
+
+
+@pytest.mark.parametrize("refuses_upgrades", [False, True])
+def test_small_and_large_writes_are_forwarded_whether_or_not_a_proxy_allows_upgrades(processes, refuses_upgrades):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as proxy:
+        proxy.daemon_threads, proxy.refuses_upgrades, proxy.first_lines = True, refuses_upgrades, []
+        behind = Node(processes, WITH_KEYS, f"--set=fleet.advertise_port={proxy.server_address[1]}")
+        proxy.target_port = urlsplit(behind.url).port
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        try:
+            other = Node(processes, WITH_KEYS)
+            eventually(lambda: statuses(behind) == statuses(other) == ["Connected"] * 2)
+            for text in ("small", "large" * 20_000):
+                n_before = calls([other], "write")
+                # Each name has its own preferred server.
+                for name in range(64):
+                    path = f"/v2/namespaces/{text[:5]}{name}"
+                    for row in range(2):
+                        write = {"upsert_rows": [{"id": row, "text": text}]}
+                        other.post(path, write | {"schema": {"text": {"type": "string", "filterable": False}}})
+                    if calls([other], "write") > n_before:
+                        break
+                assert calls([other], "write") > n_before
+                query = {"rank_by": ["id", "asc"], "top_k": 3, "include_attributes": ["text"]}
+                assert [row["text"] for row in behind.post(f"{path}/query", query)["rows"]] == [text] * 2
+                has_posted = b"POST /internal/call HTTP/1.1" in proxy.first_lines
+                assert has_posted == (refuses_upgrades or text != "small")
+        finally:
+            proxy.shutdown()
 
 
 def test_operation_is_polled_and_a_load_resumed_through_another_server(processes):

@@ -65,4 +65,15 @@ impl PeerCaller {
         }
         .boxed()
     }
+
+    /// Like [`answer`](Self::answer), for a call that has been read and is small enough to decode on the event loop.
+    pub async fn answer_small(&self, message: &[u8]) -> Result<Vec<u8>> {
+        let parts = self.service.parts();
+        if let Ok(_permit) = parts.budget.reserve(EXPANSION * message.len() as u64).await
+            && let Ok(request) = PeerRequest::decode(message)
+        {
+            return parts.engine.answer_peer(&self.peer, request).await.encode();
+        }
+        PeerResponse::Declined.encode()
+    }
 }

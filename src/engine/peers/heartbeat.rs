@@ -18,8 +18,8 @@ use crate::store::{GetOutcome, ListEntry};
 /// Intervals between heartbeats, milliseconds. A server without peers can wait, since a newcomer calls it.
 const INTERVAL_MS: u64 = 10_000;
 const LONE_INTERVAL_MS: u64 = 60_000;
-/// Interval between looks for a reason to list early. Anyone can pose as a newcomer, so it also bounds what that costs.
-const CHECK_MS: u64 = 500;
+/// The pause after a listing for a newcomer. Anyone can pose as one, so this bounds what that costs.
+const PAUSE_MS: u64 = 500;
 const TIMEOUT_MS: u64 = 5_000;
 /// The age, by the store's clock, at which a heartbeat or a place in a queue is deleted.
 const RETENTION_MS: i64 = 150_000;
@@ -34,18 +34,20 @@ impl Fleet {
     pub(crate) async fn run_heartbeats(&self) {
         let mut last_beat_ms = self.clock.monotonic_ms();
         loop {
-            sleep_ms(CHECK_MS).await;
             let interval_ms = if self.is_alone() {
                 LONE_INTERVAL_MS
             } else {
                 INTERVAL_MS
             };
-            if self.clock.monotonic_ms() >= last_beat_ms + interval_ms {
-                self.beat().await;
-                last_beat_ms = self.clock.monotonic_ms();
-            } else if self.has_unknown_caller.swap(false, Ordering::Relaxed) {
+            let wait_ms = (last_beat_ms + interval_ms).saturating_sub(self.clock.monotonic_ms());
+            let newcomer = self.unknown_caller.notified();
+            if wait_ms > 0 && within_ms(wait_ms, newcomer).await.is_some() {
                 // After a failure the newcomer calls again.
                 within_ms(TIMEOUT_MS, self.read_heartbeats()).await;
+                sleep_ms(PAUSE_MS).await;
+            } else {
+                self.beat().await;
+                last_beat_ms = self.clock.monotonic_ms();
             }
         }
     }

@@ -16,6 +16,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use self::quotas::LimitedNames;
 use crate::error::Result;
@@ -58,7 +59,7 @@ pub(crate) struct Fleet {
     key: u64,
     peers: ArcSwap<Vec<Arc<Peer>>>,
     limited_names: LimitedNames,
-    has_unknown_caller: AtomicBool,
+    unknown_caller: Notify,
     reaches_bucket: AtomicBool,
     n_placements: AtomicUsize,
     transport: Arc<dyn Transport>,
@@ -88,7 +89,7 @@ impl Fleet {
             warm_names: Mutex::default(),
             peers: ArcSwap::default(),
             limited_names: LimitedNames::default(),
-            has_unknown_caller: AtomicBool::new(false),
+            unknown_caller: Notify::new(),
             reaches_bucket: AtomicBool::new(true),
             n_placements: AtomicUsize::new(0),
             transport,
@@ -116,7 +117,7 @@ impl Fleet {
             .find(|peer| peer.record.id == id)
             .cloned();
         if peer.is_none() && id != self.record.id {
-            self.has_unknown_caller.store(true, Ordering::Relaxed);
+            self.unknown_caller.notify_one();
         }
         peer
     }

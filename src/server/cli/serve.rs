@@ -82,10 +82,12 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
 
     node.start_background(&settings);
     let service = Service::new(app);
+    let peer_connections = Arc::<Tasks>::default();
     let http_router = peers::with_route(
         http::service_router(service.clone()),
         service.clone(),
         identity,
+        Arc::clone(&peer_connections),
     );
     let ports = [
         (http_socket, tls, http_router),
@@ -116,6 +118,7 @@ async fn run(settings: Settings, demo: Option<Demo>) -> Result<()> {
     let finish_shutdown = async {
         let open_requests = OptionFuture::from((!has_stopped).then_some(server));
         futures::join!(node.engine().hand_over(), open_requests);
+        peer_connections.join_all().await;
         node.finish().await;
         drop(fleet_tasks);
         node.engine().leave_fleet().await;

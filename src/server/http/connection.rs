@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::runtime::clock::sleep_ms;
+use crate::runtime::event_loops::Assignment;
 
 /// Looks that the watchdog takes within its timeout.
 const CHECKS_PER_TIMEOUT: u64 = 4;
@@ -58,11 +59,12 @@ impl Activity {
     }
 }
 
-/// A socket that reports its writes. Holds the connection's permit, also after an upgrade to a WebSocket.
+/// A socket that reports its writes. Holds the connection's permit and its place on an event loop, also after an upgrade.
 pub(super) struct Socket {
     pub(super) stream: TcpStream,
     pub(super) activity: Arc<Activity>,
     pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) _loop_assignment: Assignment,
 }
 
 impl Socket {

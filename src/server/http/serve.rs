@@ -144,7 +144,6 @@ pub async fn serve(
             let loop_assignment = event_loops.assign();
             let runtime = loop_assignment.runtime.clone();
             let task = RepollFuture::new(async move {
-                let _loop_assignment = loop_assignment;
                 let (Ok(stream), activity) =
                     (TcpStream::from_std(stream), Arc::<Activity>::default())
                 else {
@@ -154,6 +153,7 @@ pub async fn serve(
                     stream,
                     activity: Arc::clone(&activity),
                     _permit: permit,
+                    _loop_assignment: loop_assignment,
                 });
                 tokio::select! {
                     biased;

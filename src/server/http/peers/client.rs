@@ -5,12 +5,13 @@ use std::fmt;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use axum::http::{Request, Response, header};
+use axum::http::{HeaderMap, Request, Response, StatusCode, header};
 use bytes::Bytes;
 use elacsym_api::access::Identity;
 use futures::FutureExt;
-use futures::future::{BoxFuture, Either, select};
+use futures::future::{BoxFuture, Either, join, select};
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -18,7 +19,8 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::runtime::{self, Handle};
 
-use super::{PATH, TOKEN, token_of};
+use super::frames::{CALL_BYTES_MAX, Frames, PROTOCOL};
+use super::{PATH, TOKEN, TRACEPARENT, token_of};
 use crate::engine::Transport;
 use crate::error::{Error, Result};
 use crate::fleet::{ServerId, ServerRecord};
@@ -47,11 +49,22 @@ struct Pool {
 }
 
 struct Connection {
-    sender: http1::SendRequest<Full<Bytes>>,
-    driver: Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>,
+    protocol: Protocol,
+    /// Whether it carries the calls that fit a frame, or the others.
+    is_for_small_calls: bool,
     /// The event loop that watches its socket.
     runtime: runtime::Id,
     used_at_ms: u64,
+}
+
+enum Protocol {
+    Frames(Frames),
+    Http(HttpConnection),
+}
+
+struct HttpConnection {
+    sender: http1::SendRequest<Full<Bytes>>,
+    driver: Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>,
 }
 
 impl fmt::Debug for PeerClient {
@@ -71,7 +84,7 @@ impl PeerClient {
         }
     }
 
-    fn take_idle(&self, server: ServerId) -> Option<Connection> {
+    fn take_idle(&self, server: ServerId, is_small: bool) -> Option<Connection> {
         let (mut pool, now_ms, runtime) = (
             self.pool.lock(),
             self.clock.monotonic_ms(),
@@ -85,16 +98,16 @@ impl PeerClient {
             });
         }
         let connections = pool.idle_connections.get_mut(&server)?;
-        let position = connections
-            .iter()
-            .rposition(|connection| connection.runtime == runtime)?;
+        let position = connections.iter().rposition(|connection| {
+            connection.runtime == runtime && connection.is_for_small_calls == is_small
+        })?;
         Some(connections.remove(position))
     }
 
-    async fn connect(&self, server: &ServerRecord) -> Result<Connection, Failure> {
+    async fn open_stream(&self, server: &ServerRecord) -> Result<Box<dyn Stream>, Failure> {
         let socket = TcpStream::connect((server.host.as_str(), server.port)).await?;
         socket.set_nodelay(true)?;
-        let stream: Box<dyn Stream> = match &self.tls {
+        Ok(match &self.tls {
             Some(tls) => Box::new(
                 tls.peer_connector()
                     .await?
@@ -102,66 +115,117 @@ impl PeerClient {
                     .await?,
             ),
             None => Box::new(socket),
-        };
-        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        Ok(Connection {
-            sender,
-            driver: Box::pin(driver),
-            runtime: Handle::current().id(),
-            used_at_ms: 0,
         })
+    }
+
+    async fn connect(&self, server: &ServerRecord, is_small: bool) -> Result<Protocol, Failure> {
+        if is_small && let Some(frames) = self.upgrade(server).await? {
+            return Ok(Protocol::Frames(frames));
+        }
+        let stream = TokioIo::new(self.open_stream(server).await?);
+        let (sender, driver) = http1::handshake(stream).await?;
+        let driver = Box::pin(driver);
+        Ok(Protocol::Http(HttpConnection { sender, driver }))
+    }
+
+    /// Opens a connection for frames; `None` if an earlier release or a proxy on the way refuses that.
+    async fn upgrade(&self, server: &ServerRecord) -> Result<Option<Frames>, Failure> {
+        let request = Request::get(PATH)
+            .header(header::HOST, "elacsym")
+            .header(header::CONNECTION, "upgrade")
+            .header(header::UPGRADE, PROTOCOL)
+            .header(TOKEN, &*self.identity.token_for(server.id))
+            .body(Full::<Bytes>::default())?;
+        let stream = TokioIo::new(self.open_stream(server).await?);
+        let (mut sender, driver) = http1::handshake(stream).await?;
+        // Dropping the sender and the response ends the driver.
+        let frames = async move {
+            let response = sender.send_request(request).await?;
+            // A server that does not know this one yet has not refused the protocol.
+            if !matches!(
+                response.status(),
+                StatusCode::SWITCHING_PROTOCOLS | StatusCode::UNAUTHORIZED
+            ) {
+                return Ok(None);
+            }
+            self.verify(server, &response)?;
+            let upgraded = hyper::upgrade::on(response).await?;
+            let parts = upgraded
+                .downcast::<TokioIo<Box<dyn Stream>>>()
+                .map_err(|_| "the upgraded connection is of another type")?;
+            Ok(Some(Frames::new(parts.io.into_inner())))
+        };
+        join(frames.boxed(), driver.with_upgrades().boxed()).await.0
     }
 
     /// Never repeats a call: a caller whose call fails does the work itself.
     async fn exchange(&self, server: &ServerRecord, body: Bytes) -> Result<Bytes, Failure> {
-        let mut connection = match self.take_idle(server.id) {
+        let is_small = body.len() <= CALL_BYTES_MAX;
+        let mut connection = match self.take_idle(server.id, is_small) {
             Some(connection) => connection,
-            None => Box::pin(self.connect(server)).await?,
+            None => Connection {
+                protocol: Box::pin(self.connect(server, is_small)).await?,
+                is_for_small_calls: is_small,
+                runtime: Handle::current().id(),
+                used_at_ms: 0,
+            },
         };
-        let request = Request::post(PATH)
-            .header(header::HOST, "elacsym")
-            .header(TOKEN, &*self.identity.token_for(server.id));
-        let mut request = request.body(Full::new(body))?;
-        Span::current().inject(request.headers_mut());
-        let (sender, driver) = (&mut connection.sender, &mut connection.driver);
-        let response = async {
-            sender.ready().await?;
-            self.read_response(server, sender.send_request(request).await?)
-                .await
-        };
-        let bytes = match select(pin!(response), driver).await {
-            Either::Left((bytes, _)) => bytes?,
-            // A server that shuts down closes the connection after its answer.
-            Either::Right((outcome, response)) => {
-                outcome?;
-                return response.now_or_never().ok_or("the connection was closed")?;
+        let mut trace_headers = HeaderMap::new();
+        Span::current().inject(&mut trace_headers);
+        let (answer, is_open) = match &mut connection.protocol {
+            Protocol::Frames(frames) => {
+                let traceparent = trace_headers.get(TRACEPARENT);
+                let traceparent = traceparent.map_or(&[][..], |value| value.as_bytes());
+                (frames.call(traceparent, &body).await?.into(), true)
             }
+            Protocol::Http(http) => Box::pin(self.post(server, http, trace_headers, body)).await?,
         };
-        connection.used_at_ms = self.clock.monotonic_ms();
-        self.pool
-            .lock()
-            .idle_connections
-            .entry(server.id)
-            .or_default()
-            .push(connection);
-        Ok(bytes)
+        if is_open {
+            connection.used_at_ms = self.clock.monotonic_ms();
+            let mut pool = self.pool.lock();
+            let connections = pool.idle_connections.entry(server.id).or_default();
+            connections.push(connection);
+        }
+        Ok(answer)
     }
 
-    async fn read_response(
+    /// Returns the answer, and whether the connection is still open.
+    async fn post(
         &self,
         server: &ServerRecord,
-        response: Response<hyper::body::Incoming>,
-    ) -> Result<Bytes, Failure> {
-        if !response.status().is_success()
-            || !self.identity.verify(server, token_of(response.headers()))
-        {
-            return Err(format!(
-                "expected status 200 with the server's token, found status {}",
-                response.status()
-            )
-            .into());
+        HttpConnection { sender, driver }: &mut HttpConnection,
+        trace_headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<(Bytes, bool), Failure> {
+        let mut request = Request::post(PATH)
+            .header(header::HOST, "elacsym")
+            .header(TOKEN, &*self.identity.token_for(server.id))
+            .body(Full::new(body))?;
+        request.headers_mut().extend(trace_headers);
+        let answer = async {
+            sender.ready().await?;
+            let response = sender.send_request(request).await?;
+            self.verify(server, &response)?;
+            Ok::<_, Failure>(response.into_body().collect().await?.to_bytes())
+        };
+        match select(pin!(answer), driver).await {
+            Either::Left((answer, _)) => Ok((answer?, true)),
+            // A server that shuts down closes the connection after its answer.
+            Either::Right((outcome, answer)) => {
+                outcome?;
+                let answer = answer.now_or_never().ok_or("the connection was closed")?;
+                Ok((answer?, false))
+            }
         }
-        Ok(response.into_body().collect().await?.to_bytes())
+    }
+
+    /// Checks that the server itself has answered. It shows its token only if it accepts the request.
+    fn verify(&self, server: &ServerRecord, response: &Response<Incoming>) -> Result<(), Failure> {
+        if self.identity.verify(server, token_of(response.headers())) {
+            return Ok(());
+        }
+        let status = response.status();
+        Err(format!("expected the server's token, found status {status} without it").into())
     }
 }
 

@@ -4,21 +4,27 @@
 
 mod address;
 mod client;
+mod frames;
 
 use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::post;
+use axum::routing::{MethodFilter, on};
 use elacsym_api::access::Identity;
 use elacsym_api::{Body, Service};
 use hyper::body::Body as _;
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto::upgrade::downcast;
 
+use self::frames::{Frames, PROTOCOL};
 use super::body::byte_stream;
+use super::connection::Transport;
 use super::error::Problem;
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::runtime::tasks::Tasks;
 use crate::telemetry::Span;
 
 pub(crate) use self::address::own_record;
@@ -27,15 +33,25 @@ pub(crate) use self::client::PeerClient;
 const PATH: &str = "/internal/call";
 /// The header in which both sides say who they are.
 const TOKEN: HeaderName = HeaderName::from_static("elacsym-server");
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// Adds the route, outside the router's layers: API keys, request logs and timeouts belong to the server that got the request.
-pub(crate) fn with_route(router: Router, service: Service, identity: Arc<Identity>) -> Router {
+///
+/// Upgraded connections run in `tasks`, and end once the server drains.
+pub(crate) fn with_route(
+    router: Router,
+    service: Service,
+    identity: Arc<Identity>,
+    tasks: Arc<Tasks>,
+) -> Router {
     let handler = move |request: Request| async move {
-        answer(&service, &identity, request)
-            .await
-            .unwrap_or_else(|error| Problem::from(error).render("", HeaderMap::new()))
+        let response = match *request.method() {
+            Method::GET => upgrade(service, identity, &tasks, request),
+            _ => answer(&service, &identity, request).await,
+        };
+        response.unwrap_or_else(|error| Problem::from(error).render("", HeaderMap::new()))
     };
-    router.route(PATH, post(handler))
+    router.route(PATH, on(MethodFilter::GET.or(MethodFilter::POST), handler))
 }
 
 fn token_of(headers: &HeaderMap) -> &str {
@@ -45,13 +61,45 @@ fn token_of(headers: &HeaderMap) -> &str {
         .unwrap_or_default()
 }
 
+fn upgrade(
+    service: Service,
+    identity: Arc<Identity>,
+    tasks: &Tasks,
+    request: Request,
+) -> Result<Response> {
+    let token = token_of(request.headers()).to_owned();
+    let reply_token = service
+        .authenticate_peer(&identity, &token)?
+        .reply_token(&identity);
+    let protocol = request.headers().get(header::UPGRADE);
+    if protocol.is_none_or(|protocol| protocol != PROTOCOL) {
+        return Err(Error::invalid(format!(
+            "expected the header `Upgrade: {PROTOCOL}`, found {protocol:?}: use POST"
+        )));
+    }
+    let upgraded = hyper::upgrade::on(request);
+    tasks.spawn(async move {
+        // The caller sends nothing before it has the response, so no bytes are buffered.
+        if let Ok(Ok(parts)) = upgraded.await.map(downcast::<TokioIo<Box<dyn Transport>>>) {
+            let frames = Frames::new(parts.io.into_inner());
+            frames.serve(&service, &identity, &token).await;
+        }
+    });
+    let headers = [
+        (header::CONNECTION, "upgrade"),
+        (header::UPGRADE, PROTOCOL),
+        (TOKEN, &*reply_token),
+    ];
+    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+}
+
 async fn answer(service: &Service, identity: &Identity, request: Request) -> Result<Response> {
     let caller = service.authenticate_peer(identity, token_of(request.headers()))?;
     let span = Span::continuing(
         "fleet.answer",
         request
             .headers()
-            .get("traceparent")
+            .get(TRACEPARENT)
             .and_then(|value| value.to_str().ok()),
     );
     let body = Body {
