@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::decoder::decode;
 use super::report::ServerReport;
 use super::scans::{Rerank, Scan, ScanResult};
 use super::tickets::Intent;
@@ -168,7 +169,7 @@ impl PeerRequest {
 
     /// Decodes a call. Errors: `Malformed`.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        rmp_serde::from_slice(bytes).map_err(decoding_error)
+        decode(bytes).map_err(decoding_error)
     }
 }
 
@@ -180,7 +181,7 @@ impl PeerResponse {
 
     /// Decodes an answer. Errors: `Malformed`.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        rmp_serde::from_slice(bytes).map_err(decoding_error)
+        decode(bytes).map_err(decoding_error)
     }
 }
 
@@ -188,7 +189,7 @@ fn encoding_error(error: rmp_serde::encode::Error) -> Error {
     Error::internal("cannot encode a message to another server").with_source(error)
 }
 
-fn decoding_error(error: rmp_serde::decode::Error) -> Error {
+fn decoding_error(error: serde::de::value::Error) -> Error {
     Error::malformed("cannot decode the message of another server, which may run another release")
         .with_source(error)
 }
@@ -232,7 +233,7 @@ mod tests {
         });
         let sent = PortableBatch::new(&batch).expect("no conditions");
         let bytes = rmp_serde::to_vec_named(&sent).expect("an encoding");
-        let received: PortableBatch = rmp_serde::from_slice(&bytes).expect("a batch");
+        let received: PortableBatch = decode(&bytes).expect("a batch");
         assert_eq!(received.into_batch().expect("a batch").schema, batch.schema);
     }
 }
