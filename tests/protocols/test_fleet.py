@@ -78,6 +78,41 @@ def test_sharded_queries_equal_those_of_one_server_under_keys_history_a_pause_an
     assert recall.sharded >= 0.95 * recall.total > 0
 
 
+def test_only_the_root_calls_for_reranks_when_another_server_scans_the_index(processes):
+    """With two shards, one of the three servers has no share, and so scans nothing."""
+    flags = ["--set=compaction.target_rows=1000", "--set=vector_index.min_rows=1000", "--set=cache.result_size=0B"]
+    servers, random = start(processes, *flags), Random(1)
+    for first in range(0, 16_000, 1_000):
+        write = workload.write(random, range(first, first + 1_000), 16_000)
+        servers[0].post(BOOKS, write | {"sharding": {"num_shards": 2}})
+        servers[0].operate("flush")
+    servers[0].operate("compact")
+    n_remote_scanners = 0
+    for root in servers:
+        others = [server for server in servers if server is not root]
+        queries = [{"filters": ["shelf", "Lt", random.choice([5, 20])], "limit": 30} for _ in range(20)]
+        vectors = [workload.vector(random) for _ in queries]
+
+        def search(kind, root=root, queries=queries, vectors=vectors):
+            bodies = [
+                query | {"rank_by": ["vector", kind, vector]} for query, vector in zip(queries, vectors, strict=True)
+            ]
+            return [root.post(f"{BOOKS}/query", body)["rows"] for body in bodies]
+
+        truths = search("kNN")
+        n_scans, n_reranks, n_by_others = calls([root], "scan"), calls([root], "rerank"), calls(others, "rerank")
+        # The second time, the scanner has its own vectors cached.
+        for _ in range(2):
+            results = search("ANN")
+            assert all(len({row["id"] for row in rows}) == 30 for rows in results)
+            n_found = sum(row in truth for rows, truth in zip(results, truths, strict=True) for row in rows)
+            assert n_found >= 0.95 * 30 * len(queries)
+        assert calls(others, "rerank") == n_by_others
+        assert calls([root], "rerank") - n_reranks <= 2 * 2 * len(queries)
+        n_remote_scanners += calls([root], "scan") > n_scans and calls([root], "rerank") > n_reranks
+    assert n_remote_scanners > 0
+
+
 def test_forwarded_write_has_the_response_the_author_and_the_quota_of_a_direct_one(processes):
     servers = start(processes, size=2)
     servers[0].post("/v1/admin/namespaces", {"id": "books", "quotas": {"max_vectors": 4}})

@@ -196,7 +196,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     type Error = Error;
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit ignored_any
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f64 char str string bytes byte_buf unit ignored_any
     }
 
     fn is_human_readable(&self) -> bool {
@@ -215,6 +215,18 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             Token::Bytes(value) => visitor.visit_borrowed_bytes(value),
             Token::Array(length) => self.enter(length)?.read(|array| visitor.visit_seq(array)),
             Token::Map(length) => self.enter(length)?.read(|map| visitor.visit_map(map)),
+        }
+    }
+
+    /// Vectors are most of the bytes of a call.
+    #[inline]
+    fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        match self.bytes.split_first_chunk::<5>() {
+            Some(([marker, bytes @ ..], rest)) if *marker == Marker::F32.to_u8() => {
+                self.bytes = rest;
+                visitor.visit_f32(f32::from_be_bytes(*bytes))
+            }
+            _ => self.deserialize_any(visitor),
         }
     }
 

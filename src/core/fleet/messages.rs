@@ -19,6 +19,9 @@ use crate::types::document::{WriteBatch, WriteOutcome};
 use crate::types::filter::Filter;
 use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
+/// Room for a message with a query vector, so that its buffer seldom grows.
+const TYPICAL_BYTES: usize = 4 << 10;
+
 /// A call to another server.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum PeerRequest {
@@ -164,7 +167,7 @@ impl PeerRequest {
 
     /// Encodes it. Errors: `Internal`.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        rmp_serde::to_vec_named(self).map_err(encoding_error)
+        encode(self)
     }
 
     /// Decodes a call. Errors: `Malformed`.
@@ -176,7 +179,7 @@ impl PeerRequest {
 impl PeerResponse {
     /// Encodes it. Errors: `Internal`.
     pub fn encode(&self) -> Result<Vec<u8>> {
-        rmp_serde::to_vec_named(self).map_err(encoding_error)
+        encode(self)
     }
 
     /// Decodes an answer. Errors: `Malformed`.
@@ -185,8 +188,12 @@ impl PeerResponse {
     }
 }
 
-fn encoding_error(error: rmp_serde::encode::Error) -> Error {
-    Error::internal("cannot encode a message to another server").with_source(error)
+fn encode(message: &impl Serialize) -> Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(TYPICAL_BYTES);
+    rmp_serde::encode::write_named(&mut bytes, message).map_err(|error| {
+        Error::internal("cannot encode a message to another server").with_source(error)
+    })?;
+    Ok(bytes)
 }
 
 fn decoding_error(error: serde::de::value::Error) -> Error {
@@ -232,7 +239,7 @@ mod tests {
             ..WriteBatch::default()
         });
         let sent = PortableBatch::new(&batch).expect("no conditions");
-        let bytes = rmp_serde::to_vec_named(&sent).expect("an encoding");
+        let bytes = encode(&sent).expect("an encoding");
         let received: PortableBatch = decode(&bytes).expect("a batch");
         assert_eq!(received.into_batch().expect("a batch").schema, batch.schema);
     }

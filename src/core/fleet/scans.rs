@@ -95,7 +95,7 @@ pub enum ScanTask {
     Totals(Arc<UnboundTotals>),
 }
 
-/// The result of a scan or a rerank. Each kind of work fills one field.
+/// The result of a scan or a rerank. Each kind of work fills its own fields.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ScanResult {
@@ -103,6 +103,9 @@ pub struct ScanResult {
     pub statistics: Vec<Corpus>,
     /// The nearest rows.
     pub nearest: Vec<NearestRows>,
+    /// The position of the segment and the row of each candidate that the root must still have re-ranked, likeliest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub candidates: Vec<(usize, u32)>,
     /// The first rows of an order.
     pub ordered: Vec<OrderedRow>,
     /// The aggregates.

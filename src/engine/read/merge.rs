@@ -144,7 +144,7 @@ async fn fetch_ids(
 pub(super) fn kth_in_segments(k: usize, segments: &[SegmentTop]) -> f64 {
     let rows = segments.iter().flat_map(|segment| match segment {
         SegmentTop::Nearest { top_rows, .. } => &top_rows[..],
-        SegmentTop::Ordered(_) => &[],
+        SegmentTop::Candidates(_) | SegmentTop::Ordered(_) => &[],
     });
     kth_distance(k, rows.map(|(dist, _)| *dist).collect()).unwrap_or(f64::INFINITY)
 }

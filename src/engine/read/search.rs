@@ -91,6 +91,7 @@ pub(super) async fn scan_segments(
                 query,
                 NearestQuery {
                     spread: source.spread.as_deref(),
+                    is_share: source.share.is_some(),
                     ..nearest
                 },
             )

@@ -1,4 +1,4 @@
-//! The parts of a segment that are cached, for cost estimates. No I/O.
+//! The parts of a segment that are cached, for cost estimates and plans. No I/O.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -48,6 +48,14 @@ impl CachedSegment<'_> {
             _ => &self.files.index,
         };
         self.reader.cache().holds(file, range)
+    }
+
+    /// Whether the full vector of a row is resident or cached.
+    pub fn holds_vector(&self, attr: AttrId, row: u32) -> bool {
+        let pages = self.footer().vector_pages(attr);
+        let range = pages.and_then(|pages| pages.range_of(row));
+        range.is_some_and(|range| self.holds(Region::Column(Some(attr)), &range))
+            || self.reader.resident_vectors(attr).is_some()
     }
 
     /// Estimates the share of a region that is resident, or cached in pieces, which [`Self::holds`] finds only by their bounds.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::filter::RowMask;
 use crate::fleet::scans::{NearestRows, OrderedRow, ScanResult};
 use crate::query::order::{BoundOrder, OrderTop, SortKey};
-use crate::read::source::{PartId, RowAddress};
+use crate::read::source::{CandidateRow, PartId, RowAddress};
 use crate::rows;
 use crate::segment::SegmentBatch;
 use crate::types::DocId;
@@ -36,6 +36,8 @@ pub(in crate::read) enum SegmentTop {
         /// Whether the rows were selected by their codes.
         by_codes: bool,
     },
+    /// Rows of any segments whose rerank a share of a sharded query leaves to its root, likeliest first.
+    Candidates(Vec<CandidateRow>),
     /// Sorted.
     Ordered(Vec<SortedRow>),
 }
@@ -69,6 +71,12 @@ pub(in crate::read) fn into_result(
                     rows,
                     by_codes,
                 });
+            }
+            SegmentTop::Candidates(candidates) => {
+                let candidates = candidates.into_iter();
+                let candidates =
+                    candidates.map(|CandidateRow { segment, row }| (position(segment), row));
+                result.candidates.extend(candidates);
             }
             SegmentTop::Ordered(rows) => {
                 for SortedRow {
@@ -131,8 +139,17 @@ pub(in crate::read) fn from_result(
             })
         },
     );
+    let candidates = result.candidates.into_iter().map(|(segment, row)| {
+        let segment = *numbers.get(segment)?;
+        Some(CandidateRow { segment, row })
+    });
     nearest
-        .chain([ordered.collect::<Option<_>>().map(SegmentTop::Ordered)])
+        .chain([
+            candidates
+                .collect::<Option<_>>()
+                .map(SegmentTop::Candidates),
+            ordered.collect::<Option<_>>().map(SegmentTop::Ordered),
+        ])
         .collect()
 }
 

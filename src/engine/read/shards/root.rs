@@ -27,6 +27,7 @@ use crate::read::search;
 use crate::read::source::{Part, RowAddress, Source, Spread, remote_or_local};
 use crate::read::text::postings::{count_terms, with_global_texts};
 use crate::read::vector::inputs::NearestQuery;
+use crate::read::vector::rerank::rerank;
 use crate::segment::leaves_fit;
 use crate::types::AttrId;
 
@@ -119,9 +120,21 @@ async fn find_rows_in_shares(
     };
     let task = ScanTask::Rows(query, Arc::clone(&statistics));
     let (results, tail_top) = try_join(run_shares(source, spread, &shares, task), in_tail).await?;
-    let mut tops = Vec::new();
+    let (mut tops, mut candidates) = (Vec::new(), Vec::new());
     for (result, (_, numbers)) in results.into_iter().zip(&shares) {
-        tops.extend(from_result(result, numbers).ok_or_else(unfit_result)?);
+        for top in from_result(result, numbers).ok_or_else(unfit_result)? {
+            match top {
+                SegmentTop::Candidates(more) => candidates.extend(more),
+                top => tops.push(top),
+            }
+        }
+    }
+    if let Some(nearest) = NearestQuery::from_query(bound).filter(|_| !candidates.is_empty()) {
+        let nearest = NearestQuery {
+            spread: Some(spread),
+            ..nearest
+        };
+        tops.extend(rerank(&source.parts(), candidates, nearest).await?);
     }
     stats.is_approximate = tops.iter().any(SegmentTop::is_by_codes);
     let (winners, next) = search::merge(source, bound, tail_top, tops).await?;

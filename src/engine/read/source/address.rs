@@ -7,6 +7,14 @@ pub(in crate::read) enum RowAddress {
     Segment { segment: usize, row: u32 },
 }
 
+/// A row that codes have selected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::read) struct CandidateRow {
+    /// The number of its segment.
+    pub(in crate::read) segment: usize,
+    pub(in crate::read) row: u32,
+}
+
 /// Identifies a part of a source: a tail chunk or a segment.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::read) enum PartId {

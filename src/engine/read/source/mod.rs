@@ -29,7 +29,7 @@ use crate::types::NamespaceSchema;
 use crate::types::system::Cutoffs;
 use crate::vector::ivf::{DEFAULT_MISS_RATE, SearchWork};
 
-pub(super) use self::address::{PartId, RowAddress};
+pub(super) use self::address::{CandidateRow, PartId, RowAddress};
 pub(super) use self::part::{DeferredRanges, Part, divide_cache_budget, find_part};
 pub(super) use self::spread::{Spread, remote_or_local};
 pub(super) use self::tail_rows::TailRows;

@@ -11,7 +11,7 @@ use crate::filter::RowMask;
 use crate::namespace::with_segment_context;
 use crate::read::scan::filter::is_sparse;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::{Part, find_part};
+use crate::read::source::{CandidateRow, Part, find_part};
 use crate::read::warmup::WarmupJob;
 use crate::segment::{ResidentVectors, RowVectors, VectorPiece};
 use crate::vector::ivf::SearchWork;
@@ -23,14 +23,6 @@ const RERANKED_IN_PLACE_BYTES: usize = 4 << 20;
 const AHEAD_ROWS: usize = 4;
 /// Candidates for each wanted row whose ids are fetched with the vectors. An id costs a block, sixty times as much as a vector.
 const LIKELY_PER_RESULT: usize = 3;
-
-/// A row that codes have selected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct CandidateRow {
-    /// The number of its segment.
-    pub(super) segment: usize,
-    pub(super) row: u32,
-}
 
 /// Runs an exact scan over the matching rows of a segment.
 pub(super) async fn compare_part(part: &Part, nearest: NearestQuery<'_>) -> Result<SegmentTop> {

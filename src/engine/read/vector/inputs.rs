@@ -20,6 +20,8 @@ pub(in crate::read) struct NearestQuery<'a> {
     pub(in crate::read) is_bare: bool,
     /// The servers that hold the full vectors; `None` if this one reads them all.
     pub(in crate::read) spread: Option<&'a Spread>,
+    /// Whether it covers a share of a sharded query, whose root calls those servers.
+    pub(in crate::read) is_share: bool,
 }
 
 impl<'a> NearestQuery<'a> {
@@ -39,6 +41,7 @@ impl<'a> NearestQuery<'a> {
                 exact: *exact,
                 is_bare: query.is_bare(),
                 spread: None,
+                is_share: false,
             }),
             BoundRank::Order(_) => None,
         }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 
-use super::exact::CandidateRow;
 use super::inputs::NearestQuery;
 use super::plan::IndexProbe;
 use super::rerank::rerank;
@@ -15,7 +14,7 @@ use crate::error::Result;
 use crate::filter::RowMask;
 use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::{DeferredRanges, Part, Source, find_part};
+use crate::read::source::{CandidateRow, DeferredRanges, Part, Source, find_part};
 use crate::read::warmup::WarmupJob;
 use crate::segment::{Addresses, Leaves, OpenVectorIndex, ResidentLeaves};
 use crate::store::cache::Admission;

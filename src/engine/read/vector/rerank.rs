@@ -1,11 +1,12 @@
 //! The rerank of candidates, on the servers that hold their full vectors.
 //!
 //! Those vectors are most of a namespace's bytes. They are dealt out in stripes, so even one segment with one index uses the memory
-//! of all servers, and no leaf is probed twice.
+//! of all servers, and no leaf is probed twice. Only the root of a query calls for reranks, so each server gets one call however many
+//! have scanned.
 
 use futures::future::try_join_all;
 
-use super::exact::{CandidateRow, rerank_locally};
+use super::exact::rerank_locally;
 use super::inputs::NearestQuery;
 use crate::boxed;
 use crate::error::Result;
@@ -14,10 +15,10 @@ use crate::fleet::scans::Rerank;
 use crate::fleet::stripe_key;
 use crate::peers::Member;
 use crate::read::scan::top::{SegmentTop, from_result};
-use crate::read::source::{Part, Spread, find_part, remote_or_local};
+use crate::read::source::{CandidateRow, Part, Spread, find_part, remote_or_local};
 
 /// Re-ranks distinct candidates, all in `parts` and likeliest first. Errors: from the readers. Cancel safe.
-pub(super) async fn rerank(
+pub(in crate::read) async fn rerank(
     parts: &[Part],
     candidates: Vec<CandidateRow>,
     nearest: NearestQuery<'_>,
@@ -32,14 +33,29 @@ pub(super) async fn rerank(
             .parquet;
         Some((stripe_key(file.hash, candidate.row), candidate))
     };
-    let mut reranks = Vec::new();
-    for (member, candidates) in spread
-        .shards
-        .deal_stripes(candidates.into_iter().filter_map(with_key))
-    {
-        reranks.push(rerank_share(spread, member, parts, candidates, nearest));
+    let keyed_candidates = candidates.into_iter().filter_map(with_key);
+    let (mut reranks, mut tops) = (Vec::new(), Vec::new());
+    for (member, candidates) in spread.shards.deal_stripes(keyed_candidates) {
+        // Vectors that are not cached would be fetched before those of the other servers, instead of beside them.
+        let is_at_hand =
+            || matches!(member, Member::Local) && is_cached(parts, &candidates, nearest);
+        if nearest.is_share && !is_at_hand() {
+            tops.push(SegmentTop::Candidates(candidates));
+        } else {
+            reranks.push(rerank_share(spread, member, parts, candidates, nearest));
+        }
     }
-    Ok(try_join_all(reranks).await?.into_iter().flatten().collect())
+    tops.extend(try_join_all(reranks).await?.into_iter().flatten());
+    Ok(tops)
+}
+
+/// Guesses whether the vectors of candidates are cached, from the least likely one.
+fn is_cached(parts: &[Part], candidates: &[CandidateRow], nearest: NearestQuery<'_>) -> bool {
+    candidates.last().is_some_and(|candidate| {
+        let part = find_part(parts, candidate.segment);
+        let segment = part.and_then(|part| part.reader.cached());
+        segment.is_some_and(|segment| segment.holds_vector(nearest.attribute, candidate.row))
+    })
 }
 
 #[boxed]
@@ -109,6 +125,7 @@ pub(in crate::read) async fn rerank_for_peer(
         // The root reads the ids.
         is_bare: false,
         spread: None,
+        is_share: false,
     };
     rerank_locally(
         parts,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future;
 use futures::stream::{self, StreamExt, TryStreamExt};
 
-use super::exact::{CandidateRow, compare_part};
+use super::exact::compare_part;
 use super::inputs::{NearestQuery, ROWS_LOOKED_UP_MAX};
 use super::plan::{Strategy, codes_spare_reads};
 use super::rerank::rerank;
@@ -16,7 +16,7 @@ use crate::format::segment::VectorClusters;
 use crate::namespace::{SEGMENT_CONCURRENCY, with_segment_context};
 use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::Part;
+use crate::read::source::{CandidateRow, Part};
 use crate::read::warmup::WarmupJob;
 use crate::segment::{ClusterCodes, Codes, ResidentCodes};
 use crate::store::StoreKind;
