@@ -129,7 +129,6 @@ def compare_caches(binary: str, folder: Path, bucket: str | None, share: float) 
                 name: [statistics.median(values) for values in zip(*(one[name] for one in rounds), strict=True)]
                 for name in clusters
             }
-            is_scan_sent = three.total('elacsym_fleet_calls_total{kind="scan"') > 0
             three.servers[0].process.kill()
             three.servers[0].process.wait()
             results["two, right after a kill"] = search(three, ports["three small ones"], first)
@@ -138,7 +137,4 @@ def compare_caches(binary: str, folder: Path, bucket: str | None, share: float) 
         for name, (cpu, hits, size, recall) in results.items()
     ]
     print(f"`cache.memory` of a small server: {small_bytes >> 20} MiB")
-    print(
-        f"the index is scanned by {'another server than the one' if is_scan_sent else 'the server'} that gets the queries"
-    )
     print(table(["", "CPU us", "cache hits", "kB from the store", "recall"], lines, 1))
