@@ -74,8 +74,8 @@ class Cluster(contextlib.ExitStack):
         for number, link in enumerate(self.links):
             link.is_cut = number in numbers
 
-    def balancer(self, is_round_robin: bool) -> int:
-        """Starts HAProxy and returns its port."""
+    def balancer(self, is_round_robin: bool, shift: int = 0) -> int:
+        """Starts HAProxy and returns its port. With another `shift`, it hashes a name to another server."""
         configuration = HAPROXY.read_text()
         if is_round_robin:
             before, after = configuration.split("balance hash var(txn.namespace)")
@@ -83,7 +83,7 @@ class Cluster(contextlib.ExitStack):
         path = Path(self.enter_context(tempfile.TemporaryDirectory())) / "haproxy.cfg"
         path.write_text(configuration)
         ports = {"HTTP_BIND": free_port(), "STATUS_BIND": free_port()}
-        ports |= {f"HTTP_SERVER_{number + 1}": self.ports[number % len(self.ports)] for number in range(3)}
+        ports |= {f"HTTP_SERVER_{number + 1}": self.ports[(number + shift) % len(self.ports)] for number in range(3)}
         environment = os.environ | {name: f"127.0.0.1:{port}" for name, port in ports.items()}
         command = ["haproxy", "-q", "-db", "-f", str(path)]
         self.callback(self.enter_context(subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL)).kill)

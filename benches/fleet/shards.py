@@ -25,6 +25,7 @@ SEGMENTS = 10
 SEGMENT_ROWS = 3_000
 QUERIES_PER_WRITE = 200
 PARTS = 4
+TURNS_PER_PART = 5
 
 
 def post(client: Client, path: str, body: workload.Body) -> Any:
@@ -87,6 +88,12 @@ def search(cluster: Cluster, port: int, kinds: list[datasets.Queries]) -> list[f
     return [1e6 * cpu / count, hits / (hits + misses), size / count, min(recalls)]
 
 
+def summarize(turns: list[list[float]]) -> list[float]:
+    """Returns the median of the CPU, which a busy host doubles in some turns, and the means of the other figures."""
+    cpu, *others = zip(*turns, strict=True)
+    return [statistics.median(cpu), *map(statistics.fmean, others)]
+
+
 def warm(cluster: Cluster, port: int, queries: list[datasets.Queries]) -> None:
     for server in cluster.servers:
         wait_until(partial(is_warm, server))
@@ -124,11 +131,13 @@ def compare_caches(binary: str, folder: Path, bucket: str | None, share: float) 
             first, *parts = ([queries[part::PARTS] for queries in dataset.kinds] for part in range(PARTS))
             for name, cluster in clusters.items():
                 warm(cluster, ports[name], first)
-            rounds = [{name: search(one, ports[name], part) for name, one in clusters.items()} for part in parts]
-            results = {
-                name: [statistics.median(values) for values in zip(*(one[name] for one in rounds), strict=True)]
-                for name in clusters
-            }
+            # A query costs more when the server that gets it is not the one that scans the index.
+            if not three.total('elacsym_fleet_calls_total{kind="scan"'):
+                ports["three small ones"] = three.balancer(is_round_robin=False, shift=1)
+                warm(three, ports["three small ones"], first)
+            turns = [[kind[turn::TURNS_PER_PART] for kind in part] for part in parts for turn in range(TURNS_PER_PART)]
+            rounds = [{name: search(one, ports[name], turn) for name, one in clusters.items()} for turn in turns]
+            results = {name: summarize([one[name] for one in rounds]) for name in clusters}
             three.servers[0].process.kill()
             three.servers[0].process.wait()
             results["two, right after a kill"] = search(three, ports["three small ones"], first)
