@@ -17,6 +17,8 @@ use crate::telemetry::Span;
 pub(super) const PROTOCOL: &str = "elacsym-calls";
 /// The largest call. Larger ones go by HTTP, which reserves memory as their bytes arrive.
 pub(super) const CALL_BYTES_MAX: usize = 64 << 10;
+/// Longer than a caller keeps an unused connection, since a call on a closed one would fail.
+const STALL_MS: u64 = 60_000;
 
 /// An upgraded connection. It must be dropped after an error, or if a future of it was cancelled.
 pub(super) struct Frames(BufReader<Box<dyn Transport>>);
@@ -55,7 +57,7 @@ impl Frames {
         tokio::select! {
             biased;
             () = calls => {}
-            () = activity.stalled(service.settings().idle_timeout_ms) => {}
+            () = activity.stalled(STALL_MS) => {}
         }
     }
 
