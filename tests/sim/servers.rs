@@ -185,30 +185,6 @@ fn connected_servers_do_not_race_and_servers_that_are_cut_off_take_turns() {
 }
 
 #[test]
-fn quiet_servers_are_pinged_less_often_but_no_write_waits_longer_for_a_lost_one() {
-    for phase_ms in (0..2_000).step_by(250) {
-        in_virtual_time(async {
-            let servers = Servers::start(7, &[All; 3]).await;
-            let n_pings = || servers.world.counts()["ping answered"];
-            sleep_ms(DISCOVERY_MS + phase_ms).await;
-            let n_before = n_pings();
-            sleep_ms(10_000).await;
-            // Six directions, once in two seconds.
-            assert_eq!(n_pings() - n_before, 30);
-            servers.network.set_partitioned(true);
-            let (began_ms, node) = (servers.world.now_ms(), &servers.nodes);
-            futures::join!(
-                insert(&node[0], 1),
-                insert(&node[1], 2),
-                insert(&node[2], 3)
-            );
-            let waited_ms = servers.world.now_ms() - began_ms;
-            assert!((750..2_000).contains(&waited_ms), "{phase_ms}: {waited_ms}");
-        });
-    }
-}
-
-#[test]
 fn query_servers_leave_flushes_and_merges_to_the_indexer_until_it_dies() {
     in_virtual_time(async {
         let servers = Servers::start(2, &[Query, Query, Indexer]).await;

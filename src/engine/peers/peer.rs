@@ -1,7 +1,7 @@
 //! Another server, and calls to it. A call ends when the server stops answering pings, so slow work needs no guess at a timeout.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use futures::future::join_all;
@@ -17,11 +17,9 @@ use crate::telemetry::Span;
 use crate::telemetry::metrics::FleetMetrics;
 use crate::types::Timestamp;
 
-/// Interval between rounds of pings, milliseconds. With their timeout, it bounds the wait for a stalled server.
+/// Interval between pings, milliseconds. With their timeout, it bounds the wait for a stalled server.
 pub(crate) const PING_INTERVAL_MS: u64 = 500;
 const PING_TIMEOUT_MS: u64 = 750;
-/// The rounds that may leave out a server whose last report had no news. A ping costs about as much CPU as a rerank.
-const QUIET_ROUNDS: u32 = 3;
 
 /// Another server with a heartbeat.
 #[derive(Debug)]
@@ -33,9 +31,6 @@ pub struct Peer {
     /// Ends the calls in flight. A `watch` channel would wake them in random order, which a simulation cannot repeat.
     disconnected: Notify,
     is_leaving: AtomicBool,
-    /// Reference count: one, plus one for each call in flight.
-    call_token: Arc<()>,
-    rounds_until_ping: AtomicU32,
     report: ArcSwap<ServerReport>,
     seen_at_ms: AtomicI64,
     transport: Arc<dyn Transport>,
@@ -50,8 +45,6 @@ impl Peer {
             is_reachable: AtomicBool::new(false),
             disconnected: Notify::new(),
             is_leaving: AtomicBool::new(false),
-            call_token: Arc::default(),
-            rounds_until_ping: AtomicU32::new(0),
             report: ArcSwap::default(),
             seen_at_ms: AtomicI64::new(0),
             transport: Arc::clone(&fleet.transport),
@@ -107,7 +100,6 @@ impl Peer {
         let span = Span::client("fleet.call");
         span.set_text("elacsym.kind", kind)
             .set_text("server.address", &self.record.host);
-        let _call_token = Arc::clone(&self.call_token);
         let response = tokio::select! {
             biased;
             () = self.until_unreachable() => None,
@@ -126,14 +118,6 @@ impl Peer {
         response.unwrap_or(PeerResponse::Declined)
     }
 
-    /// Counts a round, and returns whether it must ping this server. A call in flight may be waiting for a stalled one.
-    fn is_ping_due(&self) -> bool {
-        let count_down = |n_rounds: u32| n_rounds.checked_sub(1);
-        let rounds = &self.rounds_until_ping;
-        let is_quiet = rounds.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
-        is_quiet.is_err() || !self.is_reachable() || Arc::strong_count(&self.call_token) > 1
-    }
-
     async fn until_unreachable(&self) {
         let disconnected = self.disconnected.notified();
         if self.is_reachable() {
@@ -145,7 +129,6 @@ impl Peer {
         let response = self.transport.call(&self.record, request.into()).await;
         let response = response.and_then(|bytes| PeerResponse::decode(&bytes));
         if let Err(error) = &response {
-            self.rounds_until_ping.store(0, Ordering::Relaxed);
             let ServerRecord { host, port, .. } = &self.record;
             tracing::debug!(
                 host,
@@ -158,32 +141,18 @@ impl Peer {
     }
 }
 
-/// Whether a server has changed between two reports, or is about to.
-fn has_news(earlier: &ServerReport, later: &ServerReport) -> bool {
-    !(earlier.is_available && later.is_available)
-        || earlier.warm_names != later.warm_names
-        || earlier.stats.bytes_sent != later.stats.bytes_sent
-        || earlier.stats.operations_synced != later.stats.operations_synced
-        || later.stats.operations_pending > 0
-}
-
 impl Fleet {
-    /// Runs one round of pings. Cancel safe.
+    /// Pings all servers once. Cancel safe.
     #[boxed]
     pub(crate) async fn ping_all(&self) {
         let peers = self.peers();
         let mut pings = Vec::new();
-        // Its share of a quota depends on who else gets requests.
-        let has_quotas =
-            (self.report.load().limited_names.as_ref()).is_none_or(|names| !names.is_empty());
         // The same address is a former life of this server, or the loopback of another machine.
         for peer in peers
             .iter()
             .filter(|peer| peer.key != self.key && peer.record.port != 0)
         {
-            if has_quotas || peer.is_ping_due() {
-                pings.push(self.ping(peer));
-            }
+            pings.push(self.ping(peer));
         }
         join_all(pings).await;
     }
@@ -194,12 +163,6 @@ impl Fleet {
         });
         let is_reachable = match response.await.flatten() {
             Some(PeerResponse::Report(report)) => {
-                let n_rounds = if has_news(&peer.report.load(), &report) {
-                    0
-                } else {
-                    QUIET_ROUNDS
-                };
-                peer.rounds_until_ping.store(n_rounds, Ordering::Relaxed);
                 peer.report.store(report);
                 peer.mark_seen(self.clock.now());
                 true
