@@ -86,7 +86,15 @@ def test_only_the_root_calls_for_reranks_when_another_server_scans_the_index(pro
         write = workload.write(random, range(first, first + 1_000), 16_000)
         servers[0].post(BOOKS, write | {"sharding": {"num_shards": 2}})
         servers[0].operate("flush")
+
+    def catch_up():
+        for server in servers:
+            server.post(f"{BOOKS}/query", {"rank_by": ["id", "asc"], "limit": 1})
+
+    # Every server opens the segments before they have an index.
+    catch_up()
     servers[0].operate("compact")
+    catch_up()
     n_remote_scanners = 0
     for root in servers:
         others = [server for server in servers if server is not root]
@@ -108,6 +116,7 @@ def test_only_the_root_calls_for_reranks_when_another_server_scans_the_index(pro
             n_found = sum(row in truth for rows, truth in zip(results, truths, strict=True) for row in rows)
             assert n_found >= 0.95 * 30 * len(queries)
         assert calls(others, "rerank") == n_by_others
+        assert calls([root], "scan") - n_scans <= 2 * len(queries), "one server scans the whole index"
         assert calls([root], "rerank") - n_reranks <= 2 * 2 * len(queries)
         n_remote_scanners += calls([root], "scan") > n_scans and calls([root], "rerank") > n_reranks
     assert n_remote_scanners > 0

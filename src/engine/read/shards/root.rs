@@ -1,6 +1,6 @@
 //! The root's side: deals out the segments, and merges the results with the tail.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::{try_join, try_join_all};
@@ -11,7 +11,6 @@ use crate::error::{Error, Result};
 use crate::fleet::messages::{PeerRequest, PeerResponse};
 use crate::fleet::scans::{Scan, ScanResult, ScanTask, VisibleRows};
 use crate::index::Corpus;
-use crate::lsm::Segment;
 use crate::peers::{Member, Peer};
 use crate::query::reply::{Row, SubqueryResult};
 use crate::query::request::Query;
@@ -28,7 +27,7 @@ use crate::read::source::{Part, RowAddress, Source, Spread, remote_or_local};
 use crate::read::text::postings::{count_terms, with_global_texts};
 use crate::read::vector::inputs::NearestQuery;
 use crate::read::vector::rerank::rerank;
-use crate::segment::leaves_fit;
+use crate::segment::{VectorIndexReader, leaves_fit};
 use crate::types::AttrId;
 
 /// A server, and the numbers of its segments.
@@ -58,7 +57,7 @@ pub(in crate::read) async fn aggregate(
         return totals::run(source, plan).await;
     };
     let (parts, stats) = prune_segments(source, plan.filter.as_ref());
-    let shares = deal(spread, parts.into_iter().map(|(part, _)| part), None);
+    let shares = deal(spread, parts.into_iter().map(|(part, _)| part), []);
     let task = ScanTask::Totals(Arc::new(UnboundTotals::new(plan)));
     let (results, mut total) = try_join(
         run_shares(source, spread, &shares, task),
@@ -109,11 +108,9 @@ async fn find_rows_in_shares(
     let query = Arc::new(query.clone());
     let statistics = sum_statistics(source, spread, &query, bound).await?;
     let (parts, mut stats) = prune_segments(source, bound.filter.as_ref());
-    let shares = deal(
-        spread,
-        parts.into_iter().map(|(part, _)| part),
-        indexed_attribute(bound),
-    );
+    let (attribute, indexes) = (indexed_attribute(bound), source.vector_indexes.iter());
+    let indexes = indexes.filter(|reader| Some(reader.index().attribute) == attribute);
+    let shares = deal(spread, parts.into_iter().map(|(part, _)| part), indexes);
     let in_tail = async {
         let tail = with_global_texts(source.with_share(&[]), bound, &statistics).await?;
         tail::scan(&tail, bound, f64::INFINITY).await
@@ -170,7 +167,7 @@ async fn sum_statistics(
         .parts()
         .into_iter()
         .filter(|part| part.live_mask.count() > 0);
-    let (shares, tail) = (deal(spread, parts, None), source.with_share(&[]));
+    let (shares, tail) = (deal(spread, parts, []), source.with_share(&[]));
     let task = ScanTask::Statistics(Arc::clone(query));
     let (results, mut sums) = try_join(
         run_shares(source, spread, &shares, task),
@@ -197,23 +194,26 @@ fn segments_of(winners: &Winners) -> Vec<usize> {
     Vec::from_iter(BTreeSet::from_iter(numbers))
 }
 
-/// Deals out segments. In a search of `attribute`, those of one vector index stay together.
-fn deal(
+/// Deals out segments. Those of one of these vector indexes stay together.
+fn deal<'a>(
     spread: &Spread,
     parts: impl Iterator<Item = Part>,
-    attribute: Option<AttrId>,
+    indexes: impl IntoIterator<Item = &'a VectorIndexReader>,
 ) -> Vec<Share> {
-    let key = |segment: &Segment| {
-        let indexes = segment
-            .vector_indexes
-            .iter()
-            .filter(|indexed| Some(indexed.index.attribute) == attribute);
-        let largest = indexes.max_by_key(|indexed| indexed.rows);
-        largest.map_or(segment.parquet.hash, |indexed| indexed.index.directory.hash) as u64
+    // A segment's reader may be older than its index, and not know of it.
+    let mut largest_indexes: BTreeMap<usize, (u64, u128)> = BTreeMap::new();
+    for reader in indexes {
+        for member in reader.members() {
+            let largest = largest_indexes.entry(member.position).or_default();
+            *largest = (*largest).max((member.indexed.rows, reader.index().directory.hash));
+        }
+    }
+    let key = |part: &Part| match largest_indexes.get(&part.segment_number) {
+        Some((_, hash)) => *hash as u64,
+        None => part.reader.segment().parquet.hash as u64,
     };
-    spread
-        .shards
-        .deal(parts.map(|part| (key(part.reader.segment()), part.segment_number)))
+    let keyed_numbers = parts.map(|part| (key(&part), part.segment_number));
+    spread.shards.deal(keyed_numbers)
 }
 
 #[boxed]
