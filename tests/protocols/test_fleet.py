@@ -80,7 +80,8 @@ def test_sharded_queries_equal_those_of_one_server_under_keys_history_a_pause_an
 
 def test_only_the_root_calls_for_reranks_when_another_server_scans_the_index(processes):
     """With two shards, one of the three servers has no share, and so scans nothing."""
-    flags = ["--set=compaction.target_rows=1000", "--set=vector_index.min_rows=1000", "--set=cache.result_size=0B"]
+    # No index is due before the last flush, so a slow load cannot leave two.
+    flags = ["--set=compaction.target_rows=1000", "--set=vector_index.min_rows=15500", "--set=cache.result_size=0B"]
     servers, random = start(processes, *flags), Random(1)
     for first in range(0, 16_000, 1_000):
         write = workload.write(random, range(first, first + 1_000), 16_000)
