@@ -109,6 +109,7 @@ impl Network {
             PeerResponse::Approvals(approvals) if approvals.contains(&false) => {
                 self.world.count("approval refused")
             }
+            PeerResponse::Report(_) => self.world.count("ping answered"),
             PeerResponse::Scanned(_) => self.world.count("shard scanned"),
             PeerResponse::MissingMasks(_) => self.world.count("mask sent"),
             _ => {}

@@ -27,6 +27,8 @@ const TYPICAL_BYTES: usize = 4 << 10;
 pub enum PeerRequest {
     /// Asks for a report.
     Ping,
+    /// Says that the caller is no longer quiet.
+    News,
     /// Says that the caller shuts down, and which of its hot namespaces the receiver takes over.
     Leave(Vec<NamespaceName>),
     /// Asks it to load its share of a namespace.
@@ -155,6 +157,7 @@ impl PeerRequest {
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Ping => "ping",
+            Self::News => "news",
             Self::Leave(_) => "leave",
             Self::Warm(_) => "warm",
             Self::Write(_) => "write",

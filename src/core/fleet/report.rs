@@ -25,6 +25,26 @@ pub struct ServerReport {
     pub utilization: f64,
     /// Progress in the logs.
     pub stats: ReplicationStats,
+    /// Whether it has had no news for a while, and will announce the next.
+    pub is_quiet: bool,
+}
+
+impl ServerReport {
+    /// Whether other servers should see this report soon after the `earlier` one.
+    pub fn has_news(&self, earlier: &Self) -> bool {
+        let progress = |stats: ReplicationStats| {
+            (
+                stats.operations_pending,
+                stats.operations_synced,
+                stats.bytes_sent,
+            )
+        };
+        self.is_available != earlier.is_available
+            || self.limited_names != earlier.limited_names
+            || self.warm_names != earlier.warm_names
+            || self.stats.operations_pending > 0
+            || progress(self.stats) != progress(earlier.stats)
+    }
 }
 
 /// The newest entry of a log that a server knows.

@@ -1,7 +1,7 @@
 //! Another server, and calls to it. A call ends when the server stops answering pings, so slow work needs no guess at a timeout.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use futures::future::join_all;
@@ -17,9 +17,12 @@ use crate::telemetry::Span;
 use crate::telemetry::metrics::FleetMetrics;
 use crate::types::Timestamp;
 
-/// Interval between pings, milliseconds. With their timeout, it bounds the wait for a stalled server.
+/// Interval between rounds of pings, milliseconds. With their timeout, it bounds the wait for a stalled server.
 pub(crate) const PING_INTERVAL_MS: u64 = 500;
 const PING_TIMEOUT_MS: u64 = 750;
+/// The pause between the pings of a quiet server: until the fourth round, even if that comes a little early. A ping costs about as
+/// much CPU as a rerank.
+const QUIET_PAUSE_MS: u64 = 4 * PING_INTERVAL_MS - PING_INTERVAL_MS / 2;
 
 /// Another server with a heartbeat.
 #[derive(Debug)]
@@ -31,6 +34,10 @@ pub struct Peer {
     /// Ends the calls in flight. A `watch` channel would wake them in random order, which a simulation cannot repeat.
     disconnected: Notify,
     is_leaving: AtomicBool,
+    /// Reference count: one, plus one for each call in flight.
+    call_token: Arc<()>,
+    /// The monotonic time until which it needs no ping if it is quiet.
+    paused_until_ms: AtomicU64,
     report: ArcSwap<ServerReport>,
     seen_at_ms: AtomicI64,
     transport: Arc<dyn Transport>,
@@ -45,6 +52,8 @@ impl Peer {
             is_reachable: AtomicBool::new(false),
             disconnected: Notify::new(),
             is_leaving: AtomicBool::new(false),
+            call_token: Arc::default(),
+            paused_until_ms: AtomicU64::new(0),
             report: ArcSwap::default(),
             seen_at_ms: AtomicI64::new(0),
             transport: Arc::clone(&fleet.transport),
@@ -82,6 +91,19 @@ impl Peer {
         self.is_leaving.store(true, Ordering::Relaxed);
     }
 
+    /// Has the next round ping it.
+    pub(crate) fn request_ping(&self) {
+        self.paused_until_ms.store(0, Ordering::Relaxed);
+    }
+
+    /// A call in flight may be waiting for a stalled server.
+    fn is_ping_due(&self, now_ms: u64) -> bool {
+        now_ms >= self.paused_until_ms.load(Ordering::Relaxed)
+            || !self.is_reachable()
+            || !self.report.load().is_quiet
+            || Arc::strong_count(&self.call_token) > 1
+    }
+
     pub(super) fn mark_seen(&self, at: Timestamp) {
         self.seen_at_ms.fetch_max(at.0, Ordering::Relaxed);
     }
@@ -100,6 +122,7 @@ impl Peer {
         let span = Span::client("fleet.call");
         span.set_text("elacsym.kind", kind)
             .set_text("server.address", &self.record.host);
+        let _call_token = Arc::clone(&self.call_token);
         let response = tokio::select! {
             biased;
             () = self.until_unreachable() => None,
@@ -129,6 +152,7 @@ impl Peer {
         let response = self.transport.call(&self.record, request.into()).await;
         let response = response.and_then(|bytes| PeerResponse::decode(&bytes));
         if let Err(error) = &response {
+            self.request_ping();
             let ServerRecord { host, port, .. } = &self.record;
             tracing::debug!(
                 host,
@@ -142,17 +166,26 @@ impl Peer {
 }
 
 impl Fleet {
-    /// Pings all servers once. Cancel safe.
+    /// Runs one round of pings. Cancel safe.
     #[boxed]
     pub(crate) async fn ping_all(&self) {
         let peers = self.peers();
         let mut pings = Vec::new();
+        let now_ms = self.clock.monotonic_ms();
+        // This server's share of a quota depends on who answers.
+        let has_quotas =
+            (self.report.load().limited_names.as_ref()).is_none_or(|names| !names.is_empty());
         // The same address is a former life of this server, or the loopback of another machine.
         for peer in peers
             .iter()
             .filter(|peer| peer.key != self.key && peer.record.port != 0)
         {
-            pings.push(self.ping(peer));
+            if has_quotas || peer.is_ping_due(now_ms) {
+                let paused_until_ms = now_ms + QUIET_PAUSE_MS;
+                peer.paused_until_ms
+                    .store(paused_until_ms, Ordering::Relaxed);
+                pings.push(self.ping(peer));
+            }
         }
         join_all(pings).await;
     }

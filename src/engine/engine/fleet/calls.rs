@@ -58,6 +58,7 @@ impl Engine {
                     .await?;
                 return read::answer_rerank(&namespace, *rerank, maintain::on_read).await;
             }
+            PeerRequest::News => caller.request_ping(),
             PeerRequest::Leave(names) => {
                 caller.mark_leaving();
                 self.warm_in_background(names);

@@ -6,8 +6,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use super::notify;
 use crate::engine::Engine;
 use crate::fleet::ServerRecord;
+use crate::fleet::messages::PeerRequest;
 use crate::fleet::report::{LogPosition, ReplicaStatus, ReplicationStats, ServerReport};
 use crate::namespace::Namespace;
 use crate::peers::{Fleet, Peer};
@@ -19,6 +21,8 @@ const ACTIVE_MS: u64 = 60_000;
 const ACTIVE_MAX: usize = 256;
 /// The weight of the newest sample in the average of utilization.
 const SAMPLE_WEIGHT: f64 = 0.05;
+/// Steps without news after which a server is quiet. Announcing every pause in a stream of writes would cost more than the pings.
+const QUIET_STEPS_MIN: u64 = 4;
 
 /// The servers of a bucket, as one of them sees them.
 #[derive(Debug)]
@@ -31,9 +35,13 @@ pub struct Replication {
     pub peers: Arc<Vec<Arc<Peer>>>,
 }
 
-/// The logs in which this node is behind.
+/// The state behind this node's reports.
 #[derive(Debug, Default)]
-pub(super) struct Follower(BTreeMap<NamespaceId, Backlog>);
+pub(super) struct Follower {
+    /// The logs in which it is behind.
+    backlogs: BTreeMap<NamespaceId, Backlog>,
+    steps_without_news: u64,
+}
 
 #[derive(Debug)]
 struct Backlog {
@@ -57,12 +65,13 @@ impl Follower {
         let operations_pending = self.catch_up(&namespaces, &reports);
         let now_ms = shared.clock.monotonic_ms();
         let lag_ms = self
-            .0
+            .backlogs
             .values()
             .map(|backlog| now_ms.saturating_sub(backlog.since_ms))
             .max()
             .unwrap_or(0);
-        let report = ServerReport {
+        let earlier_report = fleet.report.load_full();
+        let mut report = ServerReport {
             is_available: fleet.reaches_bucket() && engine.ready(),
             positions: namespaces
                 .iter()
@@ -71,7 +80,7 @@ impl Follower {
             limited_names: fleet.report_limited_names(),
             warm_names: fleet.warm_names.lock().clone(),
             utilization: SAMPLE_WEIGHT * shared.admission.utilization()
-                + (1.0 - SAMPLE_WEIGHT) * fleet.report.load().utilization,
+                + (1.0 - SAMPLE_WEIGHT) * earlier_report.utilization,
             stats: ReplicationStats {
                 lag_ms,
                 operations_pending,
@@ -84,7 +93,14 @@ impl Follower {
                     .sum(),
                 last_sync: Timestamp(shared.clock.now().0 - lag_ms as i64),
             },
+            is_quiet: false,
         };
+        self.steps_without_news = match report.has_news(&earlier_report) {
+            true => 0,
+            false => self.steps_without_news + 1,
+        };
+        report.is_quiet = self.steps_without_news >= QUIET_STEPS_MIN;
+        let was_woken = earlier_report.is_quiet && !report.is_quiet;
         metrics.lag_seconds.set(lag_ms as f64 / 1e3);
         metrics.pending_entries.set(operations_pending as i64);
         let statuses = peers
@@ -99,6 +115,11 @@ impl Follower {
                 .set(count as i64);
         }
         fleet.report.store(Arc::new(report));
+        for peer in peers.iter().filter(|_| was_woken) {
+            shared
+                .tasks
+                .spawn(notify(Arc::clone(peer), PeerRequest::News));
+        }
     }
 
     /// Returns the number of entries that are missing.
@@ -112,7 +133,7 @@ impl Follower {
             .into_iter()
             .map(|position| (position.namespace, position))
             .collect();
-        let (mut earlier_backlogs, mut n_missing) = (std::mem::take(&mut self.0), 0);
+        let (mut earlier_backlogs, mut n_missing) = (std::mem::take(&mut self.backlogs), 0);
         for namespace in namespaces {
             let (shared, seq) = (&namespace.shared, namespace.view().seq);
             let Some(newest) = newest
@@ -146,7 +167,7 @@ impl Follower {
                     .tasks
                     .spawn(span.scope(async move { drop((namespace.refresh().await, reader)) }));
             }
-            self.0.insert(namespace.id(), backlog);
+            self.backlogs.insert(namespace.id(), backlog);
         }
         n_missing
     }
