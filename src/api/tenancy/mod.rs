@@ -27,7 +27,6 @@ use crate::engine::{Engine, QuotaSource};
 use crate::error::Result;
 use crate::format::access::TenantStatus;
 use crate::runtime::Fairness;
-use crate::runtime::clock::sleep_ms;
 use crate::types::NamespaceName;
 use crate::types::quota::Quotas;
 
@@ -144,14 +143,15 @@ impl Tenancy {
         let flush_ms = self.metering.flush_secs.saturating_mul(1_000);
         let usage = async {
             if flush_ms > 0 {
-                run_periodically(flush_ms, "cannot write usage", || self.flush_usage()).await;
+                self.run_periodically(flush_ms, "cannot write usage", || self.flush_usage())
+                    .await;
             }
         };
         futures::join!(
             self.follow_access_log(),
-            run_periodically(self.refresh_ms, "cannot delete a marked namespace", || self
+            self.run_periodically(self.refresh_ms, "cannot delete a marked namespace", || self
                 .delete_due()),
-            run_periodically(servers::TICK_MS, "cannot count the servers", || self
+            self.run_periodically(servers::TICK_MS, "cannot count the servers", || self
                 .count_servers()),
             usage,
             self.auth.follow_key_set(),
@@ -160,10 +160,27 @@ impl Tenancy {
 
     /// Keeps the keys, statuses and quotas up to date, for ever. Cancel safe.
     pub async fn follow_access_log(&self) {
-        run_periodically(self.refresh_ms, "cannot read the access log", || {
+        self.run_periodically(self.refresh_ms, "cannot read the access log", || {
             self.log.refresh()
         })
         .await;
+    }
+
+    /// Runs `work` at an interval, and logs the first of a series of failures.
+    async fn run_periodically<F: Future<Output = Result<()>>>(
+        &self,
+        interval_ms: u64,
+        failure: &'static str,
+        work: impl Fn() -> F,
+    ) {
+        let mut is_failing = false;
+        loop {
+            self.engine.next_tick(interval_ms).await;
+            let result = work().await;
+            if !std::mem::replace(&mut is_failing, result.is_err()) {
+                warn_on_error(failure, result);
+            }
+        }
     }
 
     /// Announces this server and counts the others, if a quota is divided among them. Errors: `Unavailable`. Cancel safe.
@@ -184,22 +201,6 @@ impl Tenancy {
     pub async fn finish(&self) {
         warn_on_error("cannot write usage", self.flush_usage().await);
         warn_on_error("cannot count the servers", self.servers.leave().await);
-    }
-}
-
-/// Runs `work` at an interval, and logs the first of a series of failures.
-async fn run_periodically<F: Future<Output = Result<()>>>(
-    interval_ms: u64,
-    failure: &'static str,
-    work: impl Fn() -> F,
-) {
-    let mut is_failing = false;
-    loop {
-        sleep_ms(interval_ms).await;
-        let result = work().await;
-        if !std::mem::replace(&mut is_failing, result.is_err()) {
-            warn_on_error(failure, result);
-        }
     }
 }
 

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::format::usage::Usage;
 use crate::history::Location;
 use crate::namespace::QuotaSource;
+use crate::runtime::clock::sleep_ms;
 use crate::store::Bucket;
 use crate::types::{Clock, Entropy, NamespaceName};
 
@@ -57,6 +58,13 @@ impl Engine {
     /// The clock.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.shared.clock
+    }
+
+    /// Sleeps until the monotonic clock reaches a multiple of `interval_ms`. Periodic jobs thus wake a thread together, which is most
+    /// of what an idle server does. Cancel safe.
+    pub async fn next_tick(&self, interval_ms: u64) {
+        let past_ms = self.shared.clock.monotonic_ms().checked_rem(interval_ms);
+        sleep_ms(interval_ms - past_ms.unwrap_or(0)).await;
     }
 
     /// The source of randomness.

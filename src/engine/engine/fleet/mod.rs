@@ -21,7 +21,7 @@ use crate::fleet::messages::PeerRequest;
 use crate::fleet::{ServerId, ServerRecord};
 use crate::lsm::entry::Id16;
 use crate::peers::{Fleet, PING_INTERVAL_MS, Peer, Transport};
-use crate::runtime::clock::{sleep_ms, within_ms};
+use crate::runtime::clock::within_ms;
 use crate::types::NamespaceName;
 use crate::types::role::ServerRole;
 
@@ -85,7 +85,7 @@ impl Engine {
                     fleet.ping_all().await;
                     follower.step(self, fleet);
                 };
-                join(round, sleep_ms(PING_INTERVAL_MS)).await;
+                join(round, self.next_tick(PING_INTERVAL_MS)).await;
             }
         };
         futures::join!(

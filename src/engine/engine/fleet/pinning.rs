@@ -17,7 +17,6 @@ use crate::lsm::settings;
 use crate::lsm::state::Lifecycle;
 use crate::namespace::{Namespace, View, WarmProgress};
 use crate::peers::{Fleet, Member};
-use crate::runtime::clock::sleep_ms;
 use crate::types::{NamespaceName, Timestamp};
 
 const ROUND_MS: u64 = 1_000;
@@ -153,7 +152,7 @@ impl Engine {
                 }
             }
             *fleet.warm_names.lock() = warm_names;
-            sleep_ms(ROUND_MS).await;
+            self.next_tick(ROUND_MS).await;
         }
     }
 
