@@ -43,6 +43,12 @@ impl PeerCaller {
         identity.token_for(self.peer.record.id)
     }
 
+    /// Whether it may still call: that right ends with its heartbeat.
+    pub fn has_heartbeat(&self) -> bool {
+        let peer = self.service.engine().find_peer(self.peer.record.id);
+        peer.is_some_and(|peer| Arc::ptr_eq(&peer, &self.peer))
+    }
+
     /// Reads a call within the memory budget, and returns the encoded answer. Errors: `Internal`.
     pub fn answer(&self, body: Body) -> Call<'_, Vec<u8>> {
         async move {

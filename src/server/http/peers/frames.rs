@@ -6,8 +6,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use elacsym_api::Service;
-use elacsym_api::access::Identity;
+use elacsym_api::{PeerCaller, Service};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::http::connection::{Activity, Transport};
@@ -34,8 +33,8 @@ impl Frames {
         self.read(usize::MAX).await
     }
 
-    /// Answers the holder of `token` until it disconnects or stalls, or this server drains.
-    pub(super) async fn serve(mut self, service: &Service, identity: &Identity, token: &str) {
+    /// Answers a server until it disconnects, stalls or loses its heartbeat, or this server drains.
+    pub(super) async fn serve(mut self, service: &Service, caller: &PeerCaller) {
         let activity = Arc::<Activity>::default();
         let mut draining = pin!(service.draining());
         let calls = async {
@@ -45,11 +44,7 @@ impl Frames {
                     has_call = self.has_input() => if !has_call { return },
                     () = &mut draining => return,
                 }
-                if self
-                    .answer(service, identity, token, &activity)
-                    .await
-                    .is_none()
-                {
+                if self.answer(caller, &activity).await.is_none() {
                     return;
                 }
             }
@@ -62,17 +57,12 @@ impl Frames {
     }
 
     /// Answers one call; `None` if the connection is of no further use. The caller then does the work itself.
-    async fn answer(
-        &mut self,
-        service: &Service,
-        identity: &Identity,
-        token: &str,
-        activity: &Arc<Activity>,
-    ) -> Option<()> {
+    async fn answer(&mut self, caller: &PeerCaller, activity: &Arc<Activity>) -> Option<()> {
         let traceparent = self.read(CALL_BYTES_MAX).await.ok()?;
         let message = self.read(CALL_BYTES_MAX).await.ok()?;
-        // For each call, so that the right to call ends with the heartbeat.
-        let caller = service.authenticate_peer(identity, token).ok()?;
+        if !caller.has_heartbeat() {
+            return None;
+        }
         let traceparent = str::from_utf8(&traceparent).ok();
         let span = Span::continuing("fleet.answer", traceparent.filter(|text| !text.is_empty()));
         let request_guard = activity.begin_request();

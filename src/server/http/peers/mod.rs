@@ -46,7 +46,7 @@ pub(crate) fn with_route(
 ) -> Router {
     let handler = move |request: Request| async move {
         let response = match *request.method() {
-            Method::GET => upgrade(service, identity, &tasks, request),
+            Method::GET => upgrade(service, &identity, &tasks, request),
             _ => answer(&service, &identity, request).await,
         };
         response.unwrap_or_else(|error| Problem::from(error).render("", HeaderMap::new()))
@@ -63,14 +63,12 @@ fn token_of(headers: &HeaderMap) -> &str {
 
 fn upgrade(
     service: Service,
-    identity: Arc<Identity>,
+    identity: &Identity,
     tasks: &Tasks,
     request: Request,
 ) -> Result<Response> {
-    let token = token_of(request.headers()).to_owned();
-    let reply_token = service
-        .authenticate_peer(&identity, &token)?
-        .reply_token(&identity);
+    let caller = service.authenticate_peer(identity, token_of(request.headers()))?;
+    let reply_token = caller.reply_token(identity);
     let protocol = request.headers().get(header::UPGRADE);
     if protocol.is_none_or(|protocol| protocol != PROTOCOL) {
         return Err(Error::invalid(format!(
@@ -82,7 +80,7 @@ fn upgrade(
         // The caller sends nothing before it has the response, so no bytes are buffered.
         if let Ok(Ok(parts)) = upgraded.await.map(downcast::<TokioIo<Box<dyn Transport>>>) {
             let frames = Frames::new(parts.io.into_inner());
-            frames.serve(&service, &identity, &token).await;
+            frames.serve(&service, &caller).await;
         }
     });
     let headers = [
