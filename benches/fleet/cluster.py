@@ -59,6 +59,7 @@ class Cluster(contextlib.ExitStack):
         self.ports = [free_port() for _ in range(size)]
         self.links = [self.enter_context(contextlib.closing(Link(port, 0))) for port in self.ports if has_links]
         self.servers = [self.start(number) for number in range(size)]
+        self.balancers = self.enter_context(contextlib.ExitStack())
 
     def start(self, number: int) -> Server:
         link = {"fleet.advertise_port": str(self.links[number].port)} if self.links else {}
@@ -75,7 +76,9 @@ class Cluster(contextlib.ExitStack):
             link.is_cut = number in numbers
 
     def balancer(self, is_round_robin: bool, shift: int = 0) -> int:
-        """Starts HAProxy and returns its port. With another `shift`, it hashes a name to another server."""
+        """Starts HAProxy and returns its port. With a `shift`, it replaces the others, and hashes names elsewhere."""
+        if shift:
+            self.balancers.close()
         configuration = HAPROXY.read_text()
         if is_round_robin:
             before, after = configuration.split("balance hash var(txn.namespace)")
@@ -86,7 +89,8 @@ class Cluster(contextlib.ExitStack):
         ports |= {f"HTTP_SERVER_{number + 1}": self.ports[(number + shift) % len(self.ports)] for number in range(3)}
         environment = os.environ | {name: f"127.0.0.1:{port}" for name, port in ports.items()}
         command = ["haproxy", "-q", "-db", "-f", str(path)]
-        self.callback(self.enter_context(subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL)).kill)
+        process = self.balancers.enter_context(subprocess.Popen(command, env=environment, stdout=subprocess.DEVNULL))
+        self.balancers.callback(process.kill)
         wait_until(lambda: OPENER.open(f"http://127.0.0.1:{ports['HTTP_BIND']}/ready").read())
         return ports["HTTP_BIND"]
 
