@@ -99,16 +99,17 @@ def test_only_the_root_calls_for_reranks_when_another_server_scans_the_index(pro
     n_remote_scanners = 0
     for root in servers:
         others = [server for server in servers if server is not root]
-        queries = [{"filters": ["shelf", "Lt", random.choice([5, 20])], "limit": 30} for _ in range(20)]
+        queries = [{"filters": ["shelf", "Lt", 5]}, {"filters": ["shelf", "Lt", 20]}, {}] * 7
         vectors = [workload.vector(random) for _ in queries]
 
-        def search(kind, root=root, queries=queries, vectors=vectors):
+        def search(kind, root=root, queries=queries, vectors=vectors, **defaults):
             bodies = [
-                query | {"rank_by": ["vector", kind, vector]} for query, vector in zip(queries, vectors, strict=True)
+                defaults | query | {"rank_by": ["vector", kind, vector], "limit": 30}
+                for query, vector in zip(queries, vectors, strict=True)
             ]
             return [root.post(f"{BOOKS}/query", body)["rows"] for body in bodies]
 
-        truths = search("kNN")
+        truths = search("kNN", filters=["id", "Gte", 0])
         n_scans, n_reranks, n_by_others = calls([root], "scan"), calls([root], "rerank"), calls(others, "rerank")
         # The second time, the scanner has its own vectors cached.
         for _ in range(2):
@@ -121,6 +122,7 @@ def test_only_the_root_calls_for_reranks_when_another_server_scans_the_index(pro
         assert calls([root], "rerank") - n_reranks <= 2 * 2 * len(queries)
         n_remote_scanners += calls([root], "scan") > n_scans and calls([root], "rerank") > n_reranks
     assert n_remote_scanners > 0
+    assert calls(servers, "scan", "declined") == 0
 
 
 def test_forwarded_write_has_the_response_the_author_and_the_quota_of_a_direct_one(processes):

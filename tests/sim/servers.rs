@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use elacsym_engine::background::BackgroundOptions;
-use elacsym_engine::engine::{Compaction, GarbageCollection};
+use elacsym_engine::engine::{Compaction, EngineOptions, GarbageCollection};
 use elacsym_engine::fleet::report::ReplicaStatus;
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
+use elacsym_engine::types::DistanceMetric;
+use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
 use elacsym_engine::types::role::ServerRole::{self, All, Indexer, Query};
 use elacsym_engine::{Pinning, SettingsChange};
 use harness::link::Faults;
@@ -27,6 +29,7 @@ struct Servers {
     store: Arc<Store>,
     network: Arc<Network>,
     nodes: Vec<Arc<Node>>,
+    n_started: usize,
 }
 
 impl Servers {
@@ -42,6 +45,7 @@ impl Servers {
             store,
             network,
             nodes: Vec::new(),
+            n_started: 0,
         };
         for role in roles {
             servers.add(*role).await;
@@ -51,6 +55,10 @@ impl Servers {
     }
 
     async fn add(&mut self, role: ServerRole) {
+        self.add_with(role, |_| {}).await;
+    }
+
+    async fn add_with(&mut self, role: ServerRole, adjust: impl FnOnce(&mut EngineOptions)) {
         let options = NodeOptions {
             faults: Faults {
                 per_thousand: 0,
@@ -72,12 +80,14 @@ impl Servers {
             gc: GarbageCollection::default(),
             background: BackgroundOptions::default(),
         };
-        let node = Node::start(
+        self.n_started += 1;
+        let node = Node::start_with(
             &self.world,
             &self.store,
             options,
             None,
-            format!("n{}", self.nodes.len()),
+            format!("n{}", self.n_started - 1),
+            adjust,
         );
         self.network.join(&node, role);
         self.nodes.push(node);
@@ -181,6 +191,56 @@ fn connected_servers_do_not_race_and_servers_that_are_cut_off_take_turns() {
         assert!(longest_ms < Some(3_000), "{longest_ms:?}");
         sleep_ms(10_000).await;
         assert_eq!(servers.store.n_keys("fleet/turns/"), 0);
+    });
+}
+
+/// Runs a scenario on three quiet servers, at several points between two of their pings.
+fn on_quiet_servers(scenario: impl AsyncFn(&Servers)) {
+    for phase_ms in (0..2_000).step_by(250) {
+        in_virtual_time(async {
+            let servers = Servers::start(7, &[All; 3]).await;
+            let n_pings = || servers.world.counts()["ping answered"];
+            sleep_ms(2 * DISCOVERY_MS + phase_ms).await;
+            let n_before = n_pings();
+            sleep_ms(10_000).await;
+            // Six directions, once in two seconds.
+            assert_eq!(n_pings() - n_before, 30);
+            scenario(&servers).await;
+        });
+    }
+}
+
+#[test]
+fn write_waits_no_longer_for_a_lost_server_that_was_quiet() {
+    on_quiet_servers(async |servers| {
+        servers.network.set_partitioned(true);
+        let (began_ms, nodes) = (servers.world.now_ms(), &servers.nodes);
+        futures::join!(
+            insert(&nodes[0], 1),
+            insert(&nodes[1], 2),
+            insert(&nodes[2], 3)
+        );
+        let waited_ms = servers.world.now_ms() - began_ms;
+        assert!((750..2_000).contains(&waited_ms), "{waited_ms}");
+    });
+}
+
+#[test]
+fn commit_of_a_quiet_server_is_reported_within_two_rounds_of_pings() {
+    on_quiet_servers(async |servers| {
+        // The bytes that each server has committed, as the others know them.
+        let reported_bytes = || {
+            let views = servers.nodes.iter().map(|node| node.engine.replication());
+            let peers = views.flat_map(|view| view.expect("a fleet").peers.to_vec());
+            peers
+                .map(|peer| peer.report().stats.bytes_sent)
+                .sum::<u64>()
+        };
+        insert(&servers.nodes[0], 1).await;
+        sleep_ms(1_050).await;
+        let metrics = servers.nodes.iter().map(|node| &node.metrics.fleet);
+        let n_bytes = metrics.map(|metrics| metrics.committed_bytes_total.get());
+        assert_eq!(reported_bytes(), 2 * n_bytes.sum::<u64>());
     });
 }
 
@@ -294,6 +354,104 @@ fn server_that_drains_hands_its_hot_namespace_to_the_next() {
         assert_eq!(footers_read_by_query(&servers.nodes[1]).await, 0);
         servers.add(All).await;
         assert!(footers_read_by_query(&servers.nodes[2]).await > 0);
+    });
+}
+
+/// Starts a server that builds no index unless it is asked to.
+async fn add_idle(servers: &mut Servers, cache_bytes: u64) {
+    let adjust = |options: &mut EngineOptions| {
+        options.compaction.enabled = false;
+        options.cache_bytes = cache_bytes;
+    };
+    servers.add_with(All, adjust).await;
+}
+
+/// Starts one idle server, and has it write and flush a segment with vector codes into the second namespace.
+async fn start_with_vectors(cache_bytes: u64) -> Servers {
+    let mut servers = Servers::start(8, &[All]).await;
+    servers.nodes.pop().expect("a node").crash(&servers.world);
+    add_idle(&mut servers, cache_bytes).await;
+    let (world, node) = (&servers.world, &servers.nodes[0]);
+    let document = |id| {
+        let values = (0..32).map(|_| world.choose(|random| random.below(100)) as f64);
+        let vector = RawValue::Numbers {
+            values: values.collect(),
+            integers: false,
+        };
+        Document {
+            id: RawValue::Uint(id),
+            attributes: vec![("vector".into(), vector)],
+        }
+    };
+    let batch = WriteBatch {
+        distance_metric: Some(DistanceMetric::EuclideanSquared),
+        upserts: (0..10_000).map(document).collect(),
+        ..WriteBatch::default()
+    };
+    let (engine, name) = (&node.engine, name_of(1));
+    engine.write(&name, batch, None).await.expect("written");
+    engine.flush(&name).await.expect("a flush");
+    servers
+}
+
+/// Builds the index of that namespace on a server that then dies, and returns the size of its leaves.
+async fn build_index(servers: &mut Servers) -> u64 {
+    add_idle(servers, 64 << 20).await;
+    let builder = servers.nodes.pop().expect("a node");
+    let compaction = builder.engine.compact(&name_of(1), false).await;
+    compaction.expect("an index");
+    builder.crash(&servers.world);
+    sleep_ms(DISCOVERY_MS).await;
+    let files = servers.store.list("ns/", None, None).into_iter();
+    let index_files = files.filter(|file| file.key.ends_with(".vix"));
+    let sizes = index_files.map(|file| file.size_bytes);
+    sizes.max().expect("leaves")
+}
+
+/// Warms that namespace, and returns the bytes that each server has planned to load.
+async fn warm(nodes: &[Arc<Node>]) -> Vec<u64> {
+    let mut totals = Vec::new();
+    for node in nodes {
+        node.engine.warm(&name_of(1)).await.expect("a warm-up");
+        sleep_ms(DISCOVERY_MS).await;
+        let progress = node.engine.warm(&name_of(1)).await.expect("its progress");
+        assert!(progress.done);
+        totals.push(progress.bytes_total);
+    }
+    totals
+}
+
+#[test]
+fn warm_up_is_the_same_whether_a_server_opened_the_segments_before_or_after_their_index() {
+    in_virtual_time(async {
+        // Only some of the segment's own codes fit, which the index supersedes.
+        let cache_bytes = 2 << 20;
+        let mut servers = start_with_vectors(cache_bytes).await;
+        build_index(&mut servers).await;
+        add_idle(&mut servers, cache_bytes).await;
+        let totals = warm(&servers.nodes).await;
+        assert_eq!(totals[0], totals[1]);
+    });
+}
+
+#[test]
+fn leaves_too_large_for_every_server_are_resident_on_the_one_that_scans_them() {
+    in_virtual_time(async {
+        let mut servers = start_with_vectors(64 << 20).await;
+        let loader = servers.nodes.pop().expect("a node");
+        let sharding = loader.engine.set_shards(&name_of(1), Some(3)).await;
+        sharding.expect("sharded");
+        loader.crash(&servers.world);
+        let leaf_bytes = build_index(&mut servers).await;
+        // They take four fifths of the memory for codes, which is three eighths of the cache.
+        let cache_bytes = leaf_bytes * 10 / 3;
+        for _ in 0..3 {
+            add_idle(&mut servers, cache_bytes).await;
+        }
+        warm(&servers.nodes).await;
+        let nodes = servers.nodes.iter();
+        let holders = nodes.filter(|node| node.metrics.cache.code_bytes.get() as u64 >= leaf_bytes);
+        assert_eq!(holders.count(), 1);
     });
 }
 

@@ -1,5 +1,5 @@
-//! Vector searches beside a node that builds or moves a vector index and is killed, and beside writes, branches, restores and
-//! garbage collection.
+//! Vector searches, on one node and in shards, beside a node that builds or moves a vector index and is killed, and beside writes,
+//! branches, restores and garbage collection.
 //!
 //! Only the keeper changes documents, one call at a time, so the expected contents are exact.
 
@@ -14,7 +14,9 @@ use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
 use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
 use elacsym_engine::types::filter::{CompareOp, Filter};
+use elacsym_engine::types::role::ServerRole;
 use elacsym_engine::types::{DistanceMetric, DocId, NamespaceName};
+use harness::network::{DISCOVERY_MS, Network};
 use harness::node::{Node, NodeOptions};
 use harness::seeds::{Outcome, in_virtual_time};
 use harness::store::{Store, StoreDefect};
@@ -27,8 +29,10 @@ use crate::branches::{Verdict, must, options};
 pub(crate) const ROW: &str = "row returned";
 pub(crate) const NEAREST_ROW: &str = "row among the nearest";
 /// Events that must occur in a default run.
-pub(crate) const EVENTS: [&str; 5] = [
+pub(crate) const EVENTS: [&str; 7] = [
     "vector index searched",
+    "shard scanned",
+    "mask sent",
     "vector index file collected",
     "kill",
     "branch",
@@ -137,6 +141,7 @@ impl Simulation {
     async fn run(&mut self) -> Verdict {
         let main = NamespaceName::parse("main").expect("a name");
         self.write(&main, IDS).await?;
+        must("shard", self.keeper.engine.set_shards(&main, Some(2)).await)?;
         for round in 0..ROUNDS {
             let names = Vec::from_iter(self.expected.keys().cloned());
             let name = self.world.choose(|random| random.pick(&names));
@@ -277,23 +282,35 @@ impl Simulation {
         }
     }
 
-    /// Searches every namespace through the keeper and through a cold node.
+    /// Searches every namespace through the keeper and through cold nodes. Three of those share its two shards, so one has none.
     async fn audit(&self, round: u64) -> Verdict {
         let mut options = self.options;
         options.compaction.enabled = false;
-        let cold = start_node(&self.world, &self.store, options, format!("cold{round}"));
-        for name in self.expected.keys() {
-            self.search(&self.keeper.engine, name).await?;
-            self.search(&cold.engine, name).await?;
+        let start = |number| {
+            let label = format!("cold{round}.{number}");
+            start_node(&self.world, &self.store, options, label)
+        };
+        let cold_nodes = Vec::from_iter((0..[1, 3][self.below(2) as usize]).map(start));
+        let network = Network::new(&self.world, 0);
+        for node in &cold_nodes {
+            network.join(node, ServerRole::All);
         }
+        sleep_ms(DISCOVERY_MS).await;
+        let all_nodes = || cold_nodes.iter().chain([&self.keeper]);
+        for name in self.expected.keys() {
+            for node in all_nodes() {
+                self.search(&node.engine, name).await?;
+            }
+        }
+        network.stop_pings();
         // A search does without an index that has lost a file, so only the repair shows the loss.
         sleep_ms(SETTLE_MS).await;
-        for node in [&self.keeper, &cold] {
+        for node in all_nodes() {
             if node.metrics.index_build.repairs_total.get() > 0 {
                 return Err(format!("{} had to repair an index", node.label));
             }
         }
-        cold.crash(&self.world);
+        cold_nodes.iter().for_each(|node| node.crash(&self.world));
         Ok(())
     }
 

@@ -11,6 +11,8 @@ pub mod report;
 pub mod scans;
 mod tickets;
 
-pub use placement::{Placement, STRIPE_ROWS, name_key, rendezvous_weight, stripe_key};
+pub use placement::{
+    Balance, Loads, Placement, STRIPE_ROWS, name_key, rendezvous_weight, stripe_key,
+};
 pub use records::{ServerId, ServerRecord};
 pub use tickets::{Approval, Intent, Proposal, Tickets};

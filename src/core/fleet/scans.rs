@@ -74,8 +74,8 @@ pub struct Scan {
     pub list: SegmentList,
     /// The visible rows of each.
     pub visible_rows: Vec<VisibleRows>,
-    /// The schema that the caller may see.
-    pub schema: Arc<NamespaceSchema>,
+    /// The schema that the caller may see; `None` if the task is bound already.
+    pub schema: Option<Arc<NamespaceSchema>>,
     /// The plan to force.
     pub plan: Option<Plan>,
     /// The share of the nearest rows that a search may miss.
@@ -91,8 +91,24 @@ pub enum ScanTask {
     Statistics(Arc<Query>),
     /// Finds the best rows, given the sums of those counts.
     Rows(Arc<Query>, Arc<[Corpus]>),
+    /// Finds the nearest rows of a query without a filter. Unlike `Rows`, it needs no schema and no binding.
+    Nearest(Arc<VectorSearch>),
     /// Aggregates.
     Totals(Arc<UnboundTotals>),
+}
+
+/// An approximate search among all visible rows.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VectorSearch {
+    /// The vector attribute.
+    pub attribute: AttrId,
+    /// The metric.
+    pub metric: DistanceMetric,
+    /// The query.
+    pub vector: Vec<f32>,
+    /// The number of rows to find.
+    pub k: usize,
 }
 
 /// The result of a scan or a rerank. Each kind of work fills its own fields.

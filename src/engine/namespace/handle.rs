@@ -22,6 +22,7 @@ use super::usage::Activity;
 use super::view::View;
 use crate::ThreadSafe;
 use crate::error::{Code, Error, ErrorKind, Fact};
+use crate::fleet::Balance;
 use crate::lsm::State;
 use crate::telemetry::Links;
 use crate::types::{NamespaceId, NamespaceName, SlotName};
@@ -42,6 +43,7 @@ pub(crate) struct Namespace {
     pub(super) queue: CommitQueue,
     pub(super) contention: Contention,
     pub(super) delegated_jobs: DelegatedJobs,
+    pub(super) balance: Mutex<Balance>,
     pub(super) probe: ProbeRounds,
     pub(super) deletes: DeletedRows,
     pub(super) thesaurus: CachedThesaurus,
@@ -79,6 +81,7 @@ impl Namespace {
             queue: CommitQueue::default(),
             contention: Contention::default(),
             delegated_jobs: DelegatedJobs::default(),
+            balance: Mutex::default(),
             probe: ProbeRounds::default(),
             deletes: DeletedRows::default(),
             thesaurus: CachedThesaurus::default(),

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::handle::Namespace;
 use super::view::View;
+use crate::fleet::Loads;
 use crate::fleet::messages::{DelegatedJob, PeerRequest};
 use crate::lsm::settings;
 use crate::peers::Shards;
@@ -67,19 +68,17 @@ impl Namespace {
         };
         // Leaves that fit are on every server.
         if !leaves_fit(&view.vector_indexes, &self.shared.cache) {
-            let document_bytes = view
-                .state
-                .segments
-                .iter()
-                .map(|segment| segment.parquet.bytes);
-            let indexes = view.vector_indexes.iter().map(|reader| {
-                let index = reader.index();
-                (
-                    index.directory.hash as u64,
-                    index.leaves.iter().map(|file| file.bytes).sum(),
-                )
-            });
-            shards.placement.balance(document_bytes.sum(), indexes);
+            let segments = view.state.segments.iter();
+            let indexes = view.vector_indexes.iter();
+            let loads = Loads {
+                striped_files: segments
+                    .map(|segment| (segment.parquet.hash, segment.rows, segment.parquet.bytes))
+                    .collect(),
+                whole_items: indexes
+                    .map(|reader| (reader.index().directory.hash as u64, reader.leaf_bytes()))
+                    .collect(),
+            };
+            shards.placement.balance(loads, &mut self.balance.lock());
         }
         Some(Arc::new(shards))
     }

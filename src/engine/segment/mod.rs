@@ -5,6 +5,7 @@
 
 mod clusters;
 mod columns;
+mod id_lookup;
 mod ids;
 mod load_trigger;
 mod presence;
@@ -38,4 +39,4 @@ pub use warm::SegmentFile;
 
 #[cfg(test)]
 pub(crate) mod tests;
-pub(crate) use self::warm::{PART_BYTES, PART_CONCURRENCY, leaves_fit};
+pub(crate) use self::warm::{PART_BYTES, PART_CONCURRENCY, leaves_fit, resident_leaf_bytes_max};

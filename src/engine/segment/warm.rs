@@ -34,10 +34,16 @@ impl OpenSegment {
     }
 }
 
+/// The most bytes of leaves that a search keeps resident. Its ids and filtered columns need the rest of the memory for codes. They
+/// need less in a share of a sharded query, whose root reads the ids.
+pub(crate) fn resident_leaf_bytes_max(cache: &BlockCache, is_share: bool) -> u64 {
+    cache.codes_room_bytes() / 8 * if is_share { 7 } else { 6 }
+}
+
 /// Whether the leaves of all indexes are so small that each server of a sharded namespace can keep them.
 pub(crate) fn leaves_fit(indexes: &[VectorIndexReader], cache: &BlockCache) -> bool {
-    let files = indexes.iter().flat_map(|reader| &reader.index().leaves);
-    files.map(|file| file.bytes).sum::<u64>() <= cache.codes_room_bytes() / 4 * 3
+    let sizes = indexes.iter().map(VectorIndexReader::leaf_bytes);
+    sizes.sum::<u64>() <= resident_leaf_bytes_max(cache, false)
 }
 
 impl SegmentReader {

@@ -7,10 +7,12 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 
 use crate::error::Result;
 use crate::fleet::{STRIPE_ROWS, stripe_key};
+use crate::lsm::Segment;
 use crate::namespace::view::View;
 use crate::peers::Shards;
 use crate::segment::{
     PART_BYTES, PART_CONCURRENCY, SegmentFile, SegmentReader, VectorIndexReader, leaves_fit,
+    resident_leaf_bytes_max,
 };
 use crate::store::cache::{Admission, BlockCache};
 
@@ -36,25 +38,27 @@ impl WarmupPlan {
         cache: &BlockCache,
     ) -> Result<Self> {
         let holds = |hash: u128| shards.is_none_or(|shards| shards.holds(hash as u64));
+        let scans_all_leaves = leaves_fit(&view.vector_indexes, cache)
+            && shards.is_none_or(Shards::includes_this_server);
+        let indexes = view.vector_indexes.iter();
+        let indexes =
+            indexes.filter(|reader| scans_all_leaves || holds(reader.index().directory.hash));
+        let leaf_bytes: u64 = indexes.clone().map(VectorIndexReader::leaf_bytes).sum();
+        let is_share = shards.is_some_and(|shards| !shards.is_local());
         let mut plan = Self {
             indexes: Vec::new(),
-            keeps_leaves_resident: leaves_fit(&view.vector_indexes, cache),
+            keeps_leaves_resident: leaf_bytes <= resident_leaf_bytes_max(cache, is_share),
             parts: Vec::new(),
             room_bytes: cache.room_bytes(),
             planned_bytes: 0,
         };
-        let scans_all_leaves =
-            plan.keeps_leaves_resident && shards.is_none_or(Shards::includes_this_server);
-        for reader in view.vector_indexes.iter() {
-            if scans_all_leaves || holds(reader.index().directory.hash) {
-                let n_bytes =
-                    plan.take_room(reader.index().leaves.iter().map(|file| file.bytes).sum());
-                plan.indexes.push((reader.clone(), n_bytes));
-            }
+        for reader in indexes {
+            let n_bytes = plan.take_room(reader.leaf_bytes());
+            plan.indexes.push((reader.clone(), n_bytes));
         }
         let striped = shards.filter(|_| !view.schema.vectors().is_empty());
         let (mut documents, mut spare_codes) = (Vec::new(), Vec::new());
-        for reader in view.segments.iter() {
+        for (reader, segment) in view.segments.iter().zip(&view.state.segments) {
             if let Some(shards) = striped {
                 documents.extend(own_stripes(view, reader, shards).await?);
             }
@@ -67,7 +71,7 @@ impl WarmupPlan {
             }
             let index_part = |range| (reader.clone(), SegmentFile::Index, range);
             let mut start = 0;
-            for codes in superseded_codes(reader).await? {
+            for codes in superseded_codes(reader, segment).await? {
                 plan.add(index_part(start..codes.start));
                 start = codes.end;
                 spare_codes.push(index_part(codes));
@@ -133,9 +137,10 @@ impl WarmupPlan {
 }
 
 /// The ascending ranges of a segment's own codes that only narrow filters read, because a vector index covers its rows.
-async fn superseded_codes(reader: &SegmentReader) -> Result<Vec<Range<u64>>> {
+/// `segment` is of the current state, since the reader may be older than the index.
+async fn superseded_codes(reader: &SegmentReader, segment: &Segment) -> Result<Vec<Range<u64>>> {
     let footer = reader.footer().await?;
-    let indexes = reader.segment().vector_indexes.iter();
+    let indexes = segment.vector_indexes.iter();
     let mut ranges: Vec<Range<u64>> = indexes
         .filter_map(|indexed| footer.vector_index(indexed.index.attribute))
         .flat_map(|sections| [sections.scan_codes, sections.row_codes])

@@ -14,7 +14,7 @@ use crate::read::scan::top::into_result;
 use crate::read::source::{Source, Spread};
 use crate::read::vector::rerank::rerank_for_peer;
 use crate::read::warmup::spawn_warmup;
-use crate::store::cache::BlockCache;
+use crate::segment::SegmentReader;
 
 /// Runs a root's scan. Errors: as for a query; `Unavailable` if a segment has been replaced. Cancel safe.
 #[boxed]
@@ -26,11 +26,7 @@ pub(crate) async fn answer_scan(
     let (view, numbers) = locate(namespace, &scan.list).await?;
     let (mut masks, mut missing_masks) = (empty_masks(&view), Vec::new());
     for (position, (number, rows)) in numbers.iter().zip(scan.visible_rows).enumerate() {
-        match resolve_mask(
-            &namespace.shared.cache,
-            rows,
-            view.state.segments[*number].rows as usize,
-        ) {
+        match resolve_mask(&view.segments[*number], rows) {
             Some(mask) => masks[*number] = mask,
             None => missing_masks.push(position),
         }
@@ -38,13 +34,15 @@ pub(crate) async fn answer_scan(
     if !missing_masks.is_empty() {
         return Ok(PeerResponse::MissingMasks(missing_masks));
     }
-    let source = Source {
-        schema: scan.schema,
+    let mut source = Source {
         plan: scan.plan,
         miss_rate: scan.miss_rate,
         spread: Spread::new(namespace, &view),
         ..Source::new(&view, Visibility::all_live(masks.into()), &namespace.shared)
     };
+    if let Some(schema) = scan.schema {
+        source.schema = schema;
+    }
     let result = task::run(&source, &numbers, &scan.task).await?;
     Ok(finish(namespace, &source, report, result))
 }
@@ -93,16 +91,13 @@ fn empty_masks(view: &View) -> Vec<Arc<RowMask>> {
 }
 
 /// Finds or builds a mask; `None` if the root must send it.
-fn resolve_mask(cache: &BlockCache, rows: VisibleRows, n_rows: usize) -> Option<Arc<RowMask>> {
-    let key = match &rows {
-        VisibleRows::All => format!("mask/all/{n_rows}"),
-        VisibleRows::Mask(digest, _) => format!("mask/{digest:032x}"),
+fn resolve_mask(reader: &SegmentReader, rows: VisibleRows) -> Option<Arc<RowMask>> {
+    let VisibleRows::Mask(digest, words) = rows else {
+        return Some(Arc::clone(reader.all_rows()));
     };
+    let (cache, key) = (reader.cache(), format!("mask/{digest:032x}"));
     cache.selected(&key).or_else(|| {
-        let mask = Arc::new(match rows {
-            VisibleRows::All => RowMask::all(n_rows),
-            VisibleRows::Mask(_, words) => RowMask::from_words(words?, n_rows),
-        });
+        let mask = Arc::new(RowMask::from_words(words?, reader.segment().rows as usize));
         cache.keep_selected(
             &key,
             Arc::clone(&mask),

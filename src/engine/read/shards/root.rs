@@ -1,5 +1,6 @@
 //! The root's side: deals out the segments, and merges the results with the tail.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::task;
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::fleet::messages::{PeerRequest, PeerResponse};
-use crate::fleet::scans::{Scan, ScanResult, ScanTask, VisibleRows};
+use crate::fleet::scans::{Scan, ScanResult, ScanTask, VectorSearch, VisibleRows};
 use crate::index::Corpus;
 use crate::peers::{Member, Peer};
 use crate::query::reply::{Row, SubqueryResult};
@@ -57,7 +58,7 @@ pub(in crate::read) async fn aggregate(
         return totals::run(source, plan).await;
     };
     let (parts, stats) = prune_segments(source, plan.filter.as_ref());
-    let shares = deal(spread, parts.into_iter().map(|(part, _)| part), []);
+    let shares = deal(spread, parts.iter().map(|(part, _)| part), []);
     let task = ScanTask::Totals(Arc::new(UnboundTotals::new(plan)));
     let (results, mut total) = try_join(
         run_shares(source, spread, &shares, task),
@@ -105,17 +106,23 @@ async fn find_rows_in_shares(
     query: &Query,
     bound: &Arc<BoundQuery>,
 ) -> Result<SubqueryOutput<Vec<Row>>> {
-    let query = Arc::new(query.clone());
-    let statistics = sum_statistics(source, spread, &query, bound).await?;
+    let statistics = match bound.texts.is_empty() {
+        true => Arc::default(),
+        false => sum_statistics(source, spread, query, bound).await?,
+    };
     let (parts, mut stats) = prune_segments(source, bound.filter.as_ref());
+    let parts: Vec<Part> = parts.into_iter().map(|(part, _)| part).collect();
     let (attribute, indexes) = (indexed_attribute(bound), source.vector_indexes.iter());
     let indexes = indexes.filter(|reader| Some(reader.index().attribute) == attribute);
-    let shares = deal(spread, parts.into_iter().map(|(part, _)| part), indexes);
+    let shares = deal(spread, &parts, indexes);
     let in_tail = async {
+        if bound.texts.is_empty() {
+            return tail::scan(source, bound, f64::INFINITY).await;
+        }
         let tail = with_global_texts(source.with_share(&[]), bound, &statistics).await?;
         tail::scan(&tail, bound, f64::INFINITY).await
     };
-    let task = ScanTask::Rows(query, Arc::clone(&statistics));
+    let task = rows_task(query, bound, &statistics);
     let (results, tail_top) = try_join(run_shares(source, spread, &shares, task), in_tail).await?;
     let (mut tops, mut candidates) = (Vec::new(), Vec::new());
     for (result, (_, numbers)) in results.into_iter().zip(&shares) {
@@ -131,20 +138,17 @@ async fn find_rows_in_shares(
             spread: Some(spread),
             ..nearest
         };
-        tops.extend(rerank(&source.parts(), candidates, nearest).await?);
+        tops.extend(rerank(&parts, candidates, nearest).await?);
     }
     stats.is_approximate = tops.iter().any(SegmentTop::is_by_codes);
     let (winners, next) = search::merge(source, bound, tail_top, tops).await?;
-    let mut source = source.clone();
+    let mut source = Cow::Borrowed(source);
     if !bound.compute.is_empty() {
         // Scores and highlights need the postings of the winners.
-        source.texts = with_global_texts(
-            source.with_share(&segments_of(&winners)),
-            bound,
-            &statistics,
-        )
-        .await?
-        .texts;
+        let of_winners = source.with_share(&segments_of(&winners));
+        source.to_mut().texts = with_global_texts(of_winners, bound, &statistics)
+            .await?
+            .texts;
     }
     Ok(SubqueryOutput {
         result: fetch::rows(&source, bound, winners).await?,
@@ -153,22 +157,33 @@ async fn find_rows_in_shares(
     })
 }
 
+/// The task that finds the best rows of a share.
+fn rows_task(query: &Query, bound: &BoundQuery, statistics: &Arc<[Corpus]>) -> ScanTask {
+    match NearestQuery::from_query(bound) {
+        Some(nearest) if !nearest.exact && bound.filter.is_none() => {
+            ScanTask::Nearest(Arc::new(VectorSearch {
+                attribute: nearest.attribute,
+                metric: nearest.metric,
+                vector: nearest.vector.to_vec(),
+                k: nearest.k,
+            }))
+        }
+        _ => ScanTask::Rows(Arc::new(query.clone()), Arc::clone(statistics)),
+    }
+}
+
 /// Sums the term statistics of all visible rows, so that the number of shards never changes a score.
+#[boxed]
 async fn sum_statistics(
     source: &Source,
     spread: &Spread,
-    query: &Arc<Query>,
+    query: &Query,
     bound: &BoundQuery,
 ) -> Result<Arc<[Corpus]>> {
-    if bound.texts.is_empty() {
-        return Ok(Arc::default());
-    }
-    let parts = source
-        .parts()
-        .into_iter()
-        .filter(|part| part.live_mask.count() > 0);
-    let (shares, tail) = (deal(spread, parts, []), source.with_share(&[]));
-    let task = ScanTask::Statistics(Arc::clone(query));
+    let mut parts = source.parts();
+    parts.retain(|part| part.live_mask.count() > 0);
+    let (shares, tail) = (deal(spread, &parts, []), source.with_share(&[]));
+    let task = ScanTask::Statistics(Arc::new(query.clone()));
     let (results, mut sums) = try_join(
         run_shares(source, spread, &shares, task),
         count_terms(&tail, bound),
@@ -197,7 +212,7 @@ fn segments_of(winners: &Winners) -> Vec<usize> {
 /// Deals out segments. Those of one of these vector indexes stay together.
 fn deal<'a>(
     spread: &Spread,
-    parts: impl Iterator<Item = Part>,
+    parts: impl IntoIterator<Item = &'a Part>,
     indexes: impl IntoIterator<Item = &'a VectorIndexReader>,
 ) -> Vec<Share> {
     // A segment's reader may be older than its index, and not know of it.
@@ -212,7 +227,9 @@ fn deal<'a>(
         Some((_, hash)) => *hash as u64,
         None => part.reader.segment().parquet.hash as u64,
     };
-    let keyed_numbers = parts.map(|part| (key(&part), part.segment_number));
+    let keyed_numbers = parts
+        .into_iter()
+        .map(|part| (key(part), part.segment_number));
     spread.shards.deal(keyed_numbers)
 }
 
@@ -227,7 +244,8 @@ async fn run_shares(
     for (member, numbers) in shares {
         let task = &task;
         runs.push(async move {
-            let local = task::run(source, numbers, task);
+            // Boxing the scan costs too much for a fallback that seldom runs.
+            let local = async { task::run(source, numbers, task).await };
             match member {
                 Member::Local => local.await,
                 Member::Remote(peer) => {
@@ -260,7 +278,7 @@ async fn call_leaf(
             visible_rows: masks
                 .map(|(position, mask)| VisibleRows::new(mask, missing_masks.contains(&position)))
                 .collect(),
-            schema: Arc::clone(&source.schema),
+            schema: (!matches!(task, ScanTask::Nearest(_))).then(|| Arc::clone(&source.schema)),
             plan: source.plan,
             miss_rate: source.miss_rate,
             task: task.clone(),

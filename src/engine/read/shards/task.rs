@@ -16,27 +16,35 @@ use crate::read::scan::top::{SegmentTop, SortedRow, into_result};
 use crate::read::search::scan_segments;
 use crate::read::source::Source;
 use crate::read::text::postings::{count_terms, with_global_texts};
+use crate::read::vector::inputs::NearestQuery;
+use crate::read::vector::search::scan_unfiltered;
 
 /// Runs a task on the segments with these numbers, which ascend. Errors: as for a query. Cancel safe.
 #[boxed]
 pub(super) async fn run(source: &Source, numbers: &[usize], task: &ScanTask) -> Result<ScanResult> {
-    let source = Source {
+    let without_tail = || Source {
         tail: TailView::default(),
         ..source.with_share(numbers)
     };
     Ok(match task {
+        ScanTask::Nearest(search) => {
+            let nearest = NearestQuery::from_root(search, source.spread.as_deref());
+            let tops = scan_unfiltered(&source.with_share(numbers), nearest).await?;
+            let max_distance = kth_in_segments(search.k, &tops);
+            into_result(tops, numbers, max_distance)
+        }
         ScanTask::Statistics(query) => ScanResult {
-            statistics: count_terms(&source, &query::bind(query, &source.schema)?).await?,
+            statistics: count_terms(&without_tail(), &query::bind(query, &source.schema)?).await?,
             ..ScanResult::default()
         },
         ScanTask::Rows(query, statistics) => {
             let query = query::bind(query, &source.schema)?;
-            let tops = best_rows(source, &query, statistics).await?;
+            let tops = best_rows(without_tail(), &query, statistics).await?;
             let max_distance = kth_in_segments(query.wanted(), &tops);
             into_result(tops, numbers, max_distance)
         }
         ScanTask::Totals(request) => {
-            let plan = Arc::new(request.bind(&source.schema)?);
+            let (plan, source) = (Arc::new(request.bind(&source.schema)?), without_tail());
             let (parts, _) = prune_segments(&source, plan.filter.as_ref());
             ScanResult {
                 totals: Some(aggregate(&source, parts, &plan).await?.to_partial()),
@@ -46,6 +54,7 @@ pub(super) async fn run(source: &Source, numbers: &[usize], task: &ScanTask) -> 
     })
 }
 
+#[boxed]
 async fn best_rows(
     source: Source,
     query: &BoundQuery,

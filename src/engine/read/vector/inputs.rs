@@ -1,5 +1,6 @@
 //! Inputs and limits that the nearest-neighbour searches share.
 
+use crate::fleet::scans::VectorSearch;
 use crate::query::bind::{BoundQuery, BoundRank};
 use crate::read::source::Spread;
 use crate::types::{AttrId, DistanceMetric};
@@ -44,6 +45,20 @@ impl<'a> NearestQuery<'a> {
                 is_share: false,
             }),
             BoundRank::Order(_) => None,
+        }
+    }
+
+    /// The search that a root asks of a server. The root reads the ids.
+    pub(in crate::read) fn from_root(search: &'a VectorSearch, spread: Option<&'a Spread>) -> Self {
+        Self {
+            attribute: search.attribute,
+            metric: search.metric,
+            vector: &search.vector,
+            k: search.k,
+            exact: false,
+            is_bare: false,
+            spread,
+            is_share: true,
         }
     }
 }

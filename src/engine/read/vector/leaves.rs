@@ -16,16 +16,13 @@ use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, DeferredRanges, Part, Source, find_part};
 use crate::read::warmup::WarmupJob;
-use crate::segment::{Addresses, Leaves, OpenVectorIndex, ResidentLeaves};
+use crate::segment::{Addresses, Leaves, OpenVectorIndex, ResidentLeaves, resident_leaf_bytes_max};
 use crate::store::cache::Admission;
 use crate::telemetry::Span;
 use crate::vector::leaves::JointSearch;
 
 /// Maximum bytes of leaves that are read ahead at a time in the only index of a search.
 const READ_AHEAD_BYTES_MAX: u64 = 16 << 20;
-
-/// The share of the memory for codes that the leaves of a search may take. Its ids and filtered columns need the rest.
-const RESIDENT_PERCENT_MAX: u64 = 75;
 
 /// Nearly every search probes a typical one's leaves divided by this.
 const CERTAIN_PROBES_DIVISOR: usize = 8;
@@ -152,7 +149,7 @@ pub(super) async fn search(
         .iter()
         .map(|(_, leaves, _)| leaves.directory().leaf_bytes());
     let all_fit = leaf_bytes.sum::<u64>()
-        <= first_part.reader.cache().codes_room_bytes() / 100 * RESIDENT_PERCENT_MAX;
+        <= resident_leaf_bytes_max(first_part.reader.cache(), nearest.is_share);
     for (position, ((index, ..), scanned)) in probed.iter().zip(&scan.indexes).enumerate() {
         first_part.count_work(scan.search.work(position));
         if scanned.memory_hit_bytes > 0 {

@@ -16,7 +16,7 @@ use crate::namespace::{SEGMENT_CONCURRENCY, predicted_selectivity, with_segment_
 use crate::query::bind::BoundQuery;
 use crate::read::scan::filter::matching_part;
 use crate::read::scan::top::SegmentTop;
-use crate::read::source::{Part, Source, find_part};
+use crate::read::source::{Part, Source, divide_cache_budget, find_part};
 use crate::segment::{OpenVectorIndex, VectorIndexReader};
 
 /// Finds the nearest rows in segments. A damaged vector index is left out, and reported for repair.
@@ -49,9 +49,30 @@ pub(in crate::read) async fn scan(
         }
         Ok(indexes)
     };
-    let (parts, mut indexes) = try_join(filter_parts, open_and_prefetch).await?;
+    let (parts, indexes) = try_join(filter_parts, open_and_prefetch).await?;
+    search_intact(source, &parts, indexes, nearest).await
+}
+
+/// Like [`scan`], among all visible rows of the source's segments.
+pub(in crate::read) async fn scan_unfiltered(
+    source: &Source,
+    nearest: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
+    let mut parts = source.parts();
+    divide_cache_budget(source.scan_bytes, parts.iter_mut());
+    let indexes = open_indexes(source, usable_indexes(&source.vector_indexes, nearest)).await?;
+    search_intact(source, &parts, indexes, nearest).await
+}
+
+/// Runs the plan, and again without each index that turns out to be damaged.
+async fn search_intact(
+    source: &Source,
+    parts: &[Part],
+    mut indexes: Vec<OpenVectorIndex>,
+    nearest: NearestQuery<'_>,
+) -> Result<Vec<SegmentTop>> {
     loop {
-        let error = match run_plan(&parts, &indexes, nearest).await {
+        let error = match run_plan(parts, &indexes, nearest).await {
             Ok(tops) => return Ok(tops),
             Err(error) => error,
         };

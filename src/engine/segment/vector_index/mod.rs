@@ -170,6 +170,11 @@ impl VectorIndexReader {
         &self.0.index
     }
 
+    /// The size of all leaves.
+    pub fn leaf_bytes(&self) -> u64 {
+        self.0.index.leaves.iter().map(|file| file.bytes).sum()
+    }
+
     /// The covered segments, in the order of the state.
     pub fn members(&self) -> &[IndexedSegment] {
         &self.0.members
@@ -230,8 +235,7 @@ impl VectorIndexReader {
 
     /// Records that a search read `n_bytes` of leaves one by one. Returns their load once all of them would have cost no more.
     pub fn record_leaf_reads(&self, n_bytes: u64) -> Option<DueLoad> {
-        let all_bytes = self.0.index.leaves.iter().map(|file| file.bytes).sum();
-        self.0.load_trigger.add(n_bytes, all_bytes)
+        self.0.load_trigger.add(n_bytes, self.leaf_bytes())
     }
 
     /// Loads all leaves into contiguous memory, if they fit. Errors: as `open`. Cancel safe.
