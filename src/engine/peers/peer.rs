@@ -168,7 +168,7 @@ impl Peer {
 impl Fleet {
     /// Runs one round of pings. Cancel safe.
     #[boxed]
-    pub(crate) async fn ping_all(&self) {
+    pub(crate) async fn ping_due_peers(&self) {
         let peers = self.peers();
         let mut pings = Vec::new();
         let now_ms = self.clock.monotonic_ms();

@@ -82,7 +82,7 @@ impl Engine {
             let mut follower = Follower::default();
             loop {
                 let round = async {
-                    fleet.ping_all().await;
+                    fleet.ping_due_peers().await;
                     follower.step(self, fleet);
                 };
                 join(round, self.next_tick(PING_INTERVAL_MS)).await;
