@@ -176,11 +176,11 @@ def test_calls_between_servers_refuse_api_keys_and_tokens_made_from_the_heartbea
 
 
 class Relay(socketserver.BaseRequestHandler):
-    """A proxy in front of a server that notes the first line of each connection."""
+    """A proxy in front of a server that notes the first bytes of each connection."""
 
     def handle(self):
         proxy, first_bytes = self.server, self.request.recv(1 << 16)
-        proxy.first_lines.append(first_bytes.split(b"\r\n")[0])
+        proxy.requests.append(first_bytes)
         if proxy.refuses_upgrades and b"upgrade:" in first_bytes:
             self.request.sendall(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 2\r\n\r\nno")
             self.request.recv(1)
@@ -194,33 +194,56 @@ class Relay(socketserver.BaseRequestHandler):
                 other_end[ready[0]].sendall(chunk)
 
 
-@pytest.mark.parametrize("refuses_upgrades", [False, True])
-def test_small_and_large_writes_are_forwarded_whether_or_not_a_proxy_allows_upgrades(processes, refuses_upgrades):
+@contextlib.contextmanager
+def pair_with_proxy(processes, refuses_upgrades=False):
+    """Yields a server behind a proxy, another that calls it, and the requests that the proxy has seen."""
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as proxy:
-        proxy.daemon_threads, proxy.refuses_upgrades, proxy.first_lines = True, refuses_upgrades, []
+        proxy.daemon_threads, proxy.refuses_upgrades, proxy.requests = True, refuses_upgrades, []
         behind = Node(processes, WITH_KEYS, f"--set=fleet.advertise_port={proxy.server_address[1]}")
         proxy.target_port = urlsplit(behind.url).port
         threading.Thread(target=proxy.serve_forever, daemon=True).start()
         try:
             other = Node(processes, WITH_KEYS)
             eventually(lambda: statuses(behind) == statuses(other) == ["Connected"] * 2)
-            for text in ("small", "large" * 20_000):
-                n_before = calls([other], "write")
-                # Each name has its own preferred server.
-                for name in range(64):
-                    path = f"/v2/namespaces/{text[:5]}{name}"
-                    for row in range(2):
-                        write = {"upsert_rows": [{"id": row, "text": text}]}
-                        other.post(path, write | {"schema": {"text": {"type": "string", "filterable": False}}})
-                    if calls([other], "write") > n_before:
-                        break
-                assert calls([other], "write") > n_before
-                query = {"rank_by": ["id", "asc"], "top_k": 3, "include_attributes": ["text"]}
-                assert [row["text"] for row in behind.post(f"{path}/query", query)["rows"]] == [text] * 2
-                has_posted = b"POST /internal/call HTTP/1.1" in proxy.first_lines
-                assert has_posted == (refuses_upgrades or text != "small")
+            yield behind, other, proxy.requests
         finally:
             proxy.shutdown()
+
+
+@pytest.mark.parametrize("refuses_upgrades", [False, True])
+def test_small_and_large_writes_are_forwarded_whether_or_not_a_proxy_allows_upgrades(processes, refuses_upgrades):
+    with pair_with_proxy(processes, refuses_upgrades) as (behind, other, requests):
+        for text in ("small", "large" * 20_000):
+            n_before = calls([other], "write")
+            # Each name has its own preferred server.
+            for name in range(64):
+                path = f"/v2/namespaces/{text[:5]}{name}"
+                for row in range(2):
+                    write = {"upsert_rows": [{"id": row, "text": text}]}
+                    other.post(path, write | {"schema": {"text": {"type": "string", "filterable": False}}})
+                if calls([other], "write") > n_before:
+                    break
+            assert calls([other], "write") > n_before
+            query = {"rank_by": ["id", "asc"], "top_k": 3, "include_attributes": ["text"]}
+            assert [row["text"] for row in behind.post(f"{path}/query", query)["rows"]] == [text] * 2
+            has_posted = any(request.startswith(b"POST /internal/call ") for request in requests)
+            assert has_posted == (refuses_upgrades or text != "small")
+
+
+def test_upgraded_connection_is_closed_once_its_caller_has_no_heartbeat(processes):
+    with pair_with_proxy(processes) as (behind, other, requests):
+        upgrade = next(request for request in requests if b"upgrade:" in request)
+        with socket.create_connection(("127.0.0.1", urlsplit(behind.url).port), timeout=10) as connection:
+            connection.sendall(upgrade)
+            assert connection.recv(1 << 16).startswith(b"HTTP/1.1 101")
+
+            def ping():
+                connection.sendall(b"".join(len(frame).to_bytes(4, "little") + frame for frame in (b"", b"\xa4Ping")))
+                return connection.recv(1 << 16)
+
+            assert ping()
+            other.process.terminate()
+            eventually(lambda: ping() == b"")
 
 
 def test_operation_is_polled_and_a_load_resumed_through_another_server(processes):
