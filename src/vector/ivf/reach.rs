@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::build::RangeExecutor;
-use super::choose::Ranking;
+use super::choose::{ClusterProbe, Ranking};
 use super::clusters::{Clusters, Slots};
 use super::index::Index;
 use super::scan::ClusterBytes;
@@ -104,7 +104,8 @@ impl Reach {
             for (probe, rank) in probes.iter().zip(1..) {
                 cluster_ranks[probe.cluster as usize] = rank;
             }
-            search.scan_clusters(&probes, &bytes, None);
+            let with_bytes = |probe: ClusterProbe| (probe, bytes(probe.cluster as usize));
+            search.scan_clusters(&Vec::from_iter(probes.into_iter().map(with_bytes)), None);
             let mut candidates = search.finish();
             candidates.retain(|candidate| candidate.row != pilot);
             for (ranks, neighbours) in neighbour_ranks.iter_mut().zip(NEIGHBOUR_COUNTS) {

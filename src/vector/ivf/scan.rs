@@ -10,7 +10,7 @@ use crate::rabitq::{BLOCK_ROWS, CodeQuery, Estimate, scan_bytes};
 
 /// Rows refined per batch.
 const BATCH_ROWS: usize = 16;
-/// Bytes of scan codes that are prefetched for a cluster; the processor's own prefetcher follows longer ones.
+/// Bytes of scan codes that are prefetched for a cluster. Its scan prefetches the rest, block by block.
 const PREFETCHED_BYTES: usize = 3 << 10;
 /// Sampling interval for rows that the filter rejects. Their count among the nearest determines how far to search.
 const REJECTED_SAMPLE_INTERVAL: usize = 8;
@@ -113,11 +113,10 @@ impl<'a> Scan<'a> {
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
         let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
-        for (block, first_slot) in bytes
-            .scan
-            .chunks_exact(block_bytes)
-            .zip((0..n_rows).step_by(BLOCK_ROWS))
-        {
+        let blocks = bytes.scan.chunks_exact(block_bytes);
+        let mut next_blocks = blocks.clone().skip(1);
+        for (block, first_slot) in blocks.zip((0..n_rows).step_by(BLOCK_ROWS)) {
+            prefetch(next_blocks.next().unwrap_or_default());
             let survivors = self
                 .query
                 .survivors(block, probe.centroid_distance, self.threshold());

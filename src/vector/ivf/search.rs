@@ -87,7 +87,7 @@ impl SearchWork {
 ///
 /// ```text
 /// while let Some(probes) = search.clusters() {
-///     fetch what `probes` names, then for each, in order: search.scan_cluster(..)
+///     fetch what `probes` names, then in their order: search.scan_clusters(..)
 /// }
 /// search.finish()
 /// ```
@@ -102,6 +102,9 @@ pub struct Search {
 
 /// Clusters that are prefetched ahead of the one being scanned.
 const PREFETCH_CLUSTERS: usize = 3;
+/// The probes of a round that go in order of distance: this many, or one in so many if that is more. They set the threshold.
+const NEAREST_PROBES_MIN: usize = 64;
+const NEAREST_PROBES_DIVISOR: usize = 16;
 
 #[derive(Debug)]
 struct IndexProgress {
@@ -138,7 +141,8 @@ impl Search {
         }
     }
 
-    /// Selects the next clusters to probe, nearest first; `None` once the search is complete.
+    /// Selects the next clusters to probe; `None` once the search is complete. The nearest come first, and the others in the order
+    /// of storage, in which they are read faster.
     ///
     /// Each index gets a quota of clusters for its share of the nearest rows. The globally nearest clusters, as many as all
     /// quotas together, are added in case the neighbours are concentrated in one index. The global ranking alone would starve
@@ -196,6 +200,13 @@ impl Search {
             self.indexes[probe.index as usize]
                 .ranking
                 .mark_selected(probe.cluster);
+        }
+        let n_nearest = NEAREST_PROBES_MIN.max(probes.len() / NEAREST_PROBES_DIVISOR);
+        if let Some(farther_probes) = probes.get_mut(n_nearest..) {
+            // One comparison of integers is sorted without branches.
+            farther_probes.sort_unstable_by_key(|probe| {
+                u64::from(probe.index) << 32 | u64::from(probe.cluster)
+            });
         }
         (!probes.is_empty()).then_some(probes)
     }
@@ -258,47 +269,44 @@ impl Search {
         bytes: &ClusterBytes,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        self.scan_clusters(std::slice::from_ref(probe), |_| *bytes, matching);
+        self.scan_clusters(&[(*probe, *bytes)], matching);
     }
 
     /// Like [`Self::scan_cluster`] for several clusters of one index, skipping those that cannot improve the results.
-    pub(super) fn scan_clusters<'a>(
+    pub fn scan_clusters(
         &mut self,
-        probes: &[ClusterProbe],
-        bytes: impl Fn(usize) -> ClusterBytes<'a>,
+        probes: &[(ClusterProbe, ClusterBytes<'_>)],
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
-        let Some(index) = probes.first().map(|probe| probe.index) else {
+        let Some(index) = probes.first().map(|(probe, _)| probe.index) else {
             return;
         };
         let SearchTarget {
             clusters, query, ..
         } = &self.indexes[index as usize].target;
         let mut scan = Scan::new(query, index, clusters.row_bytes(), &mut self.results);
-        let prefetch = |probe: &ClusterProbe| {
-            let bytes = bytes(probe.cluster as usize);
+        let prefetch = |bytes: &ClusterBytes<'_>| {
             ClusterBytes::prefetch(bytes.scan);
             if matching.is_some() {
                 kernel::prefetch(bytes.rows);
             }
         };
         let mut upcoming_probes = probes.iter();
-        upcoming_probes
-            .by_ref()
-            .take(PREFETCH_CLUSTERS)
-            .for_each(prefetch);
-        for probe in probes {
+        for (_, bytes) in upcoming_probes.by_ref().take(PREFETCH_CLUSTERS) {
+            prefetch(bytes);
+        }
+        for (probe, bytes) in probes {
             let threshold = scan.threshold();
-            let may_improve = |probe: &&ClusterProbe| probe.bound < threshold;
-            if let Some(upcoming_probe) = upcoming_probes.next().filter(may_improve) {
-                prefetch(upcoming_probe);
+            if let Some((upcoming_probe, upcoming_bytes)) = upcoming_probes.next()
+                && upcoming_probe.bound < threshold
+            {
+                prefetch(upcoming_bytes);
             }
-            if may_improve(&probe) {
-                let cluster = probe.cluster as usize;
-                let n_rows = clusters.slots(cluster).len();
+            if probe.bound < threshold {
+                let n_rows = clusters.slots(probe.cluster as usize).len();
                 self.work.clusters += 1;
                 self.work.codes += n_rows as u64;
-                scan.scan_cluster(probe, n_rows, &bytes(cluster), matching);
+                scan.scan_cluster(probe, n_rows, bytes, matching);
             }
         }
         scan.finish();

@@ -18,14 +18,14 @@ use crate::read::scan::INLINE_SCAN_BYTES;
 use crate::read::scan::top::SegmentTop;
 use crate::read::source::{CandidateRow, Part};
 use crate::read::warmup::WarmupJob;
-use crate::segment::{ClusterCodes, Codes, ResidentCodes};
+use crate::segment::{ClusterCodes, ResidentCodes};
 use crate::store::StoreKind;
 use crate::telemetry::Span;
 use crate::types::AttrId;
 use crate::vector::ivf::{ClusterBytes, ClusterProbe, Clusters, Search, SearchTarget, deviations};
 use crate::vector::rabitq::CodeQuery;
 
-/// Maximum bytes of codes fetched and held at a time, however many clusters a query probes.
+/// Maximum bytes of codes that are fetched and held at a time, or scanned in one job, however many clusters a query probes.
 const FETCHED_CODES_BYTES_MAX: u64 = 16 << 20;
 
 /// The cost of reading one vector by itself, in bytes of codes that could be loaded instead.
@@ -224,14 +224,15 @@ async fn search_by_codes(
     }
     while let Some(probes) = search.clusters() {
         let mut sizes = Vec::with_capacity(probes.len());
-        for probes in &probes {
-            let (clusters, cluster) = (
-                &indexed[probes.index as usize].clusters,
-                probes.cluster as usize,
-            );
-            let size = length(&clusters.scan_codes(cluster)) + length(&clusters.row_codes(cluster));
-            read_bytes[probes.index as usize] += size;
-            sizes.push(size);
+        for probe in &probes {
+            let (segment, cluster) = (&indexed[probe.index as usize], probe.cluster as usize);
+            let scan_bytes = length(&segment.clusters.scan_codes(cluster));
+            let all_bytes = scan_bytes + length(&segment.clusters.row_codes(cluster));
+            read_bytes[probe.index as usize] += all_bytes;
+            sizes.push(match segment.codes.is_whole() {
+                true => scan_bytes,
+                false => all_bytes,
+            });
         }
         let (mut probes, mut sizes) = (&probes[..], &sizes[..]);
         while !probes.is_empty() {
@@ -351,20 +352,24 @@ async fn probe_clusters(
     let n_bytes: u64 = scan_sizes.sum();
     let scan_clusters = move || {
         let mut fetched_codes = fetched_codes.iter();
-        let codes = probes.iter().map(|probe| {
-            let segment = &segments[probe.index as usize];
-            let resident = segment.codes.of(&segment.clusters, probe.cluster as usize);
-            resident.or_else(|| fetched_codes.next().map(ClusterCodes::as_codes))
-        });
-        let codes: Vec<Option<Codes<'_>>> = codes.collect();
-        let mut next_codes = codes.iter().skip(1);
-        for (probe, codes) in probes.iter().zip(&codes) {
-            if let Some(Some(codes)) = next_codes.next() {
-                ClusterBytes::prefetch(codes.scan);
+        let with_bytes = |probe: ClusterProbe| {
+            let (segment, cluster) = (&segments[probe.index as usize], probe.cluster as usize);
+            let resident = segment.codes.of(&segment.clusters, cluster);
+            let codes = resident.or_else(|| fetched_codes.next().map(ClusterCodes::as_codes))?;
+            let (scan, rows) = segment.clusters.split(cluster, codes.scan);
+            let codes = codes.rows;
+            Some((probe, ClusterBytes { rows, scan, codes }))
+        };
+        let probes = Vec::from_iter(probes.into_iter().filter_map(with_bytes));
+        let mut runs = probes.chunk_by(|a, b| a.0.index == b.0.index).peekable();
+        while let Some(run) = runs.next() {
+            if let Some([(_, next_bytes), ..]) = runs.peek() {
+                ClusterBytes::prefetch(next_bytes.scan);
             }
-            if let Some(codes) = codes {
-                probe_cluster(&mut search, &segments[probe.index as usize], probe, *codes);
-            }
+            let live_mask = &segments[run[0].0.index as usize].part.live_mask;
+            let has_all_rows = live_mask.count() == live_mask.len();
+            let matches: &dyn Fn(u32) -> bool = &|row| live_mask.contains(row as usize);
+            search.scan_clusters(run, (!has_all_rows).then_some(matches));
         }
         search
     };
@@ -399,26 +404,4 @@ async fn fetch(indexed: &[ClusteredPart], probes: &[ClusterProbe]) -> Result<Vec
         .iter()
         .filter_map(|probe| segment_codes[probe.index as usize].next())
         .collect())
-}
-
-fn probe_cluster(
-    search: &mut Search,
-    segment: &ClusteredPart,
-    probe: &ClusterProbe,
-    codes: Codes<'_>,
-) {
-    if !search.may_improve(probe) {
-        return;
-    }
-    let (scan, rows) = segment.clusters.split(probe.cluster as usize, codes.scan);
-    let bytes = ClusterBytes {
-        rows,
-        scan,
-        codes: codes.rows,
-    };
-    let live_mask = &segment.part.live_mask;
-    let has_all_rows = live_mask.count() == live_mask.len();
-    let matches = |row| live_mask.contains(row as usize);
-    let matches: &dyn Fn(u32) -> bool = &matches;
-    search.scan_cluster(probe, &bytes, (!has_all_rows).then_some(matches));
 }

@@ -1,3 +1,4 @@
+mod order;
 mod scattered;
 
 use std::ops::Range;
