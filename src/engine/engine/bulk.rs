@@ -31,8 +31,14 @@ pub struct BulkLoad {
     name: NamespaceName,
     buffer: RunBuffer,
     /// The run that is being written while the next one fills.
-    pending_commit: Option<oneshot::Receiver<RunOutcome>>,
+    pending_commit: Option<PendingCommit>,
     commits: Vec<WriteOutcome>,
+}
+
+#[derive(Debug)]
+struct PendingCommit {
+    outcome: oneshot::Receiver<RunOutcome>,
+    is_large: bool,
 }
 
 #[derive(Debug)]
@@ -123,7 +129,7 @@ impl BulkLoad {
         if !self.buffer.push(&namespace, pending_batch).await {
             return Ok(false);
         }
-        if self.buffer.is_slow() {
+        if self.buffer.is_overdue() {
             self.submit().await?;
         }
         Ok(true)
@@ -141,7 +147,8 @@ impl BulkLoad {
         }
         .await;
         self.wait().await?;
-        let (sender, receiver) = oneshot::channel();
+        let (sender, outcome) = oneshot::channel();
+        let is_large = self.buffer.is_large(&run);
         self.engine
             .shared
             .tasks
@@ -149,7 +156,7 @@ impl BulkLoad {
                 // The client may have disconnected.
                 let _ = sender.send(write_run(&engine, &name, run, draft).await);
             }));
-        self.pending_commit = Some(receiver);
+        self.pending_commit = Some(PendingCommit { outcome, is_large });
         Ok(())
     }
 
@@ -157,13 +164,13 @@ impl BulkLoad {
         let Some(pending_commit) = &mut self.pending_commit else {
             return Ok(());
         };
-        let outcome = pending_commit.await;
+        let (outcome, is_large) = ((&mut pending_commit.outcome).await, pending_commit.is_large);
         self.pending_commit = None;
         let outcome = outcome.map_err(|_| {
             Error::outcome_unknown("the task of a bulk load ended without a result")
         })?;
         self.commits.extend(outcome.commits);
-        self.buffer.record_run(outcome.is_logged);
+        self.buffer.record_run(is_large, outcome.is_logged);
         outcome.error.map_or(Ok(()), Err)
     }
 }

@@ -157,6 +157,7 @@ impl Namespace {
         self.track_dirty_age(&view);
         if previous_view.state.segments != view.state.segments {
             self.update_debt(&view);
+            previous_view.evict_codes_superseded_in(&view.state);
         }
         view
     }

@@ -106,6 +106,16 @@ impl View {
         }
     }
 
+    /// Frees the codes of segments that had no vector index, and have been indexed or merged away in a later state.
+    pub(super) fn evict_codes_superseded_in(&self, later_state: &State) {
+        let is_unindexed = |segment: &Arc<Segment>| segment.vector_indexes.is_empty();
+        for (reader, segment) in self.segments.iter().zip(&self.state.segments) {
+            if is_unindexed(segment) && !later_state.segment(segment.id).is_some_and(is_unindexed) {
+                reader.evict_codes();
+            }
+        }
+    }
+
     /// The first entry that changed a document and is not flushed yet.
     pub(crate) fn first_unflushed_seq(&self) -> Option<WalSeq> {
         self.unflushed_seqs().first().copied()

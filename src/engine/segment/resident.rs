@@ -8,12 +8,13 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::UInt64Type;
 use arrow_array::{Array, ArrayRef};
 use arrow_select::concat::concat;
+use bytes::Bytes;
 use futures::TryStreamExt;
 
 use super::reader::{OpenSegment, SegmentReader};
 use super::warm::PART_BYTES;
 use crate::error::{Error, Result};
-use crate::format::segment::VectorClusters;
+use crate::format::segment::{Footer, VectorClusters};
 use crate::rows;
 use crate::runtime::allocator::use_huge_pages;
 use crate::store::cache::Admission;
@@ -25,6 +26,9 @@ const IDS_MEMORY_DIVISOR: u64 = 8;
 
 /// Cache charge of the placeholder for non-resident codes.
 const PLACEHOLDER_BYTES: u64 = 256;
+
+/// Tells a segment's codes from its ids and full vectors, whose cache keys also begin with its path.
+const CODES_KEY_SUFFIX: &str = "/codes";
 
 /// The codes of one cluster.
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +56,12 @@ struct Section {
 }
 
 impl Section {
+    /// As slow as a copy of the bytes.
+    fn new(start: u64, bytes: Vec<u8>) -> Self {
+        use_huge_pages(&bytes);
+        Self { start, bytes }
+    }
+
     fn slice(&self, range: &Range<u64>) -> &[u8] {
         let offset = |file_offset: u64| file_offset.saturating_sub(self.start) as usize;
         let slice = self.bytes.get(offset(range.start)..offset(range.end));
@@ -227,6 +237,50 @@ impl SegmentReader {
         outcome
     }
 
+    /// Makes the codes of these attributes resident from `index_file`, which this server has just written, if there is memory to
+    /// spare. Otherwise the first searches after a load would read most of them back.
+    ///
+    /// Errors: `Corrupted` if that is not this segment's file; from the compute pool. Cancel safe.
+    pub(crate) async fn keep_written_codes(
+        &self,
+        attrs: Vec<AttrId>,
+        index_file: Bytes,
+    ) -> Result<()> {
+        let reader = self.clone();
+        let keep_codes = move || {
+            let (segment, cache) = (reader.segment(), reader.cache());
+            let slice = |range: Range<u64>| {
+                let bytes = index_file.get(range.start as usize..range.end as usize);
+                bytes.unwrap_or_default()
+            };
+            let footer_bytes = slice(segment.footer.offset..segment.index.bytes);
+            let footer = Footer::open(&segment.index.path, &segment.footer, footer_bytes)?;
+            for attr in attrs {
+                let Some(index) = footer.vector_index(attr) else {
+                    continue;
+                };
+                let ranges = [index.scan_codes, index.row_codes];
+                let n_bytes = ranges.iter().map(|range| range.end - range.start).sum();
+                if n_bytes <= cache.spare_bytes() {
+                    let copy = |range: Range<u64>| Section::new(range.start, slice(range).to_vec());
+                    let codes = ResidentCodes {
+                        whole_sections: Some(ranges.map(copy)),
+                        ..ResidentCodes::default()
+                    };
+                    cache.keep_in_spare(&reader.codes_key(attr), Arc::new(codes), n_bytes);
+                }
+            }
+            Ok(())
+        };
+        self.run(keep_codes).await?
+    }
+
+    /// Frees the resident codes of all vector attributes.
+    pub(crate) fn evict_codes(&self) {
+        let is_other = |key: &str| !key.ends_with(CODES_KEY_SUFFIX);
+        self.cache().evict_codes(self.path(), is_other);
+    }
+
     async fn read_section(&self, files: &OpenSegment, range: Range<u64>) -> Result<Section> {
         let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
         for start in range.clone().step_by(PART_BYTES as usize) {
@@ -237,17 +291,10 @@ impl SegmentReader {
                 .iter()
                 .for_each(|chunk| bytes.extend_from_slice(chunk));
         }
-        let advise = move || {
-            use_huge_pages(&bytes);
-            Section {
-                start: range.start,
-                bytes,
-            }
-        };
-        self.run(advise).await
+        self.run(move || Section::new(range.start, bytes)).await
     }
 
     fn codes_key(&self, attr: AttrId) -> Arc<str> {
-        format!("{}#{}/codes", self.segment().index.path, attr.0).into()
+        format!("{}#{}{CODES_KEY_SUFFIX}", self.path(), attr.0).into()
     }
 }

@@ -25,7 +25,7 @@ fn vector(id: u64, version: u64) -> Vec<i64> {
     (0..DIMS).map(at).collect()
 }
 
-fn batch(ids: std::ops::Range<u64>, version: u64) -> WriteBatch {
+pub(super) fn batch(ids: std::ops::Range<u64>, version: u64) -> WriteBatch {
     let rows = ids.map(|id| json!({"id": id, "year": id % 100, "vector": vector(id, version)}));
     let kind = format!("[{DIMS}]f32");
     WriteBatch {

@@ -32,6 +32,7 @@ mod fsck;
 mod ids;
 mod index_build;
 mod json;
+mod large_runs;
 mod live_masks;
 mod lives;
 mod marks;

@@ -204,16 +204,20 @@ impl Default for FlushSettings {
 }
 
 /// `[bulk]`: bulk loads.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct BulkSettings {
-    /// Memory budget for segments buffered and written by bulk loads, bytes. Default 512 MiB: two segments of 42 MiB of rows.
+    /// Memory budget for segments buffered and written by bulk loads, bytes. Default 0: a quarter of memory, so that a load on a
+    /// large machine leaves no segments to merge.
     pub memory_bytes: u64,
 }
 
-impl Default for BulkSettings {
-    fn default() -> Self {
-        Self {
-            memory_bytes: limits::BULK_BYTES,
+impl BulkSettings {
+    /// Returns the budget on a node with `memory_bytes` of memory: the setting, or if that is 0, a quarter of memory and at least
+    /// 512 MiB.
+    pub fn memory_bytes_of(&self, memory_bytes: u64) -> u64 {
+        match self.memory_bytes {
+            0 => (memory_bytes / 4).max(limits::BULK_BYTES),
+            bytes => bytes,
         }
     }
 }

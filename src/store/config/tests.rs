@@ -440,6 +440,15 @@ fn node_tail_budget_defaults_to_a_quarter_of_memory_and_at_least_one_tail() {
 }
 
 #[test]
+fn bulk_budget_defaults_to_a_quarter_of_memory_with_a_minimum() {
+    let mut bulk = Settings::default().bulk;
+    assert_eq!(bulk.memory_bytes_of(16 << 30), 4 << 30);
+    assert_eq!(bulk.memory_bytes_of(1 << 30), 512 << 20);
+    bulk.memory_bytes = 1 << 20;
+    assert_eq!(bulk.memory_bytes_of(16 << 30), 1 << 20);
+}
+
+#[test]
 fn cache_defaults_to_half_of_memory_with_a_minimum() {
     let cache = CacheSettings::default();
     assert_eq!(cache.memory_bytes_of(512 << 20), 256 << 20);

@@ -70,7 +70,6 @@ fn check_positive(settings: &Settings, problems: &mut Vec<String>) {
         ("storage.retry_budget_ms", settings.storage.retry_budget_ms),
         ("tail.slow_bytes", settings.tail.slow_bytes),
         ("flush.bytes", settings.flush.bytes),
-        ("bulk.memory_bytes", settings.bulk.memory_bytes),
         ("flush.age_ms", settings.flush.age_ms),
         ("backup.keep", settings.backup.keep as u64),
         ("flush.claim_patience_ms", settings.flush.claim_patience_ms),

@@ -50,7 +50,7 @@ pub(crate) struct CompactionPause(Arc<Namespace>);
 impl Drop for CompactionPause {
     fn drop(&mut self) {
         self.0.compactor.pauses.fetch_sub(1, Ordering::AcqRel);
-        consider_compaction(&self.0, &self.0.view());
+        super::start_upkeep(&self.0, &self.0.view());
     }
 }
 

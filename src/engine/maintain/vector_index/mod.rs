@@ -57,12 +57,12 @@ pub(super) enum BuildReason {
 
 /// Starts the job if an index is due to be built or dropped, unless it is running.
 pub(super) fn consider_vector_index(namespace: &Arc<Namespace>, view: &View) {
-    // Only this server knows which files it found damaged.
-    let is_delegated = || {
+    // Only this server knows which files it found damaged, and that it is loading. The end of a load starts the upkeep.
+    let is_deferred = || {
         namespace.vector_builder.damaged_files.lock().is_empty()
-            && namespace.delegate(DelegatedJob::Upkeep)
+            && (namespace.compactor.is_paused() || namespace.delegate(DelegatedJob::Upkeep))
     };
-    if is_due(namespace, view) && !is_delegated() {
+    if is_due(namespace, view) && !is_deferred() {
         spawn_job(
             namespace,
             |this| &this.vector_builder.job,

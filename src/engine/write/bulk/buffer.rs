@@ -1,4 +1,7 @@
 //! The buffer of a bulk load: which batches join a run and which are logged, when a run is full, and the memory of all runs.
+//!
+//! A load begins with *small* runs. If it goes on and there is memory, it takes *large* ones, up to the size that merges aim for.
+//! Those cost no more to write, and spare it the merges, which would cost more than the load itself.
 
 use std::sync::Arc;
 
@@ -6,8 +9,8 @@ use super::run::{Batch, Run};
 use crate::error::Result;
 use crate::maintain::{self, CompactionPause};
 use crate::namespace::{IdempotencyKey, Namespace, NodeState};
-use crate::runtime::allocator;
 use crate::runtime::clock::within_ms;
+use crate::runtime::{Permit, allocator};
 use crate::store::StoreKind;
 use crate::types::document::WriteBatch;
 use crate::types::{NamespaceName, NamespaceSchema};
@@ -20,10 +23,14 @@ const RUN_MEMORY_FACTOR: u64 = 6;
 const LOCAL_RUN_BYTES: u64 = 12 << 20;
 /// Later runs are this fraction of the load so far, so that a large load leaves fewer segments to compact.
 const LOCAL_RUN_DIVISOR: u64 = 40;
-/// Time in which a run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither compaction nor
-/// other loads.
+/// Runs are large once the load so far is this fraction of the size that merges aim for.
+const LARGE_RUNS_FROM_DIVISOR: u64 = 8;
+/// A large run holds at most this fraction of the memory, so that two leave a quarter of it to other loads.
+const LARGE_RUN_DIVISOR: u64 = 16;
+/// Time in which a small run has to fill, milliseconds. The rest of a slower load is logged, so that it holds up neither compaction
+/// nor other loads. A large run is committed as it is.
 const RUN_AGE_MS_MAX: u64 = 20_000;
-/// Consecutive runs that may fall back to the log, due to concurrent writers, before the rest of the load is logged.
+/// Consecutive small runs that may fall back to the log, due to concurrent writers, before the rest of the load is logged.
 const LOG_FALLBACKS_MAX: u32 = 2;
 
 /// The run that a load is filling, and the history of the load that decides about the next batch.
@@ -38,6 +45,8 @@ pub(crate) struct RunBuffer {
     /// Bytes of all runs that were taken.
     submitted_bytes: u64,
     fallbacks: u32,
+    /// Whether any run has fallen back to the log. The larger a run, the longer other writers can take its slot.
+    has_fallen_back: bool,
     is_slow: bool,
 }
 
@@ -59,6 +68,7 @@ impl RunBuffer {
             logged_bytes: 0,
             submitted_bytes: 0,
             fallbacks: 0,
+            has_fallen_back: false,
             is_slow: false,
         }
     }
@@ -67,15 +77,22 @@ impl RunBuffer {
         self.run.is_some()
     }
 
-    /// Whether the rest of the load is logged because a run took too long to fill.
-    pub(crate) fn is_slow(&self) -> bool {
-        self.is_slow
+    /// Whether the run has taken too long to fill, and must be committed as it is.
+    pub(crate) fn is_overdue(&self) -> bool {
+        let now_ms = self.shared.clock.monotonic_ms();
+        let run = self.run.as_ref();
+        run.is_some_and(|run| now_ms >= run.began_ms + RUN_AGE_MS_MAX)
+    }
+
+    /// Whether a run holds more than a small one may.
+    pub(crate) fn is_large(&self, run: &Run) -> bool {
+        run.batches.len() > 1 && run.bytes() > self.small_run_bytes()
     }
 
     /// Whether a batch may be buffered, as far as can be told without its namespace.
     pub(crate) fn accepts(&self, batch: &WriteBatch) -> bool {
         // A small load does not justify its own segment.
-        let is_large = self.logged_bytes + self.submitted_bytes > self.run_bytes_max() / 4;
+        let is_large = self.logged_bytes + self.submitted_bytes > self.small_run_bytes() / 4;
         !needs_log(&self.shared, &self.name)
             && is_large
             && self.fallbacks < LOG_FALLBACKS_MAX
@@ -123,10 +140,16 @@ impl RunBuffer {
 
     /// Whether a batch can be pushed without taking the current run first.
     pub(crate) fn fits(&self, pending_batch: &PendingBatch) -> bool {
+        let (batch, policy) = (&pending_batch.batch, self.shared.options.compaction.policy);
         self.run.as_ref().is_none_or(|run| {
+            let n_bytes = run.bytes() + batch.memory_bytes;
+            let may_be_large = || {
+                !self.has_fallen_back && run.n_rows() + batch.ids.len() as u64 <= policy.target_rows
+            };
             run.schema == pending_batch.schema
                 && run.author == pending_batch.author
-                && run.bytes() + pending_batch.batch.memory_bytes <= self.run_bytes_max()
+                && n_bytes <= run.bytes_max
+                && (n_bytes <= self.small_run_bytes() || may_be_large())
         })
     }
 
@@ -139,21 +162,35 @@ impl RunBuffer {
         let mut run = match self.run.take() {
             Some(run) => run,
             None => {
-                let bytes = RUN_MEMORY_FACTOR * self.run_bytes_max();
-                let Ok(memory) = self.shared.bulk.reserve_clamped(bytes).await else {
+                let Some((bytes_max, memory)) = self.reserve_run().await else {
                     self.is_slow = true;
                     return false;
                 };
                 let now_ms = self.shared.clock.monotonic_ms();
-                Run::new(pending_batch.schema, pending_batch.author, now_ms, memory)
+                let (schema, author) = (pending_batch.schema, pending_batch.author);
+                Run::new(schema, author, now_ms, bytes_max, memory)
             }
         };
         run.batches.push(pending_batch.batch);
-        self.is_slow = self.shared.clock.monotonic_ms() >= run.began_ms + RUN_AGE_MS_MAX;
+        let is_large = self.is_large(&run);
         self.run = Some(run);
+        self.is_slow = self.is_overdue() && !is_large;
         self.pause
             .get_or_insert_with(|| maintain::pause_compactions(namespace));
         true
+    }
+
+    /// The size of a new run, and its memory. Only a small one waits for that.
+    async fn reserve_run(&self) -> Option<(u64, Permit)> {
+        let budget = &self.shared.bulk;
+        if let Some(n_bytes) = self.large_run_bytes()
+            && let Ok(memory) = budget.try_reserve(RUN_MEMORY_FACTOR * n_bytes, 0)
+        {
+            return Some((n_bytes, memory));
+        }
+        let n_bytes = self.small_run_bytes();
+        let memory = budget.reserve_clamped(RUN_MEMORY_FACTOR * n_bytes).await;
+        Some((n_bytes, memory.ok()?))
     }
 
     /// Takes the run to commit it. Compaction stays paused.
@@ -180,12 +217,25 @@ impl RunBuffer {
     }
 
     /// Counts a run that became a segment, or fell back to the log.
-    pub(crate) fn record_run(&mut self, is_logged: bool) {
-        self.fallbacks = if is_logged { self.fallbacks + 1 } else { 0 };
+    pub(crate) fn record_run(&mut self, is_large: bool, is_logged: bool) {
+        self.has_fallen_back |= is_logged;
+        self.fallbacks = match is_logged {
+            true => self.fallbacks + u32::from(!is_large),
+            false => 0,
+        };
     }
 
-    /// Bytes of a full run: one is filled while another is written.
-    fn run_bytes_max(&self) -> u64 {
+    /// Bytes of a full large run, if the next one should be large.
+    fn large_run_bytes(&self) -> Option<u64> {
+        let options = &self.shared.options;
+        let target_bytes = options.compaction.policy.target_bytes;
+        let n_bytes = target_bytes.min(options.bulk_bytes / LARGE_RUN_DIVISOR);
+        let is_long = self.submitted_bytes >= target_bytes / LARGE_RUNS_FROM_DIVISOR;
+        (is_long && !self.has_fallen_back && n_bytes > self.small_run_bytes()).then_some(n_bytes)
+    }
+
+    /// Bytes of a full small run: one is filled while another is written.
+    fn small_run_bytes(&self) -> u64 {
         let options = &self.shared.options;
         let max_bytes = options
             .flush_bytes

@@ -9,6 +9,8 @@ mod run;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::boxed;
 use crate::error::{Error, Result};
 use crate::format::segment::SegmentDraft;
@@ -18,6 +20,7 @@ use crate::lsm::{ApplyOutcome, DeletionUpdate, Entry, State};
 use crate::maintain::{self, ClaimOutcome};
 use crate::namespace::{AppendAttempt, Log, Namespace, SegmentDeletes, View, with_segment_context};
 use crate::runtime::{FailPoint, allocator};
+use crate::segment::SegmentReader;
 use crate::telemetry::Span;
 use crate::types::document::WriteOutcome;
 
@@ -60,13 +63,14 @@ pub(crate) async fn commit_run(
     } else {
         Err(overtaken_error(namespace))
     };
-    let state = match result {
-        Ok(state) => state,
+    let committed_run = match result {
+        Ok(committed_run) => committed_run,
         Err(error) => {
             maintain::abort_claim(namespace, ClaimKind::Flush, claim).await;
             return Err(error);
         }
     };
+    let state = Arc::clone(&committed_run.state);
     shared.metrics.flush.rows_total.inc_by(run.n_rows());
     let receipt = |newest_state: &State, id| {
         Ok(run
@@ -77,6 +81,9 @@ pub(crate) async fn commit_run(
     if let Err(error) = maintain::commit_with(namespace, receipt).await {
         tracing::warn!(namespace = %namespace.name, error = %error.chain(), "keys of a bulk load were not recorded");
     }
+    if let Err(error) = committed_run.keep_codes().await {
+        tracing::debug!(namespace = %namespace.name, error = %error.chain(), "codes of a bulk load were not kept in memory");
+    }
     maintain::put_manifest(namespace, &state).await;
     maintain::clean_log(namespace).await;
     maintain::consider_collection(namespace);
@@ -86,13 +93,34 @@ pub(crate) async fn commit_run(
     Ok(outcome)
 }
 
-/// Uploads a run under the claim that produced `view` and commits it. Returns the resulting state.
+/// A run that has become a segment.
+struct CommittedRun {
+    /// The state after its entry.
+    state: Arc<State>,
+    reader: SegmentReader,
+    index_file: Bytes,
+}
+
+impl CommittedRun {
+    /// Keeps its vector codes in memory for the first searches.
+    async fn keep_codes(self) -> Result<()> {
+        let vectors = self.state.schema.vectors().into_iter();
+        let attrs = Vec::from_iter(vectors.map(|(_, attribute)| attribute.id));
+        if attrs.is_empty() {
+            return Ok(());
+        }
+        let reader = self.reader.in_background();
+        reader.keep_written_codes(attrs, self.index_file).await
+    }
+}
+
+/// Uploads a run under the claim that produced `view` and commits it.
 async fn upload_and_commit(
     namespace: &Arc<Namespace>,
     run: &Run,
     draft: SegmentDraft,
     view: &View,
-) -> Result<Arc<State>> {
+) -> Result<CommittedRun> {
     let claim = view.seq;
     let schema = namespace.shared.options.stored_schema(&view.schema);
     let format_level = namespace.shared.options.format_level;
@@ -101,13 +129,15 @@ async fn upload_and_commit(
         draft.seal_at_level(&schema, claim.next(), format_level)
     };
     let sealed_segment = namespace.shared.compute.run_background(seal).await??;
+    let index_file = sealed_segment.index.clone();
+    let segment =
+        maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::F2).await?;
+    let reader = namespace.shared.reader(&Arc::new(segment.clone()));
     let entry = Entry::Flush {
         claim,
         base: view.state.flushed_seq,
         up_to: claim,
-        segments: vec![
-            maintain::upload_segment(namespace, claim, 0, sealed_segment, FailPoint::F2).await?,
-        ],
+        segments: vec![segment],
         deletions: delete_replaced_rows(namespace, run, view).await?,
     };
     let mut guard = namespace.lock_log().await;
@@ -120,8 +150,12 @@ async fn upload_and_commit(
     else {
         return Err(overtaken_error(namespace));
     };
-    let log = guard.get().await?;
-    Ok(Arc::clone(&log.state))
+    let state = Arc::clone(&guard.get().await?.state);
+    Ok(CommittedRun {
+        state,
+        reader,
+        index_file,
+    })
 }
 
 /// Marks rows of older segments as deleted if the run contains their ids.

@@ -44,6 +44,8 @@ pub(crate) struct Run {
     pub(crate) batches: Vec<Batch>,
     /// Monotonic time of its first batch.
     pub(crate) began_ms: u64,
+    /// The bytes of rows that its memory is reserved for.
+    pub(crate) bytes_max: u64,
     _memory: Permit,
 }
 
@@ -52,6 +54,7 @@ impl Run {
         schema: Arc<NamespaceSchema>,
         author: Option<Arc<str>>,
         began_ms: u64,
+        bytes_max: u64,
         memory: Permit,
     ) -> Self {
         Self {
@@ -59,6 +62,7 @@ impl Run {
             author,
             batches: Vec::new(),
             began_ms,
+            bytes_max,
             _memory: memory,
         }
     }
