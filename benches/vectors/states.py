@@ -51,6 +51,8 @@ SHARES = (0.5, 0.1, 0.01, 0.001)
 COLD_SHARE = 0.1
 # Queries differ severalfold in what they read, so each round starts several servers.
 COLD_STARTS = 3
+# An idle server would else look for new keys every second, which leaves no gap to count from behind a long delay.
+NO_POLLING = {"auth.refresh": "1h"}
 UNFLUSHED_ROWS = 20_000
 WRITE_ROWS = 1_000
 # A server refuses a smaller cache.
@@ -225,7 +227,7 @@ class Run:
             for number, queries in itertools.product(range(first, first + COLD_STARTS), kinds):
                 # The check of the store at a start is a long chain of requests.
                 with remote.proxy.without_delay():
-                    server = self.serve(remote.settings, remote.url)
+                    server = self.serve(remote.settings | NO_POLLING, remote.url)
                 with server:
                     remote.proxy.reset()
                     sample = over_http(server, queries[number : number + 1], ["stock"] if share < 1 else [])
