@@ -1,7 +1,7 @@
 //! The buffer of a bulk load: which batches join a run and which are logged, when a run is full, and the memory of all runs.
 //!
 //! A load begins with *small* runs. If it goes on and there is memory, it takes *large* ones, up to the size that merges aim for.
-//! Those cost no more to write, and spare it the merges, which would cost more than the load itself.
+//! Those cost little more to write, and spare it merges that would cost more than the load itself.
 
 use std::sync::Arc;
 
