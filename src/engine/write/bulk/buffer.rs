@@ -92,9 +92,9 @@ impl RunBuffer {
     /// Whether a batch may be buffered, as far as can be told without its namespace.
     pub(crate) fn accepts(&self, batch: &WriteBatch) -> bool {
         // A small load does not justify its own segment.
-        let is_large = self.logged_bytes + self.submitted_bytes > self.small_run_bytes() / 4;
+        let is_worth_a_run = self.logged_bytes + self.submitted_bytes > self.small_run_bytes() / 4;
         !needs_log(&self.shared, &self.name)
-            && is_large
+            && is_worth_a_run
             && self.fallbacks < LOG_FALLBACKS_MAX
             && !self.is_slow
             && is_plain_upsert(batch)
