@@ -207,7 +207,7 @@ impl Default for FlushSettings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct BulkSettings {
     /// Memory budget for segments buffered and written by bulk loads, bytes. Default 0: a quarter of memory, so that a load on a
-    /// large machine leaves no segments to merge.
+    /// large machine leaves little to merge.
     pub memory_bytes: u64,
 }
 
