@@ -97,7 +97,7 @@ impl Ranking {
                 scorer.spread_discount(clusters.cluster(cluster).spread)
             });
             SortKey::new(
-                estimate.distance - estimate.rounding - spread_discount,
+                estimate.distance - estimate.rounding - spread_discount + clusters.bias(cluster),
                 cluster as u32,
             )
         };
@@ -233,18 +233,20 @@ impl<'a> Scorer<'a> {
         }
     }
 
-    /// Describes a cluster whose distance was estimated from `code`.
+    /// Describes a cluster whose ranking key was estimated from `code`.
     #[inline]
-    fn probe(&self, estimate: SortKey, code: &[u8]) -> ClusterProbe {
-        let cluster = estimate.number();
+    fn probe(&self, key: SortKey, code: &[u8]) -> ClusterProbe {
+        let cluster = key.number();
         let Cluster { radius, spread, .. } = self.clusters.cluster(cluster as usize);
         let centroid = self.clusters.centroid(cluster as usize);
+        let bias = self.clusters.bias(cluster as usize);
+        let estimated_distance = key.distance() - bias;
         // Close to the centroid, the errors of row codes shrink and that of the estimate does not.
         let is_exact_enough = self.origin.is_none()
             && step(code) < self.step_max * spread
-            && estimate.distance() > 0.25 * spread * spread;
+            && estimated_distance > 0.25 * spread * spread;
         let centroid_distance = match is_exact_enough {
-            true => estimate.distance(),
+            true => estimated_distance,
             false => distance_squared(self.query.placed(), centroid),
         };
         // Under dot product, subtract the centroid's squared norm before placement.
@@ -258,7 +260,7 @@ impl<'a> Scorer<'a> {
             index: self.index,
             cluster,
             centroid_distance,
-            distance: distance - self.spread_discount(spread),
+            distance: distance - self.spread_discount(spread) + bias,
             bound: self.bound(distance, radius),
         }
     }

@@ -7,13 +7,18 @@ use super::reach::Reach;
 use super::search::DEFAULT_MISS_RATE;
 use crate::clustering::outliers;
 use crate::kernel;
-use crate::rabitq::{BLOCK_ROWS, RowCodeBits, Space, encode_cluster, scaled_to, scan_bytes};
+use crate::rabitq::{
+    BLOCK_ROWS, RowCodeBits, Space, add_biases, encode_cluster, scaled_to, scan_bytes,
+};
 use crate::types::DistanceMetric;
 
 /// A row count small enough to rerank exactly when codes cannot separate the rows.
 const OUTLIER_ROWS_MAX: u32 = 32;
 /// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
 const CLUSTER_MISS_SHARE: f64 = 0.7;
+/// Under cosine, the bias of a cluster's rank in squared spreads. A wide cluster has a short centroid, which is near every query though
+/// its rows are not. On text embeddings, this saves a fifth of the probes.
+const COSINE_SPREAD_BIAS: f32 = 0.6;
 /// Slots that share an entry in the table of their clusters. Few of them lie beyond the cluster that it names.
 const SLOT_STEP: usize = 32;
 
@@ -31,6 +36,8 @@ pub struct Clusters {
     origin: Option<Vec<f32>>,
     /// Under dot product: the largest row norm, ignoring a few outliers.
     max_row_norm: f32,
+    /// The bias of a cluster with a spread of 1.
+    spread_bias: f32,
     /// `[n, dims]`
     centroids: Vec<f32>,
     pub(super) centroid_codes: CentroidCodes,
@@ -51,6 +58,7 @@ pub(super) struct CentroidCodes {
     pub(super) means: Vec<f32>,
     /// The largest spread in each block.
     pub(super) spreads: Vec<f32>,
+    /// Its estimates include the biases.
     pub(super) scan: Vec<u8>,
     pub(super) codes: Vec<u8>,
 }
@@ -147,10 +155,15 @@ impl Clusters {
             space.place(&vec![0.0; space.dims()], &mut origin);
             origin
         });
+        let spread_bias = match space.metric() {
+            DistanceMetric::Cosine => COSINE_SPREAD_BIAS,
+            DistanceMetric::EuclideanSquared | DistanceMetric::DotProduct => 0.0,
+        };
         Self {
             dims,
             bits,
             reach,
+            spread_bias,
             max_row_norm: origin
                 .as_ref()
                 .map_or(0.0, |origin| max_row_norm(origin, &centroids, &clusters)),
@@ -158,7 +171,7 @@ impl Clusters {
             clusters_by_slot,
             rows: rows as usize,
             origin,
-            centroid_codes: CentroidCodes::new(space, &centroids, &clusters),
+            centroid_codes: CentroidCodes::new(space, &centroids, &clusters, spread_bias),
             centroids,
         }
     }
@@ -335,6 +348,16 @@ impl Clusters {
         self.extents[cluster].cluster
     }
 
+    /// The amount by which a cluster ranks behind the squared distance of its centroid.
+    #[inline]
+    pub(super) fn bias(&self, cluster: usize) -> f32 {
+        // Spares the other metrics a cache miss.
+        match self.spread_bias {
+            0.0 => 0.0,
+            spread_bias => spread_bias * self.cluster(cluster).spread.powi(2),
+        }
+    }
+
     /// Prefetches a cluster's metadata, but not its centroid.
     #[inline]
     pub(super) fn prefetch(&self, cluster: u32) {
@@ -368,16 +391,19 @@ fn max_row_norm(origin: &[f32], centroids: &[f32], clusters: &[Cluster]) -> f32 
 }
 
 impl CentroidCodes {
-    fn new(space: &Space, centroids: &[f32], clusters: &[Cluster]) -> Self {
+    fn new(space: &Space, centroids: &[f32], clusters: &[Cluster], spread_bias: f32) -> Self {
         let dims = space.padded_dims();
         let mut centroid_codes = Self::default();
         let blocks = centroids.chunks(BLOCK_ROWS * dims);
         for (centroids, clusters) in blocks.zip(clusters.chunks(BLOCK_ROWS)) {
             let mean = outliers::mean(centroids, dims);
             let Self { scan, codes, .. } = &mut centroid_codes;
+            let block_start = scan.len();
             encode_cluster(space, &mean, centroids, RowCodeBits::Eight, scan, codes);
-            centroid_codes.means.extend(mean);
             let spreads = clusters.iter().map(|cluster| cluster.spread);
+            let biases = spreads.clone().map(|spread| spread_bias * spread * spread);
+            add_biases(&mut scan[block_start..], biases);
+            centroid_codes.means.extend(mean);
             centroid_codes.spreads.push(spreads.fold(0.0, f32::max));
         }
         centroid_codes

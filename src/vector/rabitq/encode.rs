@@ -135,6 +135,15 @@ pub(crate) fn clear_block(block: &mut [u8]) -> (&mut [u8], &mut [u8]) {
     (planes, factors)
 }
 
+/// Adds a bias to the estimates of each row of a scan block.
+pub(crate) fn add_biases(block: &mut [u8], biases: impl Iterator<Item = f32>) {
+    let factors_start = block.len() - FACTOR_BYTES;
+    let adds = &mut block[factors_start..].as_chunks_mut().0[..BLOCK_ROWS];
+    for (add, bias) in adds.iter_mut().zip(biases) {
+        *add = (f32::from_le_bytes(*add) + bias).to_le_bytes();
+    }
+}
+
 /// The quantization step of a row code.
 #[inline]
 pub fn step(code: &[u8]) -> f32 {

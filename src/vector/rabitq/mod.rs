@@ -25,7 +25,7 @@ pub use encode::{RowCodeBits, encode_cluster, scan_bytes, step};
 pub use query::{CodeQuery, Estimate, ROUNDING};
 pub use space::Space;
 
-pub(crate) use encode::clear_block;
+pub(crate) use encode::{add_biases, clear_block};
 pub(crate) use single::{ScanEncoder, put_scan_code, scan_code_bytes, scan_error, snap};
 pub(crate) use space::scaled_to;
 

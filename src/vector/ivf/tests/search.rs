@@ -1,3 +1,4 @@
+mod bias;
 mod order;
 mod scattered;
 
