@@ -18,6 +18,7 @@ from .datasets import Dataset, Integers, K, Queries
 from .loading import BATCH, Batch, batch_of, load_in_bulk, written
 from .processes import (
     IDLE_SHARE,
+    PAUSE_SECONDS,
     Build,
     Process,
     cpu_seconds,
@@ -36,7 +37,7 @@ from .server import ADMIN, FLUSH_BY_HAND, NAMESPACE, Server, bodies
 from .yardstick import Yardstick
 
 # The load and the warm state are always measured: the others need the index, and are compared with warm.
-STATES = ("cold", "cold-filter", "small-cache", "restart", "warm", "filters", "writes", "unflushed")
+STATES = ("just-loaded", "cold", "cold-filter", "small-cache", "restart", "warm", "filters", "writes", "unflushed")
 # Measured only on request. The first differs from warm only in a set larger than the cache. The others load the set
 # again, and build its index ten times.
 OPTIONAL_STATES = ("new-queries", "churn", "growth")
@@ -102,6 +103,9 @@ class Run:
 
     def measure(self) -> None:
         wanted = self.options.states
+        if "just-loaded" in wanted:
+            for number in range(self.options.rounds):
+                self.just_loaded(number)
         if not Path(self.store).exists():
             self.load()
         if "cold" in wanted or "cold-filter" in wanted:
@@ -180,14 +184,27 @@ class Run:
             if server.cpu_seconds() - before < IDLE_SHARE * self.options.patience_seconds and not server.claimed():
                 return
 
+    def fill(self, server: Server) -> None:
+        load_in_bulk(server.client, self.dataset.base, self.dataset.attributes, self.dataset.metric)
+        server.client.ask("POST", f"{ADMIN}/flush")
+
+    def just_loaded(self, number: int) -> None:
+        """Loads a store of its own, and leaves it before its index is finished."""
+        with tempfile.TemporaryDirectory(dir=self.folder) as store, self.serve(url=store) as server:
+            self.fill(server)
+            self.first_queries(server, "a load", number)
+            deadline = time.monotonic() + self.options.patience_seconds
+            while not (is_busy := server.claimed()) and time.monotonic() < deadline:
+                time.sleep(PAUSE_SECONDS)
+            if is_busy:
+                self.first_queries(server, "the start of merges or the build, their CPU included", number)
+
     def load(self) -> None:
         with self.serve() as server:
-            load_in_bulk(server.client, self.dataset.base, self.dataset.attributes, self.dataset.metric)
-            server.client.ask("POST", f"{ADMIN}/flush")
+            self.fill(server)
             loading, loading_peak = server.cpu_seconds(), server.peak_mib()
-            first = self.first_queries(server, "a load, while it is indexed", 0)
             self.wait_for_maintenance(server)
-            first += self.first_queries(server, "a load, once it is indexed", 1)
+            first = self.first_queries(server, "a load, once it is indexed", 0)
             asked, each = self.settle(server)
             # Queries may be what starts the build. All that they cost beyond a warm query is charged to it.
             cpu = max(loading, server.cpu_seconds() - (first + asked) * each)
