@@ -184,7 +184,11 @@ impl FlatQuery {
                 continue;
             }
             let limit = units.code_limit(threshold);
-            let survivors = query.scan(block, centre_distance, limit, &mut estimates);
+            let next_block = codes.blocks.get((block_index + 1) * block_bytes..);
+            let next_block = next_block
+                .filter(|bytes| !bytes.is_empty())
+                .unwrap_or(block);
+            let survivors = query.scan(block, next_block, centre_distance, limit, &mut estimates);
             for position in kernel::ones(survivors & matches) {
                 let estimate = f64::from(estimates[position]) + f64::from(centre_distance);
                 let margin = f64::from(margin_scale * scan_error(block, position));

@@ -81,6 +81,8 @@ pub(super) struct Scan<'a> {
     row_bytes: usize,
     results: &'a mut Results,
     queue: Vec<QueuedRow<'a>>,
+    /// Written by the kernel, and not read: row codes give better ones.
+    estimates: [f32; BLOCK_ROWS],
 }
 
 impl<'a> Scan<'a> {
@@ -96,6 +98,7 @@ impl<'a> Scan<'a> {
             row_bytes,
             results,
             queue: Vec::with_capacity(2 * BLOCK_ROWS),
+            estimates: [0.0; BLOCK_ROWS],
         }
     }
 
@@ -103,23 +106,27 @@ impl<'a> Scan<'a> {
         self.results.shortlist.threshold()
     }
 
-    /// Scans a cluster of `n_rows` rows for the `matching` ones, or for all if `None`.
+    /// Scans a cluster of `n_rows` rows for the `matching` ones, or for all if `None`. Prefetches the start of `next_scan_codes`.
     #[inline]
     pub(super) fn scan_cluster(
         &mut self,
         probe: &ClusterProbe,
         n_rows: usize,
         bytes: &ClusterBytes<'a>,
+        next_scan_codes: Option<&[u8]>,
         matching: Option<&dyn Fn(u32) -> bool>,
     ) {
         let block_bytes = scan_bytes(BLOCK_ROWS, self.query.placed().len());
         let blocks = bytes.scan.chunks_exact(block_bytes);
-        let mut next_blocks = blocks.clone().skip(1);
+        let mut next_blocks = blocks.clone().skip(1).chain(next_scan_codes);
         for (block, first_slot) in blocks.zip((0..n_rows).step_by(BLOCK_ROWS)) {
-            prefetch(next_blocks.next().unwrap_or_default());
-            let survivors = self
-                .query
-                .survivors(block, probe.centroid_distance, self.threshold());
+            let survivors = self.query.scan(
+                block,
+                next_blocks.next().unwrap_or(block),
+                probe.centroid_distance,
+                self.threshold(),
+                &mut self.estimates,
+            );
             let matches = match matching {
                 None => survivors,
                 Some(test) => ones(survivors).fold(0, |matches, bit| {

@@ -100,8 +100,6 @@ pub struct Search {
     work: SearchWork,
 }
 
-/// Clusters that are prefetched ahead of the one being scanned.
-const PREFETCH_CLUSTERS: usize = 3;
 /// The probes of a round that go in order of distance: this many, or one in so many if that is more. They set the threshold.
 const NEAREST_PROBES_MIN: usize = 64;
 const NEAREST_PROBES_DIVISOR: usize = 16;
@@ -285,28 +283,21 @@ impl Search {
             clusters, query, ..
         } = &self.indexes[index as usize].target;
         let mut scan = Scan::new(query, index, clusters.row_bytes(), &mut self.results);
-        let prefetch = |bytes: &ClusterBytes<'_>| {
-            ClusterBytes::prefetch(bytes.scan);
-            if matching.is_some() {
-                kernel::prefetch(bytes.rows);
-            }
-        };
-        let mut upcoming_probes = probes.iter();
-        for (_, bytes) in upcoming_probes.by_ref().take(PREFETCH_CLUSTERS) {
-            prefetch(bytes);
-        }
-        for (probe, bytes) in probes {
+        for (position, (probe, bytes)) in probes.iter().enumerate() {
             let threshold = scan.threshold();
-            if let Some((upcoming_probe, upcoming_bytes)) = upcoming_probes.next()
-                && upcoming_probe.bound < threshold
-            {
-                prefetch(upcoming_bytes);
+            let next_bytes = probes
+                .get(position + 1)
+                .filter(|(next_probe, _)| next_probe.bound < threshold)
+                .map(|(_, next_bytes)| next_bytes);
+            if let Some(next_bytes) = next_bytes.filter(|_| matching.is_some()) {
+                kernel::prefetch(next_bytes.rows);
             }
             if probe.bound < threshold {
                 let n_rows = clusters.slots(probe.cluster as usize).len();
                 self.work.clusters += 1;
                 self.work.codes += n_rows as u64;
-                scan.scan_cluster(probe, n_rows, bytes, matching);
+                let next_scan_codes = next_bytes.map(|next_bytes| next_bytes.scan);
+                scan.scan_cluster(probe, n_rows, bytes, next_scan_codes, matching);
             }
         }
         scan.finish();

@@ -112,13 +112,13 @@ impl Ranking {
         // In the order of storage, which the processor prefetches, and which is the same after any selection.
         self.groups[n_scanned..count].sort_unstable_by_key(|group| group.number());
         self.estimates.resize(count, [0.0; BLOCK_ROWS]);
-        for (group, estimates) in self.groups[n_scanned..]
-            .iter()
-            .zip(&mut self.estimates[n_scanned..])
-        {
-            let group = group.number() as usize;
-            let distance = self.mean_distances[group];
-            query.scan(centroids.scan_block(group), distance, 0.0, estimates);
+        let new_groups = &self.groups[n_scanned..count];
+        let block = |group: &SortKey| centroids.scan_block(group.number() as usize);
+        for (position, estimates) in self.estimates[n_scanned..].iter_mut().enumerate() {
+            let group = &new_groups[position];
+            let next_group = new_groups.get(position + 1).unwrap_or(group);
+            let distance = self.mean_distances[group.number() as usize];
+            query.scan(block(group), block(next_group), distance, 0.0, estimates);
             kernel::vectorized(
                 #[inline(always)]
                 || {

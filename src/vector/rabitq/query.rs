@@ -144,18 +144,20 @@ impl CodeQuery {
         self.kernels.survivors(block, &self.lookup_tables, &bound)
     }
 
-    /// Like [`Self::survivors`], and writes the estimated distance of every row, less `centroid_distance`.
+    /// Like [`Self::survivors`], and writes the estimated distance of every row, less `centroid_distance`. Prefetches `next_block`,
+    /// which is `block` itself for the last.
     #[inline(always)]
     pub(crate) fn scan(
         &self,
         block: &[u8],
+        next_block: &[u8],
         centroid_distance: f32,
         threshold: f32,
         estimates: &mut [f32; BLOCK_ROWS],
     ) -> u64 {
         let bound = self.bound(self.deviations, centroid_distance, threshold);
         self.kernels
-            .scan(block, &self.lookup_tables, &bound, estimates)
+            .scan(block, next_block, &self.lookup_tables, &bound, estimates)
     }
 
     /// The factor from the `error` of a scan code to the standard deviation of its estimate.

@@ -1,8 +1,10 @@
 //! Scenarios of several connected servers, in virtual time.
 
+mod loads;
 mod warmup;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use elacsym_engine::background::BackgroundOptions;
@@ -11,6 +13,8 @@ use elacsym_engine::fleet::report::ReplicaStatus;
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
 use elacsym_engine::store::StoreKind;
+use elacsym_engine::types::DistanceMetric;
+use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
 use elacsym_engine::types::role::ServerRole::{self, All, Indexer, Query};
 use harness::link::Faults;
 use harness::network::{DISCOVERY_MS, Network};
@@ -116,6 +120,25 @@ impl Servers {
             });
         }
         writers.join_all().await.concat()
+    }
+
+    fn random_vectors(&self, ids: Range<u64>) -> WriteBatch {
+        let document = |id| {
+            let values = (0..32).map(|_| self.world.choose(|random| random.below(100)) as f64);
+            let vector = RawValue::Numbers {
+                values: values.collect(),
+                integers: false,
+            };
+            Document {
+                id: RawValue::Uint(id),
+                attributes: vec![("vector".into(), vector)],
+            }
+        };
+        WriteBatch {
+            distance_metric: Some(DistanceMetric::EuclideanSquared),
+            upserts: ids.map(document).collect(),
+            ..WriteBatch::default()
+        }
     }
 
     fn flushed_rows(&self) -> Vec<u64> {

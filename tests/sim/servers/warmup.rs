@@ -5,8 +5,6 @@ use std::sync::Arc;
 use elacsym_engine::engine::EngineOptions;
 use elacsym_engine::query::request::Consistency;
 use elacsym_engine::runtime::clock::sleep_ms;
-use elacsym_engine::types::DistanceMetric;
-use elacsym_engine::types::document::{Document, RawValue, WriteBatch};
 use elacsym_engine::types::role::ServerRole::All;
 use elacsym_engine::{Pinning, SettingsChange};
 use harness::network::DISCOVERY_MS;
@@ -82,24 +80,8 @@ async fn start_with_vectors(cache_bytes: u64) -> Servers {
     let mut servers = Servers::start(8, &[All]).await;
     servers.nodes.pop().expect("a node").crash(&servers.world);
     add_idle(&mut servers, cache_bytes).await;
-    let (world, node) = (&servers.world, &servers.nodes[0]);
-    let document = |id| {
-        let values = (0..32).map(|_| world.choose(|random| random.below(100)) as f64);
-        let vector = RawValue::Numbers {
-            values: values.collect(),
-            integers: false,
-        };
-        Document {
-            id: RawValue::Uint(id),
-            attributes: vec![("vector".into(), vector)],
-        }
-    };
-    let batch = WriteBatch {
-        distance_metric: Some(DistanceMetric::EuclideanSquared),
-        upserts: (0..10_000).map(document).collect(),
-        ..WriteBatch::default()
-    };
-    let (engine, name) = (&node.engine, name_of(1));
+    let batch = servers.random_vectors(0..10_000);
+    let (engine, name) = (&servers.nodes[0].engine, name_of(1));
     engine.write(&name, batch, None).await.expect("written");
     engine.flush(&name).await.expect("a flush");
     servers

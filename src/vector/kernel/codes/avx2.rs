@@ -12,7 +12,7 @@ use std::arch::x86_64::{
 };
 
 use super::scalar::{nibble_table_lines, nibble_tables};
-use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line};
+use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line, Lookahead};
 
 pub(in crate::kernel) static AVX2: CodeKernels = CodeKernels {
     lookup_tables: nibble_tables,
@@ -31,19 +31,24 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    lookahead: Lookahead,
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;
     let index = planes.len().min(LINES_PER_FLUSH);
-    let mut sums = sums(&planes[..index], &lookup_tables[..index]);
+    let mut sums = sums(&planes[..index], &lookup_tables[..index], lookahead);
     for (planes, lookup_tables) in planes[index..]
         .chunks(LINES_PER_FLUSH)
         .zip(lookup_tables[index..].chunks(LINES_PER_FLUSH))
     {
-        for (sum, partial_sum) in sums.iter_mut().zip(self::sums(planes, lookup_tables)) {
+        for (sum, partial_sum) in sums
+            .iter_mut()
+            .zip(self::sums(planes, lookup_tables, lookahead))
+        {
             *sum = _mm256_add_epi32(*sum, partial_sum);
         }
     }
+    lookahead.prefetch(factors);
     let (add, halves) = factors.split_at(4 * BLOCK_ROWS);
     let (add, halves) = (add.as_chunks::<32>().0, halves.as_chunks::<32>().0);
     let (estimates, mut survivors) = (estimates.as_chunks_mut().0, 0);
@@ -74,9 +79,14 @@ fn survivors(
 /// Sums of rows, 8 per register, in order.
 #[inline]
 #[target_feature(enable = "avx2,fma")]
-fn sums(planes: &[[[u8; 64]; 2]], lookup_tables: &[Line<[u8; 64]>]) -> [__m256i; 8] {
+fn sums(
+    planes: &[[[u8; 64]; 2]],
+    lookup_tables: &[Line<[u8; 64]>],
+    lookahead: Lookahead,
+) -> [__m256i; 8] {
     let (mut first_32, mut last_32) = (Sums16::new(), Sums16::new());
-    for ([first_plane, second_plane], Line(entries)) in planes.iter().zip(lookup_tables) {
+    for (pair @ [first_plane, second_plane], Line(entries)) in planes.iter().zip(lookup_tables) {
+        lookahead.prefetch(pair);
         let tables = entries.as_chunks::<16>().0;
         let tables = [
             broadcast(&tables[0]),

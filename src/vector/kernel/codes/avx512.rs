@@ -13,7 +13,7 @@ use std::arch::x86_64::{
 };
 
 use super::scalar::{nibble_table_lines, nibble_tables};
-use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line};
+use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line, Lookahead};
 
 pub(in crate::kernel) static AVX512: CodeKernels = CodeKernels {
     lookup_tables: nibble_tables,
@@ -32,6 +32,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    lookahead: Lookahead,
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let mut sums = [_mm512_setzero_si512(); 4];
@@ -39,10 +40,12 @@ fn survivors(
     for (planes, lookup_tables) in plane_chunks.zip(lookup_tables.chunks(LINES_PER_FLUSH)) {
         let mut partial_sums = Sums16::new();
         for (planes, tables) in planes.iter().zip(lookup_tables) {
+            lookahead.prefetch(planes);
             partial_sums.add(look_up(planes, tables));
         }
         partial_sums.flush(&mut sums);
     }
+    lookahead.prefetch(factors);
     survivors_64(&sums, factors, bound, estimates)
 }
 

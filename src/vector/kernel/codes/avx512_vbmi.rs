@@ -9,7 +9,9 @@ use std::arch::x86_64::{
 };
 
 use super::avx512::{Sums16, load, product_4, product_8, survivors_64};
-use super::{BLOCK_ROWS, Bound, ByteTable, CodeKernels, FACTOR_BYTES, Line, LookupTables};
+use super::{
+    BLOCK_ROWS, Bound, ByteTable, CodeKernels, FACTOR_BYTES, Line, Lookahead, LookupTables,
+};
 
 pub(in crate::kernel) static AVX512_VBMI: CodeKernels = CodeKernels {
     lookup_tables,
@@ -58,6 +60,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    lookahead: Lookahead,
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let mut sums = [_mm512_setzero_si512(); 4];
@@ -66,7 +69,11 @@ fn survivors(
         let mut partial_sums = Sums16::new();
         let (triples, leftover_planes) = planes.as_chunks::<3>();
         for (planes, tables) in triples.iter().zip(tables) {
+            lookahead.prefetch(planes);
             partial_sums.add(look_up(planes, tables));
+        }
+        for plane in leftover_planes {
+            lookahead.prefetch(plane);
         }
         if let ([first_plane, other_planes @ ..], Some(tables)) =
             (leftover_planes, tables.get(triples.len()))
@@ -75,6 +82,7 @@ fn survivors(
         }
         partial_sums.flush(&mut sums);
     }
+    lookahead.prefetch(factors);
     survivors_64(&sums, factors, bound, estimates)
 }
 

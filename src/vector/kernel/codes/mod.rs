@@ -91,14 +91,46 @@ pub(crate) struct Bound {
     pub(crate) limit: f32,
 }
 
+/// The offset in bytes from a scan block to the one that is scanned next.
+///
+/// A kernel prefetches a line of that block for each that it reads. A whole block at once is more than a core can have in flight, so
+/// the scan would wait for memory instead of overlapping with it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Lookahead(
+    #[cfg_attr(any(not(target_arch = "x86_64"), miri), allow(dead_code))] usize,
+);
+
+impl Lookahead {
+    fn new(block: &[u8], next_block: &[u8]) -> Self {
+        Self(
+            next_block
+                .as_ptr()
+                .addr()
+                .wrapping_sub(block.as_ptr().addr()),
+        )
+    }
+
+    /// Prefetches the part of the next block that corresponds to `part` of this one.
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
+    #[inline(always)]
+    fn prefetch<T>(self, part: &T) {
+        let start = std::ptr::from_ref(part).wrapping_byte_add(self.0);
+        for line in 0..size_of::<T>() / 64 {
+            super::x86_64::prefetch(start.wrapping_byte_add(64 * line).cast());
+        }
+    }
+}
+
 /// Arranges tables, one per plane, for a set's [`SurvivorKernel`].
 pub(super) type LookupTableBuilder = fn(&[ByteTable]) -> LookupTables;
-/// Survivors of a block, as bits: planes `[dims / 8, 64]`, factors, tables, bound, and room for the estimate of each row.
+/// Survivors of a block, as bits: planes `[dims / 8, 64]`, factors, tables, bound, the next block, and room for the estimate
+/// of each row.
 pub(super) type SurvivorKernel = unsafe fn(
     &[[u8; 64]],
     &[u8; FACTOR_BYTES],
     &[Line<[u8; 64]>],
     &Bound,
+    Lookahead,
     &mut [f32; BLOCK_ROWS],
 ) -> u64;
 /// Sum of `level * code` over all dimensions: levels `[dims]`, codes `[dims]` of 4 or 8 bits.
@@ -132,14 +164,15 @@ impl Kernels {
         lookup_tables: &[Line<[u8; 64]>],
         bound: &Bound,
     ) -> u64 {
-        self.scan(block, lookup_tables, bound, &mut [0.0; BLOCK_ROWS])
+        self.scan(block, block, lookup_tables, bound, &mut [0.0; BLOCK_ROWS])
     }
 
-    /// Like [`Self::survivors`], and writes the estimate of every row.
+    /// Like [`Self::survivors`], and writes the estimate of every row. Prefetches `next_block`, which is `block` itself for the last.
     #[inline]
     pub(crate) fn scan(
         &self,
         block: &[u8],
+        next_block: &[u8],
         lookup_tables: &[Line<[u8; 64]>],
         bound: &Bound,
         estimates: &mut [f32; BLOCK_ROWS],
@@ -153,8 +186,11 @@ impl Kernels {
                 && (self.codes.lookup_lines)(planes.len()) == lookup_tables.len(),
             "a scan block must have the dimensions of the query"
         );
+        let lookahead = Lookahead::new(block, next_block);
         // SAFETY: there are tables for every plane, and a reachable set is supported by this processor.
-        unsafe { (self.codes.survivors)(planes, factors, lookup_tables, bound, estimates) }
+        unsafe {
+            (self.codes.survivors)(planes, factors, lookup_tables, bound, lookahead, estimates)
+        }
     }
 
     /// Sums `level * code` over codes of 4 bits: of each 32 bytes, `u16` number `i` has dimensions `i`, `16 + i`,

@@ -12,7 +12,7 @@ use std::arch::aarch64::{
 };
 
 use super::scalar::{nibble_table_lines, nibble_tables};
-use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line};
+use super::{BLOCK_ROWS, Bound, CodeKernels, FACTOR_BYTES, Line, Lookahead};
 
 pub(in crate::kernel) static NEON: CodeKernels = CodeKernels {
     lookup_tables: nibble_tables,
@@ -31,6 +31,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    _: Lookahead,
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let planes = planes.as_chunks::<2>().0;

@@ -4,8 +4,8 @@
 //! instruction set selects the same survivors.
 
 use super::{
-    BLOCK_ROWS, Bound, ByteTable, CodeKernels, FACTOR_BYTES, Line, LookupTables, half_position,
-    plane_position,
+    BLOCK_ROWS, Bound, ByteTable, CodeKernels, FACTOR_BYTES, Line, Lookahead, LookupTables,
+    half_position, plane_position,
 };
 
 pub(in crate::kernel) static SCALAR: CodeKernels = CodeKernels {
@@ -41,6 +41,7 @@ fn survivors(
     factors: &[u8; FACTOR_BYTES],
     lookup_tables: &[Line<[u8; 64]>],
     bound: &Bound,
+    _: Lookahead,
     estimates: &mut [f32; BLOCK_ROWS],
 ) -> u64 {
     let mut sums = [0_u32; BLOCK_ROWS];

@@ -126,7 +126,7 @@ fn every_scan_kernel_estimates_and_selects_the_same_rows_as_scalar() {
             let (lookup_tables, mut estimates) =
                 (kernels.lookup_tables(&tables), [f32::NAN; BLOCK_ROWS]);
             (
-                kernels.scan(&block, &lookup_tables, &bound, &mut estimates),
+                kernels.scan(&block, &[], &lookup_tables, &bound, &mut estimates),
                 estimates,
             )
         };

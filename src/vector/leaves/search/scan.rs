@@ -112,15 +112,16 @@ impl IndexScan {
             prefetch(first_block.bytes);
         }
         for (block_index, probed_block) in blocks.iter().enumerate() {
-            if let Some(next_block) = blocks.get(block_index + 1) {
-                prefetch(next_block.bytes);
-            }
+            let next_block = blocks.get(block_index + 1).unwrap_or(probed_block);
+            let (next_codes, next_rows) = block::split(next_block.bytes);
+            prefetch(next_rows);
             let ((codes, rows), centroid_distance) = (
                 block::split(probed_block.bytes),
                 probed_block.centroid_distance,
             );
             let survivors = query.scan(
                 codes,
+                next_codes,
                 centroid_distance,
                 shortlist.threshold(),
                 &mut estimates,
