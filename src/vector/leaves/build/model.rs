@@ -1,5 +1,7 @@
 //! The first passes of a build: a sample yields the space and first centroids, and the rows then refine these.
 
+use std::ops::RangeInclusive;
+
 use super::clustering::{Clustering, Sums};
 use super::options::BuildOptions;
 use crate::clustering::outliers;
@@ -9,8 +11,10 @@ use crate::kernel::norm_squared;
 use crate::leaves::ranking::Stage;
 use crate::rabitq::Space;
 
-/// Number of pilot queries. At a miss rate of 1 %, they miss about fifty neighbours.
-const MAX_PILOTS: usize = 512;
+/// Number of pilot queries. At a miss rate of 1 %, the fewest miss only fifty neighbours, so the miss rate that they calibrate varies up to
+/// twofold between builds. A large index takes one for every so many rows, since training then outweighs their cost.
+const PILOTS: RangeInclusive<usize> = 512..=2_048;
+const ROWS_PER_PILOT: usize = 384;
 /// Pilots take no part in training, so they must be few among the rows.
 const MIN_ROWS_PER_PILOT: usize = 8;
 /// Groups of centroids that are scanned for a row, in square roots of their number, and leaves that are then scored.
@@ -143,9 +147,11 @@ impl Sample {
         let vector = |index: u32| &vectors[index as usize * padded_dims..][..dims];
         let read_row = |index: u32, out: &mut [f32]| out.copy_from_slice(vector(index));
         let space = space(options.metric, dims, ordinals.len() as u32, seed, read_row);
+        let n_pilots =
+            (options.rows as usize / ROWS_PER_PILOT).clamp(*PILOTS.start(), *PILOTS.end());
         let pilots = SplitMix64::new(seed)
             .stratified_sample(
-                MAX_PILOTS.min(ordinals.len().div_ceil(MIN_ROWS_PER_PILOT)),
+                n_pilots.min(ordinals.len().div_ceil(MIN_ROWS_PER_PILOT)),
                 ordinals.len(),
             )
             .into_iter();
