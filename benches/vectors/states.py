@@ -378,24 +378,30 @@ class Run:
         # A small set stays mostly flushed.
         return min(UNFLUSHED_ROWS, len(self.dataset.base) // 5)
 
-    def rewrite(self, server: Server, start: int, end: int) -> None:
+    def rewrite(self, server: Server, start: int, end: int, namespace: str = NAMESPACE) -> None:
         """Writes rows again as they are, which keeps the true neighbours."""
         batch = batch_of(self.dataset.base, self.dataset.attributes, start, end)
-        server.client.exchange("POST", NAMESPACE, written(batch, self.dataset.metric))
+        server.client.exchange("POST", namespace, written(batch, self.dataset.metric))
 
     def writes(self, server: Server) -> None:
-        ids = itertools.cycle(range(self.rewritten_rows()))
-        totals: dict[str, list[float]] = {queries.kind: [] for queries in self.dataset.kinds}
+        # A core that has waited for the disk is slower for a while, whichever namespace was written.
+        states = {
+            "warm, a write before each query": NAMESPACE,
+            "the same, written to another namespace": f"{NAMESPACE}-other",
+        }
+        ids = {state: itertools.cycle(range(self.rewritten_rows())) for state in states}
+        totals: dict[tuple[str, str], list[float]] = {}
         for _ in self.rounds(server):
-            for queries in self.dataset.kinds:
+            for queries, (state, namespace) in itertools.product(self.dataset.kinds, states.items()):
                 samples, before = [], server.cpu_seconds()
-                for at, written_id in zip(range(len(queries)), ids, strict=False):
-                    self.rewrite(server, written_id, written_id + 1)
+                for at, written_id in zip(range(len(queries)), ids[state], strict=False):
+                    self.rewrite(server, written_id, written_id + 1, namespace)
                     samples.append(over_http(server, queries[at : at + 1]))
                 # Shows work that is moved out of the query, into the write or the background.
-                totals[queries.kind].append((server.cpu_seconds() - before) / len(queries))
-                row = self.record("warm, a write before each query", queries.kind, server.process, merged(samples))
-                row.note = f"{1e6 * statistics.median(totals[queries.kind]):,.0f} us with the write"
+                with_write = totals.setdefault((state, queries.kind), [])
+                with_write.append((server.cpu_seconds() - before) / len(queries))
+                row = self.record(state, queries.kind, server.process, merged(samples))
+                row.note = f"{1e6 * statistics.median(with_write):,.0f} us with the write"
 
     def unflushed(self, server: Server) -> None:
         count = self.rewritten_rows()
