@@ -58,7 +58,7 @@ pub(super) struct CentroidCodes {
     pub(super) means: Vec<f32>,
     /// The largest spread in each block.
     pub(super) spreads: Vec<f32>,
-    /// Its estimates include the biases.
+    /// Scan blocks, whose estimates include the biases.
     pub(super) scan: Vec<u8>,
     pub(super) codes: Vec<u8>,
 }

@@ -16,7 +16,7 @@ use crate::shape::{name_of, query};
 const BATCH_ROWS: u64 = 200;
 const N_BATCHES: u64 = 40;
 
-/// A small run holds one batch, and a large one takes longer to fill than an index build waits.
+/// A small run holds one batch, and a large one takes so long to fill that the indexer may begin a build meanwhile.
 fn scale_down(options: &mut EngineOptions) {
     options.flush_bytes = 48 << 10;
     options.compaction.policy.target_bytes = 320 << 10;
@@ -63,7 +63,7 @@ fn has_vector_index(servers: &Servers) -> bool {
 }
 
 #[test]
-fn indexer_builds_the_vector_index_only_after_the_load() {
+fn load_beside_an_indexer_writes_large_segments_that_outlive_the_loader_and_get_an_index() {
     in_virtual_time(async {
         let (servers, mut commit_sizes) = (start(9).await, Vec::new());
         let mut load = BulkLoad::new(&servers.nodes[0].engine, &name_of(1));
@@ -71,7 +71,6 @@ fn indexer_builds_the_vector_index_only_after_the_load() {
         load.flush().await.expect("a load");
         let has_large_run = commit_sizes.iter().any(|rows| *rows > 5 * BATCH_ROWS);
         assert!(has_large_run, "{commit_sizes:?}");
-        assert!(!has_vector_index(&servers));
         drop(load);
         sleep_ms(1_000).await;
         servers.nodes[0].crash(&servers.world);
