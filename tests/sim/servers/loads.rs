@@ -1,5 +1,6 @@
 //! Long bulk loads, which write large segments, beside an indexer and a kill.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use elacsym_engine::engine::{BulkLoad, EngineOptions};
@@ -57,9 +58,10 @@ async fn count_rows(node: &Node) -> u64 {
     rows.len() as u64
 }
 
-fn has_vector_index(servers: &Servers) -> bool {
-    let mut files = servers.store.list("ns/", None, None).into_iter();
-    files.any(|file| file.key.ends_with(".vix"))
+fn vector_index_files(servers: &Servers) -> BTreeSet<String> {
+    let files = servers.store.list("ns/", None, None).into_iter();
+    let keys = files.map(|file| file.key);
+    keys.filter(|key| key.ends_with(".vix")).collect()
 }
 
 #[test]
@@ -71,11 +73,12 @@ fn load_beside_an_indexer_writes_large_segments_that_outlive_the_loader_and_get_
         load.flush().await.expect("a load");
         let has_large_run = commit_sizes.iter().any(|rows| *rows > 5 * BATCH_ROWS);
         assert!(has_large_run, "{commit_sizes:?}");
+        let files_during_load = vector_index_files(&servers);
         drop(load);
         sleep_ms(1_000).await;
         servers.nodes[0].crash(&servers.world);
         sleep_ms(60_000).await;
-        assert!(has_vector_index(&servers));
+        assert!(!vector_index_files(&servers).is_subset(&files_during_load));
         assert_eq!(count_rows(&servers.nodes[1]).await, N_BATCHES * BATCH_ROWS);
     });
 }
