@@ -17,7 +17,7 @@ const OUTLIER_ROWS_MAX: u32 = 32;
 /// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
 const CLUSTER_MISS_SHARE: f64 = 0.7;
 /// Under cosine, the bias of a cluster's rank in squared spreads. A wide cluster has a short centroid, which is near every query though
-/// its rows are not. On text embeddings, this saves a fifth of the probes.
+/// its rows are not. On text embeddings, this saves a seventh of the probes.
 const COSINE_SPREAD_BIAS: f32 = 0.6;
 /// Slots that share an entry in the table of their clusters. Few of them lie beyond the cluster that it names.
 const SLOT_STEP: usize = 32;
