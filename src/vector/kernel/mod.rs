@@ -60,6 +60,8 @@ static COMPILED: &[&Kernels] = &[
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     &x86_64::AVX512_VBMI,
     #[cfg(all(target_arch = "x86_64", not(miri)))]
+    &x86_64::AVX2_WITH_AVX512_PRODUCTS,
+    #[cfg(all(target_arch = "x86_64", not(miri)))]
     &x86_64::AVX512,
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     &x86_64::AVX2,
@@ -102,7 +104,7 @@ pub fn choose(name: &str) -> Result<()> {
     }
 }
 
-/// The name of the active set, for logs: `avx512vbmi`, `avx512`, `avx2`, `neon` or `scalar`.
+/// The name of the active set, for logs: `avx512vbmi`, `avx2+avx512`, `avx512`, `avx2`, `neon` or `scalar`.
 pub fn selected() -> &'static str {
     active().name
 }

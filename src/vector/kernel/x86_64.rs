@@ -17,6 +17,15 @@ pub(super) static AVX512_VBMI: Kernels = Kernels {
     ..AVX512
 };
 
+/// For processors with AVX-512 and without VBMI, which lower their clock for a millisecond after a 512-bit instruction. That slows
+/// all the rest of a query by more than its scan gains. Only the matrix products of a build keep the wide units busy enough.
+pub(super) static AVX2_WITH_AVX512_PRODUCTS: Kernels = Kernels {
+    name: "avx2+avx512",
+    is_supported: AVX512.is_supported,
+    products: AVX512.products,
+    ..AVX2
+};
+
 pub(super) static AVX512: Kernels = Kernels {
     name: "avx512",
     is_supported: || {
