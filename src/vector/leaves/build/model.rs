@@ -15,8 +15,8 @@ use crate::rabitq::Space;
 /// twofold between builds. A large index takes one for every so many rows, since training then outweighs their cost.
 const PILOTS: RangeInclusive<usize> = 512..=2_048;
 const ROWS_PER_PILOT: usize = 384;
-/// Pilots take no part in training, so they must be few among the rows.
-const MIN_ROWS_PER_PILOT: usize = 8;
+/// Pilots take no part in training, so they are at most the sample divided by this.
+const PILOT_SAMPLE_DIVISOR: usize = 8;
 /// Groups of centroids that are scanned for a row, in square roots of their number, and leaves that are then scored.
 const GROUPS_PER_ROOT: usize = 2;
 const SCORED_LEAVES: usize = 12;
@@ -147,13 +147,9 @@ impl Sample {
         let vector = |index: u32| &vectors[index as usize * padded_dims..][..dims];
         let read_row = |index: u32, out: &mut [f32]| out.copy_from_slice(vector(index));
         let space = space(options.metric, dims, ordinals.len() as u32, seed, read_row);
-        let n_pilots =
-            (options.rows as usize / ROWS_PER_PILOT).clamp(*PILOTS.start(), *PILOTS.end());
+        let n_pilots = count_pilots(options.rows as usize, ordinals.len());
         let pilots = SplitMix64::new(seed)
-            .stratified_sample(
-                n_pilots.min(ordinals.len().div_ceil(MIN_ROWS_PER_PILOT)),
-                ordinals.len(),
-            )
+            .stratified_sample(n_pilots, ordinals.len())
             .into_iter();
         let pilots = pilots
             .map(|index| (ordinals[index as usize], vector(index).to_vec()))
@@ -173,4 +169,10 @@ impl Sample {
             pilots,
         }
     }
+}
+
+/// The number of pilots for an index of `n_rows`, drawn from a sample of `n_sampled`.
+fn count_pilots(n_rows: usize, n_sampled: usize) -> usize {
+    let n_wanted = (n_rows / ROWS_PER_PILOT).clamp(*PILOTS.start(), *PILOTS.end());
+    n_wanted.min(n_sampled.div_ceil(PILOT_SAMPLE_DIVISOR))
 }
