@@ -127,14 +127,16 @@ fn coded_attribute(tail: &TailView, query: &BoundQuery) -> Option<AttrId> {
     else {
         return None;
     };
-    let n_components: usize = tail
-        .chunks
-        .iter()
+    let mut n_components = 0;
+    let is_large = (tail.chunks.iter())
+        .filter(|chunk| chunk.len() >= CODED_ROWS_MIN)
         .filter_map(|chunk| rows::vectors(chunk.rows(), *attribute))
         .filter(is_worth_codes)
-        .map(|vectors| vectors.len() * vectors.dims())
-        .sum();
-    (n_components >= CODED_TAIL_COMPONENTS_MIN).then_some(*attribute)
+        .any(|vectors| {
+            n_components += vectors.len() * vectors.dims();
+            n_components >= CODED_TAIL_COMPONENTS_MIN
+        });
+    is_large.then_some(*attribute)
 }
 
 fn is_worth_codes(vectors: &VectorColumn<'_>) -> bool {
