@@ -60,7 +60,10 @@ impl PreparedQuery {
     /// If `row.len() != dims`; callers bind dimensions first.
     pub fn distance(&self, row: &[f32]) -> f32 {
         let mut distances = [0.0];
-        self.distances(row, &mut distances);
+        match self.metric {
+            DistanceMetric::Cosine => self.cosine_distances(row, &mut distances, &mut [0.0]),
+            _ => self.distances(row, &mut distances),
+        }
         distances[0]
     }
 
@@ -90,7 +93,15 @@ impl PreparedQuery {
     pub fn distances(&self, rows: &[f32], distances: &mut [f32]) {
         kernel::assert_shape(&self.query, rows, distances);
         match self.metric {
-            DistanceMetric::Cosine => self.cosine_distances(rows, distances),
+            DistanceMetric::Cosine => {
+                let (mut norms, mut remaining_rows) = ([0.0; COSINE_BLOCK_ROWS], rows);
+                for distances in distances.chunks_mut(COSINE_BLOCK_ROWS) {
+                    let block;
+                    (block, remaining_rows) =
+                        remaining_rows.split_at(distances.len() * self.dims());
+                    self.cosine_distances(block, distances, &mut norms[..distances.len()]);
+                }
+            }
             DistanceMetric::EuclideanSquared => {
                 self.kernels.l2_squared(&self.query, rows, distances);
             }
@@ -101,19 +112,14 @@ impl PreparedQuery {
         }
     }
 
-    fn cosine_distances(&self, rows: &[f32], distances: &mut [f32]) {
-        let mut norms = [0.0; COSINE_BLOCK_ROWS];
-        let mut remaining_rows = rows;
-        for block_out in distances.chunks_mut(COSINE_BLOCK_ROWS) {
-            let block;
-            (block, remaining_rows) = remaining_rows.split_at(block_out.len() * self.dims());
-            let norms = &mut norms[..block_out.len()];
-            self.kernels
-                .dot_and_norm(&self.query, block, block_out, norms);
-            self.finish(block, block_out, |row_idx, dot| {
-                metric::cosine(dot, self.norm_squared, norms[row_idx])
-            });
-        }
+    /// `norms` is room for the squared norm of each row.
+    #[inline]
+    fn cosine_distances(&self, rows: &[f32], distances: &mut [f32], norms: &mut [f32]) {
+        self.kernels
+            .dot_and_norm(&self.query, rows, distances, norms);
+        self.finish(rows, distances, |row_idx, dot| {
+            metric::cosine(dot, self.norm_squared, norms[row_idx])
+        });
     }
 
     /// Turns sums into distances in place; a row whose sum is unusable is computed by definition.
