@@ -35,9 +35,10 @@ pub(super) struct Ranking {
     groups: Vec<SortKey>,
     /// For each scanned group, the estimated keys of its centroids; infinite once scored.
     estimates: Vec<[f32; BLOCK_ROWS]>,
-    /// The centroids that are scored and not yet ranked.
-    scored: Vec<SortKey>,
-    n_ranked: usize,
+    /// The centroids that are scored by their finer codes.
+    scored: Vec<Probe>,
+    /// The keys of those that are not yet ranked, numbered by their position in `scored`.
+    unranked: Vec<SortKey>,
 }
 
 impl Ranking {
@@ -57,7 +58,7 @@ impl Ranking {
             mean_distances,
             estimates: Vec::new(),
             scored: Vec::new(),
-            n_ranked: 0,
+            unranked: Vec::new(),
         }
     }
 
@@ -70,34 +71,21 @@ impl Ranking {
         probes: &mut Vec<Probe>,
     ) {
         self.scan(centroids, query, stage.n_groups.min(centroids.groups()));
-        let n_to_score = stage
-            .n_scored
-            .saturating_sub(self.n_ranked + self.scored.len());
+        let n_ranked = self.scored.len() - self.unranked.len();
+        let n_to_score = stage.n_scored.saturating_sub(self.scored.len());
         if n_to_score > 0 {
             let mut leaves = self.take_best_estimates(n_to_score);
             // Only damaged codes give padding an estimate.
             leaves.retain(|leaf| (*leaf as usize) < centroids.len());
             self.score(centroids, query, &leaves);
         }
-        let count = stage
-            .n_ranked
-            .saturating_sub(self.n_ranked)
-            .min(self.scored.len());
-        if count < self.scored.len() {
-            self.scored.select_nth_unstable(count);
+        let count = (stage.n_ranked.saturating_sub(n_ranked)).min(self.unranked.len());
+        if count < self.unranked.len() {
+            self.unranked.select_nth_unstable(count);
         }
-        self.scored[..count].sort_unstable();
-        self.n_ranked += count;
-        probes.extend(self.scored.drain(..count).map(|key| {
-            let leaf = key.number() as usize;
-            // Not the key less the bias, which would lose the digits of a small distance.
-            let distance =
-                query.distance(centroids.code(leaf), self.mean_distances[leaf / BLOCK_ROWS]);
-            Probe {
-                leaf: key.number(),
-                centroid_distance: distance.max(0.0),
-            }
-        }));
+        self.unranked[..count].sort_unstable();
+        let ranked = self.unranked.drain(..count);
+        probes.extend(ranked.map(|key| self.scored[key.number() as usize]));
     }
 
     /// Scans further groups, until the nearest `count` are scanned.
@@ -175,19 +163,29 @@ impl Ranking {
 
     fn score(&mut self, centroids: &Centroids, query: &CodeQuery, leaves: &[u32]) {
         const PREFETCH_AHEAD: usize = 8;
+        let prefetch_leaf = |leaf: &u32| {
+            prefetch(centroids.code(*leaf as usize));
+            prefetch(&centroids.biases[*leaf as usize..][..1]);
+        };
+        leaves.iter().take(PREFETCH_AHEAD).for_each(prefetch_leaf);
         self.scored.reserve(leaves.len());
+        self.unranked.reserve(leaves.len());
         for (index, leaf) in leaves.iter().enumerate() {
             if let Some(upcoming_leaf) = leaves.get(index + PREFETCH_AHEAD) {
-                prefetch(centroids.code(*upcoming_leaf as usize));
-                prefetch(&centroids.biases[*upcoming_leaf as usize..][..1]);
+                prefetch_leaf(upcoming_leaf);
             }
             let leaf_index = *leaf as usize;
             let distance = query.distance(
                 centroids.code(leaf_index),
                 self.mean_distances[leaf_index / BLOCK_ROWS],
             );
-            self.scored
-                .push(SortKey::new(distance + centroids.biases[leaf_index], *leaf));
+            let key = distance + centroids.biases[leaf_index];
+            self.unranked
+                .push(SortKey::new(key, self.scored.len() as u32));
+            self.scored.push(Probe {
+                leaf: *leaf,
+                centroid_distance: distance.max(0.0),
+            });
         }
     }
 }

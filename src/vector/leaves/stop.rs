@@ -37,17 +37,31 @@ pub(super) fn next_round_end(n_probed: usize) -> usize {
     n_probed + (n_probed / 6).clamp(4, MAX_ROUND_LEAVES)
 }
 
-/// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
-pub(super) fn late_share(ranks: impl Iterator<Item = u32>, n_probed: usize) -> f32 {
-    let tally = |(n_late, n_rows), rank| (n_late + u32::from(is_late(rank, n_probed)), n_rows + 1);
-    let (n_late, n_rows) = ranks.fold((0, 0), tally);
-    share(n_late, n_rows)
+/// The first round end after `n_probed` leaves at which a search of one index may stop, given the ranks of its best rows.
+///
+/// While a search at most doubles, every row that it finds is late, so the share of late ones is at least that of those so far.
+/// The rounds in which even that share is too large are scanned as one.
+pub(super) fn earliest_stop(ranks: &[u32], n_probed: usize, patience: f32) -> usize {
+    let max_end = n_probed + n_probed.min(MAX_ROUND_LEAVES);
+    let mut end = next_round_end(n_probed);
+    loop {
+        let late_share = late_share(ranks, end);
+        if next_round_end(end) > max_end || patience <= max_patience(end, late_share, late_share) {
+            return end;
+        }
+        end = next_round_end(end);
+    }
 }
 
-/// Whether a row that was first seen in the leaf of this rank is late.
-#[inline]
-pub(super) fn is_late(rank: u32, n_probed: usize) -> bool {
-    4 * rank as usize >= n_probed
+/// The share of late rows, from the ranks of the leaves in which the best rows were first seen. It is 1 without rows.
+pub(super) fn late_share(ranks: &[u32], n_probed: usize) -> f32 {
+    share(count_late(ranks, n_probed), ranks.len() as u32)
+}
+
+/// Counts the late rows, from the ranks of the leaves in which they were first seen.
+pub(super) fn count_late(ranks: &[u32], n_probed: usize) -> u32 {
+    let is_late = |rank: &u32| u32::from(4 * *rank as usize >= n_probed);
+    ranks.iter().map(is_late).sum()
 }
 
 /// The share of `n_late` in `n_rows`; 1 without rows.
@@ -105,4 +119,54 @@ pub(super) fn neighbour_factor(neighbours: f32) -> f32 {
     (neighbours / CALIBRATED_K as f32)
         .max(1.0)
         .powf(NEIGHBOUR_EXPONENT)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The ranks of the best rows in the first `n_probed` leaves, of `ranks` that are ordered by distance.
+    fn best_ranks(ranks: &[u32], n_probed: usize) -> Vec<u32> {
+        let found = ranks.iter().filter(|rank| (**rank as usize) < n_probed);
+        found.copied().take(witnesses(CALIBRATED_K)).collect()
+    }
+
+    /// The end of each round of a search.
+    fn round_ends(ranks: &[u32], patience: f32, next_end: impl Fn(usize) -> usize) -> Vec<usize> {
+        let unless_stopped = |end: &usize| {
+            let late_share = late_share(&best_ranks(ranks, *end), *end);
+            (patience > max_patience(*end, late_share, late_share)).then(|| next_end(*end))
+        };
+        std::iter::successors(Some(0), unless_stopped).collect()
+    }
+
+    fn merged_round_ends(ranks: &[u32], patience: f32) -> Vec<usize> {
+        let next_end = |end| earliest_stop(&best_ranks(ranks, end), end, patience);
+        round_ends(ranks, patience, next_end)
+    }
+
+    #[test]
+    fn search_that_cannot_stop_yet_takes_few_rounds() {
+        let ranks = Vec::from_iter(0..40);
+        assert_eq!(round_ends(&ranks, 20.0, next_round_end).len(), 19);
+        assert_eq!(
+            merged_round_ends(&ranks, 20.0),
+            [0, 4, 8, 16, 32, 58, 106, 143]
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn merged_rounds_stop_where_single_ones_do_and_stay_bounded(
+            ranks in prop::collection::vec(prop_oneof![0..8_u32, 0..100_u32, 0..3_000_u32], 1..120),
+            patience in 2.0..400.0_f32,
+        ) {
+            let ends = merged_round_ends(&ranks, patience);
+            let single_ends = round_ends(&ranks, patience, next_round_end);
+            prop_assert_eq!(ends.last(), single_ends.last());
+            prop_assert!(ends.is_sorted_by(|start, end| start < end && end - start <= MAX_ROUND_LEAVES));
+        }
+    }
 }

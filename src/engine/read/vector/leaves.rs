@@ -50,6 +50,8 @@ struct ScannedIndex {
     resident_leaves: Option<Arc<ResidentLeaves>>,
     /// Leaves that have been read and not scanned yet. They are held here, since the cache may be too small for them.
     pending_leaves: BTreeMap<u32, Bytes>,
+    /// The leaves of the current round that precede its first missing one.
+    n_before_missing: usize,
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
@@ -303,6 +305,7 @@ impl ScannedIndex {
             leaves: Arc::clone(leaves),
             resident_leaves: index.reader.resident_leaves(),
             pending_leaves: BTreeMap::new(),
+            n_before_missing: 0,
             addresses: Arc::clone(&index.addresses),
             matches_all: n_covered == u64::from(index.reader.index().numbers)
                 && (filters.iter())
@@ -330,6 +333,8 @@ impl ScannedIndex {
                 None => missing_leaves.push(*leaf),
             }
         }
+        let is_held = |leaf: &&u32| missing_leaves.first().is_some_and(|first| first != *leaf);
+        self.n_before_missing = round.iter().take_while(is_held).count();
         missing_leaves
     }
 
@@ -358,10 +363,9 @@ impl ScannedIndex {
 
     /// The leaves to fetch in a round trip that is made anyway.
     fn leaves_ahead(&self, search: &mut JointSearch, position: usize) -> Vec<u32> {
-        let n_probes = self
-            .typical_probes
-            .max(search.work(position).clusters as usize);
-        let mut upcoming_leaves = search.upcoming(position, read_ahead_leaves(n_probes));
+        let n_at_hand = search.work(position).clusters as usize + self.n_before_missing;
+        let n_ahead = read_ahead_leaves(self.typical_probes.max(n_at_hand));
+        let mut upcoming_leaves = search.upcoming(position, self.n_before_missing + n_ahead);
         upcoming_leaves.retain(|leaf| !self.pending_leaves.contains_key(leaf));
         to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead_bytes_max)
     }

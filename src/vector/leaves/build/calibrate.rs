@@ -36,12 +36,13 @@ impl Replays {
             });
             let round = |n_probed: usize| {
                 let is_probed_rank = |rank: &u32| (*rank as usize) < n_probed;
-                let witnesses = ranks
+                let witnesses: Vec<u32> = ranks
                     .iter()
                     .copied()
                     .filter(is_probed_rank)
-                    .take(stop::witnesses(CALIBRATED_K));
-                let late_share = stop::late_share(witnesses, n_probed);
+                    .take(stop::witnesses(CALIBRATED_K))
+                    .collect();
+                let late_share = stop::late_share(&witnesses, n_probed);
                 Round {
                     n_probed,
                     max_patience: stop::max_patience(n_probed, late_share, late_share),

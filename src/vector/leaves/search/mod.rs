@@ -8,7 +8,7 @@ mod shortlist;
 use std::sync::Arc;
 
 use self::scan::IndexScan;
-use self::shortlist::{Shortlist, WitnessShares};
+use self::shortlist::Shortlist;
 use super::directory::Directory;
 use super::stop;
 use crate::ivf::SearchWork;
@@ -60,27 +60,43 @@ impl JointSearch {
     pub fn next_round(&mut self) -> Option<Vec<Vec<u32>>> {
         self.shortlist
             .widen(self.scans.iter().map(|scan| scan.work().codes).sum());
-        let stops = self.apply_stop_rule();
-        let scans = self.scans.iter_mut().zip(stops);
-        let round: Vec<Vec<u32>> = scans.map(|(scan, stop)| scan.start_round(stop)).collect();
+        let ends = self.round_ends();
+        let scans = self.scans.iter_mut().zip(ends);
+        let round: Vec<Vec<u32>> = scans.map(|(scan, end)| scan.start_round(end)).collect();
         (!round.iter().all(Vec::is_empty)).then_some(round)
     }
 
-    /// For each index, whether it has been probed enough.
-    fn apply_stop_rule(&self) -> Vec<bool> {
+    /// For each index, the number of leaves that are probed after the next round. It stays the same where the stop rule holds.
+    fn round_ends(&self) -> Vec<usize> {
         let shortlist = &self.shortlist;
-        if shortlist.k() == 0 || shortlist.threshold() == f32::INFINITY {
-            return vec![shortlist.k() == 0; self.scans.len()];
+        let n_probed: Vec<usize> = self.scans.iter().map(|scan| scan.n_scanned).collect();
+        if shortlist.k() == 0 {
+            return n_probed;
+        }
+        if shortlist.threshold() == f32::INFINITY {
+            return n_probed.into_iter().map(stop::next_round_end).collect();
         }
         let factor = stop::neighbour_factor(shortlist.neighbours());
-        let n_probed: Vec<usize> = self.scans.iter().map(|scan| scan.n_scanned).collect();
-        let shares = shortlist.witness_shares(&n_probed);
-        let joint_late_share = shares.iter().map(|shares| shares.late).sum();
-        let should_stop = |(scan, shares): (&IndexScan, WitnessShares)| {
-            scan.patience * factor * stop::share_factor(shares.own, self.scans.len())
-                <= stop::max_patience(scan.n_scanned, shares.late, joint_late_share)
+        let ranks = shortlist.witness_ranks(self.scans.len());
+        let n_witnesses = ranks.iter().map(|ranks| ranks.len() as u32).sum();
+        let late_shares: Vec<f32> = (ranks.iter().zip(n_probed))
+            .map(|(ranks, n_probed)| stop::share(stop::count_late(ranks, n_probed), n_witnesses))
+            .collect();
+        let joint_late_share = late_shares.iter().sum();
+        let round_end = |((scan, ranks), late_share): ((&IndexScan, &Vec<u32>), f32)| {
+            let own_share = stop::share(ranks.len() as u32, n_witnesses);
+            let patience = scan.patience * factor * stop::share_factor(own_share, self.scans.len());
+            if patience <= stop::max_patience(scan.n_scanned, late_share, joint_late_share) {
+                scan.n_scanned
+            } else if self.scans.len() == 1 {
+                stop::earliest_stop(ranks, scan.n_scanned, patience)
+            } else {
+                // The rows of other indexes may displace the late ones of this one.
+                stop::next_round_end(scan.n_scanned)
+            }
         };
-        self.scans.iter().zip(shares).map(should_stop).collect()
+        let indexes = self.scans.iter().zip(&ranks).zip(late_shares);
+        indexes.map(round_end).collect()
     }
 
     /// The next `count` leaves that the search would probe in an index, beginning with those of the current round.

@@ -9,7 +9,6 @@ use crate::leaves::block::{self, block_bytes};
 use crate::leaves::directory::Directory;
 use crate::leaves::probes::Probes;
 use crate::leaves::ranking::Probe;
-use crate::leaves::stop;
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, ROUNDING, scan_error};
 
 /// The progress of a search in one index.
@@ -57,12 +56,8 @@ impl IndexScan {
         }
     }
 
-    /// Returns the leaves of the next round; none if the stop rule holds or all are scanned.
-    pub(super) fn start_round(&mut self, should_stop: bool) -> Vec<u32> {
-        let end = match should_stop {
-            true => self.n_scanned,
-            false => stop::next_round_end(self.n_scanned),
-        };
+    /// Returns the leaves of the round after which `end` are probed, or all.
+    pub(super) fn start_round(&mut self, end: usize) -> Vec<u32> {
         let round = self.upcoming(end - self.n_scanned);
         self.round_end = self.n_scanned + round.len();
         round

@@ -7,6 +7,7 @@ use foldhash::fast::FixedState;
 
 use crate::clustering::cutoff::{Cutoff, SortKey};
 use crate::ivf::DEFAULT_MISS_RATE;
+use crate::kernel;
 use crate::leaves::stop;
 
 /// Hits that a search for ten rows rarely exceeds, and those of one for a hundred or more.
@@ -47,13 +48,6 @@ impl Hit {
     fn is_within(&self, threshold: f32) -> bool {
         self.distance - self.margin <= threshold
     }
-}
-
-/// The shares of all witnesses that one index holds, and that are late in it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct WitnessShares {
-    pub(super) own: f32,
-    pub(super) late: f32,
 }
 
 /// Distinct rows, each with the lowest of its estimates.
@@ -126,20 +120,19 @@ impl Shortlist {
         self.k() as f32 * self.n_tested as f32 / self.n_matched as f32
     }
 
-    /// The witnesses of each index, given the leaves that are probed in each.
-    pub(super) fn witness_shares(&self, n_probed: &[usize]) -> Vec<WitnessShares> {
-        let (limit, mut counts) = (self.witness_distance(), vec![(0, 0); n_probed.len()]);
-        for hit in self.hits.iter().filter(|hit| hit.distance <= limit) {
-            let (n_own, n_late) = &mut counts[hit.index as usize];
-            *n_own += 1;
-            *n_late += u32::from(stop::is_late(hit.rank, n_probed[hit.index as usize]));
+    /// For each index, the ranks of the leaves in which its witnesses were first seen.
+    pub(super) fn witness_ranks(&self, n_indexes: usize) -> Vec<Vec<u32>> {
+        let limit = self.witness_distance();
+        let with_room = |_| Vec::with_capacity(2 * self.witnesses.k() / n_indexes);
+        let mut ranks: Vec<Vec<u32>> = (0..n_indexes).map(with_room).collect();
+        for hits in self.hits.chunks(u64::BITS as usize) {
+            // As bits, since a branch on each hit would be mispredicted for most witnesses.
+            let is_witness = |word, hit: &Hit| word << 1 | u64::from(hit.distance <= limit);
+            for position in kernel::ones(hits.iter().rev().fold(0, is_witness)) {
+                ranks[hits[position].index as usize].push(hits[position].rank);
+            }
         }
-        let n_witnesses = counts.iter().map(|(n_own, _)| n_own).sum();
-        let shares = |(n_own, n_late)| WitnessShares {
-            own: stop::share(n_own, n_witnesses),
-            late: stop::share(n_late, n_witnesses),
-        };
-        counts.into_iter().map(shares).collect()
+        ranks
     }
 
     /// Keeps a hit if it would be a candidate or a witness, and its row matches.
