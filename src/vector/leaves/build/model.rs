@@ -176,3 +176,22 @@ fn count_pilots(n_rows: usize, n_sampled: usize) -> usize {
     let n_wanted = (n_rows / ROWS_PER_PILOT).clamp(*PILOTS.start(), *PILOTS.end());
     n_wanted.min(n_sampled.div_ceil(PILOT_SAMPLE_DIVISOR))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::count_pilots;
+
+    #[test]
+    fn pilots_grow_with_the_rows_within_limits_and_stay_few_in_the_sample() {
+        for (n_rows, n_sampled, expected) in [
+            (1, 1, 1),
+            (1_000, 1_000, 125),
+            (100_000, 25_000, 512),
+            (384_000, 96_000, 1_000),
+            (10_000_000, 500_000, 2_048),
+            (10_000_000, 4_096, 512),
+        ] {
+            assert_eq!(count_pilots(n_rows, n_sampled), expected, "{n_rows} rows");
+        }
+    }
+}

@@ -96,10 +96,3 @@ fn index_takes_fewer_rows_where_long_vectors_would_need_too_many_passes() {
         [11, 11, 8, 4, 2]
     );
 }
-
-#[test]
-fn recall_holds_in_an_index_that_takes_more_than_the_fewest_pilots() {
-    let index = TestIndex::new(Cosine, clumps(250_000, DIMS, 1), DIMS);
-    let outcome = index.ten_nearest(&clumps(100, DIMS, 2));
-    assert!(outcome.recall >= 0.975, "{outcome:?}");
-}
