@@ -14,8 +14,9 @@ use crate::types::DistanceMetric;
 
 /// A row count small enough to rerank exactly when codes cannot separate the rows.
 const OUTLIER_ROWS_MAX: u32 = 32;
-/// Fraction of the miss budget spent on cluster selection; the rest goes to quantization.
-const CLUSTER_MISS_SHARE: f64 = 0.7;
+/// The share of the miss rate that pilots may lose in unprobed clusters. Short queries, which are unlike the rows, lose twice as
+/// much on text embeddings; quantization loses next to nothing.
+const CLUSTER_MISS_SHARE: f64 = 0.5;
 /// Under cosine, the bias of a cluster's rank in squared spreads. A wide cluster has a short centroid, which is near every query though
 /// its rows are not. On text embeddings, this saves a seventh of the probes.
 const COSINE_SPREAD_BIAS: f32 = 0.6;

@@ -18,7 +18,7 @@ mod scan;
 mod search;
 mod shortlist;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tree;
 
 pub use build::cluster_count;

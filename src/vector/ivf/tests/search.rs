@@ -1,6 +1,7 @@
 mod bias;
 mod order;
 mod scattered;
+mod short_queries;
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};

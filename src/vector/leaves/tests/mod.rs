@@ -9,32 +9,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::{BuildOptions, Builder, Directory, Progress, Search};
-use crate::clustering::rng::SplitMix64;
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::ivf::build::RangeExecutor;
+use crate::ivf::tests::texts;
 use crate::kernel::tests::Numbers;
 use crate::types::DistanceMetric;
 use crate::{PreparedQuery, TopK};
-
-/// Vectors like embeddings of texts, each the sum of `words` word vectors, of which some are far more common than others. The
-/// neighbours of such a vector lie in many leaves.
-fn texts(rows: usize, dims: usize, words: usize, seed: u64) -> Vec<f32> {
-    const VOCABULARY: usize = 2_000;
-    let (vocabulary, mut rng) = (Numbers(7).take(VOCABULARY * dims), SplitMix64::new(seed));
-    let mut vectors = vec![0.0; rows * dims];
-    for vector in vectors.chunks_exact_mut(dims) {
-        for _ in 0..words {
-            let end = 1 + rng.next_below(VOCABULARY);
-            let (word, weight) = (
-                rng.next_below(end),
-                1.0 + rng.next_below(1_000).pow(3) as f32 / 2e8,
-            );
-            let components = vector.iter_mut().zip(&vocabulary[word * dims..]);
-            components.for_each(|(sum, x)| *sum += weight * x);
-        }
-    }
-    vectors
-}
 
 /// Vectors around 40 centres that lie far apart, one clump after another.
 fn clumps(rows: usize, dims: usize, seed: u64) -> Vec<f32> {
