@@ -61,6 +61,7 @@ impl PreparedQuery {
     pub fn distance(&self, row: &[f32]) -> f32 {
         let mut distances = [0.0];
         match self.metric {
+            // `distances` would clear a kilobyte of norms for each reranked row.
             DistanceMetric::Cosine => self.cosine_distances(row, &mut distances, &mut [0.0]),
             _ => self.distances(row, &mut distances),
         }

@@ -40,7 +40,7 @@ pub(super) fn next_round_end(n_probed: usize) -> usize {
 /// The first round end after `n_probed` leaves at which a search of one index may stop, given the ranks of its best rows.
 ///
 /// While a search at most doubles, every row that it finds is late, so the share of late ones is at least that of those so far.
-/// The rounds in which even that share is too large are scanned as one.
+/// The rounds in which even that share is too large are scanned as one, up to that doubling or [`MAX_ROUND_LEAVES`].
 pub(super) fn earliest_stop(ranks: &[u32], n_probed: usize, patience: f32) -> usize {
     let max_end = n_probed + n_probed.min(MAX_ROUND_LEAVES);
     let mut end = next_round_end(n_probed);

@@ -129,6 +129,7 @@ fn coded_attribute(tail: &TailView, query: &BoundQuery) -> Option<AttrId> {
     };
     let mut n_components = 0;
     let is_large = (tail.chunks.iter())
+        // Before the lookup of the column, which is the cost in a tail of many small chunks.
         .filter(|chunk| chunk.len() >= CODED_ROWS_MIN)
         .filter_map(|chunk| rows::vectors(chunk.rows(), *attribute))
         .filter(is_worth_codes)
