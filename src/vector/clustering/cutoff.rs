@@ -17,7 +17,7 @@ pub(crate) struct Cutoff {
 
 #[derive(Debug)]
 enum Storage {
-    /// Sorted in column-major order, so each row holds the predecessors of the next.
+    /// Sorted in column-major order from the last row up, so each row holds the predecessors of the one before it.
     Array(Vec<[f32; LANES]>),
     Heap(TopK<()>),
 }
@@ -29,9 +29,9 @@ impl Cutoff {
             1..=SORTED_MAX => {
                 let rows = k.div_ceil(LANES);
                 let mut array = vec![[f32::INFINITY; LANES]; rows];
-                // Padding comes first, so that the k-th distance is the last element.
+                // Padding comes first, so that the k-th distance ends the first row.
                 for position in 0..rows * LANES - k {
-                    array[position % rows][position / rows] = f32::NEG_INFINITY;
+                    array[rows - 1 - position % rows][position / rows] = f32::NEG_INFINITY;
                 }
                 Storage::Array(array)
             }
@@ -79,25 +79,24 @@ pub(crate) fn kth_smallest<const ROWS: usize>(distances: &[f32]) -> f32 {
 /// Inserts a distance, drops the largest, and returns the largest that is left.
 #[inline]
 fn insert(rows: &mut [[f32; LANES]], distance: f32) -> f32 {
-    let last_row = rows.len() - 1;
-    let [a, b, c, _] = rows[last_row];
-    let mut previous_row = [f32::NEG_INFINITY, a, b, c];
-    for row in rows.iter_mut() {
-        let updated_row = std::array::from_fn(|lane| {
-            let larger = if previous_row[lane] > distance {
-                previous_row[lane]
-            } else {
-                distance
-            };
-            if larger < row[lane] {
-                larger
-            } else {
-                row[lane]
-            }
-        });
-        previous_row = std::mem::replace(row, updated_row);
+    let updated = |value: f32, predecessor: f32| {
+        let larger = if predecessor > distance {
+            predecessor
+        } else {
+            distance
+        };
+        if larger < value { larger } else { value }
+    };
+    let [a, b, c, _] = rows[0];
+    let last_predecessors = [f32::NEG_INFINITY, a, b, c];
+    // Flat and forwards: the compiler makes a loop over rows, or one that goes backwards, several times slower.
+    let values = rows.as_flattened_mut();
+    for index in LANES..values.len() {
+        values[index - LANES] = updated(values[index - LANES], values[index]);
     }
-    rows[last_row][LANES - 1]
+    let last_row = &mut rows[rows.len() - 1];
+    *last_row = std::array::from_fn(|lane| updated(last_row[lane], last_predecessors[lane]));
+    rows[0][LANES - 1]
 }
 
 /// A distance and a number in one integer, which sorts by distance first.
