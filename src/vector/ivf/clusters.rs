@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::index::Cluster;
 use super::reach::Reach;
-use super::search::DEFAULT_MISS_RATE;
+use super::search::{DEFAULT_MISS_RATE, PILOT_MISS_SHARE};
 use crate::clustering::outliers;
 use crate::kernel;
 use crate::rabitq::{
@@ -14,9 +14,6 @@ use crate::types::DistanceMetric;
 
 /// A row count small enough to rerank exactly when codes cannot separate the rows.
 const OUTLIER_ROWS_MAX: u32 = 32;
-/// The share of the miss rate that pilots may lose in unprobed clusters. Short queries, which are unlike the rows, lose twice as
-/// much on text embeddings; quantization loses next to nothing.
-const CLUSTER_MISS_SHARE: f64 = 0.5;
 /// Under cosine, the bias of a cluster's rank in squared spreads. A wide cluster has a short centroid, which is near every query though
 /// its rows are not. On text embeddings, this saves a seventh of the probes.
 const COSINE_SPREAD_BIAS: f32 = 0.6;
@@ -308,7 +305,7 @@ impl Clusters {
         let min_clusters = (ROWS_PER_NEIGHBOUR * neighbours / rows_per_cluster) as usize;
         let clusters = self
             .reach
-            .clusters(neighbours, miss_rate * CLUSTER_MISS_SHARE)
+            .clusters(neighbours, miss_rate * PILOT_MISS_SHARE)
             .max(min_clusters);
         clusters.max(1).min(self.len())
     }

@@ -6,13 +6,12 @@
 //!
 //! In a search of several indexes, the best rows are those of all, and each index counts its own late ones.
 
+use crate::ivf::PILOT_MISS_SHARE;
+
 /// The number of neighbours that the patience is calibrated for.
 pub(super) const CALIBRATED_K: usize = 10;
 /// Number of calibrated miss rates: 1/2, 1/4 and so on.
 pub(super) const CALIBRATED_MISS_RATES: usize = 8;
-/// The share of the miss rate that pilots may lose in unprobed leaves. The rest is left for quantization, and for queries that
-/// are harder than pilots.
-const PILOT_MISS_SHARE: f64 = 0.5;
 /// Growth of the patience for each halving of the miss rate beyond the calibrated ones.
 const GROWTH_PER_HALVING: f64 = 2.5;
 /// The patience grows with this power of the number of neighbours. Measured on text embeddings, up to a thousand.
