@@ -50,8 +50,6 @@ struct ScannedIndex {
     resident_leaves: Option<Arc<ResidentLeaves>>,
     /// Leaves that have been read and not scanned yet. They are held here, since the cache may be too small for them.
     pending_leaves: BTreeMap<u32, Bytes>,
-    /// The leaves of the current round that precede its first missing one.
-    n_before_missing: usize,
     addresses: Arc<Addresses>,
     /// The matching rows of each member; `None` for a pruned one.
     filters: Vec<Option<MemberFilter>>,
@@ -98,8 +96,15 @@ enum Pause {
     Complete,
     /// The next round would exceed the bytes that the scan was given.
     OverBudget,
-    /// The next round needs these leaves of each index, which are not in memory.
-    Missing(Vec<Vec<u32>>),
+    /// The next round needs these leaves of each index.
+    Missing(Vec<MissingLeaves>),
+}
+
+/// The leaves of a round in one index that are not in memory.
+struct MissingLeaves {
+    leaves: Vec<u32>,
+    /// The leaves of the round that precede the first of them.
+    n_before: usize,
 }
 
 /// The indexes that are probed and have vectors, with their leaves.
@@ -256,10 +261,13 @@ impl LeafScan {
             if bytes_after_round.sum::<u64>() > max_bytes {
                 return Pause::OverBudget;
             }
-            let missing_leaves: Vec<Vec<u32>> = (self.indexes.iter_mut().zip(&round))
+            let missing_leaves: Vec<MissingLeaves> = (self.indexes.iter_mut().zip(&round))
                 .map(|(index, leaves)| index.take_from_memory(leaves))
                 .collect();
-            if !missing_leaves.iter().all(Vec::is_empty) {
+            if missing_leaves
+                .iter()
+                .any(|missing| !missing.leaves.is_empty())
+            {
                 return Pause::Missing(missing_leaves);
             }
             for (position, (index, leaves)) in self.indexes.iter_mut().zip(&round).enumerate() {
@@ -270,13 +278,21 @@ impl LeafScan {
     }
 
     /// Reads leaves of each index, and with them its next ones if that saves a round trip.
-    async fn fetch(&mut self, missing_leaves: Vec<Vec<u32>>) -> Result<()> {
+    async fn fetch(&mut self, missing_leaves: Vec<MissingLeaves>) -> Result<()> {
         let mut reads = Vec::new();
-        for (position, (index, mut leaves)) in
-            self.indexes.iter_mut().zip(missing_leaves).enumerate()
+        for (
+            position,
+            (
+                index,
+                MissingLeaves {
+                    mut leaves,
+                    n_before,
+                },
+            ),
+        ) in self.indexes.iter_mut().zip(missing_leaves).enumerate()
         {
             if needs_round_trip(&index.leaves, &leaves) {
-                leaves.extend(index.leaves_ahead(&mut self.search, position));
+                leaves.extend(index.leaves_ahead(&mut self.search, position, n_before));
                 leaves.sort_unstable();
                 leaves.dedup();
             }
@@ -305,7 +321,6 @@ impl ScannedIndex {
             leaves: Arc::clone(leaves),
             resident_leaves: index.reader.resident_leaves(),
             pending_leaves: BTreeMap::new(),
-            n_before_missing: 0,
             addresses: Arc::clone(&index.addresses),
             matches_all: n_covered == u64::from(index.reader.index().numbers)
                 && (filters.iter())
@@ -319,7 +334,7 @@ impl ScannedIndex {
     }
 
     /// Holds the leaves of a round that are in memory, and returns the others.
-    fn take_from_memory(&mut self, round: &[u32]) -> Vec<u32> {
+    fn take_from_memory(&mut self, round: &[u32]) -> MissingLeaves {
         let mut missing_leaves = Vec::new();
         for leaf in round.iter().filter(|_| self.resident_leaves.is_none()) {
             if self.pending_leaves.contains_key(leaf) {
@@ -334,8 +349,10 @@ impl ScannedIndex {
             }
         }
         let is_held = |leaf: &&u32| missing_leaves.first().is_some_and(|first| first != *leaf);
-        self.n_before_missing = round.iter().take_while(is_held).count();
-        missing_leaves
+        MissingLeaves {
+            n_before: round.iter().take_while(is_held).count(),
+            leaves: missing_leaves,
+        }
     }
 
     /// Scans the leaves of a round, which are at hand. `position` is that of the index in the search.
@@ -362,10 +379,15 @@ impl ScannedIndex {
     }
 
     /// The leaves to fetch in a round trip that is made anyway.
-    fn leaves_ahead(&self, search: &mut JointSearch, position: usize) -> Vec<u32> {
-        let n_at_hand = search.work(position).clusters as usize + self.n_before_missing;
+    fn leaves_ahead(
+        &self,
+        search: &mut JointSearch,
+        position: usize,
+        n_before_missing: usize,
+    ) -> Vec<u32> {
+        let n_at_hand = search.work(position).clusters as usize + n_before_missing;
         let n_ahead = read_ahead_leaves(self.typical_probes.max(n_at_hand));
-        let mut upcoming_leaves = search.upcoming(position, self.n_before_missing + n_ahead);
+        let mut upcoming_leaves = search.upcoming(position, n_before_missing + n_ahead);
         upcoming_leaves.retain(|leaf| !self.pending_leaves.contains_key(leaf));
         to_read_ahead(&self.leaves, upcoming_leaves, self.read_ahead_bytes_max)
     }
