@@ -12,6 +12,7 @@ WARM = "warm"
 LEGEND = """\
 Peers search in process, on one thread, without a filter, at the row's recall or the warm one, whichever is lower.
 * The peer has no setting with that recall, and ran at its nearest.
+States after writes have a server of their own, and "x warm" compares them with the fresh load in the same round.
 Reads are counted by the proxy on the remote store, and else reported by the server. Peaks are since its start."""
 
 
@@ -46,6 +47,8 @@ class Row:
     samples: list[Sample] = field(default_factory=list)
     # For each sample, the CPU seconds of a query in the turn of each peer that followed it.
     turns: list[Mapping[str, float]] = field(default_factory=list)
+    # For each sample, the same queries on the fresh load just before, if the state has a server of its own.
+    baselines: list[Sample] = field(default_factory=list)
     peak_mib: float = 0
     note: str = ""
 
@@ -66,7 +69,10 @@ def cells(row: Row, warm: Row, yardsticks: Sequence[Yardstick]) -> list[str]:
     for yardstick in yardsticks:
         match = yardstick.match(row.kind, recall)
         ratios.append(f"{row.in_turns(yardstick.name) / match.factor:.2f}{'' if match.equal else '*'}")
-    if yardsticks:
+    if row.baselines:
+        pairs = zip(row.samples, row.baselines, strict=True)
+        over_warm = statistics.median(sample.cpu_seconds / baseline.cpu_seconds for sample, baseline in pairs)
+    elif yardsticks:
         over_warm = row.in_turns(yardsticks[0].name) / warm.in_turns(yardsticks[0].name)
     else:
         over_warm = row.cpu_seconds() / warm.cpu_seconds()

@@ -3,6 +3,8 @@
 import contextlib
 import itertools
 import json
+import os
+import shutil
 import statistics
 import sys
 import tempfile
@@ -122,8 +124,7 @@ class Run:
             for number in range(self.options.rounds):
                 with self.serve() as server:
                     self.first_queries(server, "a restart", number)
-        # At many dimensions, the unflushed rows would else start a flush.
-        with self.serve(FLUSH_BY_HAND) as server:
+        with self.serve() as server:
             self.ask_until_merged(server)
             self.settle(server)
             self.warm(server)
@@ -133,14 +134,27 @@ class Run:
                 self.history(server, "ten rounds that replace a tenth", self.churn)
             if "growth" in wanted:
                 self.history(server, "growing tenfold", self.grow)
-            # Last, since they change the store.
             if "writes" in wanted:
-                self.writes(server)
+                with self.serve_copy() as copy:
+                    self.writes(server, copy)
             if "unflushed" in wanted:
-                self.unflushed(server)
+                with self.serve_copy() as copy:
+                    self.unflushed(server, copy)
 
     def serve(self, settings: Mapping[str, str] | None = None, url: str = "") -> Server:
         return Server(self.options.binary, url or self.store, {**self.options.settings, **(settings or {})})
+
+    @contextlib.contextmanager
+    def serve_copy(self) -> Iterator[Server]:
+        """Starts a warm server on a copy of the store, for a state that writes."""
+        with tempfile.TemporaryDirectory(dir=self.folder) as store:
+            shutil.copytree(self.store, store, dirs_exist_ok=True)
+            # Else the kernel writes the copy out during the rounds.
+            os.sync()
+            # At many dimensions, the unflushed rows would else start a flush.
+            with self.serve(FLUSH_BY_HAND, store) as server:
+                self.settle(server)
+                yield server
 
     def record(self, state: str, kind: str, process: Process, sample: Sample) -> Row:
         row = self.rows.setdefault((state, kind), Row(state, kind))
@@ -149,6 +163,13 @@ class Run:
         self.without_turns.append(row)
         print(f"{state}, {kind}: {1e6 * sample.cpu_seconds:,.0f} us, recall {sample.recall:.3f}", file=sys.stderr)
         return row
+
+    def baseline(self, fresh_server: Server, server: Server, queries: Queries) -> Sample:
+        """Asks the fresh load, and leaves the other server connected for its turn."""
+        fresh_server.client.reconnect()
+        sample = over_http(fresh_server, queries)
+        server.client.reconnect()
+        return sample
 
     def end_round(self) -> None:
         """Gives each peer its turn."""
@@ -334,10 +355,9 @@ class Run:
             self.settle(server)
             for _ in self.rounds(server):
                 for queries in self.dataset.kinds:
-                    fresh_server.client.reconnect()
-                    server.client.reconnect()
-                    self.record(WARM, queries.kind, fresh_server.process, over_http(fresh_server, queries))
+                    baseline = self.baseline(fresh_server, server, queries)
                     row = self.record(f"warm, after {name}", queries.kind, server.process, over_http(server, queries))
+                    row.baselines.append(baseline)
                     row.note = f"{server.stats()['tail']['rows']:,} rows unflushed"
 
     def ask_until_merged(self, server: Server) -> None:
@@ -383,7 +403,7 @@ class Run:
         batch = batch_of(self.dataset.base, self.dataset.attributes, start, end)
         server.client.exchange("POST", namespace, written(batch, self.dataset.metric))
 
-    def writes(self, server: Server) -> None:
+    def writes(self, fresh_server: Server, server: Server) -> None:
         # A core that has waited for the disk is slower for a while, whichever namespace was written.
         states = {
             "warm, a write before each query": NAMESPACE,
@@ -393,6 +413,7 @@ class Run:
         totals: dict[tuple[str, str], list[float]] = {}
         for _ in self.rounds(server):
             for queries, (state, namespace) in itertools.product(self.dataset.kinds, states.items()):
+                baseline = self.baseline(fresh_server, server, queries)
                 samples, before = [], server.cpu_seconds()
                 for at, written_id in zip(range(len(queries)), ids[state], strict=False):
                     self.rewrite(server, written_id, written_id + 1, namespace)
@@ -401,9 +422,10 @@ class Run:
                 with_write = totals.setdefault((state, queries.kind), [])
                 with_write.append((server.cpu_seconds() - before) / len(queries))
                 row = self.record(state, queries.kind, server.process, merged(samples))
+                row.baselines.append(baseline)
                 row.note = f"{1e6 * statistics.median(with_write):,.0f} us with the write"
 
-    def unflushed(self, server: Server) -> None:
+    def unflushed(self, fresh_server: Server, server: Server) -> None:
         count = self.rewritten_rows()
         server.client.reconnect()
         for start in range(0, count, WRITE_ROWS):
@@ -412,8 +434,10 @@ class Run:
         wait_idle(server.process, server.claimed)
         for _ in self.rounds(server):
             for queries in self.dataset.kinds:
+                baseline = self.baseline(fresh_server, server, queries)
                 row = self.record(
                     f"warm, {count:,} unflushed rows", queries.kind, server.process, over_http(server, queries)
                 )
+                row.baselines.append(baseline)
                 if (left := server.stats()["tail"]["rows"]) < count:
                     row.note = f"the server flushed: only {left:,} were left"
