@@ -280,19 +280,11 @@ impl LeafScan {
     /// Reads leaves of each index, and with them its next ones if that saves a round trip.
     async fn fetch(&mut self, missing_leaves: Vec<MissingLeaves>) -> Result<()> {
         let mut reads = Vec::new();
-        for (
-            position,
-            (
-                index,
-                MissingLeaves {
-                    mut leaves,
-                    n_before,
-                },
-            ),
-        ) in self.indexes.iter_mut().zip(missing_leaves).enumerate()
+        for (position, (index, missing)) in self.indexes.iter_mut().zip(missing_leaves).enumerate()
         {
+            let mut leaves = missing.leaves;
             if needs_round_trip(&index.leaves, &leaves) {
-                leaves.extend(index.leaves_ahead(&mut self.search, position, n_before));
+                leaves.extend(index.leaves_ahead(&mut self.search, position, missing.n_before));
                 leaves.sort_unstable();
                 leaves.dedup();
             }
