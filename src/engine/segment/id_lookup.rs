@@ -76,7 +76,9 @@ impl SegmentReader {
     ) -> Result<Vec<(usize, u32)>> {
         let ranges: Vec<Range<u64>> = reads.iter().map(|read| read.range.clone()).collect();
         let cache = self.cache();
-        let blocks = cache.read(&files.index, &ranges, Admission::Keep).await?;
+        // As pieces, since an id block straddles two blocks of the cache and would be copied for every lookup.
+        let blocks = cache.read_pieces(&files.index, &ranges, Admission::Keep);
+        let blocks = blocks.await?;
         let footer = Arc::clone(&files.footer);
         let offsets = || ranges.iter().map(|range| range.start);
         let is_validated =

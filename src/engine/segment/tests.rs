@@ -351,6 +351,18 @@ async fn find_maps_ids_to_rows_and_reads_nothing_for_ids_out_of_range() {
 }
 
 #[tokio::test]
+async fn lookups_by_id_and_by_row_share_their_cached_id_blocks() {
+    let setup = Setup::new().await;
+    let cache = cache(Arc::clone(&setup.counting) as Arc<dyn Bucket>);
+    let reader = setup.reader_of(&cache, &setup.segment);
+    let ids = [DocId::Uint(14)];
+    assert_eq!(reader.find(&ids).await.expect("rows"), [Some(7)]);
+    let used_bytes = cache.used_bytes();
+    assert_eq!(reader.ids_of(&[7]).await.expect("ids"), Some(ids.to_vec()));
+    assert_eq!(cache.used_bytes(), used_bytes);
+}
+
+#[tokio::test]
 async fn column_reads_of_all_or_selected_rows_return_the_written_values() {
     let setup = Setup::new().await;
     let reader = setup.reader();
