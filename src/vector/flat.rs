@@ -114,6 +114,11 @@ impl FlatCodes {
         self.metric
     }
 
+    /// The dimensions of the rows.
+    pub fn dims(&self) -> usize {
+        self.space.dims()
+    }
+
     /// Memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         // The centroid, and the space's mean, origin and four rounds of rotation.
@@ -173,10 +178,13 @@ impl FlatQuery {
         mut threshold: f64,
         mut visit: impl FnMut(FlatCandidate) -> f64,
     ) {
+        let block_bytes = scan_bytes(BLOCK_ROWS, codes.centroid.len());
+        // Each block prefetches the next, and a tail has many sets of a few blocks each.
+        kernel::prefetch(&codes.centroid);
+        kernel::prefetch(&codes.blocks[..block_bytes]);
         let (query, units) = (&self.query, self.units(codes));
         let centre_distance = units.centre_distance;
         let margin_scale = query.deviations() * query.error_scale(centre_distance);
-        let block_bytes = scan_bytes(BLOCK_ROWS, codes.centroid.len());
         let mut estimates = [0.0; BLOCK_ROWS];
         let blocks = codes.blocks.chunks_exact(block_bytes).zip(mask);
         for (block_index, (block, matches)) in blocks.enumerate() {

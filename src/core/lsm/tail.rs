@@ -39,6 +39,8 @@ pub struct Chunk {
     first_ordinal: u64,
     rows: RecordBatch,
     insert_seqs: InsertSeqs,
+    /// The insert sequence of the last row, and so the newest. Every read asks for it.
+    last_insert_seq: u64,
     /// The delete sequence of each row; allocated on the first delete.
     delete_seqs: OnceLock<Box<[AtomicU64]>>,
     derived: DerivedData,
@@ -80,6 +82,7 @@ impl Chunk {
             first_ordinal,
             rows,
             insert_seqs: InsertSeqs::Uniform(insert_seq.0),
+            last_insert_seq: insert_seq.0,
             delete_seqs: OnceLock::new(),
             derived: DerivedData::default(),
         }
@@ -186,12 +189,7 @@ impl Chunk {
 
     /// Whether a view at `seq` is guaranteed to see all rows.
     pub fn is_all_visible(&self, seq: WalSeq) -> bool {
-        // Rows are ordered by insert sequence.
-        let last_insert_seq = self
-            .len()
-            .checked_sub(1)
-            .map_or(0, |last| self.born_at(last));
-        self.delete_seqs.get().is_none() && last_insert_seq <= seq.0
+        self.delete_seqs.get().is_none() && self.last_insert_seq <= seq.0
     }
 
     /// The rows that a view at `seq` sees.
@@ -207,9 +205,9 @@ impl Chunk {
             self.born_at(row) > seq.0 && self.dead_at(row) == NOT_DELETED
         };
         let rows: Vec<u32> = (0..self.len() as u32).filter(is_live_and_later).collect();
-        if rows.is_empty() {
+        let Some(last_row) = rows.last() else {
             return Ok(None);
-        }
+        };
         // Copy, because a slice would keep the whole batch alive.
         let keeps_all_rows = rows.len() == self.len();
         let batch = if keeps_all_rows {
@@ -223,6 +221,7 @@ impl Chunk {
             insert_seqs: InsertSeqs::PerRow(
                 rows.iter().map(|row| self.born_at(*row as usize)).collect(),
             ),
+            last_insert_seq: self.born_at(*last_row as usize),
             delete_seqs: OnceLock::new(),
             derived: DerivedData::default(),
         }))
@@ -241,6 +240,7 @@ impl Chunk {
             insert_seqs: InsertSeqs::PerRow(
                 all_rows().map(|(chunk, row)| chunk.born_at(row)).collect(),
             ),
+            last_insert_seq: right.last_insert_seq,
             delete_seqs: if has_dead {
                 OnceLock::from(all_rows().map(delete_seq).collect::<Box<[_]>>())
             } else {

@@ -137,3 +137,21 @@ async fn coded_tail_beside_a_segment_returns_the_exact_ranking_with_and_without_
     }
     assert_eq!(work(&engine, nearest(0, false, None)).await.codes, ROWS);
 }
+
+#[tokio::test]
+async fn coded_tail_of_small_writes_beside_rows_older_than_the_attribute_returns_the_exact_ranking()
+{
+    let (engine, metric) = (engine_on(memory(), 1), DistanceMetric::Cosine);
+    let older_rows = (2 * ROWS..3 * ROWS).map(|id| json!({"id": id, "year": id}));
+    tools::write(&engine, upsert_json(&older_rows.collect(), None)).await;
+    // Writes overlap, so that merged chunks have deleted rows.
+    for start in (0..ROWS).step_by(40) {
+        write(&engine, "[128]f32", metric, start..start + 50).await;
+        for seed in [start / 2, start + 45] {
+            let by_codes = ask(&engine, nearest(seed, false, None)).await;
+            let exact = ask(&engine, nearest(seed, true, None)).await;
+            assert_eq!(ranking(&by_codes), ranking(&exact), "query {seed}");
+        }
+    }
+    assert!(work(&engine, nearest(0, false, None)).await.codes > ROWS / 2);
+}

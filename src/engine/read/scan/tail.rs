@@ -93,22 +93,20 @@ pub(in crate::read) async fn scan(
 
 /// Whether a search by vector reads so few codes and vectors that it runs on the calling task. Making codes never does.
 fn fits_inline(tail: &TailView, query: &BoundQuery, uses_codes: bool) -> bool {
-    let BoundRank::Vector { attribute, .. } = &query.rank else {
+    let BoundRank::Vector {
+        attribute, vector, ..
+    } = &query.rank
+    else {
         return false;
     };
     let scanned_bytes = |chunk: &Arc<Chunk>| {
-        let Some(vectors) = rows::vectors(chunk.rows(), *attribute) else {
-            return 0;
-        };
-        let vector_bytes = (vectors.len() * vectors.dims() * size_of::<f32>()) as u64;
-        if !uses_codes || !is_worth_codes(&vectors) {
-            return vector_bytes;
-        }
-        let has_codes = chunk.codes::<FlatCodes>(*attribute).is_some();
-        if has_codes {
+        let vector_bytes = (chunk.len() * vector.len() * size_of::<f32>()) as u64;
+        if !uses_codes || chunk.len() < CODED_ROWS_MIN {
+            vector_bytes
+        } else if chunk.codes::<FlatCodes>(*attribute).is_some() {
             vector_bytes / CODED_ROWS_PER_EXACT_ROW as u64
         } else {
-            u64::MAX
+            rows::vectors(chunk.rows(), *attribute).map_or(0, |_| u64::MAX)
         }
     };
     let chunk_bytes = tail.chunks.iter().map(scanned_bytes);
@@ -132,16 +130,12 @@ fn coded_attribute(tail: &TailView, query: &BoundQuery) -> Option<AttrId> {
         // Before the lookup of the column, which is the cost in a tail of many small chunks.
         .filter(|chunk| chunk.len() >= CODED_ROWS_MIN)
         .filter_map(|chunk| rows::vectors(chunk.rows(), *attribute))
-        .filter(is_worth_codes)
+        .filter(|vectors| vectors.dims() >= CODED_DIMS_MIN)
         .any(|vectors| {
             n_components += vectors.len() * vectors.dims();
             n_components >= CODED_TAIL_COMPONENTS_MIN
         });
     is_large.then_some(*attribute)
-}
-
-fn is_worth_codes(vectors: &VectorColumn<'_>) -> bool {
-    vectors.len() >= CODED_ROWS_MIN && vectors.dims() >= CODED_DIMS_MIN
 }
 
 /// The best rows of some chunks.
@@ -204,7 +198,7 @@ fn scan_chunks(
                 let mask = matching_in_chunk(candidate, source, query.filter.as_ref())?;
                 scan.chunk(chunk, &mask, uses_codes)?;
             }
-            Ok(TailTop::Nearest(scan.finish()))
+            Ok(TailTop::Nearest(scan.finish()?))
         }
         BoundRank::Order(order) if order.is_by_text_alone() => Ok(TailTop::Ordered {
             top_rows: by_text::top_in_tail(source, query, positions, order)?,
@@ -251,7 +245,7 @@ struct VectorScan<'a> {
     /// The distance within which the segments have enough rows.
     max_distance: f64,
     /// By chunk, the rows that only their error bound let pass. They wait for the final threshold, which rules out most.
-    deferred_candidates: Vec<(usize, VectorColumn<'a>, Vec<FlatCandidate>)>,
+    deferred_candidates: Vec<(usize, Vec<FlatCandidate>)>,
     n_encoded_rows: usize,
     work: SearchWork,
     distances: Vec<f32>,
@@ -290,90 +284,102 @@ impl<'a> VectorScan<'a> {
         &self.source.tail.chunks[position]
     }
 
+    /// The vectors of the chunk at `position`; `None` if its rows were written before the attribute existed.
+    ///
+    /// The way to a column costs about as much as the scan of a chunk's codes, so it is taken only for rows that those let pass.
+    fn vectors(&self, position: usize) -> Result<Option<VectorColumn<'a>>> {
+        let (chunk, dims) = (self.chunk_at(position), self.query.dims());
+        match rows::vectors(chunk.rows(), self.attribute) {
+            Some(vectors) if vectors.dims() != dims || vectors.len() != chunk.len() => {
+                Err(Error::corrupted(format!(
+                    "vectors of a chunk: expected {} of {dims} dimensions, found {} of {}",
+                    chunk.len(),
+                    vectors.len(),
+                    vectors.dims()
+                )))
+            }
+            vectors => Ok(vectors),
+        }
+    }
+
     /// Searches the rows of `mask` in the chunk at `position`.
     fn chunk(&mut self, position: usize, mask: &RowMask, uses_codes: bool) -> Result<()> {
-        let (chunk, matches) = (self.chunk_at(position), mask.count());
-        if matches == 0 {
+        if mask.count() == 0 {
             return Ok(());
-        }
-        // Rows written before the attribute existed have no vector and cannot match.
-        let Some(vectors) = rows::vectors(chunk.rows(), self.attribute) else {
-            return Ok(());
-        };
-        let dims = self.query.dims();
-        if vectors.dims() != dims || vectors.len() != chunk.len() {
-            return Err(Error::corrupted(format!(
-                "vectors of a chunk: expected {} of {dims} dimensions, found {} of {}",
-                chunk.len(),
-                vectors.len(),
-                vectors.dims()
-            )));
         }
         if uses_codes
-            && matches > self.top_rows.k()
-            && is_worth_codes(&vectors)
-            && let Some(codes) = self.codes(chunk, vectors)
+            && mask.count() > self.top_rows.k()
+            && mask.len() >= CODED_ROWS_MIN
+            && let Some(codes) = self.codes(position)?
         {
             // Taken out, because the scan changes the rest of `self`.
             let flat_query = self.flat_query.take().unwrap_or_else(|| {
                 FlatQuery::new(&codes, self.query.query(), self.source.miss_rate)
             });
-            match &flat_query {
-                Some(flat_query) => self.scan_codes(position, vectors, mask, flat_query, &codes),
-                None => self.scan_vectors(position, vectors, mask),
-            }
+            let outcome = match &flat_query {
+                Some(flat_query) => self.scan_codes(position, mask, flat_query, &codes),
+                None => self.scan_vectors(position, mask),
+            };
             self.flat_query = Some(flat_query);
-        } else {
-            self.scan_vectors(position, vectors, mask);
+            return outcome;
         }
-        Ok(())
+        self.scan_vectors(position, mask)
     }
 
     /// Returns the codes of a chunk, and makes them if this search is the one to. An attempt that yields none is not repeated.
-    fn codes(&mut self, chunk: &Chunk, vectors: VectorColumn<'_>) -> Option<Arc<FlatCodes>> {
-        let (attribute, metric) = (self.attribute, self.query.metric());
+    fn codes(&mut self, position: usize) -> Result<Option<Arc<FlatCodes>>> {
+        let (chunk, attribute) = (self.chunk_at(position), self.attribute);
+        let (metric, dims) = (self.query.metric(), self.query.dims());
+        let mut codes = chunk.codes::<FlatCodes>(attribute);
         // The limit on rows spreads the encoding of a long tail over several queries.
-        if chunk.codes::<FlatCodes>(attribute).is_none()
+        if codes.is_none()
             && self.n_encoded_rows < limits::CHUNK_ROWS_MAX
+            && let Some(vectors) = self.vectors(position)?
             && chunk.count_search(attribute) == ENCODING_SEARCH
         {
             self.n_encoded_rows += chunk.len();
             let null_rows = rows::vector_nulls(chunk.rows(), attribute);
-            let codes = FlatCodes::new(metric, vectors.dims(), vectors.len(), |row, vector| {
+            let new_codes = FlatCodes::new(metric, dims, chunk.len(), |row, vector| {
                 vectors.read(row, vector);
                 null_rows.is_none_or(|nulls| nulls.is_valid(row))
-            })?;
-            let bytes = codes.memory_bytes() as u64;
-            chunk.keep_codes(attribute, codes, bytes);
+            });
+            if let Some(new_codes) = new_codes {
+                let bytes = new_codes.memory_bytes() as u64;
+                chunk.keep_codes(attribute, new_codes, bytes);
+                codes = chunk.codes(attribute);
+            }
         }
-        let codes = chunk.codes::<FlatCodes>(attribute)?;
-        (codes.metric() == metric).then_some(codes)
+        Ok(codes.filter(|codes| codes.metric() == metric && codes.dims() == dims))
     }
 
     fn scan_codes(
         &mut self,
         position: usize,
-        vectors: VectorColumn<'a>,
         mask: &RowMask,
         flat_query: &FlatQuery,
         codes: &FlatCodes,
-    ) {
+    ) -> Result<()> {
         self.work.codes += mask.count() as u64;
         let (mut deferred_candidates, mut threshold) = (Vec::new(), self.threshold());
+        let mut column = None;
         flat_query.scan(codes, mask.words(), threshold, |candidate| {
-            if candidate.estimate <= threshold {
-                self.rerank(position, vectors, candidate.row);
-                threshold = self.threshold();
-            } else {
+            if candidate.estimate > threshold {
                 deferred_candidates.push(candidate);
+            } else if let Ok(Some(vectors)) = column.get_or_insert_with(|| self.vectors(position)) {
+                self.rerank(position, *vectors, candidate.row);
+                threshold = self.threshold();
             }
             threshold
         });
         self.deferred_candidates
-            .push((position, vectors, deferred_candidates));
+            .push((position, deferred_candidates));
+        column.transpose().map(drop)
     }
 
-    fn scan_vectors(&mut self, position: usize, vectors: VectorColumn<'_>, mask: &RowMask) {
+    fn scan_vectors(&mut self, position: usize, mask: &RowMask) -> Result<()> {
+        let Some(vectors) = self.vectors(position)? else {
+            return Ok(());
+        };
         self.work.vectors += mask.count() as u64;
         let null_rows = rows::vector_nulls(self.chunk_at(position).rows(), self.attribute);
         let has_few_matches = is_sparse(mask.count(), vectors.len());
@@ -400,6 +406,7 @@ impl<'a> VectorScan<'a> {
             };
             self.offer(position, row, distance);
         }
+        Ok(())
     }
 
     fn rerank(&mut self, position: usize, vectors: VectorColumn<'_>, row: usize) {
@@ -423,10 +430,16 @@ impl<'a> VectorScan<'a> {
     }
 
     /// Reranks the deferred rows that may still be among the nearest, and returns the nearest.
-    fn finish(mut self) -> TopK<(DocId, RowAddress), f64> {
-        for (position, vectors, mut candidates) in std::mem::take(&mut self.deferred_candidates) {
+    fn finish(mut self) -> Result<TopK<(DocId, RowAddress), f64>> {
+        for (position, mut candidates) in std::mem::take(&mut self.deferred_candidates) {
             let threshold = self.threshold();
             candidates.retain(|candidate| candidate.lower_bound <= threshold);
+            if candidates.is_empty() {
+                continue;
+            }
+            let Some(vectors) = self.vectors(position)? else {
+                continue;
+            };
             for (index, candidate) in candidates.iter().enumerate() {
                 if let Some(next_candidate) = candidates.get(index + 1) {
                     kernel::prefetch::<u8>(
@@ -437,6 +450,6 @@ impl<'a> VectorScan<'a> {
             }
         }
         self.source.count_work(self.work);
-        self.top_rows
+        Ok(self.top_rows)
     }
 }
