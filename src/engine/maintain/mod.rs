@@ -65,6 +65,9 @@ pub(crate) fn after_commit(namespace: &Arc<Namespace>, due_work: DueAfterCommit)
     if due_work.flush {
         consider_flush(namespace, &view);
     }
+    if due_work.deletes {
+        namespace.spawn_delete_lookup(Arc::clone(&view));
+    }
     start_upkeep(namespace, &view);
     if due_work.manifest {
         // A manifest only shortens the next open, so the commit does not wait for it.

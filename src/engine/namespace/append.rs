@@ -177,6 +177,7 @@ impl LogGuard<'_> {
             Entry::Flush { .. } | Entry::Compact { .. } | Entry::Restore { .. }
         );
         log.adopt(Arc::new(state), &[(committed_slot, apply_outcome)])?;
+        let is_queried = self.namespace.view().has_reads();
         let view = self.namespace.publish(&log);
         self.namespace.note_dirty(&view);
         if changed_segments {
@@ -188,6 +189,7 @@ impl LogGuard<'_> {
                 .observe(n_segments as f64);
         }
         *due_work = DueAfterCommit {
+            deletes: has_rows && is_queried && !view.segments.is_empty(),
             view: Some(view),
             // Not after a flush's own entries: a failing flush would keep triggering the next.
             flush: has_rows,

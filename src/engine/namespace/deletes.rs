@@ -1,8 +1,8 @@
 //! Deleted segment rows of a view: committed deletions plus ids that the tail has touched since.
 //!
 //! Segments are immutable, so deleting or overwriting an id after the last flush leaves a dead row in one. These rows are
-//! looked up once, by the first query or flush that needs them, and cached with the deleting seq, so that each view sees
-//! only its own deletions.
+//! looked up once, and cached with the deleting seq, so that each view sees only its own deletions. The lookup follows the
+//! commit if the namespace is being queried, and otherwise waits for the first query or flush that needs it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use crate::filter::RowMask;
 use crate::format::{deletions, path};
 use crate::lsm::{BitmapLocation, Segment, SegmentId};
 use crate::rows;
+use crate::runtime::CpuShare;
 use crate::segment::SegmentReader;
 use crate::types::quota::Footprint;
 use crate::types::{DocId, WalSeq};
@@ -72,6 +73,19 @@ impl Namespace {
             Box::pin(self.with_deletes(view, |cache| cache.masks(view, &none_skipped)))
         });
         live_masks.await.cloned()
+    }
+
+    /// Computes the live rows of a view ahead of its first query, which would otherwise wait for the id blocks.
+    pub(crate) fn spawn_delete_lookup(self: &Arc<Self>, view: Arc<View>) {
+        let namespace = Arc::clone(self);
+        self.shared.tasks.spawn(CpuShare::inherit(async move {
+            tokio::select! {
+                biased;
+                () = namespace.shared.shutdown.triggered() => {}
+                // A query meets the same error, and reports it.
+                _ = namespace.live_rows(&view) => {}
+            }
+        }));
     }
 
     /// Like `live_rows`, but segments in `skipped_segments` are not read and have no visible rows.

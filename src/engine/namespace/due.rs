@@ -14,6 +14,8 @@ pub(crate) struct DueAfterCommit {
     pub(crate) view: Option<Arc<View>>,
     /// Whether a flush must be started or scheduled.
     pub(crate) flush: bool,
+    /// Whether the rows that the commit deleted from segments should be looked up now, since a query is likely to need them.
+    pub(crate) deletes: bool,
     /// Whether the view's manifest must be written.
     pub(crate) manifest: bool,
 }

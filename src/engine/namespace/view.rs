@@ -153,6 +153,10 @@ impl View {
         self.reads.fetch_add(1, Ordering::Relaxed);
     }
 
+    pub(super) fn has_reads(&self) -> bool {
+        self.reads.load(Ordering::Relaxed) > 0
+    }
+
     /// Counts as many reads as make a merge of small segments due, on another server's word.
     pub(crate) fn note_many_reads(&self) {
         self.reads.store(u64::MAX / 2, Ordering::Relaxed);
