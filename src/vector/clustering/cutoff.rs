@@ -121,6 +121,12 @@ impl SortKey {
     pub(crate) fn number(self) -> u32 {
         self.0 as u32
     }
+
+    /// The integer, with the distance in its upper half.
+    #[inline]
+    pub(super) fn bits(self) -> i64 {
+        self.0
+    }
 }
 
 /// Moves the keys that pass a test to the front, without a branch, and counts them.

@@ -7,3 +7,4 @@ pub(crate) mod kmeans;
 pub(crate) mod nearest;
 pub(crate) mod outliers;
 pub(crate) mod rng;
+pub(crate) mod select;

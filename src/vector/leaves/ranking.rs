@@ -4,6 +4,7 @@
 
 use super::centroids::Centroids;
 use crate::clustering::cutoff::SortKey;
+use crate::clustering::select;
 use crate::kernel::{self, prefetch};
 use crate::rabitq::{BLOCK_ROWS, CodeQuery, RowCodeBits};
 
@@ -31,8 +32,9 @@ pub(super) struct Stage {
 pub(super) struct Ranking {
     /// Squared distance of the query from the mean of each group.
     mean_distances: Vec<f32>,
-    /// All groups; the scanned ones come first.
-    groups: Vec<SortKey>,
+    scanned_groups: Vec<SortKey>,
+    /// In the order of storage, which the processor prefetches.
+    unscanned_groups: Vec<SortKey>,
     /// For each scanned group, the estimated keys of its centroids; infinite once scored.
     estimates: Vec<[f32; BLOCK_ROWS]>,
     /// The centroids that are scored by their finer codes.
@@ -52,7 +54,8 @@ impl Ranking {
             .collect();
         let keys = mean_distances.iter().zip(&centroids.group_biases).zip(0..);
         Self {
-            groups: keys
+            scanned_groups: Vec::new(),
+            unscanned_groups: keys
                 .map(|((distance, bias), group)| SortKey::new(distance + bias, group))
                 .collect(),
             mean_distances,
@@ -79,12 +82,8 @@ impl Ranking {
             leaves.retain(|leaf| (*leaf as usize) < centroids.len());
             self.score(centroids, query, &leaves);
         }
-        let count = (stage.n_ranked.saturating_sub(n_ranked)).min(self.unranked.len());
-        if count < self.unranked.len() {
-            self.unranked.select_nth_unstable(count);
-        }
-        self.unranked[..count].sort_unstable();
-        let ranked = self.unranked.drain(..count);
+        let count = stage.n_ranked.saturating_sub(n_ranked);
+        let ranked = select::sorted(select::take_smallest(&mut self.unranked, count)).into_iter();
         probes.extend(ranked.map(|key| self.scored[key.number() as usize]));
     }
 
@@ -94,13 +93,9 @@ impl Ranking {
         if count <= n_scanned {
             return;
         }
-        if count < self.groups.len() {
-            self.groups[n_scanned..].select_nth_unstable(count - n_scanned);
-        }
-        // In the order of storage, which the processor prefetches, and which is the same after any selection.
-        self.groups[n_scanned..count].sort_unstable_by_key(|group| group.number());
+        let new_groups = select::take_smallest(&mut self.unscanned_groups, count - n_scanned);
+        self.scanned_groups.extend(&new_groups);
         self.estimates.resize(count, [0.0; BLOCK_ROWS]);
-        let new_groups = &self.groups[n_scanned..count];
         let block = |group: &SortKey| centroids.scan_block(group.number() as usize);
         for (position, estimates) in self.estimates[n_scanned..].iter_mut().enumerate() {
             let group = &new_groups[position];
@@ -122,7 +117,7 @@ impl Ranking {
     fn take_best_estimates(&mut self, count: usize) -> Vec<u32> {
         let limit = self.limit(count);
         let mut leaves = Vec::with_capacity(count + count / 2);
-        for (group, estimates) in self.groups.iter().zip(&mut self.estimates) {
+        for (group, estimates) in self.scanned_groups.iter().zip(&mut self.estimates) {
             for position in kernel::ones(kernel::at_most(estimates, limit)) {
                 estimates[position] = f32::INFINITY;
                 leaves.push(group.number() * BLOCK_ROWS as u32 + position as u32);
@@ -146,11 +141,11 @@ impl Ranking {
             || {
                 for estimates in self.estimates.as_flattened().chunks(minima.len()) {
                     for (minimum, estimate) in minima.iter_mut().zip(estimates) {
-                        *minimum = if *estimate < *minimum {
-                            *estimate
-                        } else {
-                            *minimum
-                        };
+                        *minimum = std::hint::select_unpredictable(
+                            *estimate < *minimum,
+                            *estimate,
+                            *minimum,
+                        );
                     }
                 }
             },
@@ -158,7 +153,7 @@ impl Ranking {
         if count > minima.len() {
             return f32::MAX;
         }
-        *minima.select_nth_unstable_by(count - 1, f32::total_cmp).1
+        select::nth_smallest(minima, count)
     }
 
     fn score(&mut self, centroids: &Centroids, query: &CodeQuery, leaves: &[u32]) {
@@ -168,23 +163,25 @@ impl Ranking {
             prefetch(&centroids.biases[*leaf as usize..][..1]);
         };
         leaves.iter().take(PREFETCH_AHEAD).for_each(prefetch_leaf);
-        self.scored.reserve(leaves.len());
-        self.unranked.reserve(leaves.len());
-        for (index, leaf) in leaves.iter().enumerate() {
+        let product = |(index, leaf): (usize, &u32)| {
             if let Some(upcoming_leaf) = leaves.get(index + PREFETCH_AHEAD) {
                 prefetch_leaf(upcoming_leaf);
             }
+            query.centred_product(centroids.code(*leaf as usize))
+        };
+        let products: Vec<i64> = leaves.iter().enumerate().map(product).collect();
+        self.scored.reserve(leaves.len());
+        self.unranked.reserve(leaves.len());
+        for (leaf, product) in leaves.iter().zip(products) {
             let leaf_index = *leaf as usize;
-            let distance = query.distance(
-                centroids.code(leaf_index),
-                self.mean_distances[leaf_index / BLOCK_ROWS],
-            );
-            let key = distance + centroids.biases[leaf_index];
+            let mean_distance = self.mean_distances[leaf_index / BLOCK_ROWS];
+            let estimate = query.estimate_from(centroids.code(leaf_index), product, mean_distance);
+            let key = estimate.distance + centroids.biases[leaf_index];
             self.unranked
                 .push(SortKey::new(key, self.scored.len() as u32));
             self.scored.push(Probe {
                 leaf: *leaf,
-                centroid_distance: distance.max(0.0),
+                centroid_distance: estimate.distance.max(0.0),
             });
         }
     }

@@ -201,15 +201,32 @@ impl CodeQuery {
     /// If `row_code` is not a row code of this space's dimensions.
     #[inline(always)]
     pub fn estimate(&self, row_code: &[u8], centroid_distance: f32) -> Estimate {
-        let (codes, add, multiply) = split_row_code(row_code);
+        self.estimate_from(row_code, self.centred_product(row_code), centroid_distance)
+    }
+
+    /// The first step of an estimate: twice the product of the query's levels with a row code.
+    #[inline(always)]
+    pub(crate) fn centred_product(&self, row_code: &[u8]) -> i64 {
+        let (codes, ..) = split_row_code(row_code);
         let (product, code_sum) = if codes.len() == self.placed.len() {
             (self.kernels.product_8(&self.levels, codes), 255)
         } else {
             (self.kernels.product_4(&self.levels, codes), 15)
         };
         // Codes are unsigned, but their grid is centred on 0.
-        let centred_sum =
-            (2 * product - code_sum * self.level_sum) as f64 * f64::from(0.5 * self.level_scale);
+        2 * product - code_sum * self.level_sum
+    }
+
+    /// The second step of an estimate. Its operations wait for each other, so a loop over this step alone is faster.
+    #[inline(always)]
+    pub(crate) fn estimate_from(
+        &self,
+        row_code: &[u8],
+        centred_product: i64,
+        centroid_distance: f32,
+    ) -> Estimate {
+        let (_, add, multiply) = split_row_code(row_code);
+        let centred_sum = centred_product as f64 * f64::from(0.5 * self.level_scale);
         let distance =
             f64::from(multiply) * centred_sum + f64::from(add) + f64::from(centroid_distance);
         Estimate {

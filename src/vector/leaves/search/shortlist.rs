@@ -6,6 +6,7 @@ use std::collections::hash_map::Entry;
 use foldhash::fast::FixedState;
 
 use crate::clustering::cutoff::{Cutoff, SortKey};
+use crate::clustering::select;
 use crate::ivf::DEFAULT_MISS_RATE;
 use crate::kernel;
 use crate::leaves::stop;
@@ -198,9 +199,15 @@ impl Shortlist {
         let threshold = self.threshold();
         self.hits.retain(|hit| hit.is_within(threshold));
         self.truncate();
-        let mut keys: Vec<(SortKey, u32)> = self.hits.iter().map(Hit::order).collect();
-        keys.sort_unstable();
-        let candidate = |(key, index): (SortKey, u32)| (index as usize, key.number());
-        keys.into_iter().map(candidate).collect()
+        let keys = self.hits.iter().zip(0..);
+        let keys = keys.map(|(hit, position)| SortKey::new(hit.distance, position));
+        let candidate = |key: SortKey| {
+            let hit = &self.hits[key.number() as usize];
+            (hit.index as usize, hit.row)
+        };
+        select::sorted(keys.collect())
+            .into_iter()
+            .map(candidate)
+            .collect()
     }
 }
