@@ -44,6 +44,12 @@ impl ResidentVectors {
         prefetch(self.stored_bytes(row).unwrap_or_default());
     }
 
+    /// Prefetches the first cache line of a row's vector.
+    pub fn prefetch_start(&self, row: u32) {
+        let first_byte = self.stored_bytes(row).and_then(|bytes| bytes.get(..1));
+        prefetch(first_byte.unwrap_or_default());
+    }
+
     /// The vector of a row, decoded into `scratch` where it is not stored as `f32`; `None` beyond the last row.
     pub fn get<'a>(&'a self, row: u32, scratch: &'a mut Vec<f32>) -> Option<&'a [f32]> {
         let stored_bytes = self.stored_bytes(row)?;

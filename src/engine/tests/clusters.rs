@@ -286,6 +286,49 @@ async fn resident_vectors_of_every_width_give_the_same_answers_without_a_read() 
     }
 }
 
+#[tokio::test]
+async fn resident_vectors_of_two_segments_break_ties_by_id_on_every_page() {
+    const DISTINCT_VECTORS: u64 = 199;
+    let bucket = memory();
+    let engine = engine_on(Arc::clone(&bucket), 1);
+    for parity in 0..2 {
+        let row = |id| json!({"id": id, "vector": vector(id % DISTINCT_VECTORS, 0)});
+        let rows = (parity..2 * ROWS).step_by(2).map(row).collect();
+        tools::write(
+            &engine,
+            upsert_json(&rows, Some(DistanceMetric::EuclideanSquared)),
+        )
+        .await;
+        tools::flush(&engine).await;
+    }
+    let view = view(&engine).await;
+    let attribute = view.schema.vectors()[0].1.id;
+    assert_eq!(view.segments.len(), 2);
+    for reader in view.segments.iter() {
+        let clusters = reader.clusters(attribute, DistanceMetric::EuclideanSquared);
+        assert!(clusters.await.expect("it is whole").is_some(), "an index");
+        reader.load_vectors(attribute).await.expect("vectors");
+        assert!(reader.resident_vectors(attribute).is_some());
+    }
+    for (first_id, offset, limit) in [(3, 0, 1), (50, 0, 7), (77, 5, 4), (198, 20, 10)] {
+        let query = |shift: f64| {
+            let target = vector(first_id, 0).into_iter().map(|x| x as f64 + shift);
+            Query {
+                offset,
+                limit,
+                ..nearest(numbers(target), false, everything())
+            }
+        };
+        let copies = (first_id..).step_by(DISTINCT_VECTORS as usize);
+        let expected = Vec::from_iter(copies.skip(offset).take(limit).map(DocId::Uint));
+        let found = ask(&engine, query(0.5)).await.into_iter().map(|row| row.id);
+        assert_eq!(Vec::from_iter(found), expected);
+        // A search skips clusters that can only tie with rows at distance 0, wherever the vectors are.
+        let cold = engine_on(Arc::clone(&bucket), 2);
+        assert_eq!(ask(&engine, query(0.0)).await, ask(&cold, query(0.0)).await);
+    }
+}
+
 /// A point on a curved 3-dimensional manifold in a high-dimensional space, which leaves no gaps between clusters.
 fn on_a_sheet(id: u64, dims: usize) -> RawValue {
     let mix = |x: u64| (x ^ (x >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15);

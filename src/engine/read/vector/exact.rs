@@ -20,7 +20,9 @@ use crate::vector::{PreparedQuery, TopK};
 /// Maximum bytes of resident vectors that are re-ranked on the calling task: a few hundred microseconds.
 const RERANKED_IN_PLACE_BYTES: usize = 4 << 20;
 /// Vectors that are prefetched ahead of the one being compared.
-const AHEAD_ROWS: usize = 4;
+const AHEAD_ROWS: usize = 2;
+/// Vectors whose first bytes are prefetched. Scattered rows each miss the TLB, and so several of those misses overlap.
+const AHEAD_STARTS: usize = 8;
 /// Candidates for each wanted row whose ids are fetched with the vectors. An id costs a block, sixty times as much as a vector.
 const LIKELY_PER_RESULT: usize = 3;
 
@@ -113,17 +115,15 @@ pub(super) async fn rerank_locally(
 ) -> Result<Vec<SegmentTop>> {
     let n_likely = candidates.len().min(LIKELY_PER_RESULT * nearest.k);
     let likely_candidates = &candidates[..n_likely].to_vec();
-    // One comparison of integers is sorted without branches.
-    candidates.sort_unstable_by_key(|candidate| {
-        (candidate.segment as u64) << 32 | u64::from(candidate.row)
-    });
-    let all_rows: Vec<u32> = candidates.iter().map(|candidate| candidate.row).collect();
-    let (mut in_memory, mut to_fetch, mut later_rows) = (Vec::new(), Vec::new(), &all_rows[..]);
+    // Stable, so that the rows of a segment stay likeliest first.
+    candidates.sort_by_key(|candidate| candidate.segment);
+    let mut all_rows: Vec<u32> = candidates.iter().map(|candidate| candidate.row).collect();
+    let (mut in_memory, mut to_fetch, mut later_rows) = (Vec::new(), Vec::new(), &mut all_rows[..]);
     let mut in_cache = Vec::new();
     let is_small = candidates.len() * size_of_val(nearest.vector) <= RERANKED_IN_PLACE_BYTES;
     for same_segment in candidates.chunk_by(|a, b| a.segment == b.segment) {
         let rows = later_rows
-            .split_off(..same_segment.len())
+            .split_off_mut(..same_segment.len())
             .unwrap_or_default();
         let Some(part) = find_part(parts, same_segment[0].segment) else {
             continue;
@@ -132,12 +132,16 @@ pub(super) async fn rerank_locally(
         match part.reader.resident_vectors(nearest.attribute) {
             Some(vectors) if candidates.len() * vectors.row_bytes() <= RERANKED_IN_PLACE_BYTES => {
                 rows.iter()
-                    .take(AHEAD_ROWS)
-                    .for_each(|row| vectors.prefetch(*row));
-                in_memory.push((part, rows, vectors));
+                    .take(AHEAD_STARTS)
+                    .for_each(|row| vectors.prefetch_start(*row));
+                in_memory.push((part, &*rows, vectors));
             }
-            Some(_) => to_fetch.push((part, rows)),
+            Some(_) => {
+                rows.sort_unstable();
+                to_fetch.push((part, &*rows));
+            }
             None => {
+                rows.sort_unstable();
                 if let Some(load) = part.reader.record_vector_reads(rows.len()) {
                     let job = WarmupJob::Rows(part.reader.clone(), nearest.attribute, load);
                     part.warmup.schedule(job);
@@ -146,7 +150,7 @@ pub(super) async fn rerank_locally(
                     is_small.then(|| part.reader.cached_row_vectors(nearest.attribute, rows));
                 match cached.flatten() {
                     Some(vectors) => in_cache.push((part, vectors)),
-                    None => to_fetch.push((part, rows)),
+                    None => to_fetch.push((part, &*rows)),
                 }
             }
         }
@@ -160,7 +164,10 @@ pub(super) async fn rerank_locally(
     let mut tops: Vec<SegmentTop> = in_memory
         .into_iter()
         .map(|(part, rows, vectors)| {
-            segment_top(part, compare_resident(part, &vectors, query, rows))
+            segment_top(
+                part,
+                compare_resident(part, &vectors, query, rows, nearest.k).into_sorted(),
+            )
         })
         .collect();
     for (part, vectors) in in_cache {
@@ -183,29 +190,35 @@ pub(super) async fn rerank_locally(
     Ok(tops)
 }
 
-/// Computes the distances of some rows, of which the first [`AHEAD_ROWS`] are prefetched.
+/// Returns the nearest of `rows`, which are likeliest first. The starts of the first [`AHEAD_STARTS`] are prefetched.
 fn compare_resident(
     part: &Part,
     vectors: &ResidentVectors,
     query: &PreparedQuery,
     rows: &[u32],
-) -> Vec<(f64, u32)> {
+    k: usize,
+) -> TopK<u32, f64> {
     if let Some(ids) = part.reader.resident_ids() {
-        ids.prefetch(rows);
+        ids.prefetch(&rows[..rows.len().min(LIKELY_PER_RESULT * k)]);
     }
     part.reader
         .count_codes((rows.len() * vectors.row_bytes()) as u64);
-    let (mut distances, mut scratch) = (Vec::with_capacity(rows.len()), Vec::new());
+    let (mut top_rows, mut scratch) = (TopK::new(k), Vec::new());
+    let first_rows = rows.iter().take(AHEAD_ROWS);
+    first_rows.for_each(|row| vectors.prefetch(*row));
     for (index, row) in rows.iter().enumerate() {
+        if let Some(later_row) = rows.get(index + AHEAD_STARTS) {
+            vectors.prefetch_start(*later_row);
+        }
         if let Some(upcoming_row) = rows.get(index + AHEAD_ROWS) {
             vectors.prefetch(*upcoming_row);
         }
-        let vector = vectors
-            .get(*row, &mut scratch)
-            .filter(|vector| vector.len() == query.dims());
-        distances.extend(vector.map(|vector| (query.finite_distance(vector), *row)));
+        let vector = vectors.get(*row, &mut scratch);
+        if let Some(vector) = vector.filter(|vector| vector.len() == query.dims()) {
+            top_rows.push(query.finite_distance(vector), *row);
+        }
     }
-    distances
+    top_rows
 }
 
 /// Returns the nearest of `rows`, which are ascending, by their full vectors. The ids of `likely_rows` are fetched meanwhile.
