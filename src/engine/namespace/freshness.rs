@@ -4,10 +4,10 @@
 //! waiters poll the probe themselves: spawning a task would dominate the cost of a small query.
 //!
 //! A local disk responds immediately, so waking another thread costs more than the read. Each event loop then runs its own
-//! probes, and yields first so that its other requests can join.
+//! probes, and yields first so that its other requests can join. While none does, it yields only now and then.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, ThreadId};
 
 use futures::FutureExt;
@@ -30,13 +30,28 @@ use crate::wal::ProbeOutcome;
 type ProbeResult = Result<Arc<View>, Arc<Error>>;
 type ProbeRound = Shared<BoxFuture<'static, ProbeResult>>;
 
+/// Probes in a row that served one reader each, after which only one in so many waits for others. The yield costs a system call,
+/// and a second poll of the whole request.
+const UNSHARED_ROUNDS_PER_YIELD: u64 = 16;
+
 /// The shared probes of a namespace.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeRounds {
     /// The latest probes, possibly still in flight.
     latest_rounds: Mutex<Vec<LatestRound>>,
+    /// The probes that were created since a reader last joined one.
+    n_unshared: AtomicU64,
     /// The delayed probe that followers wait for.
     poll: Mutex<Option<WeakShared<BoxFuture<'static, ProbeResult>>>>,
+}
+
+impl ProbeRounds {
+    /// Whether the latest probe should wait for more readers.
+    fn expects_readers(&self) -> bool {
+        let n_unshared = self.n_unshared.load(Ordering::Relaxed);
+        n_unshared < UNSHARED_ROUNDS_PER_YIELD
+            || n_unshared.is_multiple_of(UNSHARED_ROUNDS_PER_YIELD)
+    }
 }
 
 #[derive(Debug)]
@@ -87,7 +102,7 @@ impl Namespace {
         let span = Span::child("log.check");
         let is_local = self.shared.bucket.kind() == StoreKind::Local;
         let round = self.next_round(is_local.then(|| thread::current().id()));
-        if is_local {
+        if is_local && self.probe.expects_readers() {
             after_ready_tasks().await;
         }
         let result = span.scope(round).await;
@@ -132,8 +147,10 @@ impl Namespace {
         if let (Some(round), Some(last_round)) = (&running_round, last_round)
             && !last_round.has_begun.load(Ordering::SeqCst)
         {
+            self.probe.n_unshared.store(0, Ordering::Relaxed);
             return round.clone();
         }
+        self.probe.n_unshared.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(AtomicBool::new(false));
         let counter = RequestCounter::current().unwrap_or_default();
         let (namespace, begins) = (Arc::clone(self), Arc::clone(&has_begun));

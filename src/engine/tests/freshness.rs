@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures::future::{Either, select};
+use futures::future::{Either, join_all, select};
 
 use super::{engine_on, engine_with, memory, name, rows, upsert};
 use crate::engine::{Engine, EngineOptions};
@@ -208,4 +208,41 @@ async fn strong_read_of_an_older_view_does_not_borrow_a_newer_proof() {
     let reply = read.expect("a reply");
     let seen = (reply.coverage.as_of_seq.0, reply.rows.len());
     assert_eq!(seen, (3, 2), "the acknowledged write must be seen");
+}
+
+#[tokio::test]
+async fn readers_of_a_local_store_share_probes_again_after_any_number_of_lone_reads() {
+    const READERS: usize = 4;
+    let store = Store::of(StoreKind::Local);
+    let (writer, reader) = (store.engine(1), store.engine(2));
+    let read_together = || join_all((0..READERS).map(|_| rows(&reader)));
+    for n_lone_reads in 0..40 {
+        for _ in 0..n_lone_reads {
+            rows(&reader).await;
+        }
+        write(&writer, n_lone_reads).await;
+        for _ in 0..6 {
+            let counts = read_together().await.into_iter().map(|rows| rows.len());
+            assert!(counts.eq([n_lone_reads as usize + 1; READERS]));
+        }
+        let before = store.counting.snapshot();
+        read_together().await;
+        let spent = store.counting.snapshot() - before;
+        assert_eq!((spent.get_range, spent.requests()), TWO, "{n_lone_reads}");
+    }
+}
+
+#[tokio::test]
+async fn lone_reader_of_a_local_store_yields_rarely_but_not_never() {
+    let engine = Store::of(StoreKind::Local).engine(1);
+    write(&engine, 1).await;
+    let mut n_yields = 0;
+    for _ in 0..160 {
+        let mut read = pin!(rows(&engine));
+        if futures::poll!(&mut read).is_pending() {
+            n_yields += 1;
+            read.await;
+        }
+    }
+    assert!((10..=40).contains(&n_yields), "{n_yields}");
 }
