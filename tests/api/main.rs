@@ -206,6 +206,17 @@ async fn request_id_is_echoed_if_valid_and_generated_otherwise() {
     }
 }
 
+#[tokio::test]
+async fn generated_request_ids_differ_between_requests() {
+    let (app, mut ids) = (app(&[]).await, std::collections::BTreeSet::new());
+    for _ in 0..100 {
+        let (_, head, _) = send(&app, request("GET", "/livez", "")).await;
+        let id = head.headers()["x-request-id"].to_str().expect("text");
+        assert!(id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        assert!(ids.insert(id.to_owned()), "{id}");
+    }
+}
+
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).expect("memory");

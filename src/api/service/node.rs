@@ -13,7 +13,7 @@ use crate::engine::Engine;
 use crate::engine::describe::Health;
 use crate::error::{Error, Result};
 use crate::import::SpoolSpace;
-use crate::runtime::{ComputePool, MemoryBudget};
+use crate::runtime::{ComputePool, MemoryBudget, SeededEntropy};
 use crate::telemetry::Metrics;
 use crate::tenancy::Tenancy;
 use crate::types::{Clock, Entropy};
@@ -72,6 +72,8 @@ pub struct Service(Arc<ServiceState>);
 struct ServiceState {
     parts: ServiceParts,
     spools: SpoolSpace,
+    /// Seeded once: an id need only be unique, and the system's randomness would cost each request a system call.
+    request_ids: SeededEntropy,
 }
 
 /// The health of a node, as one caller may see it.
@@ -87,9 +89,11 @@ impl Service {
     /// Creates a service, which keeps its parts to itself.
     pub fn new(service_parts: ServiceParts) -> Self {
         let spools = SpoolSpace::new(service_parts.settings.max_spool_bytes);
+        let request_ids = SeededEntropy::new(service_parts.entropy.next_u128() as u64);
         Self(Arc::new(ServiceState {
             parts: service_parts,
             spools,
+            request_ids,
         }))
     }
 
@@ -120,7 +124,12 @@ impl Service {
         &*self.0.parts.clock
     }
 
-    /// Randomness for request ids and samples.
+    /// Makes the id of a request: 32 hexadecimal digits, unique but not secret.
+    pub fn new_request_id(&self) -> String {
+        format!("{:032x}", self.0.request_ids.next_u128())
+    }
+
+    /// Randomness for samples.
     pub fn entropy(&self) -> &dyn Entropy {
         &*self.0.parts.entropy
     }

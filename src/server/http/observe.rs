@@ -14,7 +14,6 @@ use crate::error::{Error, Result};
 use crate::runtime::clock::within_ms;
 use crate::telemetry::Span;
 use crate::telemetry::metrics::known_method;
-use crate::types::Entropy;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -71,7 +70,8 @@ impl<'a> Observation<'a> {
         Self {
             service,
             start_us: service.clock().monotonic_us(),
-            request_id: request_id(request.headers(), service.entropy()),
+            request_id: callers_request_id(request.headers())
+                .map_or_else(|| service.new_request_id(), str::to_owned),
             method: request.method().clone(),
             route,
             permission,
@@ -211,7 +211,7 @@ impl Drop for Observation<'_> {
 
 /// Logs and counts an error in a stream, whose request has ended. Returns the id that the log gives it.
 pub(crate) fn report_stream_error(service: &Service, route: &'static str, error: &Error) -> String {
-    let request_id = format!("{:032x}", service.entropy().next_u128());
+    let request_id = service.new_request_id();
     service
         .metrics()
         .http
@@ -222,8 +222,8 @@ pub(crate) fn report_stream_error(service: &Service, route: &'static str, error:
     request_id
 }
 
-/// The caller's request id if it is short and plain, else a random one.
-fn request_id(headers: &HeaderMap, entropy: &dyn Entropy) -> String {
+/// The caller's request id if it is short and plain.
+fn callers_request_id(headers: &HeaderMap) -> Option<&str> {
     let is_legal_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:/+=".contains(&byte);
     headers
         .get(REQUEST_ID)
@@ -231,7 +231,6 @@ fn request_id(headers: &HeaderMap, entropy: &dyn Entropy) -> String {
         .filter(|id| {
             (1..=REQUEST_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_legal_byte)
         })
-        .map_or_else(|| format!("{:032x}", entropy.next_u128()), str::to_owned)
 }
 
 /// Converts a panic to an error. Its message may be sensitive, so it is logged but not returned.

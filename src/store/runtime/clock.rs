@@ -108,7 +108,7 @@ impl Entropy for OsEntropy {
     }
 }
 
-/// A deterministic RNG, for tests and simulation.
+/// A deterministic RNG, for tests, simulation and ids that are no secret.
 #[derive(Debug)]
 pub struct SeededEntropy {
     state: AtomicU64,
