@@ -28,7 +28,6 @@ pub use division::ClusterMembers;
 pub use index::{Cluster, Index};
 pub use reach::Reach;
 pub use scan::ClusterBytes;
-pub(crate) use search::PILOT_MISS_SHARE;
 pub use search::{Candidate, DEFAULT_MISS_RATE, Search, SearchTarget, SearchWork, deviations};
 pub use tree::Tree;
 

@@ -6,8 +6,9 @@
 //!
 //! In a search of several indexes, the best rows are those of all, and each index counts its own late ones.
 
-use crate::ivf::PILOT_MISS_SHARE;
-
+/// The share of the miss rate that pilots may lose in unprobed leaves. Short queries, which are unlike the rows, lose twice as much
+/// on text embeddings.
+const PILOT_MISS_SHARE: f64 = 0.5;
 /// The number of neighbours that the patience is calibrated for.
 pub(super) const CALIBRATED_K: usize = 10;
 /// Number of calibrated miss rates: 1/2, 1/4 and so on.

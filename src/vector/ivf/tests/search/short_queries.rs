@@ -6,9 +6,9 @@ use crate::types::DistanceMetric::Cosine;
 const DIMS: usize = 64;
 const QUERIES: usize = 1_000;
 
-/// Real phrases miss twice as many neighbours as these queries.
+/// Real phrases miss two and a half times as many neighbours as these queries.
 #[test]
-fn long_and_short_queries_leave_half_of_the_miss_rate_unused() {
+fn long_and_short_queries_leave_most_of_the_miss_rate_unused() {
     let vectors = texts(20_000, DIMS, 6, 1);
     let index = build_index(Cosine, &vectors, DIMS);
     for words in [6, 2] {
@@ -18,7 +18,7 @@ fn long_and_short_queries_leave_half_of_the_miss_rate_unused() {
             .map(|query| 1.0 - recall(&index, &vectors, query, 10, None));
         let miss_rate = misses.sum::<f64>() / QUERIES as f64;
         assert!(
-            miss_rate <= DEFAULT_MISS_RATE / 2.0,
+            miss_rate <= DEFAULT_MISS_RATE / 2.5,
             "{words} words: {miss_rate}"
         );
     }
