@@ -190,6 +190,33 @@ async fn namespace_at_its_quota_accepts_writes_that_do_not_grow_it() {
     }
 }
 
+/// After a query, a commit starts the lookup of the rows that it replaced, which the next write's quota check needs too.
+#[tokio::test]
+async fn queried_namespace_at_its_quota_counts_each_replaced_or_deleted_row_once() {
+    let server = Server::new().await;
+    server.create("t", json!({"max_vectors": 20})).await;
+    server.write(upsert(0..20)).await.ok();
+    server
+        .admin("POST", "/v1/namespaces/t/flush", Value::Null)
+        .await;
+    for id in 0..10 {
+        server.query(OPERATOR, all_rows()).await.ok();
+        server.write(upsert([id])).await.ok();
+        server
+            .write(upsert([100 + id]))
+            .await
+            .refused(429, "20 / 20 vectors");
+        server.query(OPERATOR, all_rows()).await.ok();
+        server.write(json!({"deletes": [10 + id]})).await.ok();
+        server
+            .write(upsert([100 + id, 200]))
+            .await
+            .refused(429, "19 / 20 vectors");
+        server.write(upsert([100 + id])).await.ok();
+    }
+    assert_eq!(server.stats("t").await["vector_count"], 20);
+}
+
 #[tokio::test]
 async fn branches_copies_restores_merges_and_undos_obey_the_quota_of_their_target() {
     let server = Server::new().await;
