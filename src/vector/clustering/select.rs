@@ -16,7 +16,7 @@ const STEP_KEYS: usize = 32;
 /// # Panics
 /// If `count` is 0 or there are fewer values.
 pub(crate) fn nth_smallest(values: Vec<f32>, count: usize) -> f32 {
-    assert!((1..=values.len()).contains(&count), "so many values");
+    assert!((1..=values.len()).contains(&count), "a count in range");
     let key = kernel::vectorized(
         #[inline(always)]
         || {
