@@ -1,10 +1,13 @@
 //! Engine options and per-write limits.
 
+use std::sync::Arc;
+
 use crate::config::ModelSettings;
 use crate::error::{Error, Result};
 use crate::format::frame::NEWEST_LEVEL;
 use crate::lsm::vector_policy::IndexSizes;
 use crate::lsm::{Link, Policy, Rotation, checkpoint, vector_index};
+use crate::models::ModelEndpoint;
 use crate::store::StoreOptions;
 use crate::types::settings::MergeSettings;
 use crate::types::{NamespaceSchema, limits};
@@ -77,6 +80,8 @@ pub struct EngineOptions {
     pub remote: RemoteOptions,
     /// The models that schemas and queries may name.
     pub models: Vec<ModelSettings>,
+    /// The receiver of their calls in place of HTTP, for simulations.
+    pub model_endpoint: Option<Arc<dyn ModelEndpoint>>,
 }
 
 /// Backup settings.
@@ -322,6 +327,7 @@ impl Default for EngineOptions {
             backup: BackupOptions::default(),
             remote: RemoteOptions::default(),
             models: Vec::new(),
+            model_endpoint: None,
         }
     }
 }

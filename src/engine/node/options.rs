@@ -88,6 +88,7 @@ pub(super) fn engine_options(settings: &Settings) -> EngineOptions {
         },
         remote: remote_options(settings),
         models: settings.models.clone(),
+        model_endpoint: None,
     }
 }
 

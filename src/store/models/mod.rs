@@ -8,6 +8,7 @@
 #![cfg_attr(not(feature = "cloud"), allow(dead_code))]
 
 mod api;
+mod endpoint;
 mod failure;
 #[cfg(feature = "local-models")]
 mod local;
@@ -21,6 +22,7 @@ mod transport;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use self::endpoint::ModelEndpoint;
 pub use self::meter::ModelMeter;
 pub use self::model::{Model, ModelContext};
 pub use self::texts::TextRole;

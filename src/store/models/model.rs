@@ -8,6 +8,7 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::api;
+use super::endpoint::{self, ModelEndpoint};
 use super::failure::Failure;
 #[cfg(feature = "local-models")]
 use super::local::LocalModel;
@@ -49,6 +50,8 @@ pub struct ModelContext {
     pub compute: Arc<ComputePool>,
     /// The metrics.
     pub metrics: ModelMetrics,
+    /// The receiver of calls in place of each model's URL.
+    pub endpoint: Option<Arc<dyn ModelEndpoint>>,
 }
 
 /// A model of the settings.
@@ -265,6 +268,7 @@ impl Model {
             entropy,
             compute,
             metrics,
+            ..
         } = &*self.context;
         let (name, body) = (
             self.settings.name.as_str(),
@@ -334,11 +338,13 @@ impl Model {
             Failure::Outage(problem, None)
         })?;
         let (began_us, timeout_ms) = (clock.monotonic_us(), settings.request_timeout_ms);
-        let response = within_ms(
-            timeout_ms,
-            self.transport.post(settings, body, max_bytes, clock.now()),
-        )
-        .await;
+        let post = async {
+            match &self.context.endpoint {
+                Some(receiver) => endpoint::post(&**receiver, body).await,
+                None => (self.transport.post(settings, body, max_bytes, clock.now())).await,
+            }
+        };
+        let response = within_ms(timeout_ms, post).await;
         let call_seconds = &self.context.metrics.call_seconds;
         call_seconds
             .with_label_values(&[&settings.name])

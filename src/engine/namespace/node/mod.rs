@@ -153,6 +153,7 @@ impl NodeState {
             entropy: Arc::clone(&world.entropy),
             compute: Arc::clone(&world.compute),
             metrics: world.metrics.models.clone(),
+            endpoint: options.model_endpoint.clone(),
         };
         Self {
             models: Models::new(&options.models, model_context),
