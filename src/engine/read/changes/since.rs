@@ -120,7 +120,7 @@ pub(in crate::read) fn reword_retention_error(name: &NamespaceName, error: Error
     facts.iter().cloned().fold(reworded_error, Error::with_fact)
 }
 
-fn start_over_error(name: &NamespaceName, reason: &str) -> Error {
+pub(in crate::read) fn start_over_error(name: &NamespaceName, reason: &str) -> Error {
     let message = format!(
         "the changes of namespace `{name}` cannot be listed, as {reason}: clear the copy, and send `since` {{\"seq\": 0}}"
     );
@@ -167,7 +167,7 @@ fn policy_filter(request: &QueryRequest) -> Option<&Filter> {
     request.policy.as_ref()?.filter.as_ref()
 }
 
-fn check_request(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
+pub(in crate::read) fn check_request(request: &QueryRequest, old: &View, new: &View) -> Result<()> {
     let refuse = |reason: &str| Err(Error::invalid(format!("`since` {reason}")));
     if old.seq > new.seq {
         return refuse(&format!(
