@@ -7,22 +7,33 @@ use crate::format::record;
 use crate::format::usage::{self, UsageRecord};
 
 impl Checker<'_> {
+    /// Checks an entry of the access log, and returns whether it exists.
+    async fn check_access_entry(&mut self, key: &str) -> Result<bool> {
+        let entry = self
+            .read_decoded(key, record::decode::<AccessEntry>)
+            .await?;
+        if let Some(Err(error)) = &entry {
+            self.report_damaged(key, error);
+        }
+        Ok(entry.is_some())
+    }
+
     pub(super) async fn check_access(&mut self) -> Result<()> {
         let mut next_number = 1;
         for object in self.bucket.list(access::ENTRIES, None, None).await? {
             let Some(seq) = access::parse_key(access::ENTRIES, &object.key) else {
                 continue;
             };
-            if seq != next_number {
-                self.report_missing(&access::key(access::ENTRIES, next_number), &object.key);
+            // A listing is no snapshot: it may lack a new key, and yet have a newer one.
+            for unlisted in next_number..seq {
+                let key = access::key(access::ENTRIES, unlisted);
+                if !self.check_access_entry(&key).await? {
+                    self.report_missing(&key, &object.key);
+                    break;
+                }
             }
             next_number = seq.saturating_add(1);
-            if let Some(Err(error)) = self
-                .read_decoded(&object.key, record::decode::<AccessEntry>)
-                .await?
-            {
-                self.report_damaged(&object.key, &error);
-            }
+            self.check_access_entry(&object.key).await?;
         }
         for object in self.bucket.list(access::CHECKPOINTS, None, None).await? {
             self.check_advisory(&object.key, |key, bytes| {

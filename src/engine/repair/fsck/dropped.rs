@@ -3,14 +3,31 @@
 use super::{Checker, Finding};
 use crate::error::Result;
 use crate::format::path;
+use crate::format::record::{self, NameRecord};
 use crate::lsm::state::Lifecycle;
-use crate::types::{NamespaceId, WalSeq};
+use crate::store::Bucket;
+use crate::types::{NamespaceId, NamespaceName, WalSeq};
 
 impl Checker<'_> {
-    /// Checks that the log agrees with the drop record `referrer`. The log is authoritative.
-    pub(super) async fn check_dropped(&mut self, id: NamespaceId, referrer: &str) -> Result<()> {
-        self.summary.dropped += 1;
+    /// Checks that the log agrees with a drop record. The log is authoritative.
+    ///
+    /// If the namespace has been undeleted, reports nothing and returns the key of the record that did it.
+    pub(super) async fn check_dropped(
+        &mut self,
+        id: NamespaceId,
+        name: &NamespaceName,
+        record_number: u64,
+    ) -> Result<Option<String>> {
         let scan = self.stable_scan(id).await?;
+        let newest_state = scan.newest_state.as_ref();
+        let next_record = path::name_record(name, record_number.saturating_add(1));
+        // An undelete writes its record before it revives the log.
+        if newest_state.is_some_and(|state| state.life == Lifecycle::Live && state.seq > WalSeq(0))
+            && may_restore(&*self.bucket, &next_record, id).await?
+        {
+            return Ok(Some(next_record));
+        }
+        self.summary.dropped += 1;
         for finding in &scan.findings {
             self.report(finding.clone());
         }
@@ -20,7 +37,7 @@ impl Checker<'_> {
             Some(newest_state) if newest_state.seq == WalSeq(0) => "its log is gone",
             Some(newest_state) if newest_state.life == Lifecycle::Live => {
                 self.report(Finding::Damaged {
-                    object: referrer.to_owned(),
+                    object: path::name_record(name, record_number),
                     error: format!(
                         "record marks namespace {id} as dropped: expected a log that ends with the drop, found a live one at {}",
                         newest_state.seq
@@ -30,7 +47,8 @@ impl Checker<'_> {
             }
             Some(newest_state) if newest_state.life == Lifecycle::Reaped => {
                 let tombstone = path::manifest(id, newest_state.seq);
-                return self.report_leftovers(id, &tombstone).await;
+                self.report_leftovers(id, &tombstone).await?;
+                return Ok(None);
             }
             Some(_) => "segments of dropped namespaces are not read",
         };
@@ -38,14 +56,15 @@ impl Checker<'_> {
             object: path::segment_prefix(id),
             why: reason.to_owned(),
         });
-        Ok(())
+        Ok(None)
     }
 
     /// Reports the leftovers of a reaped namespace as orphans.
     async fn report_leftovers(&mut self, id: NamespaceId, tombstone: &str) -> Result<()> {
         let genesis = path::genesis(id);
-        let listing = self.bucket.list(&path::all_of(id), None, None).await?;
+        // Pins only shrink, so what they did not hold before the listing they did not hold during it.
         let pinned_keys = self.read_pins(id).await?;
+        let listing = self.bucket.list(&path::all_of(id), None, None).await?;
         for object in listing {
             if object.key != genesis
                 && object.key != tombstone
@@ -57,4 +76,18 @@ impl Checker<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether the record at `key` may have undeleted a namespace. An unreadable one may.
+async fn may_restore(bucket: &dyn Bucket, key: &str, id: NamespaceId) -> Result<bool> {
+    let bytes = bucket.get(key).await?.into_bytes();
+    Ok(
+        bytes.is_some_and(|bytes| match record::decode(key, &bytes) {
+            Ok(NameRecord::Created { namespace } | NameRecord::Restored { namespace }) => {
+                namespace == id
+            }
+            Ok(NameRecord::Dropped { .. }) => false,
+            Err(_) => true,
+        }),
+    )
 }

@@ -1,8 +1,8 @@
 //! Store verification: rereads and hashes every object that a namespace's states reference.
 //!
 //! A check is read-only (`repair.rs` is opt-in) and holds only the states and one chunk of one object in memory. It is safe
-//! while servers run: a missing object is rechecked against a fresh state. Read `survey.rs` first; `format::references`
-//! decides what is referenced.
+//! while servers run: where a read contradicts an earlier one, the earlier one is repeated before anything is reported. Read
+//! `survey.rs` first; `format::references` decides what is referenced.
 
 mod access;
 mod dropped;
@@ -15,6 +15,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::boxed;
@@ -343,6 +344,10 @@ impl Checker<'_> {
         })
         .await?;
         let mut scan = self.stable_scan(id).await?;
+        if scan.is_reaped() {
+            self.count_as_dropped();
+            return Ok(());
+        }
         for finding in &scan.findings {
             self.report(finding.clone());
         }
@@ -350,6 +355,10 @@ impl Checker<'_> {
         if !missing_files.is_empty() {
             // They may have been replaced meanwhile, so recheck against the newest state.
             let fresh = self.stable_scan(id).await?;
+            if fresh.is_reaped() {
+                self.count_as_dropped();
+                return Ok(());
+            }
             for (key, needed_by) in &missing_files {
                 match fresh.references.contains(key) {
                     true if fresh.is_only_historical(key) => {
@@ -371,15 +380,25 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Repeats the scan until no truncation interferes.
+    /// Recounts a namespace that was reaped after its name was read. Its final state lists files, but needs none.
+    fn count_as_dropped(&mut self) {
+        self.summary.namespaces -= 1;
+        self.summary.dropped += 1;
+    }
+
+    /// Repeats the scan until it lacks no object, or only those that the one before lacked too. A truncation explains an absence
+    /// only once, since the next scan starts from a newer manifest.
     async fn stable_scan(&mut self, id: NamespaceId) -> Result<StateScan> {
-        for tries_left in (0..CHECK_ATTEMPTS_MAX).rev() {
-            if let Some(scan) = self.scan_states(id, tries_left == 0).await? {
+        let mut absent_before = BTreeSet::new();
+        for _ in 0..CHECK_ATTEMPTS_MAX {
+            let scan = self.scan_states(id).await?;
+            if scan.absent_keys.is_subset(&absent_before) {
                 return Ok(scan);
             }
+            absent_before = scan.absent_keys;
         }
         Err(Error::unavailable(format!(
-            "namespace {id} was truncated {CHECK_ATTEMPTS_MAX} times while it was being checked"
+            "namespace {id} was truncated {CHECK_ATTEMPTS_MAX} times while it was being checked: run the check again"
         )))
     }
 

@@ -11,8 +11,8 @@ struct NameScan {
     name: NamespaceName,
     newest_record: u64,
     live_incarnation: Option<(NamespaceId, String)>,
-    /// Incarnations dropped and not restored, with their drop records.
-    dropped_incarnations: Vec<(NamespaceId, String)>,
+    /// Incarnations dropped and not restored, with the numbers of their drop records.
+    dropped_incarnations: Vec<(NamespaceId, u64)>,
 }
 
 impl Checker<'_> {
@@ -78,9 +78,33 @@ impl Checker<'_> {
             }
             NameKey::Record(record_number) => record_number,
         };
+        self.check_unlisted_records(name_scan, record_number)
+            .await?;
         for gap in name_scan.newest_record + 1..record_number {
             self.report_missing(&path::name_record(&name_scan.name, gap), key);
         }
+        self.check_record(name_scan, key, record_number).await
+    }
+
+    /// Checks the next records below `end` as far as they exist. A listing is no snapshot: it may lack a new key, and yet have a
+    /// newer one.
+    async fn check_unlisted_records(&mut self, name_scan: &mut NameScan, end: u64) -> Result<()> {
+        for record_number in name_scan.newest_record + 1..end {
+            let key = path::name_record(&name_scan.name, record_number);
+            if self.bucket.get(&key).await?.is_missing() {
+                break;
+            }
+            self.check_record(name_scan, &key, record_number).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_record(
+        &mut self,
+        name_scan: &mut NameScan,
+        key: &str,
+        record_number: u64,
+    ) -> Result<()> {
         name_scan.newest_record = record_number;
         name_scan.live_incarnation = None;
         match self.read_decoded(key, record::decode::<NameRecord>).await? {
@@ -97,7 +121,7 @@ impl Checker<'_> {
             Some(Ok(NameRecord::Dropped { namespace })) if record_number % 2 == 0 => {
                 name_scan
                     .dropped_incarnations
-                    .push((namespace, key.to_owned()));
+                    .push((namespace, record_number));
             }
             Some(Ok(_)) => {
                 let error = "expected odd records to create and even ones to drop".to_owned();
@@ -110,7 +134,12 @@ impl Checker<'_> {
 
     /// Checks a name's namespaces once all its records are read. Returns whether it has a live record, readable or not.
     async fn finish_name(&mut self, name: Option<NameScan>) -> Result<bool> {
-        let Some(name) = name else { return Ok(false) };
+        let Some(mut name) = name else {
+            return Ok(false);
+        };
+        if name.newest_record == 0 {
+            self.check_unlisted_records(&mut name, u64::MAX).await?;
+        }
         if name.newest_record == 0 {
             // A hint comes after the record of a name, and no record is ever deleted.
             let (record, hint) = (
@@ -120,15 +149,17 @@ impl Checker<'_> {
             self.report_missing(&record, &hint);
             return Ok(true);
         }
-        for (id, record) in &name.dropped_incarnations {
-            self.check_dropped(*id, record).await?;
+        let mut live_incarnations = Vec::from_iter(name.live_incarnation);
+        for (id, record_number) in name.dropped_incarnations {
+            let restoring_record = self.check_dropped(id, &name.name, record_number).await?;
+            live_incarnations.extend(restoring_record.map(|record| (id, record)));
         }
-        if let Some((id, record)) = &name.live_incarnation {
+        for (id, record) in &live_incarnations {
             if self.only {
                 self.load_markers(Some(*id)).await?;
             }
             self.check_namespace(*id, &name.name, record).await?;
         }
-        Ok(name.newest_record % 2 == 1)
+        Ok(name.newest_record % 2 == 1 || !live_incarnations.is_empty())
     }
 }

@@ -191,8 +191,8 @@ impl Repairer<'_> {
                 }
                 // A server or the operator repaired it meanwhile. The second check confirms that.
                 Ok(false) => self.has_changes = true,
-                // The file has outlived this namespace in a branch.
-                Err(error) if error.code() == Code::NamespaceNotFound => {}
+                // The namespace is deleted. The second check tells whether a branch still needs the file.
+                Err(error) if error.code() == Code::NamespaceNotFound => self.has_changes = true,
                 Err(error) => self.report_unrepaired(object, &error.chain()),
             }
         }

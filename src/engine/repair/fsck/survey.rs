@@ -1,6 +1,6 @@
 //! The states of one namespace: its manifests, its log from the newest on, and what they refer to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Checker, Finding, is_object_error};
 use crate::error::{Error, Result};
@@ -25,6 +25,10 @@ pub(super) struct StateScan {
     pub(super) needed_references: References,
     /// Findings on manifests and slots. The caller reports them, so that a retried attempt reports nothing.
     pub(super) findings: Vec<Finding>,
+    /// The objects behind those findings that a concurrent truncation or snapshot would explain as well.
+    pub(super) absent_keys: BTreeSet<String>,
+    /// The key of the newest listed manifest; empty if there is none.
+    newest_listed_manifest: String,
     /// The readable manifests with their keys, newest first.
     manifests: Vec<(String, State)>,
     /// Slots that were read.
@@ -32,6 +36,12 @@ pub(super) struct StateScan {
 }
 
 impl StateScan {
+    /// Whether the namespace has been reaped.
+    pub(super) fn is_reaped(&self) -> bool {
+        let newest_state = self.newest_state.as_ref();
+        newest_state.is_some_and(|state| state.life == Lifecycle::Reaped)
+    }
+
     /// Whether only historical states that can do without an object reference it: unpinned ones, or any for an index file,
     /// which servers rebuild in memory for a snapshot.
     pub(super) fn is_only_historical(&self, object: &str) -> bool {
@@ -46,13 +56,8 @@ impl StateScan {
                 .is_some_and(|newest_state| !is_needed(newest_state))
     }
 
-    /// Adds the manifests that `newest_state` holds to the needed ones. Returns `false` if one was not listed, except on the last attempt.
-    fn add_snapshots(
-        &mut self,
-        id: NamespaceId,
-        newest_state: &State,
-        is_last_attempt: bool,
-    ) -> bool {
+    /// Adds the manifests that `newest_state` holds to the needed ones.
+    fn add_snapshots(&mut self, id: NamespaceId, newest_state: &State) {
         for (key, state) in self
             .manifests
             .iter()
@@ -69,15 +74,13 @@ impl StateScan {
             {
                 continue;
             }
-            if !is_last_attempt {
-                return false;
-            }
-            self.findings.push(Finding::Missing {
-                object,
-                needed_by: format!("snapshot `{name}`"),
-            });
+            self.report_missing(object, format!("snapshot `{name}`"));
         }
-        true
+    }
+
+    fn report_missing(&mut self, object: String, needed_by: String) {
+        self.absent_keys.insert(object.clone());
+        self.findings.push(Finding::Missing { object, needed_by });
     }
 
     fn report_damaged(&mut self, object: &str, error: &Error) {
@@ -100,25 +103,16 @@ impl Checker<'_> {
         )
     }
 
-    /// Reads all states. Returns `None` if a truncation may have interfered, except on the last attempt, which reports
-    /// missing objects.
-    pub(super) async fn scan_states(
-        &mut self,
-        id: NamespaceId,
-        is_last_attempt: bool,
-    ) -> Result<Option<StateScan>> {
+    /// Reads all states. The findings hold only if no truncation has interfered, which `absent_keys` tells.
+    pub(super) async fn scan_states(&mut self, id: NamespaceId) -> Result<StateScan> {
         let mut scan = StateScan::default();
-        let Some(base) = self.read_manifests(id, is_last_attempt, &mut scan).await? else {
-            return Ok(if scan.findings.is_empty() {
-                None
-            } else {
-                Some(scan)
-            });
+        let Some(base) = self.read_manifests(id, &mut scan).await? else {
+            return Ok(scan);
         };
         if base.life == Lifecycle::Reaped {
             // The final manifest replaces the log, which may be gone.
             scan.newest_state = Some(base);
-            return Ok(Some(scan));
+            return Ok(scan);
         }
         let anchor = base.anchor();
         let base_state = base.clone();
@@ -128,13 +122,12 @@ impl Checker<'_> {
         let _ = scan
             .needed_references
             .add_state("the newest state", needed_state);
-        if !scan.add_snapshots(id, needed_state, is_last_attempt) {
-            return Ok(None);
-        }
+        scan.add_snapshots(id, needed_state);
         match self.wal(id).anchor_holds(anchor).await {
             Ok(true) => scan.newest_state = newest_state,
-            Ok(false) if !is_last_attempt => return Ok(None),
             Ok(false) => {
+                // The anchor may be the same in two scans that newer manifests have overtaken, but the listing is not.
+                scan.absent_keys.insert(scan.newest_listed_manifest.clone());
                 let object = match anchor {
                     Anchor::Head { slot, .. } => path::slot(id, slot),
                     Anchor::NoManifest => path::manifest_prefix(id),
@@ -153,21 +146,23 @@ impl Checker<'_> {
             }
             Err(error) => return Err(error),
         }
-        Ok(Some(scan))
+        Ok(scan)
     }
 
     /// Reads the manifests and the slots they need. Returns the newest readable state, or the initial state if there is no
-    /// manifest.
+    /// manifest; `None` if all are corrupt.
     async fn read_manifests(
         &mut self,
         id: NamespaceId,
-        is_last_attempt: bool,
         scan: &mut StateScan,
     ) -> Result<Option<State>> {
         let listing = self
             .bucket
             .list(&path::manifest_prefix(id), None, None)
             .await?;
+        if let Some(newest) = listing.first() {
+            scan.newest_listed_manifest.clone_from(&newest.key);
+        }
         let mut newest_state: Option<State> = None;
         let mut manifests = Vec::new();
         for object in &listing {
@@ -193,13 +188,8 @@ impl Checker<'_> {
             let is_snapshot = newest_state
                 .as_ref()
                 .is_some_and(|newest_state| newest_state.has_snapshot_of(state.seq));
-            if !is_reaped
-                && !is_snapshot
-                && !self
-                    .read_tail_slots(id, key, &state, is_last_attempt, scan)
-                    .await?
-            {
-                return Ok(None);
+            if !is_reaped && !is_snapshot {
+                self.read_tail_slots(id, key, &state, scan).await?;
             }
             newest_state.get_or_insert(state);
             if is_reaped {
@@ -214,15 +204,14 @@ impl Checker<'_> {
         })
     }
 
-    /// Reads the slots of a manifest's tail. Returns `false` if one is missing, except on the last attempt.
+    /// Reads the slots of a manifest's tail.
     async fn read_tail_slots(
         &mut self,
         id: NamespaceId,
         key: &str,
         state: &State,
-        is_last_attempt: bool,
         scan: &mut StateScan,
-    ) -> Result<bool> {
+    ) -> Result<()> {
         for seq in state.flushed_seq.0 + 1..=state.seq.0 {
             let Some(slot_name) = state.slot_of(WalSeq(seq)) else {
                 continue; // state invariants guarantee a slot
@@ -231,19 +220,12 @@ impl Checker<'_> {
                 Some(read_seq) if read_seq.0 == seq => continue,
                 _ => {}
             }
-            match self
-                .read_slot(id, slot_name, Some(WalSeq(seq)), scan)
-                .await?
-            {
-                Some(_) => {}
-                None if is_last_attempt => scan.findings.push(Finding::Missing {
-                    object: path::slot(id, slot_name),
-                    needed_by: key.to_owned(),
-                }),
-                None => return Ok(false),
+            let slot = self.read_slot(id, slot_name, Some(WalSeq(seq)), scan);
+            if slot.await?.is_none() {
+                scan.report_missing(path::slot(id, slot_name), key.to_owned());
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Reads a slot and records any corruption. Returns `None` if the slot does not exist.
