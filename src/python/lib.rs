@@ -9,10 +9,6 @@ use std::ffi::OsString;
 
 use pyo3::prelude::*;
 
-/// Python's own allocations are not affected.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Runs the command line, and returns its exit code.
 #[pyfunction]
 fn main(py: Python<'_>, command_line: Vec<OsString>) -> u8 {

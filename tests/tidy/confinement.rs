@@ -79,6 +79,11 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
         "implements `Send` and `Sync` after checking each field",
     ),
     (
+        "src/python/binding/allocator.rs",
+        "chooses between two allocators",
+    ),
+    ("src/store/runtime/fork.rs", "calls `pthread_atfork`"),
+    (
         "src/store/runtime/allocator.rs",
         "calls mimalloc, `madvise` and `sysconf`",
     ),

@@ -3,10 +3,12 @@
 //! Owns: the runtime, the GIL, signals, conversions between Python and the service. Must not know: the engine. No thread of the
 //! runtime ever calls into Python. Read `database.rs` first, then `session.rs`.
 
+mod allocator;
 mod arguments;
 mod database;
 mod documents;
 mod errors;
+mod inherited;
 mod input;
 mod namespace;
 mod output;

@@ -10,6 +10,7 @@ use pyo3::prelude::*;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use super::inherited::NotInherited;
 use super::session::Session;
 
 /// A listening server.
@@ -18,7 +19,7 @@ use super::session::Session;
 pub(super) struct Server {
     #[pyo3(get)]
     port: u16,
-    task: JoinSet<()>,
+    task: NotInherited<JoinSet<()>>,
     session: Option<Arc<Session>>,
 }
 
@@ -52,7 +53,7 @@ impl Server {
         })?;
         Ok(Self {
             port,
-            task,
+            task: NotInherited::new(task),
             session: Some(session),
         })
     }
@@ -62,16 +63,13 @@ impl Server {
 impl Server {
     /// Closes the port and all connections.
     fn close(&mut self, py: Python<'_>) -> PyResult<()> {
-        let mut task = std::mem::take(&mut self.task);
+        let task = &mut self.task;
         match self.session.take() {
             Some(session) if !session.is_forked() => session.run(py, None, async {
                 task.shutdown().await;
                 Ok(())
             }),
-            _ => {
-                task.detach_all();
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 }

@@ -10,8 +10,8 @@ use elacsym::cli::EmbeddedService;
 use elacsym::config::Settings;
 use elacsym::error::{Error, Result};
 use elacsym::http::{self, Router};
-use elacsym::runtime::SystemClock;
 use elacsym::runtime::clock::within_ms;
+use elacsym::runtime::{SystemClock, fork};
 use elacsym::types::{Clock, NamespaceName};
 use elacsym_api::{Action, Caller, Service, Tenant};
 use futures::FutureExt;
@@ -67,6 +67,7 @@ struct ProcessRuntime {
 
 impl ProcessRuntime {
     fn new() -> Result<Self> {
+        fork::prepare();
         let runtime = Builder::new_multi_thread()
             .thread_name("elacsym")
             .enable_all()

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::errors::exception;
+use super::inherited::NotInherited;
 use super::session::{Session, admit};
 
 /// Frames that Python may run ahead of the importer.
@@ -42,9 +43,9 @@ pub(super) enum Purpose {
 #[pyclass(module = "elacsym._native")]
 #[derive(Debug)]
 pub(super) struct Upload {
-    task: JoinSet<Result<Vec<u8>>>,
+    task: NotInherited<JoinSet<Result<Vec<u8>>>>,
     /// Takes the frames, and then `None`. So a sender that is dropped ends no file.
-    frames: mpsc::Sender<Option<Bytes>>,
+    frames: NotInherited<mpsc::Sender<Option<Bytes>>>,
     session: Arc<Session>,
 }
 
@@ -66,8 +67,8 @@ impl Upload {
             Ok(())
         })?;
         Ok(Self {
-            task,
-            frames,
+            task: NotInherited::new(task),
+            frames: NotInherited::new(frames),
             session,
         })
     }

@@ -4,11 +4,20 @@
 /// Returns mimalloc's freed memory to the OS at once. By itself mimalloc keeps it for a second, which saves page faults but nearly
 /// doubles the memory of a bulk load.
 pub fn purge() {
-    // SAFETY: thread safe, and touches no live allocation.
     #[cfg(feature = "mimalloc")]
-    unsafe {
-        libmimalloc_sys::mi_collect(true)
-    };
+    if !super::fork::is_child() {
+        // SAFETY: thread safe, and touches no live allocation.
+        unsafe { libmimalloc_sys::mi_collect(true) };
+    }
+}
+
+/// Whether an address lies in a page of mimalloc. Takes no lock, so the child of a `fork` may ask.
+#[cfg(feature = "mimalloc")]
+#[inline]
+pub fn is_from_mimalloc(block: *mut u8) -> bool {
+    let address = block.cast_const().cast();
+    // SAFETY: looks any address up in a table, and reads nothing at it.
+    unsafe { libmimalloc_sys::mi_is_in_heap_region(address) }
 }
 
 /// Moves a randomly accessed array into transparent huge pages to avoid most TLB misses. Best effort; as slow as a copy.

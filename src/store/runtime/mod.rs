@@ -11,6 +11,7 @@ pub mod defer;
 pub mod event_loops;
 pub mod failpoint;
 pub mod fairness;
+pub mod fork;
 pub mod in_place;
 pub mod memory;
 pub mod meter;

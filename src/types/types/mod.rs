@@ -11,6 +11,7 @@ pub mod filter;
 pub mod full_text;
 pub mod id;
 pub mod limits;
+pub mod lock;
 pub mod map;
 pub mod multi_vector;
 pub mod nesting;
