@@ -107,6 +107,19 @@ def test_iceberg_table_has_the_unflushed_rows(ns):
     assert ns.to_iceberg(signed=True).endswith(".metadata.json")
 
 
+def test_iceberg_table_has_16_bit_floats_only_on_request(ns):
+    schema = {"vector": {"type": "[2]f16", "ann": True}}
+    ns.write(upsert_rows=[{"id": 1, "vector": [1, 0]}], schema=schema, distance_metric="cosine_distance")
+
+    def n_columns(**options):
+        path = urllib.parse.urlparse(ns.to_iceberg(**options)).path
+        return len(json.loads(pathlib.Path(path).read_text())["schemas"][0]["fields"])
+
+    with pytest.warns(UserWarning, match="left out `vector`.*float16=True"):
+        assert n_columns() == 1
+    assert n_columns(float16=True) == n_columns(float16=True, signed=True) == 2
+
+
 def test_iceberg_table_of_an_older_format_is_rewritten_on_request(tmp_path):
     with elacsym.open(tmp_path, {"wal.format_level": 5}) as db:
         db.namespace("books").write(upsert_rows=[{"id": 1, "tags": ["a"]}])

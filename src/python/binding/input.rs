@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use elacsym::error::Error;
 use elacsym::types::document::RawValue;
 use pyo3::buffer::{Element, PyUntypedBuffer};
-use pyo3::exceptions::PyTypeError;
+use pyo3::exceptions::{PyRuntimeError, PyTypeError};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyBytes, PyDict, PyFloat, PyInt, PyList, PyString, PyTuple, PyType};
@@ -17,6 +17,10 @@ use super::errors::exception;
 
 /// The nesting that JSON requests may have. It also ends a list that contains itself.
 const DEPTH_MAX: usize = 128;
+/// The length from which an array keeps its exact numbers. `_values.py` has the rule for shorter ones.
+const EXACT_LENGTH_MIN: usize = 8;
+/// The operators of filters that take a set of values.
+const SET_OPERATORS: [&str; 4] = ["In", "NotIn", "ContainsAny", "NotContainsAny"];
 
 pub(super) fn invalid(py: Python<'_>, message: impl Into<String>) -> PyErr {
     exception(py, &Error::invalid(message))
@@ -97,9 +101,17 @@ fn convert_entries(
     entries: &Bound<'_, PyDict>,
     depth: usize,
 ) -> PyResult<Vec<(Arc<str>, RawValue)>> {
-    let mut converted = Vec::with_capacity(entries.len());
-    for (name, value) in entries {
-        converted.push((Arc::from(to_name(&name)?), convert(&value, depth)?));
+    let n_entries = entries.len();
+    let mut converted = Vec::with_capacity(n_entries);
+    // A conversion may run Python code. The iterator panics if that changes the size, or replaces keys so that more come.
+    for (name, value) in entries.iter().take(n_entries) {
+        let name = to_name(&name)?;
+        converted.push((Arc::from(name), convert(&value, depth)?));
+        if entries.len() != n_entries {
+            return Err(PyRuntimeError::new_err(format!(
+                "a dict changed its size while its value `{name:.100}` was read: pass a copy"
+            )));
+        }
     }
     Ok(converted)
 }
@@ -149,10 +161,11 @@ fn read_items<'py>(
     })
 }
 
-/// The numbers of a one-dimensional array of floats; `None` for anything else.
+/// The numbers of a one-dimensional array of floats that may be a vector; `None` for anything else.
 fn float_array(value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<f64>>> {
     let mut values = Vec::new();
-    Ok(read_array(value, usize::MAX, &mut values)?.then_some(values))
+    let is_read = read_array(value, usize::MAX, &mut values)?;
+    Ok((is_read && values.len() >= EXACT_LENGTH_MIN).then_some(values))
 }
 
 /// Appends the numbers of a one-dimensional array of floats, from its memory. Returns false for anything else.
@@ -200,16 +213,31 @@ fn is_plain_array(value: &Bound<'_, PyAny>) -> PyResult<bool> {
     Ok(ARRAY.get(py).is_some_and(|array| class.is(array)))
 }
 
+/// Whether `items` are the attribute and the operator of a filter whose operand is a set.
+fn takes_set(items: &[RawValue]) -> bool {
+    matches!(items, [RawValue::String(_), RawValue::String(operator)] if SET_OPERATORS.contains(&&**operator))
+}
+
+fn to_candidates<'py>(operand: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+    static TO_CANDIDATES: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let function = TO_CANDIDATES.import(operand.py(), "elacsym._values", "to_candidates")?;
+    function.call1((operand,))
+}
+
 /// Converts a list. One of numbers stays flat, as the JSON reader leaves it.
 fn to_list<'py>(
-    items: impl Iterator<Item = Bound<'py, PyAny>>,
+    objects: impl Iterator<Item = Bound<'py, PyAny>>,
     depth: usize,
 ) -> PyResult<RawValue> {
-    let items = items.map(|item| match item.cast_exact::<PyFloat>() {
-        Ok(number) => finite(item.py(), number.value()).map(RawValue::Float),
-        Err(_) => convert(&item, depth + 1),
-    });
-    let items: Vec<RawValue> = items.collect::<PyResult<_>>()?;
+    let mut items = Vec::with_capacity(objects.size_hint().0);
+    for object in objects {
+        let item = match object.cast_exact::<PyFloat>() {
+            Ok(number) => RawValue::Float(finite(object.py(), number.value())?),
+            Err(_) if takes_set(&items) => convert(&to_candidates(&object)?, depth + 1)?,
+            Err(_) => convert(&object, depth + 1)?,
+        };
+        items.push(item);
+    }
     let exact_number = |item: &RawValue| match item {
         RawValue::Float(number) => Some(*number),
         RawValue::Int(integer) => RawValue::integer_of(*integer as f64).map(|_| *integer as f64),

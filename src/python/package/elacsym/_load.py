@@ -5,14 +5,29 @@ import itertools
 import json
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sized
+from dataclasses import dataclass, field
 from typing import Any
 
-from . import _native, _tables
+from . import _dates, _native, _requests, _tables
+from ._columns import Declarations
+from ._errors import APIStatusError, NotFoundError
 from ._progress import ProgressLine
 from ._values import to_json
 
 Frames = Iterable[tuple[bytes, int]]
 """Parts of a file, each with its number of rows."""
+
+
+@dataclass(frozen=True)
+class File:
+    """A part of a load, which the importer takes as one upload."""
+
+    format: str | None
+    frames: Frames
+    compression: str | None = None
+    types: Mapping[str, str] = field(default_factory=dict)
+    """The types of attributes that the format does not show."""
+
 
 ROWS_PER_FRAME = 256
 REPEATED_OPTIONS = {"map", "set", "column", "exclude", "json", "object"}
@@ -53,8 +68,9 @@ def file_frames(path: str) -> Frames:
             yield frame, 0
 
 
-def row_frames(rows: Iterator[object]) -> Frames:
-    n_sent = 0
+def row_frames(rows: Iterator[object], declarations: Declarations) -> Iterator[tuple[dict[str, str], bytes, int]]:
+    """Yields rows as JSON, with their number and with the types of all dates so far."""
+    n_sent, types = 0, dict[str, str]()
     while chunk := list(itertools.islice(rows, ROWS_PER_FRAME)):
         lines = []
         for row in chunk:
@@ -63,40 +79,59 @@ def row_frames(rows: Iterator[object]) -> Frames:
             except (TypeError, ValueError) as error:
                 error.add_note(f"in row {n_sent + len(lines)} of the load")
                 raise
+            for name, kind in _dates.find(row, declarations):
+                types.setdefault(name, kind)
         n_sent += len(chunk)
-        yield "".join(lines).encode(), len(chunk)
+        yield dict(types), "".join(lines).encode(), len(chunk)
 
 
-def chunk_batches(chunks: Iterable[object], first_id: int) -> Iterator[Any]:
+def chunk_batches(chunks: Iterable[object], declarations: Declarations, first_id: int) -> Iterator[Any]:
     for chunk in chunks:
-        for batch in _tables.batches(chunk, first_id):
+        for batch in _tables.batches(chunk, declarations, first_id):
             first_id += len(batch)
             yield batch
 
 
-def files(data: Any, options: Mapping[str, Any]) -> Iterator[tuple[str | None, str | None, Frames]]:
-    """Splits data into the files to import, each with its format and compression."""
+def files(data: Any, options: Mapping[str, Any]) -> Iterator[File]:
+    """Splits data into the files to import."""
     if isinstance(data, str | os.PathLike):
         path = os.path.expanduser(data)
         if os.path.isdir(path):
             advice = "pass `pyarrow.dataset.dataset(path)`, or run `elacsym import`"
             raise IsADirectoryError(f"expected a file, found the folder {path}: {advice}")
         format, compression = _native.format_of_path(path) or (None, None)
-        yield format, compression, file_frames(path)
+        yield File(format, file_frames(path), compression)
         return
     is_whole = _tables.is_table(data) or _tables.is_matrix(data) or isinstance(data, Mapping)
     if not is_whole and (isinstance(data, bytes | bytearray | io.IOBase) or not isinstance(data, Iterable)):
         raise TypeError(f"expected a path, a table, a matrix or rows, found {type(data).__name__}")
+    declarations = Declarations.of(options)
     items = iter([data] if is_whole else data)
     head = list(itertools.islice(items, 1))
     items = itertools.chain(head, items)
     if is_whole or any(_tables.is_table(item) or _tables.is_matrix(item) for item in head):
         # A stream has one schema, but the chunks of a file may differ, as in a column that is empty at first.
-        batches = chunk_batches(items, options.get("row_offset") or 0)
+        batches = chunk_batches(items, declarations, options.get("row_offset") or 0)
         for _, run in itertools.groupby(batches, key=lambda batch: batch.schema):
-            yield "arrow", None, _tables.frames(run)
+            yield File("arrow", _tables.frames(run))
+    elif not head:
+        yield File("ndjson", ())
     else:
-        yield "ndjson", None, row_frames(items)
+        # An upload declares its types before its first row.
+        for types, frames in itertools.groupby(row_frames(items, declarations), key=lambda frame: frame[0]):
+            yield File("ndjson", (frame[1:] for frame in frames), types=types)
+
+
+def with_types(native: _native.Database, namespace: str, schema: Any, types: Mapping[str, str]) -> Any:
+    """Adds types to the declared ones, except where the namespace has another."""
+    if not types or not isinstance(schema, Mapping | None):
+        return schema
+    try:
+        existing = _requests.call(native, "GET", f"/v1/namespaces/{_requests.escape(namespace)}/schema")
+    except NotFoundError:
+        existing = {}
+    fitting = {name: kind for name, kind in types.items() if existing.get(name, {}).get("type", kind) == kind}
+    return {**fitting, **(schema or {})} or None
 
 
 def total_rows(data: object) -> int | None:
@@ -125,11 +160,23 @@ def load(
             rows = f"{n_rows:,} of {total:,} rows, " if total else f"{n_rows:,} rows, " if n_rows else ""
             line.update(f"loading `{namespace}`: {rows}{n_bytes / 1e6:,.0f} MB")
 
-        for index, (format, compression, frames) in enumerate(files(data, options)):
-            offset = (options.get("row_offset") or 0) + n_rows
-            parameters = to_parameters({**options, "format": options.get("format") or format, "row_offset": offset})
+        for index, file in enumerate(files(data, options)):
+            n_earlier_rows = n_rows
+            file_options = {
+                "format": options.get("format") or file.format,
+                "row_offset": (options.get("row_offset") or 0) + n_earlier_rows,
+                "schema": with_types(native, namespace, options.get("schema"), file.types),
+            }
             file_key = f"{key}.{index}" if key and index else key
-            reports.append(send(native.load(namespace, parameters, compression, file_key), frames, count))
+            upload = native.load(namespace, to_parameters({**options, **file_options}), file.compression, file_key)
+            try:
+                reports.append(send(upload, file.frames, count))
+            except APIStatusError as error:
+                if n_earlier_rows:
+                    error.add_note(f"its lines count from row {n_earlier_rows} of the load")
+                raise
+            for failure in reports[-1].get("errors", ()):
+                failure["line"] += n_earlier_rows
             if options.get("dry_run"):
                 break
     return join(reports)

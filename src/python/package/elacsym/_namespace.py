@@ -3,15 +3,17 @@
 import itertools
 import json
 import os
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal, Unpack
 
 from . import _load, _native, _requests, _tables
+from ._columns import Declarations
 from ._errors import BadRequestError, NotFoundError
 from ._progress import ProgressLine
 from ._records import Record
 from ._requests import escape, with_query, without_none
-from ._values import to_column
+from ._values import has_columns, is_tensor, to_cells, to_column, to_numpy
 from .results import MultiQueryResponse, QueryResponses
 from .types import (
     ID,
@@ -69,9 +71,9 @@ class Namespace(_native.Namespace):
             if _tables.is_table(body.get(rows)) and columns not in body:
                 body[columns] = body.pop(rows)
             if _tables.is_table(body.get(columns)):
-                body[columns] = _tables.encode(body[columns]) or {"id": []}
+                body[columns] = _tables.encode(body[columns], Declarations.of(body)) or {"id": []}
             elif isinstance(values := body.get(columns), Mapping):
-                body[columns] = {name: to_column(name, column) for name, column in values.items()}
+                body[columns] = {name: to_cells(name, column) for name, column in values.items()}
         if "deletes" in body:
             body["deletes"] = to_column("deletes", body["deletes"])
         return WriteResponse(json.loads(self._native.write(self.id, body, idempotency_key, timeout)))
@@ -107,7 +109,12 @@ class Namespace(_native.Namespace):
         **fields: Unpack[SelectionFields],
     ) -> QueryResponses:
         """Finds the nearest neighbours of each row of a matrix, on all cores. Each query reads the latest state."""
-        vectors = iter(vectors)
+        if has_columns(vectors) or isinstance(vectors, Mapping):
+            advice = "pass its column of vectors, or `to_numpy()` if each row is one"
+            raise TypeError(
+                f"expected a matrix or a list of vectors, found a table ({type(vectors).__name__}): {advice}"
+            )
+        vectors = iter(to_numpy(vectors) if is_tensor(vectors) else vectors)
         head = list(itertools.islice(vectors, 1))
         if not head:
             return QueryResponses([])
@@ -248,18 +255,28 @@ class Namespace(_native.Namespace):
     def delete_embedding(self, name: str) -> Record:
         return Record(self._call("DELETE", self._path("embeddings", name)))
 
-    def to_iceberg(self, *, signed: bool = False, rewrite: bool = False, progress: bool | None = None) -> str:
+    def to_iceberg(
+        self, *, signed: bool = False, float16: bool = False, rewrite: bool = False, progress: bool | None = None
+    ) -> str:
         """Describes the documents as an Iceberg table, without copying them. Returns the location of its metadata.
 
-        `signed` shows unsigned integers from 2^63 as negative ones. `rewrite` first rewrites segments of older formats.
+        `signed` shows unsigned integers from 2^63 as negative ones. `float16` shows attributes of 16-bit floats, which
+        Iceberg's Java library cannot read. `rewrite` first rewrites segments of older formats.
         """
-        path = f"/iceberg/v1/namespaces/{'signed' if signed else 'default'}/tables/{escape(self.id)}"
+        schema = "_".join(["signed"] * signed + ["float16"] * float16) or "default"
+        path = f"/iceberg/v1/namespaces/{schema}/tables/{escape(self.id)}"
         with ProgressLine(progress) as line:
             while True:
                 try:
-                    return str(self._call("GET", path)["metadata-location"])
+                    table = self._call("GET", path)
+                    break
                 except BadRequestError as error:
                     if not rewrite or error.type != "segments_outdated":
                         raise
                     line.update(f"rewriting segments of `{self.id}`: {error.details.get('found')} left")
                 self._complete(with_query(self._path("compact"), rewrite=1), None, None)
+        for key in table["metadata"]["properties"]:
+            if (name := key.removeprefix("elacsym.omitted-column.")) != key:
+                advice = "`float16=True` shows it to DuckDB, Polars and pyiceberg"
+                warnings.warn(f"left out `{name}`, since Iceberg has no type for 16-bit floats: {advice}", stacklevel=2)
+        return str(table["metadata-location"])

@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import io
-import sys
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from ._values import to_column
+from . import _exact
+from ._columns import Declarations, to_arrow
+from ._values import is_instance, is_tensor, to_column, to_numpy
 
 if TYPE_CHECKING:
     import pyarrow
 
 # The size at which a batch is cut. A load holds a few at a time.
 FRAME_BYTES = 4 << 20
-
-
-def is_instance(data: object, module: str, name: str) -> bool:
-    """Like `isinstance`, without importing a module that the program does not use."""
-    return module in sys.modules and isinstance(data, getattr(sys.modules[module], name))
 
 
 def is_table(data: object) -> bool:
@@ -32,36 +28,56 @@ def is_table(data: object) -> bool:
 
 
 def is_matrix(data: object) -> bool:
-    return is_instance(data, "numpy", "ndarray")
+    return is_instance(data, "numpy", "ndarray") or is_tensor(data)
 
 
-def batches(data: Any, first_id: int = 0) -> Iterator[pyarrow.RecordBatch]:
+def batches(data: Any, declarations: Declarations, first_id: int = 0) -> Iterator[pyarrow.RecordBatch]:
     """Reads a table, a dict of columns, or a matrix of vectors whose ids count from `first_id`."""
     import pyarrow
 
     if is_matrix(data):
+        data = to_numpy(data) if is_tensor(data) else data
         if data.ndim != 2:
             raise TypeError(f"expected a matrix with one vector in each row, found an array of shape {data.shape}")
         import numpy
 
         data = {"id": numpy.arange(first_id, first_id + len(data), dtype="uint64"), "vector": data}
     if isinstance(data, Mapping):
-        yield from column_batches(data)
+        yield from column_batches(data, declarations)
     elif is_instance(data, "pandas", "DataFrame"):
-        # An index without a name only numbers the rows.
-        has_names = all(name is not None and name not in data.columns for name in data.index.names)
-        table = pyarrow.Table.from_pandas(data.reset_index() if has_names else data, preserve_index=False)
-        yield from table.replace_schema_metadata().to_batches()
+        columns = {name: to_arrow(name, column, declarations) for name, column in frame_columns(data).items()}
+        yield from pyarrow.table(columns).to_batches()
     elif is_instance(data, "pyarrow.dataset", "Dataset"):
         yield from data.to_batches()
     elif is_instance(data, "polars", "LazyFrame"):
         for frame in data.collect_batches():
-            yield from batches(frame)
+            yield from batches(frame, declarations)
     else:
         yield from pyarrow.RecordBatchReader.from_stream(data)
 
 
-def column_batches(columns: Mapping[str, Any]) -> Iterator[pyarrow.RecordBatch]:
+def frame_columns(frame: Any) -> dict[str, Any]:
+    """The columns of a pandas table. A level of its index without a name only numbers the rows."""
+    import pandas
+
+    columns = {str(name): column for name, column in frame.items()}
+    if len(columns) < len(frame.columns):
+        raise ValueError(f"expected columns with different names, found {list(frame.columns)}")
+    levels: dict[str, Any] = {}
+    for position, name in enumerate(frame.index.names):
+        if name is None:
+            continue
+        level = frame.index.get_level_values(position)
+        other = columns.get(str(name), levels.get(str(name)))
+        if other is None:
+            levels[str(name)] = level
+        elif not level.equals(pandas.Index(other)):
+            advice = "rename one, or drop the index with `reset_index(drop=True)`"
+            raise ValueError(f"the index and a column are both named `{name}`, and their values differ: {advice}")
+    return levels | columns
+
+
+def column_batches(columns: Mapping[str, Any], declarations: Declarations) -> Iterator[pyarrow.RecordBatch]:
     """Converts matrices a slice at a time, since they may be mapped from files larger than memory."""
     import pyarrow
 
@@ -70,7 +86,10 @@ def column_batches(columns: Mapping[str, Any]) -> Iterator[pyarrow.RecordBatch]:
     if len(set(lengths.values())) > 1:
         raise ValueError(f"expected columns of equal length, found {lengths}")
     matrices = {name: column for name, column in columns.items() if is_matrix(column) and column.ndim > 1}
-    others = pyarrow.table({name: column for name, column in columns.items() if name not in matrices})
+    matrices = {name: matrix for name, matrix in matrices.items() if not declarations.is_excluded(name)}
+    others = pyarrow.table(
+        {name: to_arrow(name, column, declarations) for name, column in columns.items() if name not in matrices}
+    )
     n_rows = max(lengths.values(), default=0)
     row_bytes = sum(matrix[:1].nbytes for matrix in matrices.values())
     step = max(1, FRAME_BYTES // row_bytes if row_bytes else n_rows)
@@ -136,9 +155,16 @@ def without_views(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
     return batch if schema == batch.schema else batch.cast(schema)
 
 
-def encode(table: object) -> bytes:
-    """A whole table as one stream; empty without rows."""
-    return b"".join(frame for frame, _ in frames(batches(table)))
+def encode(table: object, declarations: Declarations) -> bytes:
+    """The table of a write as one stream; empty without rows."""
+
+    def checked_batches() -> Iterator[pyarrow.RecordBatch]:
+        n_rows = 0
+        for batch in batches(table, declarations):
+            yield _exact.check(batch, n_rows, declarations)
+            n_rows += len(batch)
+
+    return b"".join(frame for frame, _ in frames(checked_batches()))
 
 
 def decode(stream: bytes) -> pyarrow.Table:
