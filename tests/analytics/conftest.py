@@ -10,7 +10,11 @@ SEEDS, FULL_SEEDS = 3, 24
 
 
 def pytest_addoption(parser):
-    parser.addoption("--full", action="store_true", help="more histories, a million rows, and MinIO")
+    parser.addoption("--full", action="store_true", help="more histories, a million rows, ClickHouse, and MinIO")
+
+
+def pytest_ignore_collect(collection_path, config):
+    return (collection_path.name == "test_clickhouse.py" and not config.getoption("full")) or None
 
 
 def pytest_generate_tests(metafunc):

@@ -1,6 +1,7 @@
 """The three readers, and the comparison of their rows with an export."""
 
 import base64
+import copy
 import datetime
 import functools
 import importlib.resources
@@ -88,6 +89,13 @@ class Export:
         for document in documents:
             row = {column: exported(kind, at_path(document, column)) for column, kind in self.types.items()}
             self.rows[row["id"]] = row
+
+    def without_float16(self):
+        """The columns of a table that was not asked for 16-bit floats."""
+        other = copy.copy(self)
+        other.types = {column: kind for column, kind in self.types.items() if not kind.endswith("f16")}
+        other.rows = {id: {column: row[column] for column in other.types} for id, row in self.rows.items()}
+        return other
 
     def check(self, reads):
         for reader, read in reads.items():

@@ -187,6 +187,35 @@ def test_unsigned_values_from_2_to_the_63_show_only_as_signed(node, readers, col
     Export(node, "files").check(readers.from_catalog("files"))
 
 
+def test_attributes_of_16_bit_floats_are_left_out_by_name(node, readers):
+    sparse = {"type": "{}f16", "sparse_knn": {"distance_metric": "dot_product"}}
+    schema, row = {"half": {"type": "[2]f16", "ann": True}, "terms": sparse}, {"half": [1, 2], "terms": {"a": 1}}
+    node.send("notes", schema=schema, distance_metric="dot_product", upsert_rows=[{"id": 1} | row])
+    table = readers.catalog.load_table("default.notes")
+    assert table.scan().to_arrow().to_pylist() == [{"id": 1}]
+    advice = node.command("export", "notes", "--format=iceberg").stderr
+    for name in row:
+        assert "`float16`" in table.properties[f"elacsym.omitted-column.{name}"]
+        assert f"left out `{name}`" in advice
+
+
+@pytest.mark.parametrize("change", ["widened", "added again"])
+def test_only_pyiceberg_misreads_a_tag_by_a_filter_on_a_column_that_changed_since(node, readers, change):
+    node.send("items", upsert_rows=[{"id": 1, "price": 1}, {"id": 2}, {"id": 3, "price": 4}])
+    node.run("items", "snapshots", name="before")
+    if change == "added again":
+        node.send("items", schema={"price": {"drop": True}})
+    node.send("items", schema={"price": "float" if change == "widened" else "int"})
+    table = readers.catalog.load_table("default.items")
+    id = table.snapshot_by_name("before").snapshot_id
+    assert len(table.scan("price > 1", snapshot_id=id).to_arrow()) == 0
+    assert table.scan(snapshot_id=id).to_arrow()["price"].to_pylist() == [1, None, 4]
+    assert readers.polars(table, snapshot_id=id).filter(pl.col("price") > 1).collect()["id"].to_list() == [3]
+    assert readers.sql.sql(f"SELECT id FROM elacsym.default.items AT (VERSION => {id}) WHERE price > 1").fetchall() == [
+        (3,)
+    ]
+
+
 def test_loading_a_table_with_a_percent_deleted_writes_under_a_byte_a_row(node, readers, n_rows):
     rng, file = np.random.default_rng(1), io.BytesIO()
     pq.write_table(pa.table({"id": np.arange(n_rows), "year": rng.integers(1900, 2030, n_rows)}), file)

@@ -274,6 +274,36 @@ async fn table_of_a_branch_outlives_its_source() {
 }
 
 #[tokio::test]
+async fn listings_come_in_pages_of_the_wanted_size_only_with_a_token() {
+    let rig = Rig::new();
+    for name in ["a", "b", "c"] {
+        rig.write_to(name, books(0..1, 1)).await;
+    }
+    for (path, field) in [
+        (TABLES, "identifiers"),
+        ("/iceberg/v1/namespaces", "namespaces"),
+    ] {
+        let whole = rig.get(&format!("{path}?pageSize=1")).await;
+        let names = whole[field].as_array().expect("names");
+        assert!(names.len() >= 3, "{whole}");
+        for size in [1, 2, 3, 5_000] {
+            let mut token = json!("");
+            for chunk in names.chunks(size) {
+                let after = token.as_str().expect("a further page");
+                let page = rig
+                    .get(&format!("{path}?pageToken={after}&pageSize={size}"))
+                    .await;
+                assert_eq!(page[field], json!(chunk));
+                token = page["next-page-token"].clone();
+            }
+            assert_eq!(token, Value::Null, "{path} by {size}");
+        }
+        let without_room = format!("{path}?pageToken=&pageSize=0");
+        assert_eq!(rig.call("GET", &without_room, Value::Null).await.0, 400);
+    }
+}
+
+#[tokio::test]
 async fn store_in_memory_has_no_tables() {
     let rig = Rig::new();
     rig.write(books(0..1, 1)).await;

@@ -10,7 +10,7 @@ use super::action::Action;
 use super::tenant::Tenant;
 use crate::engine::describe::{Description, Stats};
 use crate::engine::{
-    Distribution, IcebergTable, Operation, UnsignedValues, WarmProgress, after_commit,
+    Distribution, IcebergOptions, IcebergTable, Operation, WarmProgress, after_commit,
 };
 use crate::error::Result;
 use crate::query::reply::SubqueryResult;
@@ -58,10 +58,10 @@ impl Tenant {
     }
 
     /// Stores the metadata of the namespace's Iceberg table. Needs [`Action::Inspect`], since readers of the files see every row.
-    pub fn iceberg_table(&self, unsigned: UnsignedValues) -> Call<'_, IcebergTable> {
+    pub fn iceberg_table(&self, options: impl Into<IcebergOptions>) -> Call<'_, IcebergTable> {
         self.perform(
             Action::Inspect,
-            self.engine().iceberg_table(self.name(), unsigned),
+            self.engine().iceberg_table(self.name(), options.into()),
         )
     }
 

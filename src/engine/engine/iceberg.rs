@@ -7,7 +7,7 @@ use futures::FutureExt;
 use super::{Engine, Operation, Report};
 use crate::boxed;
 use crate::error::Result;
-use crate::history::iceberg::{self, IcebergTable, UnsignedValues};
+use crate::history::iceberg::{self, IcebergOptions, IcebergTable};
 use crate::maintain;
 use crate::types::NamespaceName;
 
@@ -19,10 +19,10 @@ impl Engine {
     pub async fn iceberg_table(
         &self,
         name: &NamespaceName,
-        unsigned: UnsignedValues,
+        options: IcebergOptions,
     ) -> Result<IcebergTable> {
         let load = |namespace| async move {
-            let table = iceberg::load_table(&namespace, unsigned).await;
+            let table = iceberg::load_table(&namespace, options).await;
             table.inspect_err(|error| maintain::consider_repair(&namespace, error))
         };
         self.with_namespace(name, load).await

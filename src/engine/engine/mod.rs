@@ -51,8 +51,9 @@ pub use self::watch::Progress;
 pub use self::widen::Widener;
 pub use crate::catalog::ReapReport;
 pub use crate::format::backup::Backup;
+pub use crate::format::iceberg::Float16Columns;
 pub use crate::history::backup::{BackupList, BackupReport};
-pub use crate::history::iceberg::{IcebergTable, UnsignedValues};
+pub use crate::history::iceberg::{IcebergOptions, IcebergTable, UnsignedValues};
 pub use crate::history::{
     Commits, CopyReport, Location, Merge, MergeReport, OnConflict, Undo, UndoReport, Version,
     Versions,

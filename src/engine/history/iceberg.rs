@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::boxed;
 use crate::error::{Code, Error, ErrorKind, Fact, Result};
 use crate::filter::RowMask;
-use crate::format::iceberg::{self, Contents, File, Snapshot, Table};
+use crate::format::iceberg::{self, Contents, File, Float16Columns, Snapshot, Table};
 use crate::format::path;
 use crate::format::segment::{Footer, ICEBERG_LEVEL};
 use crate::lsm::checkpoint::{MERGE_BASE, is_merge_head};
@@ -38,6 +38,24 @@ pub enum UnsignedValues {
     Wrapped,
 }
 
+/// The treatment of values that Iceberg has no type for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IcebergOptions {
+    /// The treatment of unsigned integers from 2^63.
+    pub unsigned: UnsignedValues,
+    /// The treatment of attributes with 16-bit floats.
+    pub float16: Float16Columns,
+}
+
+impl From<UnsignedValues> for IcebergOptions {
+    fn from(unsigned: UnsignedValues) -> Self {
+        Self {
+            unsigned,
+            float16: Float16Columns::Omitted,
+        }
+    }
+}
+
 /// The stored metadata of a table.
 #[derive(Debug, Clone)]
 pub struct IcebergTable {
@@ -53,7 +71,7 @@ pub struct IcebergTable {
 #[boxed]
 pub(crate) async fn load_table(
     namespace: &Arc<Namespace>,
-    unsigned: UnsignedValues,
+    options: IcebergOptions,
 ) -> Result<IcebergTable> {
     let bucket = &namespace.shared.bucket;
     if bucket.kind() == StoreKind::Memory {
@@ -64,7 +82,7 @@ pub(crate) async fn load_table(
     let (checkpoint, state) = retained_checkpoint(namespace).await?;
     let view = flushed_view(namespace, &state, checkpoint.seq);
     let mut table = Table {
-        current: store_snapshot(namespace, &view, state.seq, unsigned).await?,
+        current: store_snapshot(namespace, &view, state.seq, options).await?,
         tags: Vec::new(),
         omitted_tags: Vec::new(),
     };
@@ -77,7 +95,7 @@ pub(crate) async fn load_table(
         tags.push(async move {
             (
                 name.clone(),
-                store_tag(namespace, name, *snapshot, unsigned).await,
+                store_tag(namespace, name, *snapshot, options).await,
             )
         });
     }
@@ -164,7 +182,7 @@ async fn store_tag(
     namespace: &Arc<Namespace>,
     name: &str,
     snapshot: lsm::Snapshot,
-    unsigned: UnsignedValues,
+    options: IcebergOptions,
 ) -> Result<Snapshot> {
     if name == Table::MAIN_BRANCH {
         return Err(Error::invalid("Iceberg reserves this name"));
@@ -174,7 +192,7 @@ async fn store_tag(
         &namespace.snapshot_state(snapshot).await?,
         snapshot.seq,
     );
-    store_snapshot(namespace, &view, snapshot.manifest, unsigned).await
+    store_snapshot(namespace, &view, snapshot.manifest, options).await
 }
 
 #[boxed]
@@ -182,9 +200,9 @@ async fn store_snapshot(
     namespace: &Namespace,
     view: &View,
     manifest: WalSeq,
-    unsigned: UnsignedValues,
+    options: IcebergOptions,
 ) -> Result<Snapshot> {
-    check_readable(namespace, view, unsigned).await?;
+    check_readable(namespace, view, options.unsigned).await?;
     let mut live_masks = Vec::new();
     for segment in &view.state.segments {
         let deleted_rows = namespace.read_deletions(segment).await;
@@ -210,6 +228,7 @@ async fn store_snapshot(
                 hidden_rows,
                 manifest,
                 written_at,
+                float16: options.float16,
             },
         )
     };

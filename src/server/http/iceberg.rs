@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::RawPathParams;
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
-use elacsym_api::wire::iceberg::{self, parse_schema};
+use elacsym_api::wire::iceberg::{self, Page, parse_schema};
 use elacsym_api::wire::namespace::metadata::ListRequest;
 use elacsym_api::wire::parameters::Parameters;
 use elacsym_api::{Action, Caller, Tenant};
@@ -14,7 +14,6 @@ use super::error::Reply;
 use crate::error::Error;
 use crate::types::NamespaceName;
 
-const PAGE_TABLES: usize = 1_000;
 /// The most tables for a client that does not ask for pages.
 const UNPAGED_TABLES_MAX: usize = 100_000;
 
@@ -27,7 +26,8 @@ pub(super) async fn config(caller: Caller) -> Reply<Json<Value>> {
 /// `GET /iceberg/v1/namespaces`.
 pub(super) async fn schemas(caller: Caller, parameters: Parameters) -> Reply<Json<Value>> {
     caller.check_any_namespace(Action::Inspect)?;
-    Ok(Json(iceberg::schemas(parameters.text("parent"))?))
+    let page = Page::parse(&parameters)?.unwrap_or(Page::FIRST);
+    Ok(Json(iceberg::schemas(parameters.text("parent"), page)?))
 }
 
 /// `GET /iceberg/v1/namespaces/{name}`.
@@ -48,15 +48,14 @@ pub(super) async fn tables(
     parameters: Parameters,
 ) -> Reply<Json<Value>> {
     caller.check_any_namespace(Action::Inspect)?;
-    let (schema, token) = (schema_name(&path), parameters.text("pageToken"));
+    let schema = schema_name(&path);
     parse_schema(schema)?;
+    let wanted_page = Page::parse(&parameters)?;
+    let first_page = wanted_page.unwrap_or(Page::FIRST);
     let mut request = ListRequest {
         prefix: String::new(),
-        after: token
-            .filter(|token| !token.is_empty())
-            .map(NamespaceName::parse)
-            .transpose()?,
-        page_size: PAGE_TABLES,
+        after: first_page.after.map(NamespaceName::parse).transpose()?,
+        page_size: first_page.size,
     };
     let mut tables = Vec::new();
     while tables.len() < UNPAGED_TABLES_MAX {
@@ -67,7 +66,7 @@ pub(super) async fn tables(
                 .map(|name| json!({"namespace": [schema], "name": name.as_str()})),
         );
         request.after = page.next_after;
-        if token.is_some() || request.after.is_none() {
+        if wanted_page.is_some() || request.after.is_none() {
             let next_token = request.after.as_ref().map(NamespaceName::as_str);
             return Ok(Json(
                 json!({"identifiers": tables, "next-page-token": next_token}),
@@ -82,12 +81,12 @@ pub(super) async fn tables(
 
 /// `GET /iceberg/v1/namespaces/{name}/tables/{ns}`. `HEAD` only checks that the table exists.
 pub(super) async fn table(tenant: Tenant, method: Method, path: RawPathParams) -> Reply {
-    let unsigned = parse_schema(schema_name(&path))?;
+    let options = parse_schema(schema_name(&path))?;
     if method == Method::HEAD {
         tenant.describe().await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Ok(Json(iceberg::table(&tenant.iceberg_table(unsigned).await?)).into_response())
+    Ok(Json(iceberg::table(&tenant.iceberg_table(options).await?)).into_response())
 }
 
 fn schema_name(path: &RawPathParams) -> &str {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use serde_json::{Value, json};
 
 use super::avro::{Encoder, optional, record, required};
-use super::schema::attributes;
+use super::schema::{Float16Columns, columns};
 use crate::format::segment::{ID_FIELD_ID, column_id};
 use crate::lsm::Segment;
 use crate::types::{Bound, NamespaceSchema};
@@ -52,7 +52,11 @@ pub(super) struct ManifestEntry {
 }
 
 /// The statistics of a segment's id and of its attributes that have some.
-pub(super) fn column_stats(segment: &Segment, schema: &NamespaceSchema) -> Vec<ColumnStats> {
+pub(super) fn column_stats(
+    segment: &Segment,
+    schema: &NamespaceSchema,
+    float16: Float16Columns,
+) -> Vec<ColumnStats> {
     let column = |field_id, nulls, min: Option<&Bound>, max: Option<&Bound>| ColumnStats {
         field_id,
         nulls,
@@ -64,7 +68,7 @@ pub(super) fn column_stats(segment: &Segment, schema: &NamespaceSchema) -> Vec<C
         },
     };
     let stats = &segment.stats;
-    let attributes = attributes(schema).into_iter().filter_map(|(_, attribute)| {
+    let attributes = columns(schema, float16).filter_map(|(_, attribute)| {
         let stats = stats.attribute(attribute.id)?;
         Some(column(
             column_id(attribute.id),
@@ -105,6 +109,7 @@ pub(super) fn encode_manifest(
     files: &[FileEntry],
     snapshot_id: i64,
     seq: u64,
+    schema_id: u32,
     schema: &Value,
 ) -> Vec<u8> {
     let mut out = Encoder::default();
@@ -168,6 +173,7 @@ pub(super) fn encode_manifest(
     };
     let metadata = [
         ("schema", schema.to_string()),
+        ("schema-id", schema_id.to_string()),
         ("partition-spec", "[]".to_owned()),
         ("partition-spec-id", "0".to_owned()),
         ("format-version", "3".to_owned()),

@@ -12,6 +12,6 @@ mod schema;
 mod snapshot;
 mod table;
 
-pub use schema::{is_outdated, large_unsigned_column};
+pub use schema::{Float16Columns, is_outdated, large_unsigned_column};
 pub use snapshot::{Contents, File, Snapshot};
 pub use table::Table;

@@ -7,13 +7,14 @@ use xxhash_rust::xxh3::Xxh3;
 use super::manifests::{
     Content, FileEntry, ManifestEntry, column_stats, encode_list, encode_manifest, vector_stats,
 };
-use super::{puffin, schema};
+use super::puffin;
+use super::schema::{self, Float16Columns};
 use crate::format::{deletions, path};
 use crate::lsm::Checkpoint;
 use crate::types::{NamespaceId, Timestamp, WalSeq};
 
 /// Part of every snapshot's id. Raise it with any change of the encoding, so that no key gets two contents.
-const ENCODING_VERSION: u8 = 1;
+const ENCODING_VERSION: u8 = 2;
 
 /// The documents that a snapshot shows.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct Contents {
     pub manifest: WalSeq,
     /// The time of that manifest's state.
     pub written_at: Timestamp,
+    /// Whether attributes with 16-bit floats are among the columns.
+    pub float16: Float16Columns,
 }
 
 /// An object to store.
@@ -46,7 +49,10 @@ pub struct Snapshot {
     pub(super) manifest: WalSeq,
     pub(super) seq: WalSeq,
     pub(super) written_at: Timestamp,
-    pub(super) fields: Vec<Value>,
+    pub(super) schema_id: u32,
+    pub(super) schema: Value,
+    /// The attributes that are left out for their type.
+    pub(super) omitted_columns: Vec<String>,
     /// The rows of its data files, hidden ones included.
     pub(super) stored_rows: u64,
     list_url: String,
@@ -62,7 +68,7 @@ impl Snapshot {
             segments,
             ..
         } = &contents.checkpoint;
-        let fields = schema::fields(schema);
+        let fields = schema::fields(schema, contents.float16);
         let id = snapshot_id(root, contents, &fields);
         let mut files = Vec::new();
         let mut add_file = |suffix: &str, bytes: Vec<u8>| {
@@ -94,12 +100,12 @@ impl Snapshot {
                 url: data_url,
                 rows: segment.rows,
                 bytes: segment.parquet.bytes,
-                columns: column_stats(segment, schema),
+                columns: column_stats(segment, schema, contents.float16),
                 vector: None,
             });
         }
         let total_rows = |files: &[FileEntry]| files.iter().map(|file| file.rows).sum::<u64>();
-        let struct_type = json!({"type": "struct", "fields": fields});
+        let (schema_id, struct_type) = schema::with_fields(&fields);
         let mut manifests = Vec::new();
         for (content, suffix, entries) in [
             (Content::Data, "data.avro", &data_files),
@@ -108,7 +114,7 @@ impl Snapshot {
             if !entries.is_empty() {
                 let (url, bytes) = add_file(
                     suffix,
-                    encode_manifest(content, entries, id, seq.0, &struct_type),
+                    encode_manifest(content, entries, id, seq.0, schema_id, &struct_type),
                 );
                 manifests.push(ManifestEntry {
                     url,
@@ -137,7 +143,9 @@ impl Snapshot {
             manifest: contents.manifest,
             seq: *seq,
             written_at: contents.written_at,
-            fields,
+            schema_id,
+            schema: struct_type,
+            omitted_columns: schema::omitted_columns(schema, contents.float16),
             stored_rows,
             list_url,
             summary,
@@ -145,14 +153,14 @@ impl Snapshot {
     }
 
     /// The entry in the table's list of snapshots.
-    pub(super) fn to_json(&self, schema_id: usize) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         json!({
             "snapshot-id": self.id,
             "sequence-number": self.seq.0,
             "timestamp-ms": self.written_at.0,
             "manifest-list": self.list_url,
             "summary": self.summary,
-            "schema-id": schema_id,
+            "schema-id": self.schema_id,
             "first-row-id": 0,
             "added-rows": self.stored_rows,
         })
