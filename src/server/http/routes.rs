@@ -96,13 +96,13 @@ pub(super) fn router() -> Router<AppState> {
     let reserved_routes = unserved::RESERVED_PATHS
         .into_iter()
         .fold(table().router, |router, path| {
-            router.route(path, any(unserved::not_implemented))
+            router.route(path, any(unserved::outdated_client))
         });
-    // Other methods on these paths are not implemented yet.
+    // Early clients write and delete with other methods on these paths.
     let router = [EXPORT, EXPORT_PAGES]
         .into_iter()
         .fold(reserved_routes, |router, path| {
-            router.route(path, any(unserved::not_implemented))
+            router.route(path, any(unserved::outdated_client))
         });
     router
         .fallback(unserved::no_such_route)
@@ -299,7 +299,7 @@ fn table() -> Table {
             .query("format", &one_of(&["ndjson", "json", "csv", "tsv", "parquet", "arrow", "feather", "npy", "fvecs"]))
             .query("header", &flag()).query("quoting", &one_of(&["double", "backslash", "none"])).query("column", &text())
             .query("exclude", &text()).query("path", &text()).query("set", &text()).query("json", &text()).query("object", &text())
-            .query("row_offset", &at_least(0)).query("long_text", &one_of(&["refuse", "unfilter"]))
+            .query("row_offset", &at_least(0)).query("long_text", &one_of(&["refuse", "unfilter"])).query("require", &text())
             .query("dry_run", &flag()).idempotent().file("application/x-ndjson").file("application/json").file("text/csv")
             .file("application/vnd.apache.parquet").file("application/vnd.apache.arrow.stream").reply::<LoadReply>(200)
         }
@@ -377,14 +377,14 @@ fn table() -> Table {
         GET ICEBERG_CONFIG, Key, iceberg::config, "icebergConfig", "Returns the configuration of a client (Iceberg)." {
             .query("warehouse", &text()).reply::<Map<String, Value>>(200)
         }
-        GET ICEBERG_SCHEMAS, Key, iceberg::schemas, "icebergSchemas", "Lists `default` and `signed` (Iceberg)." {
-            .query("parent", &text()).reply::<Map<String, Value>>(200)
+        GET ICEBERG_SCHEMAS, Key, iceberg::schemas, "icebergSchemas", "Lists `default` and its variants (Iceberg)." {
+            .query("parent", &text()).query("pageToken", &text()).query("pageSize", &range(1, 2_147_483_647)).reply::<Map<String, Value>>(200)
         }
-        GET ICEBERG_SCHEMA, Key, iceberg::schema, "icebergSchema", "Describes `default` or `signed` (Iceberg)." {
+        GET ICEBERG_SCHEMA, Key, iceberg::schema, "icebergSchema", "Describes `default` or a variant (Iceberg)." {
             .reply::<Map<String, Value>>(200)
         }
         GET ICEBERG_TABLES, Key, iceberg::tables, "icebergTables", "Lists the namespaces as tables (Iceberg)." {
-            .query("pageToken", &text()).reply::<Map<String, Value>>(200)
+            .query("pageToken", &text()).query("pageSize", &range(1, 2_147_483_647)).reply::<Map<String, Value>>(200)
         }
         GET ICEBERG_TABLE, InPath(Inspect), iceberg::table, "icebergTable", "Returns the metadata of a namespace's table (Iceberg)." {
             .reply::<Map<String, Value>>(200)

@@ -4,16 +4,21 @@ use axum::extract::{MatchedPath, Request};
 use axum::http::StatusCode;
 
 use super::error::Problem;
-use crate::error::{Code, Error, ErrorKind};
+use crate::error::{Code, Error, ErrorKind, Fact};
 
-/// Paths reserved for a later version, from turbopuffer's API.
+/// Paths of the first version of turbopuffer's API, which only early clients use.
 pub(super) const RESERVED_PATHS: [&str; 2] =
     ["/v1/namespaces/{ns}/query", "/v1/namespaces/{ns}/vectors"];
 
-/// 501, naming the feature by its path.
-pub(super) async fn not_implemented(path: MatchedPath, request: Request) -> Problem {
+/// 501, naming the route and what replaces it.
+pub(super) async fn outdated_client(path: MatchedPath, request: Request) -> Problem {
     let feature = format!("{} {}", request.method(), path.as_str());
-    Error::not_supported(&feature).into()
+    let message = format!(
+        "`{feature}` is not supported: write to and delete `/v2/namespaces/{{ns}}`, and query `/v2/namespaces/{{ns}}/query`, or \
+         upgrade the turbopuffer client, to 0.5 or newer for Python and 0.10 or newer for TypeScript"
+    );
+    let error = Error::new(ErrorKind::InvalidRequest, Code::NotSupported, message);
+    error.with_fact(Fact::Feature(feature)).into()
 }
 
 /// 404 for an unknown path.

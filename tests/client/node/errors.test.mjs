@@ -61,6 +61,7 @@ test("an unsupported route is 501 without retries, and an unknown one is 404", a
     const error = await refused(client.get(path), sdk.InternalServerError, "not supported", path);
     assert.equal(error.status, 501, path);
     assert.equal(error.error.type, "not_supported", path);
+    assert.match(error.message, /\/v2\/namespaces.*0\.10 or newer for TypeScript/);
   }
   assert.ok(Date.now() - began < HASTE_MS, `took ${Date.now() - began} ms`);
   await refused(client.get("/v9/nothing"), sdk.NotFoundError, "no such route");
