@@ -1,8 +1,7 @@
-"""The examples of docs/grpc.md as printed, Node's client, TLS, and the flags that choose ports and stores."""
+"""The nginx example of docs/grpc.md, Node's client, TLS, and the flags that choose ports and stores."""
 
 import os
 import ssl
-import sys
 import urllib.request
 
 import grpc
@@ -13,14 +12,6 @@ from grpc_health.v1.health_pb2_grpc import HealthStub
 from processes import BINARY, Server, eventually, free_address
 
 DEFAULT_ADDRESS = "127.0.0.1:50051"
-
-
-def test_manual_examples_write_and_query_by_reflection_and_with_generated_python(processes, server):
-    output = processes.run(["bash", "-ec", manual_block("grpc.md", "sh").replace(DEFAULT_ADDRESS, server.address)])
-    for text in ("elacsym.v1.AdminService", "vecstore.VecStoreService", "grpc.health.v1.Health", '"Emma"'):
-        assert text in output
-    program = manual_block("grpc.md", "python").replace(DEFAULT_ADDRESS, server.address)
-    assert "1 0.0 Emma" in processes.run([sys.executable, "-c", program], {"PYTHONPATH": os.environ["PYTHONPATH"]})
 
 
 def test_node_client_loads_queries_and_reads_an_error(processes, server):

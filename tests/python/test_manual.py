@@ -1,26 +1,114 @@
-"""The examples of the manual and the notebook run as printed."""
+"""The code blocks of the guides run in their printed order, in one empty folder, and so does the notebook."""
 
-import pathlib
-import re
+import os
+import sys
 
 import nbclient
 import nbformat
+import pytest
+from guide import ROOT, Reader, blocks
+from mock_models import FACT, MockModels
 
-ROOT = pathlib.Path(__file__).parents[2]
+# The pages that have code blocks and are not followed here.
+OTHER_PAGES = {
+    "analytics": "tests/analytics/test_manual.py follows it",
+    "grpc": "tests/protocols/test_manual.py follows it",
+    "embedding": "its blocks are the engine's doctests",
+    **dict.fromkeys(
+        ["commands", "configuration", "errors", "maintenance", "mcp", "monitoring", "operating", "recovery", "scaling"]
+        + ["deployment", "security", "stores", "testing", "troubleshooting"],
+        "a reference, whose blocks are separate forms for an operator's own store, cluster or clone",
+    ),
+}
+GUIDES = {"getting-started", "models", "python", "frameworks", "applications"}
+BUILD_AND_SERVE = "cargo run --release -- serve"
 
 
-def examples(page):
-    return re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
+@pytest.fixture
+def models():
+    with MockModels() as models:
+        yield models
 
 
-def test_examples_of_the_manual_run(start):
-    # The others need a bucket or a cluster.
-    scripts = [text for text in examples("README.md") + examples("docs/python.md") if "s3://" not in text]
-    assert len(scripts) > 4
-    process = start("\n".join(scripts))
-    output = process.communicate(timeout=120)[0]
-    assert process.returncode == 0, output
-    assert output.startswith("[Row(id=1, $dist=0.006")
+@pytest.fixture
+def embed_flags(tmp_path, models):
+    """`--embed` downloads no model if the settings have one of its name."""
+    settings = tmp_path / "default.toml"
+    settings.write_text(f'[[models]]\nname = "local/all-MiniLM-L6-v2"\nurl = "{models.url}"\ndims = 384\n')
+    return f"--embed --config {settings}"
+
+
+@pytest.fixture
+def reader(tmp_path, capsys, models):
+    environment = {
+        "PYTHONPATH": os.environ["PYTHONPATH"],
+        "PYTEST_PLUGINS": os.environ["PYTEST_PLUGINS"],
+        "OPENAI_BASE_URL": models.url,
+        "OPENAI_API_KEY": "mock",
+        "COHERE_API_KEY": "mock",
+        "HAYSTACK_TELEMETRY_ENABLED": "False",
+        "MEM0_TELEMETRY": "False",
+    }
+    with Reader(tmp_path, [sys.executable, "-m", "elacsym"], capsys, environment=environment) as reader:
+        yield reader
+
+
+def test_each_page_with_code_is_a_guide_or_is_listed_with_its_reason():
+    pages = {page.stem for page in (ROOT / "docs").glob("*.md") if blocks(f"docs/{page.name}")}
+    assert pages == GUIDES | OTHER_PAGES.keys()
+
+
+def test_readme(reader, embed_flags):
+    outputs = reader.follow("README.md", {f"{BUILD_AND_SERVE} --demo": f"elacsym serve --demo {embed_flags}"})
+    assert outputs[-1].startswith("[Row(id=1, $dist=0.006")
+
+
+def test_getting_started(reader):
+    outputs = reader.follow("docs/getting-started.md", {BUILD_AND_SERVE: "elacsym serve"})
+    assert "The Waves" in outputs[2]
+    assert "The Sea" in outputs[-1]
+    assert (reader.folder / "books.parquet").exists()
+
+
+def test_models(reader, models, embed_flags):
+    hosted = dict.fromkeys(["https://api.openai.com/v1", "https://api.cohere.com/v2"], models.url)
+    local = {"serve --embed": f"serve {embed_flags}", 'api = "local"': f'url = "{models.url}"'}
+    outputs = reader.follow("docs/models.md", hosted | local)
+    assert "refunded" in outputs[1]
+    # A switch to an embedding that was never added must leave the old one, also in a shell that goes on after an error.
+    (switch,) = [block for block in blocks("docs/models.md") if '"primary": true' in block.text]
+    pasted = switch.text.replace("text_e5", "absent").replace("embed_text", "text_e5")
+    reader.run_shell(f"set +e\n{pasted}curl $embeddings", switch.place)
+    assert '"backfill":"complete"' in reader.output
+
+
+def test_python_and_then_frameworks(reader):
+    untested = {
+        'elacsym.open("s3://': "needs a bucket; test_ray.py opens one on MinIO",
+        "import elacsym.ray": "needs a bucket and a cluster; test_ray.py loads into MinIO",
+    }
+    assert any("1 passed" in output for output in reader.follow("docs/python.md", untested=untested))
+    reader.follow("docs/frameworks.md")
+
+
+def test_applications(reader):
+    # These applications need an older client than the other tests do.
+    reader.use_python(os.environ["APPLICATIONS_PYTHON"])
+    untested = {"image: REGISTRY": "needs Docker and GitHub Actions", "vectordbbench": "a benchmark of 100,000 vectors"}
+    outputs = reader.follow("docs/applications.md", untested=untested)
+    assert any("1 passed" in output for output in outputs)
+    assert FACT in outputs[-1]
+    others = """
+for scope in ({"run_id": "monday"}, {"agent_id": "waiter"}):
+    assert memory.search("tea", filters=scope)["results"] == []
+    (added,) = memory.add("Bob likes green tea.", **scope)["results"]
+    assert [found["id"] for found in memory.get_all(filters=scope)["results"]] == [added["id"]]
+    memory.update(added["id"], "Likes black tea")
+    assert memory.get(added["id"])["memory"] == "Likes black tea"
+    memory.delete_all(**scope)
+    assert memory.get_all(filters=scope)["results"] == []
+"""
+    reader.run_python(others, "mem0's other calls")
 
 
 def test_notebook_runs():

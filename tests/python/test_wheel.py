@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from test_manual import ROOT, examples
+from guide import ROOT, blocks
 
 TEST_OF_A_USER = """
 import turbopuffer
@@ -19,7 +19,7 @@ def test_search(elacsym_server):
 
 @pytest.mark.parametrize("source", ["wheel", "git"])
 def test_example_command_and_fixture_work_after_an_install(tmp_path, source):
-    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    environment = {name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "PYTEST_PLUGINS")}
 
     def run(program, *arguments):
         command = [tmp_path / "venv/bin" / program, *arguments]
@@ -29,7 +29,8 @@ def test_example_command_and_fixture_work_after_an_install(tmp_path, source):
 
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     run("pip", "install", os.environ["WHEEL"] if source == "wheel" else f"git+{ROOT.as_uri()}")
-    assert run("python", "-c", examples("README.md")[0]).startswith("[Row(id=1, $dist=0.006")
+    example = next(block.text for block in blocks("README.md") if block.language == "python")
+    assert run("python", "-c", example).startswith("[Row(id=1, $dist=0.006")
     assert '"id":1' in run("elacsym", "export", "books", "--storage-url", "./data").replace(" ", "")
     run("pip", "install", "pytest", "turbopuffer")
     (tmp_path / "test_user.py").write_text(TEST_OF_A_USER)

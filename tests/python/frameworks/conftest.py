@@ -1,6 +1,4 @@
 import os
-import pathlib
-import re
 import socket
 import uuid
 
@@ -9,8 +7,6 @@ import pytest
 
 # Haystack reads this when it is imported.
 os.environ["HAYSTACK_TELEMETRY_ENABLED"] = "False"
-
-MANUAL = pathlib.Path(__file__).parents[3] / "docs" / "frameworks.md"
 
 
 @pytest.fixture(autouse=True)
@@ -42,17 +38,3 @@ def location(request, shared_server):
 @pytest.fixture
 def namespace_name():
     return uuid.uuid4().hex
-
-
-@pytest.fixture
-def run_example(tmp_path, monkeypatch, capsys):
-    """Runs the code under a heading of the manual, and checks that it prints what the manual says."""
-
-    def run(heading):
-        section = MANUAL.read_text().split(f"\n## {heading}\n")[1]
-        code, output = re.search(r"```python\n(.*?)```\s*```text\n(.*?)```", section, re.DOTALL).groups()
-        monkeypatch.chdir(tmp_path)
-        exec(compile(code, MANUAL, "exec"), {"__name__": "__main__"})
-        assert capsys.readouterr().out == output
-
-    return run

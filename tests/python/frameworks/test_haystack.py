@@ -98,10 +98,6 @@ class TestAsyncStore(
             await document_store.write_documents_async([Document(id="1")])
 
 
-def test_example_runs_as_printed(run_example):
-    run_example("Haystack")
-
-
 VALUES = [
     *(None, True, False, 0, -0.0, 1, 1.0, 1.5, -3, 2**53 - 1, 2**53, 2**53 + 1, -(2**53) - 1, -(2**70), 10**400, 1e300),
     *(math.inf, -math.inf, "", "1", "a", "é\n\0", "\ud800", "x" * 5000, "x" * 5001, [], [1], [1.0], ["a", None, [2]]),

@@ -55,10 +55,6 @@ def search(store, **fields):
     return store.query(VectorStoreQuery(**{"similarity_top_k": 10, "query_embedding": [1.0, 0.0], **fields}))
 
 
-def test_example_runs_as_printed(run_example):
-    run_example("LlamaIndex")
-
-
 def test_nodes_come_back_unchanged(store, monkeypatch):
     monkeypatch.setattr(collection, "PAGE_ROWS", 2)
     nodes = [
