@@ -414,11 +414,16 @@ impl ModelSettings {
                 );
             }
         }
-        require(
-            self.api_key_env.is_none() || self.api_key.is_some(),
-            "api_key_env",
-            "names a variable that is unset or empty",
-        );
+        if let Some(variable) = &self.api_key_env {
+            let problem = if is_variable_name(variable) {
+                format!(
+                    "names a variable that is unset or empty: set `{variable}` to the provider's key"
+                )
+            } else {
+                "names a variable that is unset or empty, and looks like a key: expected a name such as `OPENAI_API_KEY`".to_owned()
+            };
+            require(self.api_key.is_some(), "api_key_env", &problem);
+        }
         require(
             self.api_key.iter().all(|key| is_printable(key.expose())),
             "api_key",
@@ -485,6 +490,16 @@ impl ModelSettings {
         }
         violations
     }
+}
+
+/// Whether a text reads as the name of a variable, and so may be quoted: short words in one letter case. Keys have long runs.
+fn is_variable_name(text: &str) -> bool {
+    const WORD_BYTES_MAX: usize = 15;
+    let is_upper = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit();
+    text.split('_').all(|word| {
+        word.len() <= WORD_BYTES_MAX
+            && (word.bytes().all(is_upper) || word.bytes().all(|byte| byte.is_ascii_lowercase()))
+    })
 }
 
 /// Whether a name can be part of both a URL and a path, and stays within its folder.

@@ -76,6 +76,10 @@ fn invalid_models_are_refused_without_quoting_secrets() {
             "names a variable that is unset",
         ),
         (
+            format!("{ENTRY}api_key_env = \"E5_API_KEY\""),
+            "unset or empty: set `E5_API_KEY`",
+        ),
+        (
             format!("{ENTRY}api_key = \"hunter2 x\""),
             "`models.0.api_key` is invalid",
         ),
