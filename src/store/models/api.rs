@@ -27,10 +27,10 @@ pub(super) fn embed_request(
 ) -> Value {
     let model = settings.provider_name();
     let (mut body, dims_field) = match settings.api {
-        ModelApi::Openai | ModelApi::Local => (
-            json!({"model": model, "input": texts, "encoding_format": "float"}),
-            "dimensions",
-        ),
+        // Without `encoding_format`: floats are the default, and Voyage refuses to be told so.
+        ModelApi::Openai | ModelApi::Local => {
+            (json!({"model": model, "input": texts}), "dimensions")
+        }
         ModelApi::Cohere => {
             let input_type = match role {
                 TextRole::Query => "search_query",
@@ -60,7 +60,7 @@ struct OpenaiResponse {
 
 #[derive(Deserialize)]
 struct OpenaiEmbedding {
-    index: usize,
+    index: Option<usize>,
     embedding: Vec<f32>,
 }
 
@@ -97,7 +97,12 @@ pub(super) fn parse_vectors(
     let (vectors, tokens) = match api {
         ModelApi::Openai | ModelApi::Local => {
             let OpenaiResponse { data, usage } = parse(body)?;
-            let vectors = data.into_iter().map(|item| (item.index, item.embedding));
+            // Gemini leaves out an index of 0. Results that all lack theirs are in the order of the texts.
+            let has_indexes = data.iter().any(|item| item.index.is_some());
+            let vectors = data.into_iter().enumerate().map(|(position, item)| {
+                let default_index = if has_indexes { 0 } else { position };
+                (item.index.unwrap_or(default_index), item.embedding)
+            });
             let tokens = usage["prompt_tokens"]
                 .as_f64()
                 .or(usage["total_tokens"].as_f64());

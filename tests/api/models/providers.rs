@@ -23,7 +23,7 @@ async fn each_api_gets_its_own_form_with_prefixes_and_dimensions() {
     })
     .await;
     let cohere = |text: &str, kind: &str| json!({"model": "small", "texts": [text], "input_type": kind, "embedding_types": ["float"], "truncate": "END", "output_dimension": 4});
-    let openai = |text: &str| json!({"model": "small", "input": [text], "encoding_format": "float", "dimensions": 4});
+    let openai = |text: &str| json!({"model": "small", "input": [text], "dimensions": 4});
     for (name, model, expected) in [
         ("a", MODEL, [openai("d: red boat"), openai("q: boat")]),
         (
