@@ -326,6 +326,7 @@ impl ModelSettings {
             model: Some("Xenova/all-MiniLM-L6-v2".to_owned()),
             revision: Some("751bff37182d3f1213fa05d7196b954e230abad9".to_owned()),
             dims: 384,
+            pooling: PoolingMode::Mean,
             max_tokens: 256,
             ..Self::default()
         }

@@ -8,6 +8,7 @@ use crate::config::ModelSettings;
 #[derive(Debug)]
 pub(super) struct LocalModel {
     pub(super) fingerprint: String,
+    pub(super) warnings: Vec<String>,
 }
 
 fn refusal<T>() -> Result<T, Failure> {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use super::internal_failure;
-use super::layout::{needed_files, read_in_parts};
+use super::layout::{PROMPTS_CONFIG, needed_files, read_in_parts};
 use crate::config::ModelSettings;
 use crate::error::Error;
 use crate::models::failure::Failure;
@@ -23,6 +23,8 @@ use crate::runtime::ComputePool;
 const LISTING: &str = "listing.json";
 /// Maximum size of the hub's descriptions, bytes.
 const DESCRIPTION_BYTES_MAX: usize = 16 << 20;
+/// Maximum pages of a listing.
+const PAGES_MAX: usize = 100;
 
 /// The files of one commit.
 #[derive(Serialize, Deserialize)]
@@ -113,10 +115,37 @@ pub(super) async fn download(
             .on_disk(move || Ok(listed_file.matches(&path)))
             .await?
         {
-            download.fetch(&listing.commit, file).await?;
+            let outcome = download.fetch(&listing.commit, file).await;
+            // Earlier downloads lack this file, and must go on loading without a network.
+            if file.path != PROMPTS_CONFIG {
+                outcome?;
+            }
         }
     }
     Ok(download.folder)
+}
+
+/// The target of the link to the next page, in a `Link` header (RFC 8288).
+fn next_link(header: &str) -> Option<&str> {
+    header.split('<').find_map(|link| {
+        let (target, parameters) = link.split_once('>')?;
+        let mut parameters = parameters.split([';', ',']).map(str::trim);
+        let is_next = parameters.any(|parameter| matches!(parameter, "rel=\"next\"" | "rel=next"));
+        is_next.then_some(target)
+    })
+}
+
+/// Reads a description. Errors: `InvalidResponse`.
+async fn parse<T: DeserializeOwned>(mut response: reqwest::Response) -> Result<T, Failure> {
+    let mut bytes = Vec::new();
+    while bytes.len() <= DESCRIPTION_BYTES_MAX
+        && let Some(chunk) = response.chunk().await.map_err(connection_failure)?
+    {
+        bytes.extend_from_slice(&chunk);
+    }
+    serde_json::from_slice(&bytes).map_err(|_| {
+        Failure::InvalidResponse("expected the hub's description of the model".to_owned())
+    })
 }
 
 /// Creates the file that will be renamed to `path`. Blocks.
@@ -137,11 +166,10 @@ impl Download<'_> {
             return Ok(listing);
         }
         let api = format!("api/models/{}", self.settings.provider_name());
-        let Revision { sha } = self.describe(&format!("{api}/revision/{revision}")).await?;
+        let Revision { sha } =
+            parse(self.get(&format!("{api}/revision/{revision}")).await?).await?;
         let commit = utf8_percent_encode(&sha, NON_ALPHANUMERIC).to_string();
-        let files = self
-            .describe(&format!("{api}/tree/{commit}?recursive=true"))
-            .await?;
+        let files = self.list(&format!("{api}/tree/{commit}")).await?;
         let listing = CommitFiles { commit, files };
         // A listing that lacks the model is not kept, since a later commit may add it.
         needed_files(self.settings, |name| {
@@ -193,16 +221,24 @@ impl Download<'_> {
         }
     }
 
-    async fn describe<T: DeserializeOwned>(&self, route: &str) -> Result<T, Failure> {
-        let (mut response, mut bytes) = (self.get(route).await?, Vec::new());
-        while bytes.len() <= DESCRIPTION_BYTES_MAX
-            && let Some(chunk) = response.chunk().await.map_err(connection_failure)?
-        {
-            bytes.extend_from_slice(&chunk);
+    /// Reads all pages of a listing.
+    async fn list(&self, route: &str) -> Result<Vec<ListedFile>, Failure> {
+        let (mut files, mut query) = (Vec::new(), "recursive=true".to_owned());
+        for _ in 0..PAGES_MAX {
+            let response = self.get(&format!("{route}?{query}")).await?;
+            let mut headers = response.headers().get_all(http::header::LINK).iter();
+            let link = headers.find_map(|header| next_link(header.to_str().ok()?));
+            // Only its query is followed: a mirror may repeat the hub's address, and the key must go to no other.
+            let next_query = link.map(|link| link.split_once('?').unwrap_or_default().1.to_owned());
+            files.extend(parse::<Vec<ListedFile>>(response).await?);
+            match next_query {
+                Some(next_query) => query = next_query,
+                None => return Ok(files),
+            }
         }
-        serde_json::from_slice(&bytes).map_err(|_| {
-            Failure::InvalidResponse("expected the hub's description of the model".to_owned())
-        })
+        Err(Failure::InvalidResponse(format!(
+            "expected a listing of at most {PAGES_MAX} pages"
+        )))
     }
 
     async fn get(&self, route: &str) -> Result<reqwest::Response, Failure> {

@@ -14,6 +14,8 @@ const TOKENIZER_CONFIG: &str = "tokenizer_config.json";
 const SENTENCE_CONFIG: &str = "sentence_bert_config.json";
 const POOLING_CONFIG: &str = "1_Pooling/config.json";
 const MODULES: &str = "modules.json";
+/// The file that names the prefixes. It decides no vector, so a model loads without it.
+pub(super) const PROMPTS_CONFIG: &str = "config_sentence_transformers.json";
 /// The context of BERT, for files that state none.
 const DEFAULT_MAX_TOKENS: u64 = 512;
 /// Tokenizers without a limit state an enormous one.
@@ -30,6 +32,12 @@ pub(super) struct Layout {
     pub(super) is_normalized: bool,
     /// A step after the pooling, which only a graph with pooled output can include.
     pub(super) extra_module: Option<String>,
+    /// Whether neither the files nor the settings name the pooling.
+    is_pooling_guessed: bool,
+    /// Whether the files ask for a pooling that leaves out the prefix.
+    excludes_prefix: bool,
+    /// The prefixes that the files name, for queries and for documents.
+    prompts: [Option<String>; 2],
 }
 
 /// The ONNX file that the settings select. Errors: a description of what is missing.
@@ -68,6 +76,7 @@ pub(super) fn needed_files(
         SENTENCE_CONFIG,
         POOLING_CONFIG,
         MODULES,
+        PROMPTS_CONFIG,
     ];
     let names = names
         .map(str::to_owned)
@@ -97,7 +106,17 @@ fn read_json(folder: &Path, name: &str) -> Result<Value, String> {
     }
 }
 
-fn stated_pooling(config: &Value) -> Result<PoolingMode, String> {
+/// The prefixes for queries and for documents, under the names by which sentence-transformers looks for them.
+fn stated_prompts(config: &Value) -> [Option<String>; 2] {
+    let default_name = config["default_prompt_name"].as_str();
+    [&["query"][..], &["document", "passage", "corpus"]].map(|names| {
+        let names = names.iter().copied().chain(default_name);
+        let mut prompts = names.filter_map(|name| config["prompts"][name].as_str());
+        prompts.find(|prompt| !prompt.is_empty()).map(str::to_owned)
+    })
+}
+
+fn stated_pooling(config: &Value) -> Result<Option<PoolingMode>, String> {
     let flags = config.as_object().into_iter().flatten();
     let flags = flags.filter(|(_, is_set)| **is_set == true);
     let mut modes: Vec<&str> = flags
@@ -108,9 +127,10 @@ fn stated_pooling(config: &Value) -> Result<PoolingMode, String> {
         name => modes.extend(name.as_str()),
     }
     match modes[..] {
-        [] | ["mean_tokens" | "mean"] => Ok(PoolingMode::Mean),
-        ["cls_token" | "cls"] => Ok(PoolingMode::Cls),
-        ["lasttoken"] => Ok(PoolingMode::Last),
+        [] => Ok(None),
+        ["mean_tokens" | "mean"] => Ok(Some(PoolingMode::Mean)),
+        ["cls_token" | "cls"] => Ok(Some(PoolingMode::Cls)),
+        ["lasttoken"] => Ok(Some(PoolingMode::Last)),
         _ => Err(format!(
             "`{POOLING_CONFIG}`: expected pooling by the mean, the first or the last token, found {}",
             modes.join(" and ")
@@ -138,14 +158,21 @@ impl Layout {
             .filter_map(|module| module["type"].as_str()?.rsplit('.').next())
             .collect();
         let is_extra = |module: &&&str| !["Transformer", "Pooling", "Normalize"].contains(*module);
+        let (pooling, excludes_prefix) = match settings.pooling {
+            PoolingMode::Auto => {
+                let config = read_json(folder, POOLING_CONFIG)?;
+                (stated_pooling(&config)?, config["include_prompt"] == false)
+            }
+            mode => (Some(mode), false),
+        };
         Ok(Self {
             graph: folder.join(graph),
             tokenizer: folder.join(TOKENIZER),
             max_tokens: max_tokens.unwrap_or(DEFAULT_MAX_TOKENS) as usize,
-            pooling: match settings.pooling {
-                PoolingMode::Auto => stated_pooling(&read_json(folder, POOLING_CONFIG)?)?,
-                mode => mode,
-            },
+            pooling: pooling.unwrap_or(PoolingMode::Mean),
+            is_pooling_guessed: pooling.is_none(),
+            excludes_prefix,
+            prompts: stated_prompts(&read_json(folder, PROMPTS_CONFIG).unwrap_or_default()),
             is_lowercase: sentence_config["do_lower_case"] == true,
             is_normalized: modules.is_empty() || modules.contains(&"Normalize"),
             extra_module: modules
@@ -153,6 +180,43 @@ impl Layout {
                 .find(is_extra)
                 .map(|module| (*module).to_owned()),
         })
+    }
+
+    /// Returns a warning for each setting that is guessed or not followed. Following them unasked would change the vectors of
+    /// namespaces that have some already. Errors: a description of a setting that cannot be followed.
+    pub(super) fn check(
+        &self,
+        settings: &ModelSettings,
+        needs_pooling: bool,
+    ) -> Result<Vec<String>, String> {
+        let prefixes = [
+            ("query_prefix", &settings.query_prefix),
+            ("document_prefix", &settings.document_prefix),
+        ];
+        let has_prefix = prefixes
+            .iter()
+            .any(|(_, prefix)| prefix.as_deref().is_some_and(|prefix| !prefix.is_empty()));
+        if self.excludes_prefix && has_prefix && self.pooling == PoolingMode::Mean {
+            return Err(format!(
+                "`{POOLING_CONFIG}`: `include_prompt` is false, but the mean would include the prefix: remove the prefixes, or set \
+                 `pooling` to `mean` to accept that"
+            ));
+        }
+        let mut warnings = Vec::new();
+        if self.is_pooling_guessed && needs_pooling {
+            warnings.push(format!(
+                "no `{POOLING_CONFIG}` names its pooling, so the mean is taken: set `pooling` to `mean`, or to `cls` or `last` if \
+                 its description says so"
+            ));
+        }
+        for ((key, prefix), prompt) in prefixes.into_iter().zip(&self.prompts) {
+            if let (None, Some(prompt)) = (prefix, prompt) {
+                warnings.push(format!(
+                    "`{PROMPTS_CONFIG}` names a prompt that is not used: set `{key}` to {prompt:?}"
+                ));
+            }
+        }
+        Ok(warnings)
     }
 
     /// Digests the weights, the tokenizer and the settings that decide a text's vector, but not where the files came from. Blocks.

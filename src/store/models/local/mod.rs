@@ -25,6 +25,8 @@ use crate::runtime::ComputePool;
 pub(super) struct LocalModel {
     /// A digest of its files, and of the settings that decide which vector a text gets.
     pub(super) fingerprint: String,
+    /// The settings of its files that it does not follow, and those that it has guessed.
+    pub(super) warnings: Vec<String>,
     network: Arc<Network>,
     threads: ComputePool,
 }
@@ -37,16 +39,25 @@ impl LocalModel {
             Some(path) => PathBuf::from(path),
             None => hub::download(settings, &threads).await?,
         };
-        let settings = settings.clone();
+        let (name, settings) = (&settings.name, settings.clone());
         let load = move || {
             let layout = Layout::read(&folder, &settings)?;
             let network = Network::load(&layout, settings.dims)?;
-            Ok((layout.fingerprint(&settings)?, network))
+            let warnings = layout.check(&settings, network.needs_pooling)?;
+            Ok((layout.fingerprint(&settings)?, warnings, network))
         };
         let loaded = threads.run(load).await.map_err(internal_failure)?;
-        let (fingerprint, network) = loaded.map_err(Failure::Unusable)?;
+        let (fingerprint, warnings, network) = loaded.map_err(Failure::Unusable)?;
+        for warning in &warnings {
+            tracing::warn!(
+                model = name,
+                warning,
+                "a model may make worse vectors than it could"
+            );
+        }
         Ok(Self {
             fingerprint,
+            warnings,
             network: Arc::new(network),
             threads,
         })

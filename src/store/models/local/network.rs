@@ -44,6 +44,8 @@ pub(super) struct Network {
     pooling: PoolingMode,
     is_lowercase: bool,
     is_normalized: bool,
+    /// Whether the graph leaves a vector for each token.
+    pub(super) needs_pooling: bool,
 }
 
 impl fmt::Debug for Network {
@@ -65,7 +67,7 @@ impl Network {
                 .filter(|id| graph.output_ids().contains(id))
         };
         let output = OUTPUTS.into_iter().find_map(named_output);
-        let network = Self {
+        let mut network = Self {
             tokenizer: load_tokenizer(layout)?,
             inputs: inputs_of(&graph)?,
             output: (output.or(graph.output_ids().first().copied()))
@@ -73,9 +75,11 @@ impl Network {
             pooling: layout.pooling,
             is_lowercase: layout.is_lowercase,
             is_normalized: layout.is_normalized,
+            needs_pooling: false,
             graph,
         };
         let sample = network.run(&network.tokenize("a", None)?)?;
+        network.needs_pooling = matches!(sample.shape(), [_, _, _]);
         match (sample.shape(), dims as usize, &layout.extra_module) {
             ([1, 1], 0, _) => Ok(network),
             (shape, 0, _) => Err(format!(
