@@ -105,6 +105,9 @@ pub struct EmbedSpec {
     pub attribute: Option<String>,
     /// The dimensions; by default those of that attribute, or else the model's.
     pub dims: Option<u32>,
+    /// The fingerprint that the model must have, if the declaration comes with its vectors. The server that gets it checks it.
+    #[serde(skip)]
+    pub fingerprint: Option<String>,
     /// The model, once the engine has found it in its settings.
     pub identity: Option<ModelIdentity>,
 }
@@ -116,6 +119,7 @@ impl EmbedSpec {
             model: model.to_owned(),
             attribute: None,
             dims: None,
+            fingerprint: None,
             identity: None,
         }
     }

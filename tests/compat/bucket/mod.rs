@@ -167,7 +167,8 @@ impl Golden {
                 key: None,
             };
             let status = asked["status"].as_u64().expect("a status") as u16;
-            let found = server.send(&step).await;
+            let mut found = server.send(&step).await;
+            remove_later_fields(&mut found.1, &asked["answer"]);
             answers.push((step, (status, asked["answer"].clone()), found));
         }
         server.finish().await;
@@ -443,6 +444,18 @@ fn of_documents(mut answer: Value) -> Value {
         }
     }
     answer
+}
+
+/// Removes what responses have gained since an answer was recorded: the fingerprint in a schema's `embed`.
+fn remove_later_fields(found: &mut Value, recorded: &Value) {
+    for (name, field) in found.as_object_mut().into_iter().flatten() {
+        match field {
+            Value::Object(embed) if name == "embed" && recorded[name]["fingerprint"].is_null() => {
+                embed.remove("fingerprint");
+            }
+            _ => remove_later_fields(field, &recorded[name]),
+        }
+    }
 }
 
 #[test]

@@ -17,6 +17,8 @@ object! {
         attribute: Optional<'a, String>,
         /// The dimensions. Defaults to those of that attribute, or else the model's.
         dims: Optional<'a, usize>,
+        /// The fingerprint that the model must have, as in the schema of the namespace that the vectors come from.
+        fingerprint: Optional<'a, String>,
     }
 }
 
@@ -32,6 +34,7 @@ pub(super) fn parse_embed(path: &str, value: &Value) -> Result<EmbedChange> {
             EmbedSpec {
                 attribute: fields.attribute.get()?,
                 dims: dims.transpose()?,
+                fingerprint: fields.fingerprint.get()?,
                 ..EmbedSpec::new(required(fields.model.parse()?, path, "model")?)
             }
         }
@@ -64,6 +67,8 @@ pub(super) struct EmbedConfig {
     attribute: String,
     /// The dimensions of that attribute.
     dims: u32,
+    /// A digest of the model's weights or name, and of its prefixes. Vectors of another fingerprint are not comparable.
+    fingerprint: String,
     /// The name of the model.
     model: String,
 }
@@ -75,6 +80,7 @@ impl EmbedConfig {
         Some(Self {
             attribute: target.to_owned(),
             dims: schema.dims_of(target)?,
+            fingerprint: embedding.fingerprint.clone(),
             model: embedding.model.clone(),
         })
     }
